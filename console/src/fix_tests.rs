@@ -46,6 +46,7 @@ fn every_operation() -> Vec<Operation> {
         Operation::RestartOutdated,
         Operation::FinishRestart,
         Operation::AbortRestart,
+        Operation::DismissRestart(nodes()),
         Operation::Start(nodes()),
         Operation::Drain(id("n1")),
         Operation::Resume(id("n1")),
@@ -87,6 +88,9 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
     Some(match verb {
         BatchVerb::Restart(args) if args.finish || args.abort => {
             Command::TakeOver { aborts: args.abort }
+        }
+        BatchVerb::Restart(args) if args.dismiss => {
+            Command::Order(NodeOrder::Dismiss, vec![id("n1"), id("n2")])
         }
         BatchVerb::Restart(args) if args.outdated => Command::Restart(Job::Upgrade),
         BatchVerb::Restart(args) => Command::Restart(Job::Begin(if args.clean {

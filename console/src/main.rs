@@ -11,6 +11,8 @@ mod fix_tests;
 #[allow(dead_code, unused_imports, reason = "the tests of `ops` use the rest")]
 mod ops_fixture;
 mod output;
+#[cfg(test)]
+mod pair_tests;
 mod signals;
 mod source;
 mod tui;

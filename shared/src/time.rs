@@ -80,7 +80,22 @@ pub fn whole_seconds(text: &str) -> Result<u64, TimeError> {
 
 /// A point in time. A local time needs a zone, and a Unix time may be seconds or milliseconds, so both are refused.
 pub fn timestamp(text: &str) -> Result<Timestamp, TimeError> {
-    text.parse().map_err(|_| TimeError::Timestamp)
+    let (date, time) = text
+        .split_once(['T', 't', ' '])
+        .ok_or(TimeError::Timestamp)?;
+    let (clock, offset) = time.split_at(time.find(['Z', 'z', '+', '-']).unwrap_or(0));
+    // `T10-20` would be ten o'clock at UTC-20
+    if clock.len() == "10".len() && offset.starts_with('-') {
+        return Err(TimeError::Timestamp);
+    }
+    // RFC 3339 has no limit on decimals
+    let nanoseconds = clock
+        .find(['.', ','])
+        .and_then(|at| clock.split_at_checked(at + 10));
+    let nanoseconds = nanoseconds.filter(|(_, rest)| rest.bytes().all(|b| b.is_ascii_digit()));
+    let clock = nanoseconds.map_or(clock, |(clock, _)| clock);
+    let parsed = format!("{date}T{clock}{offset}").parse();
+    parsed.map_err(|_| TimeError::Timestamp)
 }
 
 /// A day. With a short year, `27-06-30` may be in 2027 or in 2030.
@@ -240,6 +255,9 @@ mod tests {
         for text in ["", "1799145000", "2027-01-05", "2027-01-05T10:30:00"] {
             assert_eq!(timestamp(text), Err(TimeError::Timestamp), "{text:?}");
         }
+        assert_eq!(timestamp("2027-01-05T10-20"), Err(TimeError::Timestamp));
+        assert_eq!(timestamp("2027-01-05T10:30:00.0000000009Z"), utc);
+        assert_eq!(timestamp("2027-01-05T05:30-05"), utc);
         assert_eq!(date("2027-06-30"), Ok(jiff::civil::date(2027, 6, 30)));
         for text in ["27-06-30", "30-06-2027", "2027-06-31", "2027-06-30T12:00"] {
             assert_eq!(date(text), Err(TimeError::Date), "{text}");

@@ -1,10 +1,12 @@
 //! The tokens file, which nodes read and the console extends: a table for each token, with its hash and its permissions.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use thiserror::Error;
 use toml::{Table, Value, value::Datetime};
+
+pub use crate::rights::Rights;
 
 /// Far more than a cluster has clients.
 const TOKENS_MAX: usize = 10_000;
@@ -42,39 +44,6 @@ pub struct Entry {
     pub rights: Rights,
     /// The first moment at which it is not valid.
     pub expires: Option<Timestamp>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Rights {
-    /// Everything, other rights included.
-    pub operate: bool,
-    /// Prefixes of keys.
-    pub read: Vec<String>,
-    /// Prefixes of keys; includes reading.
-    pub write: Vec<String>,
-}
-
-impl Rights {
-    /// Each right once, without those that another one includes.
-    pub fn canonical(&self) -> BTreeSet<String> {
-        if self.operate {
-            return ["operate".to_owned()].into();
-        }
-        let writes = shortest(&self.write);
-        let mut reads = shortest(self.read.iter().chain(&self.write));
-        reads.retain(|prefix| !writes.contains(prefix));
-        let reads = reads.iter().map(|prefix| format!("read {prefix}"));
-        let writes = writes.iter().map(|prefix| format!("write {prefix}"));
-        reads.chain(writes).collect()
-    }
-}
-
-/// The prefixes that do not begin with another one.
-fn shortest<'a>(prefixes: impl IntoIterator<Item = &'a String>) -> Vec<&'a String> {
-    let mut sorted = Vec::from_iter(prefixes);
-    sorted.sort();
-    sorted.dedup_by(|later, kept| later.starts_with(kept.as_str()));
-    sorted
 }
 
 /// The tables of a file, unchecked.

@@ -94,7 +94,7 @@ async fn nodes_return_after_a_cancel_on_the_dashboard() {
     console.wait_for("the cancel", LONG, |s| s.contains(cancelled));
     drop(open_request);
     console.wait_for("the end", LONG, |s| {
-        s.contains(cancelled) && s.contains("✖ Failed")
+        s.contains(cancelled) && s.contains("Cancelled")
     });
     cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;

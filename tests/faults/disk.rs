@@ -439,3 +439,62 @@ async fn a_join_waits_for_a_full_disk_while_clients_go_on() {
     cluster.reads_seeded_keys(joiner).await;
     all_read(&cluster.api(joiner), &written).await;
 }
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_change_that_does_not_fit_is_refused_and_pauses_if_it_is_forced() {
+    let mut cluster = Cluster::empty();
+    set_small_limits(&mut cluster);
+    let disks = [0, 1, 2, 3].map(|i| SmallDisk::mount(cluster.data_dir(i), 96));
+    cluster.form(4).await;
+    let value = json!("x".repeat(100_000));
+    for n in 0..300 {
+        cluster.write(0, &format!("k{n}"), &value, GENEROUS).await;
+    }
+    // each would get about 7 MB, and writes stop below 6
+    disks[..3].iter().for_each(|disk| disk.fill(13 * MIB));
+    let all = endpoints(&cluster);
+    let is_refused = async |verb: &str| {
+        let plan = command::ringmaster(&all, &[verb, "node-4"]).await;
+        let names_all =
+            ["MB on node-1", "MB on node-2", "MB on node-3"].map(|n| plan.err.contains(n));
+        holds(
+            plan.code == Some(4) && names_all == [true; 3],
+            format!("{plan:?}"),
+        )
+    };
+    eventually("leave is refused", GENEROUS, async || {
+        is_refused("leave").await
+    })
+    .await;
+    let doctor = command::ringmaster(&all, &["doctor"]).await;
+    assert!(doctor.out.contains("NO_ROOM_TO_REMOVE"), "{doctor:?}");
+    cluster.nodes[3].kill9();
+    cluster.sees_dead(0, "node-4").await;
+    eventually("remove is refused", GENEROUS, async || {
+        is_refused("remove").await
+    })
+    .await;
+
+    let forced = ["remove", "node-4", "--yes", "--force", "--timeout", "1s"];
+    command::ringmaster(&all, &forced).await;
+    eventually("the copies pause", GENEROUS, async || {
+        let doctor = command::ringmaster(&all, &["doctor"]).await;
+        let waits = "waits for disk space on node-1, node-2 and node-3";
+        holds(doctor.out.contains(waits), doctor.out)
+    })
+    .await;
+    let jobs = command::ringmaster(&all, &["jobs"]).await;
+    assert!(jobs.out.contains("the disk of this node"), "{jobs:?}");
+    for n in 0..20 {
+        let reply = cluster.api(n % 3).put(&format!("new{n}"), &json!(n)).await;
+        assert_eq!(reply.expect("response").status, 200);
+    }
+    for node in &cluster.nodes[..3] {
+        assert_eq!(node.logged(EventCode::DiskNearlyFull), [""; 0]);
+    }
+    disks[..3].iter().for_each(SmallDisk::clear);
+    cluster.retire(3);
+    cluster.agree().await;
+    cluster.reads(2, "k299", &value).await;
+}

@@ -14,6 +14,7 @@ use crate::{
 const RETRY_FOR: Duration = Duration::from_secs(10);
 const NAMES: Names = Names {
     program: "ringmaster-client",
+    agent: "ringmaster-client",
     ca_file: "`ClientBuilder::ca_file`",
     token_file: "`ClientBuilder::token_file`",
 };

@@ -46,6 +46,8 @@ impl Access {
 #[derive(Debug, Clone, Copy)]
 pub struct Names {
     pub program: &'static str,
+    /// In the `User-Agent`.
+    pub agent: &'static str,
     pub ca_file: &'static str,
     pub token_file: &'static str,
 }
@@ -201,6 +203,7 @@ impl Transport {
             program,
             ca_file,
             token_file,
+            ..
         } = self.names;
         match error.code() {
             Some(ErrorCode::NotAllowed) if self.tls.is_none() => {
@@ -225,7 +228,7 @@ impl Transport {
             )));
         }
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let agent = format!("{}/{}", self.names.program, env!("CARGO_PKG_VERSION"));
+        let agent = format!("{}/{}", self.names.agent, env!("CARGO_PKG_VERSION"));
         let mut built = hyper::Request::builder()
             .method(&request.method)
             .uri(format!("{scheme}://{address}{}", request.path))

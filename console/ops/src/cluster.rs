@@ -1,6 +1,6 @@
 //! The console's data about the cluster, with its age.
 //!
-//! Screens, subcommands and the doctor judge only a [`Cluster`]. Every value is a [`Known`] with the time when the
+//! Screens, subcommands, restart plans and the doctor judge only a [`Cluster`]. Every value is a [`Known`] with the time when the
 //! daemon made it and when the console last received or confirmed it. A snapshot replaces everything, a
 //! delta replaces the parts it carries, and nothing is merged.
 
@@ -14,6 +14,7 @@ pub mod members;
 mod natural;
 pub mod paths;
 pub mod restart;
+mod roster;
 mod series;
 mod state_age;
 mod trouble;
@@ -108,6 +109,8 @@ pub struct NodeRecord {
     pub answers_at: Vec<String>,
     /// Its last status; kept when the node stops answering.
     pub status: Option<Known<StatusResponse>>,
+    /// Its own list of members; only a snapshot asks for it.
+    pub own_members: Option<MembersResponse>,
     /// Why the last request failed; `None` if it succeeded.
     pub error: Option<NodeError>,
     /// When the members marked it dead, console clock. What it answered before that is outdated.
@@ -256,6 +259,10 @@ pub struct Cluster {
     pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// Configured endpoints that have never answered, so their node ID is unknown.
     pub unidentified: BTreeMap<String, NodeError>,
+    /// The endpoints of a snapshot at which no member answered, but another node. It may have a member's ID.
+    pub outsiders: Vec<(String, StatusResponse)>,
+    /// The paths that have just failed the probes of a snapshot.
+    pub failed_probes: Vec<CutPath>,
     /// Merged from all nodes, newest last, at most [`EVENTS_MAX`].
     pub events: VecDeque<Event>,
     /// Of the nodes whose log the operator has opened.

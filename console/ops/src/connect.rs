@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use ringmaster_client::{
     Client, Error,
-    admin::{Access, Libraries, Names},
+    admin::{Access, Libraries, Names, Node},
 };
+use ringmaster_shared::{api::top::DASHBOARD_AGENT, rights::Rights};
 
 /// Of each request, unless its caller sets another.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const NAMES: Names = Names {
     program: "ringmaster",
+    agent: "ringmaster",
     ca_file: "--ca-file",
     token_file: "--token-file",
 };
@@ -26,7 +28,24 @@ pub fn libraries() -> Libraries {
 
 /// Reads the files of `access`. An error is a mistake of the operator.
 pub fn client(endpoints: &[String], access: &Access) -> Result<Client, Error> {
-    let client = Client::with_access(endpoints, access, NAMES, libraries(), TIMEOUT)?;
+    named(endpoints, access, NAMES)
+}
+
+/// A [`client`] whose reads the nodes do not count as load.
+pub fn dashboard(endpoints: &[String], access: &Access) -> Result<Client, Error> {
+    let agent = DASHBOARD_AGENT;
+    named(endpoints, access, Names { agent, ..NAMES })
+}
+
+/// The name and the permissions of the client's token, if a node reports that it enforces them.
+pub async fn token(client: &Client) -> Option<(String, Rights)> {
+    client.access().token_file.as_ref()?;
+    let access = client.read(Node::status).await.ok()?.access?;
+    access.token.zip(access.rights)
+}
+
+fn named(endpoints: &[String], access: &Access, names: Names) -> Result<Client, Error> {
+    let client = Client::with_access(endpoints, access, names, libraries(), TIMEOUT)?;
     // for a command, one more request costs less than an unknown outcome
     Ok(client.checking_after(Duration::ZERO))
 }

@@ -34,6 +34,10 @@ impl Prefix {
         }
         Ok(Self(text.to_owned()))
     }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
 }
 
 /// The keys that were deleted, or would be.

@@ -30,14 +30,14 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 const EXTRA_ROUNDS_MAX: usize = 5;
 pub(crate) const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// The findings in the members' answers alone, without events and response times. Pure.
-pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
-    let cluster = snapshot.cluster();
+/// The findings about the cluster itself, as of its member list, without those about a connection. Pure.
+pub fn findings(cluster: &Cluster) -> Vec<Finding> {
     let Some(viewer) = &cluster.status else {
         return Vec::new();
     };
-    let link = LinkView::without_feed(viewer.value.node.address.clone(), &addresses(snapshot));
-    diagnose(&cluster, &link, viewer.received_ms, viewer.stamped)
+    let addresses: Vec<String> = cluster.targets().into_iter().map(|t| t.address).collect();
+    let link = LinkView::without_feed(viewer.value.node.address.clone(), &addresses);
+    diagnose(cluster, &link, cluster.picture_ms(), viewer.stamped)
 }
 
 /// The findings in a snapshot, together with the events and response times of the nodes.
@@ -269,14 +269,10 @@ pub(crate) async fn ask_endpoints(
     Ok((snapshot, newest))
 }
 
-fn addresses(snapshot: &Snapshot) -> Vec<String> {
-    snapshot.targets.iter().map(|t| t.address.clone()).collect()
-}
-
 /// The members, then the other endpoints that answered. An endpoint replaces another spelling of its address, such as
 /// a `localhost` that does not resolve.
 pub(crate) fn addresses_to_probe(snapshot: &Snapshot) -> Vec<String> {
-    let mut all = addresses(snapshot);
+    let mut all: Vec<String> = snapshot.targets.iter().map(|t| t.address.clone()).collect();
     for (address, _) in snapshot.views() {
         match all.iter_mut().find(|known| same_address(known, address)) {
             Some(known) => address.clone_into(known),

@@ -18,6 +18,7 @@ use ringmaster_shared::{
         ReceivedOrder, RingUpdate,
     },
     id::NodeId,
+    member::STOPPING_REASON,
     topology::ChangeKind,
 };
 
@@ -76,12 +77,33 @@ pub fn details_in_text(event: &Event) -> Option<Details> {
 /// `None` while the node waits for nothing.
 pub fn waiting_cause(node: &NodeStatus) -> Option<WaitingCause> {
     let in_text = |text: &str| match text {
-        _ if text.starts_with("it is about to stop") => WaitingCause::Stopping,
+        _ if text.starts_with(STOPPING_REASON) => WaitingCause::Stopping,
         _ if text.starts_with("its clock") => WaitingCause::WrongClock,
         _ => WaitingCause::Other,
     };
     node.waiting_cause
         .or_else(|| node.waiting_for.as_deref().map(in_text))
+}
+
+/// `node-2 and node-3`, if a node's `waiting_for` says that it lacks them for a quorum.
+pub fn awaited_for_quorum(waiting_for: &str) -> Option<&str> {
+    Some(waiting_for.split_once("; no quorum for ")?.0)
+}
+
+/// `for a rolling restart`, if a node's `waiting_for` says that it is about to stop.
+pub fn purpose_of_stop(waiting_for: &str) -> Option<&str> {
+    Some(match waiting_for.strip_prefix(STOPPING_REASON)? {
+        "" => "before it stops",
+        ", to restart (rolling restart)" => "for a rolling restart",
+        purpose => purpose.trim_start_matches([',', ' ']),
+    })
+}
+
+/// The code, if a node's `waiting_for` ends with the refusal of a seed.
+pub fn join_refusal(waiting_for: &str) -> Option<&str> {
+    let (code, _) = waiting_for.rsplit_once('[')?.1.split_once(']')?;
+    let is_code = code.bytes().all(|b| b.is_ascii_uppercase() || b == b'_');
+    is_code.then_some(code)
 }
 
 /// The member for which a problem reports pending hints.
@@ -109,6 +131,8 @@ pub fn failure_cause(message: &str) -> FailureCause {
         FailureCause::Token
     } else if starts(&["its certificate", "no CA of this system"]) {
         FailureCause::Certificate
+    } else if starts(&["TLS is required here"]) {
+        FailureCause::NoTls
     } else {
         FailureCause::Other
     }

@@ -12,7 +12,12 @@ use ringmaster_shared::{
 };
 use serde::Serialize;
 
-use crate::{cluster::Cluster, format, procedure::Refusal, snapshot::can_spare};
+use crate::{
+    cluster::Cluster,
+    format,
+    procedure::{Refusal, lease},
+    snapshot::can_spare,
+};
 
 /// How long a node stays in standby unless told otherwise, seconds.
 pub const HOLD_SECONDS: u64 = 120;
@@ -21,12 +26,21 @@ const MEMBERS_WITHOUT_REDUNDANCY_MAX: usize = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeOrder {
-    Drain { reason: Option<String> },
-    Resume { reason: Option<String> },
+    Drain {
+        reason: Option<String>,
+    },
+    Resume {
+        reason: Option<String>,
+    },
     Restart,
-    Standby { hold_s: u64, reason: Option<String> },
+    Standby {
+        hold_s: u64,
+        reason: Option<String>,
+    },
     Start,
     Repair,
+    /// Forget that a rolling restart ended before it came to the node.
+    Dismiss,
 }
 
 impl NodeOrder {
@@ -38,6 +52,7 @@ impl NodeOrder {
             Self::Standby { .. } => "standby",
             Self::Start => "start",
             Self::Repair => "repair",
+            Self::Dismiss => "dismiss the notice of",
         }
     }
 
@@ -56,6 +71,7 @@ impl NodeOrder {
             }
             Self::Start => "ends its standby and serves with the data on its disk".to_owned(),
             Self::Repair => "compares its replicas with the others, and repairs differences".to_owned(),
+            Self::Dismiss => "no longer reports that a rolling restart left it out".to_owned(),
         }
     }
 
@@ -76,6 +92,7 @@ impl NodeOrder {
             }),
             Self::Start => Order::Start(StartOrder::default()),
             Self::Repair => return Ok(node.repair().await?.message),
+            Self::Dismiss => return lease::forget_last(node).await.map(|()| self.effect()),
         };
         Ok(node.order(&order).await?.message)
     }

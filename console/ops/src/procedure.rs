@@ -1,6 +1,6 @@
 //! Restart procedures: a plan that can be previewed, gates between the steps, and a runner.
 //!
-//! [`clean`] and [`rolling`] are pure: they make the plan from a [`Snapshot`], and evaluate the
+//! [`clean`] and [`rolling`] are pure: they make the plan from a [`Cluster`], and evaluate the
 //! gates. [`runner`] gives the orders and waits, [`gate_timeout`] has the timeouts. After a cancelled or failed
 //! procedure the nodes serve again by themselves, because their standby expires.
 
@@ -14,15 +14,14 @@ pub mod runner;
 pub mod single;
 pub mod takeover;
 
-use ringmaster_shared::{
-    api::{health::StatusResponse, procedure::ProcedureStatus},
-    id::NodeId,
-    member::Lifecycle,
-};
+use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
 
 use crate::{
-    cluster::restart::{DrainCause, current_procedure, is_progressing},
-    snapshot::{Snapshot, describe_state},
+    cluster::{
+        Cluster,
+        restart::{DrainCause, is_progressing},
+    },
+    snapshot::describe_state,
 };
 
 /// The state of a gate.
@@ -88,18 +87,10 @@ fn advice(status: &StatusResponse) -> &'static str {
     }
 }
 
-/// The procedure under way, as the members report it.
-fn reported(snapshot: &Snapshot) -> Option<ProcedureStatus> {
-    current_procedure(
-        snapshot
-            .statuses()
-            .filter_map(|s| s.node.procedure.as_ref()),
-    )
-}
-
 /// What forbids any restart. `own` is the ID of the procedure if it took over from another console.
-fn preflight(snapshot: &Snapshot, own: Option<&str>) -> Result<(), Refusal> {
-    let other = reported(snapshot).filter(|p| Some(p.procedure.id.as_str()) != own);
+fn preflight(cluster: &Cluster, own: Option<&str>) -> Result<(), Refusal> {
+    let other = cluster.procedure_under_way(cluster.picture_ms());
+    let other = other.filter(|p| Some(p.procedure.id.as_str()) != own);
     if let Some(other) = other {
         return Err(Refusal(format!(
             "a {} is under way. Wait until it is done, or take it over: `ringmaster restart --finish --yes` \
@@ -108,8 +99,8 @@ fn preflight(snapshot: &Snapshot, own: Option<&str>) -> Result<(), Refusal> {
         )));
     }
     // after a takeover the nodes are restarting, so paths between them fail
-    let cut = || snapshot.cut_path_message().filter(|_| own.is_none());
-    let obstacle = snapshot.several_clusters_message().or_else(cut);
+    let cut = || cluster.cut_path_message(&[]).filter(|_| own.is_none());
+    let obstacle = cluster.several_clusters_message().or_else(cut);
     obstacle.map_or(Ok(()), |why| Err(Refusal(why)))
 }
 

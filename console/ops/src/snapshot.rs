@@ -1,16 +1,13 @@
-//! What the nodes of a cluster answered at one moment. Plans and gates are pure functions of it.
+//! Asks the nodes of a cluster for their views, and holds their answers.
 //!
-//! It only holds the answers. [`Snapshot::cluster`] gives their meaning: states, cut paths, and the effect of a stop.
+//! [`Snapshot::cluster`] turns them into the state that plans, the doctor and the screens judge.
 //!
 //! Every endpoint is asked, because one may belong to another cluster: a result for "all members" would not cover it.
 //! An unreachable endpoint alone is no problem. No address is asked twice, because a timeout takes seconds.
 
 pub mod clusters;
-mod dashboard;
 mod locate;
 pub mod visibility;
-
-use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use jiff::Timestamp;
@@ -26,13 +23,15 @@ use ringmaster_shared::{
     topology::Topology,
 };
 
-use self::{clusters::several_clusters, visibility::newest_of};
+use self::visibility::newest_of;
 use crate::{
     cluster::{
         Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS,
-        paths::{CutPath, add_failed_paths, refusal, takes_part},
+        members::RETURNS_S,
+        paths::{CutPath, add_failed_paths, takes_part, uptime_s},
     },
     failure::FailureCause,
+    messages,
 };
 
 #[derive(Debug, Clone, Default)]
@@ -72,33 +71,7 @@ pub struct Answer {
     pub address: String,
     /// Whether the operator named this address. The node there need not be a member.
     pub is_endpoint: bool,
-    pub view: Result<ClusterResponse, NoView>,
-}
-
-/// Why an address gave no view.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum NoView {
-    #[error(transparent)]
-    Failed(ClientError),
-    /// The dashboard has no recent answer.
-    #[error("{0}")]
-    Unknown(String),
-}
-
-impl NoView {
-    /// The message without the address.
-    pub fn reason(&self) -> &str {
-        match self {
-            Self::Failed(error) => error.why(),
-            Self::Unknown(reason) => reason,
-        }
-    }
-}
-
-impl From<&str> for NoView {
-    fn from(reason: &str) -> Self {
-        Self::Unknown(reason.to_owned())
-    }
+    pub view: Result<ClusterResponse, ClientError>,
 }
 
 impl Snapshot {
@@ -201,7 +174,7 @@ impl Snapshot {
         newest_of(self.views().map(|(_, view)| view)).ok_or_else(|| {
             let mut last = ClientError::no_endpoint();
             for answer in &self.answers {
-                if let Err(NoView::Failed(error)) = &answer.view {
+                if let Err(error) = &answer.view {
                     last.keep_more_informative(error.clone());
                 }
             }
@@ -255,10 +228,26 @@ impl Snapshot {
         targets.cloned().collect()
     }
 
-    /// The members' answers as the state that the doctor and the screens judge. Its clock stands at zero.
+    /// The answers as the state that plans and the doctor judge. Its clock stands at zero.
     pub fn cluster(&self) -> Cluster {
-        let mut cluster = Cluster::default();
-        let Some(newest) = newest_of(self.answering().map(|(_, view)| view)) else {
+        let is_outside = |answer: &&Answer| {
+            let mut members = self.answering();
+            answer.is_endpoint && members.all(|(target, _)| target.address != answer.address)
+        };
+        let outsiders = self.answers.iter().filter(is_outside).filter_map(|answer| {
+            Some((
+                answer.address.clone(),
+                answer.view.as_ref().ok()?.status.clone(),
+            ))
+        });
+        let mut cluster = Cluster {
+            outsiders: outsiders.collect(),
+            failed_probes: self.failed_paths.clone(),
+            ..Cluster::default()
+        };
+        let of_members = newest_of(self.answering().map(|(_, view)| view));
+        let of_any = self.newest().ok().filter(|_| !self.targets.is_empty());
+        let Some(newest) = of_members.or(of_any) else {
             return cluster;
         };
         let at = Arrival {
@@ -277,64 +266,17 @@ impl Snapshot {
             interval_ms: ROUND_INTERVAL_MS,
         });
         cluster.apply_round(Some(newest), nodes, at);
+        for (target, view) in self.answering() {
+            if let Some(node) = cluster.nodes.get_mut(&target.id) {
+                node.own_members = Some(view.members.clone());
+            }
+        }
         cluster
     }
 
     fn failure_at(&self, address: &str) -> Option<FailureCause> {
-        match &self.answer_at(address)?.view {
-            Err(NoView::Failed(error)) => Some(FailureCause::of(error)),
-            _ => None,
-        }
-    }
-
-    /// Names a cut path between the members, and what to do; `None` if all are open.
-    pub fn cut_path_message(&self) -> Option<String> {
-        let runs = |id: &NodeId| {
-            self.status_of(id)
-                .is_some_and(|s| takes_part(s.node.lifecycle))
-        };
-        self.cut_path_to(runs).or_else(|| {
-            let mut cuts = self.cluster().cut_paths(0);
-            cuts.retain(|cut| runs(&cut.to));
-            refusal(&cuts)
-        })
-    }
-
-    /// The same for the probes from members to these nodes, which need not be members.
-    pub fn cut_path_to(&self, is_target: impl Fn(&NodeId) -> bool) -> Option<String> {
-        let mut failed = self.failed_paths.clone();
-        failed.retain(|path| self.target(&path.from).is_some() && is_target(&path.to));
-        failed.sort_by(|a, b| (&a.from, &a.to).cmp(&(&b.from, &b.to)));
-        // a node may have answered at two addresses
-        failed.dedup_by(|a, b| (&a.from, &a.to) == (&b.from, &b.to));
-        refusal(&failed)
-    }
-
-    /// For the case that no node that answered has a ring.
-    pub fn no_cluster_message(&self) -> String {
-        let states = self.endpoint_statuses().map(state_at);
-        let states = states.collect::<Vec<_>>().join("; ");
-        format!("no node that answers has joined a cluster: {states}")
-    }
-
-    /// Names the clusters of the endpoints and members, and what to do; `None` if there is only one.
-    pub fn several_clusters_message(&self) -> Option<String> {
-        let members = self.answering();
-        let members = members.map(|(target, view)| (target.address.as_str(), &view.status));
-        let nodes = self.endpoint_statuses().chain(members);
-        let nodes = nodes.map(|(at, s)| (&*s.cluster.cluster_id, format!("{at} ({})", s.node.id)));
-        let nodes: BTreeSet<_> = nodes.collect();
-        let (count, list) = several_clusters(nodes, |id, at| format!("{id} at {at}"))?;
-        Some(format!(
-            "these endpoints belong to {count} clusters: {list}. Merge them with `ringmaster adopt` (see \
-             docs/operations/merge.md, \"Merge two clusters\"), or name only the \
-             endpoints of one cluster"
-        ))
-    }
-
-    fn endpoint_statuses(&self) -> impl Iterator<Item = (&str, &StatusResponse)> {
-        let endpoints = self.answers.iter().filter(|answer| answer.is_endpoint);
-        endpoints.filter_map(|a| Some((a.address.as_str(), &a.view.as_ref().ok()?.status)))
+        let error = self.answer_at(address)?.view.as_ref().err()?;
+        Some(FailureCause::of(error))
     }
 }
 
@@ -383,7 +325,7 @@ async fn ask(client: &Client, address: String, is_endpoint: bool) -> Answer {
     Answer {
         address,
         is_endpoint,
-        view: view.map_err(NoView::Failed),
+        view,
     }
 }
 
@@ -432,14 +374,20 @@ pub fn can_spare<'a>(
     })
 }
 
-/// `joining, waiting for the store to open`, `draining: it is about to stop`
+/// `joining, waiting for the store to open`, `draining for a rolling restart`
 pub fn describe_state(status: &StatusResponse) -> String {
     let lifecycle = status.node.lifecycle;
     let name = lifecycle.as_str();
-    match &status.node.waiting_for {
-        Some(why) if lifecycle == Lifecycle::Draining => format!("{name}: {why}"),
-        Some(what) => format!("{name}, waiting for {what}"),
-        None => name.to_owned(),
+    let Some(what) = &status.node.waiting_for else {
+        return name.to_owned();
+    };
+    // a new process has no quorum of its own for a moment, although the cluster has one
+    let reconnects = messages::awaited_for_quorum(what).filter(|_| uptime_s(status) < RETURNS_S);
+    match (reconnects, messages::purpose_of_stop(what)) {
+        (Some(others), _) => format!("reconnecting to {others}"),
+        (_, Some(purpose)) => format!("{name} {purpose}"),
+        _ if lifecycle == Lifecycle::Draining => format!("{name}: {what}"),
+        _ => format!("{name}, waiting for {what}"),
     }
 }
 

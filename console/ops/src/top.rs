@@ -19,8 +19,10 @@ use crate::format::{bytes, count, names, printable, share, whole};
 const MANY_KEYS: u64 = 100;
 const MANY_BYTES: u64 = 100_000;
 
-pub fn operation_name(operation: Operation) -> &'static str {
-    match operation {
+/// `BATCH GET`, or the command of a Redis client.
+pub fn operation_name(request: &LoggedRequest) -> String {
+    let command = request.request_id.strip_prefix("redis:");
+    printable(command.unwrap_or(match request.operation {
         Operation::Get => "GET",
         Operation::Put => "PUT",
         Operation::Delete => "DELETE",
@@ -33,7 +35,7 @@ pub fn operation_name(operation: Operation) -> &'static str {
         Operation::Records => "RECORDS",
         Operation::Watch => "WATCH",
         Operation::Unknown => "OTHER",
-    }
+    }))
 }
 
 /// Why a request was slow or refused, in a few words: `waited for node-4`, `value too large`, `1,000 keys`.

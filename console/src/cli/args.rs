@@ -45,7 +45,7 @@ pub use values::{OutputArgs, Timeout, ttl};
 
 /// Operator's console of a ringd cluster.
 ///
-/// Without a verb it opens the dashboard. It connects to the first endpoint that answers and sees the
+/// Without a subcommand it opens the dashboard. It connects to the first endpoint that answers and sees the
 /// cluster, switches to another one if the connection is lost, and polls if there is no live feed. It
 /// learns further endpoints from the members. Press ? inside for the keys.
 #[derive(Debug, Clone, Parser)]
@@ -120,7 +120,8 @@ impl Cli {
     /// Checks what a single argument cannot tell.
     fn checked(self) -> Result<Self, clap::Error> {
         if let Some(Verb::Batch(BatchVerb::Restart(args))) = &self.verb
-            && !(args.clean || args.rolling || args.finish || args.abort || args.node.is_some())
+            && !(args.clean || args.rolling || args.finish || args.abort || args.dismiss)
+            && args.node.is_none()
         {
             return Err(Self::command().error(ErrorKind::MissingRequiredArgument, HOW_TO_RESTART));
         }
@@ -268,7 +269,7 @@ pub enum Verb {
     Completions {
         shell: Shell,
     },
-    /// Print the manual page, or write those of all verbs into a directory
+    /// Print the manual page, or write those of all subcommands into a directory
     Man {
         #[arg(value_name = "DIR", value_parser = paths::destination())]
         dir: Option<PathBuf>,

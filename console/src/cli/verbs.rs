@@ -49,7 +49,7 @@ use std::{pin::pin, process::ExitCode};
 
 use futures_util::{StreamExt, future::LocalBoxFuture};
 use ringmaster_client::{Client, admin::Access};
-use ringmaster_ops::connect;
+use ringmaster_ops::{connect, delete::Prefix};
 
 use crate::{
     cli::{
@@ -73,6 +73,12 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
         Ok(client) => client,
         Err(error) => return end(Err(CliError::usage(error)), false),
     };
+    if let Some(prefix) = prefix(verb).filter(|prefix| prefix.ends_with('*')) {
+        let meant = prefix.trim_end_matches('*');
+        report!(
+            "warning: {prefix:?} is a literal prefix, not a pattern; you probably mean {meant:?}"
+        );
+    }
     let call = call(&client, common, verb);
     let changes = call.changes;
     if !is_procedure(verb) {
@@ -88,6 +94,20 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
         .await
         .filter(|_| !is_interrupted);
     end(Ok(signal.map_or(exit, Exit::of_signal)), changes)
+}
+
+/// The prefix by which a subcommand selects keys.
+fn prefix(verb: &BatchVerb) -> Option<&str> {
+    use BatchVerb as V;
+    match verb {
+        V::List(args) => Some(&args.prefix),
+        V::Du(args) => Some(&args.prefix),
+        V::Top(args) => Some(&args.prefix),
+        V::Export(args) => Some(&args.prefix),
+        V::Watch(args) => args.prefix.as_deref(),
+        V::Del(args) => args.prefix.as_ref().map(Prefix::as_str),
+        _ => None,
+    }
 }
 
 /// Whether the subcommand prints between its steps, which must not wait for the reader.
@@ -145,7 +165,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Import(args) => changes_if(args.yes, import::run(client, args))
             .or_plans()
             .interruptible(),
-        V::Restart(args) => changes_if(args.yes, restart::run(client, args)),
+        V::Restart(args) => changes_if(args.yes || args.dismiss, restart::run(client, args)),
         V::Drain(args) => changes(orders::drain(client, args)),
         V::Resume(args) => changes(orders::resume(client, args)),
         V::Standby(args) => changes_if(args.yes, orders::standby(client, args)),

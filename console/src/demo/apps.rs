@@ -40,6 +40,7 @@ impl Clients {
         let client = |program| {
             let names = Names {
                 program,
+                agent: program,
                 ca_file: "a CA file",
                 token_file: "a token file",
             };

@@ -209,7 +209,24 @@ impl Context {
     /// Whether this console may start a procedure or a ring change, or why not.
     pub fn may_start(&self) -> Result<(), String> {
         self.check_idle()?;
-        self.may_write()
+        self.may_operate()
+    }
+
+    /// Whether this console may give orders to nodes, or why not.
+    pub fn may_operate(&self) -> Result<(), String> {
+        self.may_write()?;
+        let lack = self.cluster.lacks_operate();
+        lack.map_or(Ok(()), |why| Err(format!("refused: {why}")))
+    }
+
+    /// Whether the token may write this key, or all keys with this prefix, or why not.
+    pub fn token_may_write(&self, key: &str) -> Result<(), String> {
+        match self.cluster.limited_rights() {
+            Some(rights) if !rights.may_write(key) => {
+                Err(format!("refused: the token lacks write access to {key:?}"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether this console may change the cluster, or why not.

@@ -52,6 +52,10 @@ impl Proposal {
                 "abort it, so that every node serves".to_owned(),
                 Command::TakeOver { aborts: true },
             ),
+            Operation::DismissRestart(nodes) => (
+                "dismiss the notice".to_owned(),
+                Command::Order(NodeOrder::Dismiss, nodes),
+            ),
             Operation::Start(nodes) => order(NodeOrder::Start, nodes),
             Operation::Repair => (
                 "start a repair".to_owned(),

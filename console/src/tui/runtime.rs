@@ -63,7 +63,7 @@ const PROGRESS_QUEUE: usize = 16;
 
 /// Runs the dashboard until the operator quits.
 pub async fn run(settings: Settings) -> ExitCode {
-    let client = match connect::client(&settings.endpoints, &settings.access) {
+    let client = match connect::dashboard(&settings.endpoints, &settings.access) {
         Ok(client) => client,
         Err(error) => {
             report!("{error:#}");
@@ -306,7 +306,7 @@ impl Loop {
                 if let Some(mut settings) = self.settings.of(&name) {
                     settings.warnings.clear();
                     settings.suggested_command = None;
-                    match connect::client(&settings.endpoints, &settings.access) {
+                    match connect::dashboard(&settings.endpoints, &settings.access) {
                         // ends the connections to the other cluster, and forgets its state
                         Ok(client) => *self = Self::new(settings, client, screen)?,
                         Err(error) => self.app.ctx.notify(Tone::Warning, format!("{error:#}")),
@@ -474,7 +474,7 @@ async fn change(
             planned.map(|(plan, _)| ChangeOutcome::Planned(Box::new(plan)))
         }
         ChangeRequest::Apply { plan_id, .. } => {
-            let applied = change::apply(&client, plan_id).await;
+            let applied = change::apply(&client, plan_id, false).await;
             applied.map(ChangeOutcome::Applied)
         }
     };

@@ -10,7 +10,7 @@ use std::{rc::Rc, time::Duration};
 use jiff::Timestamp;
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
-    cluster::{Cluster, Trouble, members::is_unseen, sees_only_itself},
+    cluster::{Cluster, Trouble, sees_only_itself},
     doctor::{Finding, diagnose},
     format,
 };
@@ -67,7 +67,8 @@ pub struct View<'a> {
     /// All known nodes, the worst first.
     pub members: Vec<MemberRow>,
     pub standing: Standing,
-    restart: Option<work::Restart>,
+    /// See [`Cluster::restarting`].
+    restarting: Vec<NodeId>,
 }
 
 impl<'a> View<'a> {
@@ -94,7 +95,7 @@ impl<'a> View<'a> {
             ring: RingView::of(cluster),
             members: rows::worst_first(cluster),
             standing: Standing::default(),
-            restart: work::Restart::of(ctx, cluster, now_ms),
+            restarting: cluster.restarting(now_ms),
         };
         view.standing = Standing::of(&view);
         view
@@ -114,6 +115,16 @@ impl<'a> View<'a> {
     /// The warnings and errors, the worst first.
     pub fn problems(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|f| f.severity > Severity::Info)
+    }
+
+    /// The problem to show beside the nodes: that of the selected node, or else the worst, with its steps first.
+    pub fn shown_problem(&self) -> Option<Finding> {
+        let Some(id) = &self.ctx.table.selected else {
+            return self.problems().next().cloned();
+        };
+        let own = self.problems().find(|f| f.absent == [id.clone()]);
+        let problem = own.or(self.problems().next())?;
+        Some(problem.clone().with_machine_first(id))
     }
 
     pub fn member(&self, id: &NodeId) -> Option<&MemberRow> {
@@ -158,15 +169,12 @@ impl<'a> View<'a> {
         self.ring.shared_parts.shorten(id.as_str())
     }
 
-    /// Whether a restart explains that the node is away. It explains no death.
+    /// Whether the node is away, and a restart explains that.
     fn is_restarting(&self, row: &MemberRow) -> bool {
-        let mut stopped = self.restart.iter().flat_map(|restart| &restart.stopped);
-        let is_away = match row.status {
-            Some(MemberStatus::Stopped) => true,
-            Some(MemberStatus::Dead) => self.cluster.member(&row.id).is_some_and(is_unseen),
-            _ => false,
-        };
-        is_away && stopped.any(|id| *id == row.id)
+        let is_away = row
+            .status
+            .is_some_and(|status| status != MemberStatus::Alive);
+        is_away && self.restarting.contains(&row.id)
     }
 
     /// Symbol, word and colour of a node's state.

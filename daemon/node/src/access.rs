@@ -196,6 +196,7 @@ impl Access {
             },
             plain_nodes: tls.plain_nodes(),
             token: None,
+            rights: None,
             insufficient: match &self.login {
                 Some(login) if !tls.is_enforced() => login.refusals.list(),
                 _ => Vec::new(),

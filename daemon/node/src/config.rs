@@ -10,10 +10,12 @@ mod hosts;
 pub mod image;
 pub mod layers;
 mod path;
+#[cfg(test)]
+mod reference;
 pub mod seeds;
-pub mod settings;
 mod spelling;
 mod start_flags;
+pub mod warnings;
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -32,6 +34,7 @@ use spelling::{boolean, bytes, whole};
 
 pub use environment::Environment;
 pub use layers::Layers;
+pub use ringmaster_shared::settings;
 
 /// The checked configuration of one node.
 #[derive(Debug, Clone)]
@@ -55,6 +58,8 @@ pub struct Config {
     /// The data directory is a copy, and starts as a node of the cluster of this name.
     pub copy: Option<String>,
     pub replication_factor: u8,
+    /// The operator has set it, so it should equal that of the cluster.
+    pub is_factor_given: bool,
     pub join: JoinMode,
     /// A start of a node that is out of the ring waits, and does not fail.
     pub wait_after_leave: bool,
@@ -204,6 +209,7 @@ impl Config {
             adopt: layers.required("adopt", boolean)?,
             wait_after_leave: layers.required("wait_after_leave", boolean)?,
             replication_factor: layers.required("replication_factor", |t| whole(t, 1, 9))? as u8,
+            is_factor_given: !layers.all(&["replication_factor"]).is_empty(),
             join: layers.required("join", |t| match t.to_ascii_lowercase().as_str() {
                 "auto" => Ok(JoinMode::Auto),
                 "manual" => Ok(JoinMode::Manual),

@@ -42,7 +42,7 @@ use crate::{
     Build,
     access::Access,
     admission::{Admission, Bounds},
-    config::{Config, JoinMode},
+    config::{Config, JoinMode, warnings},
     container,
     redis::RedisState,
     restart::{
@@ -53,6 +53,7 @@ use crate::{
     stage::{Running, Stage},
     status::{
         backlog::Backlogs,
+        disk_trend::DiskTrend,
         figures::KnownFigures,
         formed,
         health::history::HealthHistory,
@@ -98,6 +99,7 @@ pub struct Node {
     pub published_views: watch::Sender<Arc<Views>>,
     history: Mutex<HealthHistory>,
     pub(crate) backlogs: Mutex<Backlogs>,
+    pub(crate) disk_trend: Mutex<DiskTrend>,
     pub(crate) load_log: Mutex<LoadLog>,
     usage: Mutex<UsageMeter>,
     pub(crate) figures: Mutex<KnownFigures>,
@@ -134,6 +136,7 @@ impl Node {
         let facts = NodeFacts {
             id: config.node_id.clone(),
             address: config.advertise.clone(),
+            redis_port: config.redis_port,
             zone: config.zone.clone(),
             generation: identity.generation(),
             start_time: Timestamp::now(),
@@ -182,6 +185,8 @@ impl Node {
             failures: None,
             program_replaced: false,
             restart_missed: false,
+            restart_cancelled: false,
+            setting_warnings: Vec::new(),
             access: access.snapshot(&config),
             uniform: uniform::of(&config, &access, encryption.as_ref()),
         };
@@ -212,6 +217,7 @@ impl Node {
             published_views: watch::Sender::new(Arc::new(first)),
             history: Mutex::new(history),
             backlogs: Mutex::default(),
+            disk_trend: Mutex::default(),
             load_log: Mutex::new(load_log),
             usage: Mutex::default(),
             figures: Mutex::default(),
@@ -265,6 +271,8 @@ impl Node {
         let repair = repair.unwrap_or_default();
         let members = running.map(|r| r.gossip.members());
         let failed_paths = members.as_ref().map(|m| self.paths.lock().failed(m));
+        let factor = topology.as_ref().map(|ring| ring.replication_factor);
+        let factor = factor.and_then(|n| warnings::replication_factor(&self.config, n));
         NodeSnapshot {
             now: Timestamp::now(),
             cluster_id: cluster.or_else(|| self.identity.cluster_id()),
@@ -278,6 +286,7 @@ impl Node {
                 dirty: repair.dirty,
                 tombstones_wait_for: repair.tombstones_wait_for,
                 stalled: self.backlogs.lock().stalled(),
+                full_in_seconds: self.disk_trend.lock().full_in_seconds(),
             }),
             refill_blocked: repair.refill_blocked,
             copying: repair.copying,
@@ -299,6 +308,11 @@ impl Node {
             failures: self.metrics.rates.failures(unix_ms() / 1000),
             program_replaced: self.program.is_replaced(),
             restart_missed: self.leases.missed_restart(&self.facts.id),
+            restart_cancelled: self.leases.was_cancelled(),
+            setting_warnings: factor
+                .into_iter()
+                .chain(warnings::address(&self.config))
+                .collect(),
             access: self.access.snapshot(&self.config),
             uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod announce;
 pub(crate) mod backlog;
+pub(crate) mod disk_trend;
 pub mod figures;
 pub(crate) mod formed;
 pub mod health;

@@ -4,6 +4,7 @@
 //! - A partition counts as bootstrapped only after complete scans of enough old replicas to include
 //!   every acknowledged write.
 //! - Nothing is dropped during a ring change.
+//! - Copying pauses before it would make this node read-only.
 //! - Failed work is retried for as long as the topology requires it.
 //! - One worker does everything in sequence. So a partition that is dropped and gained again at the
 //!   same time is bootstrapped after the drop.
@@ -33,7 +34,7 @@ use ringmaster_shared::{
 use tokio::time::Instant;
 
 use self::{
-    copying::{ScanError, scan},
+    copying::{ScanError, Scope, scan},
     data_recovery::DataRecovery,
     dropping::drop_moved_partitions,
 };
@@ -352,20 +353,23 @@ async fn scan_all(
     let unavailable = &unavailable;
     let each = partitions.into_iter().map(|partition| async move {
         let enough = scan_enough(ctx, topology, partition, recovery, scans, unavailable).await;
-        enough.map_err(|why| (partition, why))
+        enough.map_err(|error| (partition, error))
     });
     let mut done = stream::iter(each).buffer_unordered(AT_ONCE);
     let mut first: Option<(PartitionId, String)> = None;
     while let Some(result) = done.next().await {
-        let Err(failed) = result else {
+        let Err((partition, ScanError { why, scope })) = result else {
             scans.copied();
             left -= 1;
             ctx.jobs().advance(Job::Transfer, 1, Some(left));
             continue;
         };
+        if scope == Scope::Receiver {
+            return Err(why);
+        }
         // always the lowest partition, so that retries report the same reason
-        if first.as_ref().is_none_or(|first| failed.0 < first.0) {
-            first = Some(failed);
+        if first.as_ref().is_none_or(|first| partition < first.0) {
+            first = Some((partition, why));
         }
         let now = ctx.replica.topology.current();
         if now.is_none_or(|now| now.epoch != topology.epoch) {
@@ -386,7 +390,7 @@ async fn scan_enough(
     recovery: Option<&BTreeSet<NodeId>>,
     scans: &Scans,
     unavailable: &Mutex<BTreeMap<NodeId, String>>,
-) -> Result<(), String> {
+) -> Result<(), ScanError> {
     let sources = Sources::of(topology, partition, ctx.me(), recovery.is_some());
     let sources = match recovery {
         Some(lost) => sources.without(lost),
@@ -415,11 +419,9 @@ async fn scan_enough(
                 scans.add(partition, id, keys);
                 scanned.insert(id.clone());
             }
-            Err(ScanError {
-                why,
-                partition_only,
-            }) => {
-                if !partition_only {
+            Err(error) if error.scope == Scope::Receiver => return Err(error),
+            Err(ScanError { why, scope }) => {
+                if scope == Scope::Replica {
                     unavailable.lock().insert(id.clone(), why.clone());
                 }
                 failures.insert(id.clone(), why);
@@ -441,7 +443,8 @@ async fn scan_enough(
     Err(format!(
         "partition {partition} cannot be copied yet, too few replicas respond: {}",
         list::with_commas(why)
-    ))
+    )
+    .into())
 }
 
 /// Also scans the gaining replicas of a ring change. Where the current replicas cannot restore

@@ -12,7 +12,7 @@ use ringd_gossip::encryption::Encryption;
 use ringd_node::{
     Build, Node, SharedNode,
     access::Access,
-    config::{Config, image},
+    config::{Config, image, warnings},
     data_dir::STORE_DIR,
     membership::entry,
     restart::{
@@ -73,6 +73,9 @@ async fn run_node(
     table: &mut Option<KeptTable>,
 ) -> Result<End, Failure> {
     failpoints::log_broken_rules();
+    if let Some(warning) = warnings::address(config) {
+        tracing::warn!("{warning}");
+    }
     // before the files are read, so that no reload falls in between
     let reloads = signals.reloads();
     let sockets = bind::bind(config.bind, config.port).await?;
@@ -199,6 +202,10 @@ async fn log_next_step(node: &SharedNode) {
     let mut lifecycle = node.lifecycle.watch();
     let serves = lifecycle.wait_for(|now| now.lifecycle == Lifecycle::Serving);
     if serves.await.is_ok() {
+        let in_use = node.topology.current().map(|ring| ring.replication_factor);
+        if let Some(warning) = in_use.and_then(|n| warnings::replication_factor(&node.config, n)) {
+            tracing::warn!("{warning}");
+        }
         if node.config.is_in_image {
             let members = node.topology.current().map_or(0, |ring| ring.members.len());
             for warning in image::warnings(&node.config, members) {

@@ -71,6 +71,8 @@ pub struct StoreStats {
     pub read_only: Option<String>,
     /// Free bytes on the file system of the store; `None` if unknown.
     pub disk_free_bytes: Option<u64>,
+    /// What a transfer may still add without making the store read-only; `None` if unknown.
+    pub transfer_room_bytes: Option<u64>,
 }
 
 /// The result of merging one record. `true`: the stored one changed.

@@ -4,15 +4,14 @@
 
 use std::{
     collections::{BTreeSet, HashSet},
-    ops::Bound,
-    sync::LazyLock,
+    ops::{Bound, ControlFlow},
 };
 
-use memchr::memmem::Finder;
 use parking_lot::Mutex;
 use ringmaster_shared::{
     id::PartitionId,
     key::Key,
+    lock::may_contain_claim,
     version::{Record, Value},
 };
 use serde::{Deserialize, Serialize};
@@ -26,16 +25,14 @@ use crate::{
 
 /// A stored record of this size is large.
 const LARGE_RECORD_BYTES: u64 = 16 * 1024;
-/// Of one index of one partition.
-const INDEX_BYTES_MAX: usize = 8 * 1024;
+/// The sizes of one partition's indexes.
+const LOCKS_BYTES_MAX: usize = 64 * 1024;
+const LARGE_BYTES_MAX: usize = 8 * 1024;
 /// Memory of an entry without the text of its key.
 const ENTRY_BYTES: usize = 32;
 
-/// A field of the value that the client's lock writes.
-static HOLDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(br#""holder""#));
-
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Index {
+struct Index<const BYTES_MAX: usize> {
     keys: BTreeSet<Key>,
     bytes: usize,
     state: State,
@@ -51,7 +48,7 @@ enum State {
     Overflowed,
 }
 
-impl Index {
+impl<const BYTES_MAX: usize> Index<BYTES_MAX> {
     fn set(&mut self, key: &Key, belongs: bool) {
         let bytes = ENTRY_BYTES + key.as_str().len();
         if !belongs {
@@ -60,7 +57,7 @@ impl Index {
             }
         } else if self.state != State::Overflowed && self.keys.insert(key.clone()) {
             self.bytes += bytes;
-            if self.bytes > INDEX_BYTES_MAX {
+            if self.bytes > BYTES_MAX {
                 self.reset(State::Overflowed);
             }
         }
@@ -94,8 +91,8 @@ impl Index {
 /// Of one partition. Part of the store summary: a change of it needs a new summary format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Indexes {
-    locks: Index,
-    large: Index,
+    locks: Index<LOCKS_BYTES_MAX>,
+    large: Index<LARGE_BYTES_MAX>,
 }
 
 pub(super) struct RareKeys {
@@ -163,12 +160,9 @@ pub(super) fn is_large(meta: &Meta) -> bool {
 
 fn is_lock(record: &Record) -> bool {
     let is_claim = |value: &Value| {
-        // both fields come before the command, which may be long
         let start = &value.bytes()[..value.len().min(INLINE_MAX)];
         let is_object = value.value_type().is_json() && start.starts_with(b"{");
-        is_object
-            && HOLDER.find(start).is_some()
-            && memchr::memmem::find(start, br#""pid""#).is_some()
+        is_object && may_contain_claim(start)
     };
     let mut values = record.siblings.iter().filter_map(|s| s.value.as_ref());
     values.any(is_claim)
@@ -187,43 +181,82 @@ impl Core {
 
     fn is_lock_row(&self, row: Row) -> Result<bool, TableError> {
         // reading all bodies would take too long, and a lock is small
-        if row.meta.body.is_some() || HOLDER.find(row.head()).is_none() {
+        if row.meta.body.is_some() || !may_contain_claim(row.head()) {
             return Ok(false);
         }
         Ok(self.table.records.load(row)?.is_some_and(|r| is_lock(&r)))
     }
 
-    fn locks(&self, partition: PartitionId) -> Result<Vec<Key>, TableError> {
-        let Some(indexes) = self.rare_keys.partitions.get(usize::from(partition)) else {
-            return Ok(Vec::new());
-        };
-        let _filling = self.rare_keys.filling.lock();
-        if let Some(keys) = indexes.lock().locks.complete_keys() {
-            return Ok(keys);
-        }
-        indexes.lock().locks.reset(State::Filling);
-        let (prefix, mut found) = (partition.to_be_bytes(), Vec::new());
-        let from = Bound::Included(prefix.to_vec());
+    /// Passes the keys of a partition from `first` on to `visit`, each with whether it may be a lock.
+    fn scan_for_locks(
+        &self,
+        partition: PartitionId,
+        first: &str,
+        mut visit: impl FnMut(&Key, bool) -> ControlFlow<()>,
+    ) -> Result<(), TableError> {
+        let prefix = partition.to_be_bytes();
+        let from = Bound::Included([&prefix[..], first.as_bytes()].concat());
         for row in self.table.records.range(from, &prefix) {
             let row = row?;
             let (_, key) = split_item_key(row.key.as_ref())?;
-            if self.is_lock_row(row)? {
-                indexes.lock().locks.set(&key, true);
-                found.push(key);
+            if visit(&key, self.is_lock_row(row)?).is_break() {
+                break;
             }
         }
+        Ok(())
+    }
+
+    fn rebuild_lock_index(&self, partition: PartitionId) -> Result<(), TableError> {
+        let indexes = &self.rare_keys.partitions[usize::from(partition)];
+        let _filling = self.rare_keys.filling.lock();
+        if indexes.lock().locks.state == State::Complete {
+            return Ok(());
+        }
+        indexes.lock().locks.reset(State::Filling);
+        self.scan_for_locks(partition, "", |key, is_lock| {
+            let locks = &mut indexes.lock().locks;
+            if is_lock {
+                locks.set(key, true);
+            }
+            match locks.state {
+                State::Overflowed => ControlFlow::Break(()),
+                _ => ControlFlow::Continue(()),
+            }
+        })?;
         let locks = &mut indexes.lock().locks;
         if locks.state == State::Filling {
             locks.state = State::Complete;
         }
-        Ok(found)
+        Ok(())
     }
 }
 
 impl Store {
-    /// The keys of a partition whose value looks like a lock, and perhaps some that did before. It scans the partition
-    /// only if that has had more than its index holds.
-    pub fn locks(&self, partition: PartitionId) -> Result<Vec<Key>, StorageError> {
-        self.read(self.core()?.locks(partition))
+    /// Rebuilds the lock indexes that have overflowed, if their keys fit again. It scans those partitions.
+    pub fn rebuild_lock_indexes(&self) -> Result<(), StorageError> {
+        let core = self.core()?;
+        let mut partitions = 0..core.rare_keys.partitions.len() as PartitionId;
+        self.read(partitions.try_for_each(|partition| core.rebuild_lock_index(partition)))
+    }
+
+    /// Passes keys of a partition from `first` on to `visit`, in order, until it breaks. All that look like locks come
+    /// with `true`, and perhaps some that did before. If the index has overflowed, the others come with `false`.
+    pub fn visit_locks(
+        &self,
+        partition: PartitionId,
+        first: Option<&Key>,
+        mut visit: impl FnMut(&Key, bool) -> ControlFlow<()>,
+    ) -> Result<(), StorageError> {
+        let core = self.core()?;
+        if let Some(indexes) = core.rare_keys.partitions.get(usize::from(partition)) {
+            let locks = &indexes.lock().locks;
+            if locks.state == State::Complete {
+                let from = first.map_or(Bound::Unbounded, Bound::Included);
+                let mut keys = locks.keys.range::<Key, _>((from, Bound::Unbounded));
+                let _ = keys.try_for_each(|key| visit(key, true));
+                return Ok(());
+            }
+        }
+        self.read(core.scan_for_locks(partition, first.map_or("", Key::as_str), visit))
     }
 }

@@ -29,6 +29,9 @@ pub(super) enum Mode {
 /// slow checks.
 const ROOMY: u64 = 16;
 
+/// Of the pages that a transfer has in flight.
+const TRANSFER_IN_FLIGHT: u64 = 4 << 20;
+
 /// The disk at one moment, bytes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Disk {
@@ -90,6 +93,13 @@ impl SpaceLimits {
     /// Free space, counted as if the ballast had its full size.
     pub fn spare(self, disk: Disk) -> u64 {
         (disk.free + disk.ballast).saturating_sub(self.reserve)
+    }
+
+    /// What a transfer may add to a store of `data_bytes`. It leaves a margin above the limit for writes, because the
+    /// table grows later than the log, by at most about the size of the data.
+    pub fn transfer_room(self, spare: u64, data_bytes: u64) -> u64 {
+        let margin = self.stop_below().min(data_bytes + TRANSFER_IN_FLIGHT);
+        spare.saturating_sub(self.stop_below() + margin)
     }
 
     /// Whether a read-only store takes deletes. They use the space that writes had to leave, but not the ballast.

@@ -31,6 +31,8 @@ pub struct PlanInput<'a> {
     pub topology: &'a Topology,
     /// All members and candidates as gossip knows them, this node included.
     pub members: &'a [MemberState],
+    /// The bytes that each member can still copy, as far as it has reported them.
+    pub room: &'a BTreeMap<NodeId, u64>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -124,10 +126,23 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
     // an impossible change is shown as the current ring
     let shown = next.as_ref().unwrap_or(topology);
     obstacles.extend(risks::obstacles(input, shown));
-    let risks = match &next {
+    let mut risks = match &next {
         Some(next) => risks::risks(input, change, next),
         None => vec![],
     };
+    let mut overridable = Vec::new();
+    match (
+        next.as_ref()
+            .and_then(|next| risks::lack_of_space(input, next)),
+        change,
+    ) {
+        // only the new node receives data, and the cluster needs it
+        (Some(lack), Change::Replace { .. } | Change::Join { .. }) => risks.insert(0, lack),
+        (lack, _) => overridable.extend(lack.map(|lack| {
+            format!("{lack}. Free some space or add a node first; --force starts it anyway")
+        })),
+    }
+    obstacles.extend(overridable.clone());
     let copies = copies(shown);
     let total: usize = copies.values().sum();
     let response = PlanResponse {
@@ -142,6 +157,7 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
         after: shares(shown, target(shown), |id| !shown.is_leaving(id)),
         risks,
         obstacles,
+        overridable,
         members: shown.members.iter().map(|m| m.id.clone()).collect(),
         table: shown.table.clone(),
         target: target(shown).clone(),

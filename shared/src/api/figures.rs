@@ -39,6 +39,8 @@ pub struct NodeFigures {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer_room_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_us: Option<u32>,
     pub refused_per_s: u32,
     /// Pending hints on the node, by target node.
@@ -60,6 +62,7 @@ impl NodeFigures {
             timestamp: status.timestamp,
             start_time: status.node.start_time,
             disk_free_bytes: status.storage.disk_free_bytes,
+            transfer_room_bytes: status.storage.transfer_room_bytes,
             sync_us: status.storage.sync_us,
             refused_per_s: status.replication.refused_per_s,
             hints_owed: status.storage.hints_owed.clone(),

@@ -82,6 +82,9 @@ pub struct AccessStatus {
     /// The name of the token of this request. Absent without a valid one, in `/ws`, and from 0.2.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+    /// The permissions of that token. Absent without `token`, unless `enforced`, and from 0.4.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rights: Option<crate::rights::Rights>,
 }
 
 /// A certificate on which the TLS of a node depends.
@@ -283,6 +286,15 @@ pub struct NodeStatus {
     /// A rolling restart lost its console within the last hour, before it came to this process.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restart_missed: bool,
+    /// With `restart_missed`: its operator has cancelled it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restart_cancelled: bool,
+    /// Absent if it is off, and from 0.4.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redis_port: Option<u16>,
+    /// Settings that have no effect or probably cannot work, one sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub setting_warnings: Vec<String>,
     /// The running restart procedure that includes this node, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub procedure: Option<ProcedureStatus>,
@@ -352,6 +364,13 @@ pub struct StorageStatus {
     /// Free space on the disk of the data directory; absent when unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_bytes: Option<u64>,
+    /// What the node can still copy from other replicas. At 0 a transfer pauses, so that clients can go on writing.
+    /// Absent when unknown, and from 0.4.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer_room_bytes: Option<u64>,
+    /// When the node will refuse writes. Absent unless free space has shrunk steadily for ten minutes or more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_in_seconds: Option<u64>,
     /// Pending hints on this node, by target node.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub hints_owed: BTreeMap<NodeId, u64>,

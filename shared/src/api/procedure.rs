@@ -14,6 +14,8 @@ use crate::id::NodeId;
 
 /// Request header with the ID of the procedure that a request belongs to.
 pub const HEADER_PROCEDURE: &str = "x-procedure-id";
+/// The step's title with which a console ends the lease after its operator has cancelled the procedure.
+pub const CANCELLED: &str = "cancelled by the operator";
 /// Longest lease a node grants, seconds.
 pub const LEASE_SECONDS_MAX: u64 = 60;
 

@@ -234,6 +234,9 @@ pub struct PlanResponse {
     pub risks: Vec<String>,
     /// Why the plan cannot be applied now; empty when it can.
     pub obstacles: Vec<String>,
+    /// Those of `obstacles` that `force` overrides when the plan is applied: missing disk space.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overridable: Vec<String>,
     /// The nodes that `table` (current) and `target` refer to by index.
     #[schema(value_type = Vec<String>)]
     pub members: Vec<NodeId>,
@@ -257,6 +260,9 @@ pub struct PlannedShare {
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
     pub plan_id: String,
+    /// Start the change although disk space is missing. Nodes of 0.4.0 and earlier refuse the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// The change is committed and running; `GET /api/v1/ring` shows its progress.

@@ -12,6 +12,8 @@ use crate::{error::ErrorCode, id::NodeId};
 pub const WINDOW_SECONDS: usize = 10;
 /// A request that takes longer is slow.
 pub const SLOW_MS: u64 = 100;
+/// The `User-Agent` of the dashboard. What it reads to draw its screens counts as no load.
+pub const DASHBOARD_AGENT: &str = "ringmaster-dashboard";
 /// Rows of each list, unless the request has a `limit`.
 pub const ROWS_DEFAULT: usize = 50;
 pub const ROWS_MAX: usize = 1000;

@@ -517,7 +517,10 @@ async fn plan(cluster: &Cluster, through: usize, change: Change) -> Option<PlanR
 }
 
 async fn apply(cluster: &Cluster, through: usize, plan_id: String) -> anyhow::Result<()> {
-    let body = json!(ApplyRequest { plan_id });
+    let body = json!(ApplyRequest {
+        plan_id,
+        force: false
+    });
     let api = cluster.api(through);
     let reply = api
         .send(Method::POST, "/api/v1/ring/apply", Some(&body))

@@ -10,7 +10,7 @@
 //! - A write replaces only versions among which no other process has a claim.
 //! - A process never holds the lock under an ID that it has begun to release.
 
-use ringmaster_shared::json_text::JsonText;
+use ringmaster_shared::{json_text::JsonText, lock::is_claim};
 use serde::{Deserialize, Serialize};
 
 use super::Claim;
@@ -26,14 +26,13 @@ pub(super) struct Release {
 /// Whether `lock` has written this value. Stricter than [`State`]: a value with further fields belongs to a client.
 pub fn is_lock_value(value: &JsonText) -> bool {
     let text = value.as_str();
-    let is_claim = |lock: Claim| {
+    let is_own = |lock: Claim| {
         let is_id = lock.id.len() == 16 && lock.id.bytes().all(|b| b.is_ascii_hexdigit());
         is_id && serde_json::to_value(lock).is_ok_and(|own| own == value.to_value())
     };
     // serde also reads a struct from an array
-    text.starts_with('{')
-        && (serde_json::from_str(text).is_ok_and(is_claim)
-            || serde_json::from_str::<Release>(text).is_ok())
+    (is_claim(text.as_bytes()) && serde_json::from_str(text).is_ok_and(is_own))
+        || (text.starts_with('{') && serde_json::from_str::<Release>(text).is_ok())
 }
 
 /// The key, as a quorum read has returned it.

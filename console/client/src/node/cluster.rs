@@ -165,10 +165,11 @@ impl Node<'_> {
             .await
     }
 
-    /// Applies a plan; 409 if the ring has changed since it was made.
-    pub async fn apply(self, plan_id: &str) -> Result<ApplyResponse> {
+    /// Applies a plan; 409 if the ring has changed since it was made. `force` overrides missing disk space.
+    pub async fn apply(self, plan_id: &str, force: bool) -> Result<ApplyResponse> {
         let body = ApplyRequest {
             plan_id: plan_id.to_owned(),
+            force,
         };
         self.with_timeout(PATIENT_TIMEOUT)
             .post("/api/v1/ring/apply", &body)

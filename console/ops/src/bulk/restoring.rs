@@ -296,10 +296,14 @@ impl Cluster {
         Ok(tally)
     }
 
-    /// Why the token must not write one of `keys`, if so. Stores nothing: a node checks the token, and then refuses
-    /// the context.
+    /// Why the token must not write one of `keys`, if so. Stores nothing.
     pub async fn denied_write(&self, keys: &[String]) -> Option<String> {
         self.client.access().token_file.as_ref()?;
+        if let Some((name, rights)) = crate::connect::token(&self.client).await {
+            let key = keys.iter().find(|key| !rights.may_write(key))?;
+            return Some(format!("the token of {name} lacks write access to {key:?}"));
+        }
+        // a node of an earlier release checks the token, and then refuses the context
         let probe = |key: &String| BatchPut {
             key: key.clone(),
             value: JsonText::string(""),
@@ -324,7 +328,8 @@ impl Cluster {
     /// The doctor's finding, if full or failed disks make the cluster refuse writes.
     pub async fn lost_write_quorum(&self) -> Option<String> {
         let quick = self.client.with_timeout(clusters::TIMEOUT);
-        let mut findings = diagnosis::findings(&Snapshot::take(&quick).await.ok()?).into_iter();
+        let mut findings =
+            diagnosis::findings(&Snapshot::take(&quick).await.ok()?.cluster()).into_iter();
         Some(findings.find(|f| f.code == Code::WriteQuorumLost)?.title)
     }
 

@@ -50,10 +50,7 @@ async fn endpoints_beside(client: &Client, planner: &str) -> Vec<String> {
 
 fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {
     // during the change, writes need a quorum of the new replicas, too
-    let cut = |joining: &[NodeId]| {
-        let to_joining = || snapshot.cut_path_to(|id| joining.contains(id));
-        snapshot.cut_path_message().or_else(to_joining)
-    };
+    let cut = |joining: &[NodeId]| snapshot.cluster().cut_path_message(joining);
     match change {
         Change::Cancel {} => None,
         Change::Remove { node } => still_runs(snapshot, node).or_else(|| cut(&[])),
@@ -91,7 +88,7 @@ mod tests {
     use ringmaster_shared::member::MemberStatus;
 
     use super::*;
-    use crate::fixture::procedure::{cut, id, snapshot};
+    use crate::fixture::procedure::{cut, id, no_answer, snapshot};
 
     #[test]
     fn a_cut_path_prevents_a_change() {
@@ -108,7 +105,7 @@ mod tests {
         member.expect("a member").status = MemberStatus::Dead;
         let why = obstacle(&three, &remove).expect("it runs");
         assert!(why.starts_with("b runs at b:1"), "{why}");
-        three.answers[1].view = Err("connection refused".into());
+        three.answers[1].view = Err(no_answer());
         assert_eq!(obstacle(&three, &remove), None, "it is down");
     }
 }

@@ -5,14 +5,19 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::{
-    api::ring::{ApplyResponse, RingResponse},
+    api::ring::{ApplyResponse, Change, ClusterResponse, RingResponse},
     id::Epoch,
+    member::Lifecycle,
     topology::Step,
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::watch::{ChangeProgress, Watch};
+use crate::{
+    procedure::single::SEEN_WITHIN,
+    snapshot::{Snapshot, Target},
+};
 
 const POLL: Duration = Duration::from_millis(200);
 /// A slower node is skipped; another one will answer.
@@ -30,8 +35,12 @@ pub enum End {
 }
 
 /// Commits the first epoch of a change. With the client that made the plan, it begins at the node that did.
-pub async fn apply(client: &Client, plan_id: &str) -> Result<ApplyResponse, ClientError> {
-    client.write(|node| node.apply(plan_id)).await
+pub async fn apply(
+    client: &Client,
+    plan_id: &str,
+    force: bool,
+) -> Result<ApplyResponse, ClientError> {
+    client.write(|node| node.apply(plan_id, force)).await
 }
 
 /// Polls the ring until the change ends. Returns how, and the newest epoch that was seen.
@@ -57,7 +66,13 @@ pub async fn follow(
         if let Some(ring) = ring {
             epoch = epoch.max(ring.epoch);
             match watch.look(&ring) {
-                ChangeProgress::Done => return (End::Done, epoch),
+                ChangeProgress::Done => {
+                    let settled = settle(&client, &asked, watch.change(), epoch, deadline);
+                    return tokio::select! {
+                        end = settled => (end, epoch),
+                        _ = &mut interrupt => (End::Interrupted, epoch),
+                    };
+                }
                 ChangeProgress::Aborted => return (End::Aborted, epoch),
                 ChangeProgress::Moving { step, moving } if reported.replace(step) != Some(step) => {
                     progress(epoch, step, moving);
@@ -69,6 +84,46 @@ pub async fn follow(
             return (End::TimedOut, epoch);
         }
         sleep(POLL).await;
+    }
+}
+
+/// Waits until the next command can rely on a finished change: the node that left has closed its store, and the others
+/// are at its epoch and see the new members serve. A node that is silent, or stays behind, holds nothing up.
+async fn settle(
+    client: &Client,
+    nodes: &[String],
+    change: &Change,
+    epoch: Epoch,
+    deadline: Instant,
+) -> End {
+    let (leaving, joining) = match change {
+        Change::Leave { node } => (Some(node), &[][..]),
+        Change::Join { nodes } => (None, &nodes[..]),
+        Change::Replace { with, .. } => (None, std::slice::from_ref(with)),
+        _ => (None, &[][..]),
+    };
+    let (client, began) = (client.with_endpoints(nodes), Instant::now());
+    loop {
+        let snapshot = Snapshot::of_endpoints(&client).await;
+        let has_store = |(_, view): (&str, &ClusterResponse)| {
+            let own = &view.status.node;
+            Some(&own.id) == leaving && own.lifecycle.replicates()
+        };
+        let is_behind = |(_, view): (&Target, &ClusterResponse)| {
+            let mut new = joining
+                .iter()
+                .filter_map(|id| view.members.cluster_members.get(id));
+            view.ring.epoch < epoch || new.any(|member| member.lifecycle == Lifecycle::Joining)
+        };
+        let is_closing = snapshot.views().any(has_store);
+        let is_spreading = began.elapsed() < SEEN_WITHIN && snapshot.answering().any(is_behind);
+        if Instant::now() >= deadline && is_closing {
+            return End::TimedOut;
+        }
+        if Instant::now() >= deadline || !(is_closing || is_spreading) {
+            return End::Done;
+        }
+        sleep(POLL / 4).await;
     }
 }
 

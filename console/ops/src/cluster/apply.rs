@@ -345,6 +345,7 @@ impl NodeRecord {
             address: address.to_owned(),
             answers_at: Vec::new(),
             status: None,
+            own_members: None,
             error: None,
             died_ms: None,
             rtt_ms: None,

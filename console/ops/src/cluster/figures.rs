@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use ringmaster_shared::{api::health::AccessStatus, rights::Rights};
 use ringmaster_shared::{
     api::{figures::NodeFigures, health::CopyProgress},
     id::NodeId,
@@ -74,12 +75,27 @@ impl Cluster {
 
     /// The name of this console's token; `None` without a login, and with nodes that do not report it.
     pub fn token_name(&self) -> Option<&str> {
+        self.latest_with_token()?.token.as_deref()
+    }
+
+    /// The permissions of this console's token; `None` if it may do everything, as far as the nodes report.
+    pub fn limited_rights(&self) -> Option<&Rights> {
+        let rights = self.latest_with_token()?.rights.as_ref();
+        rights.filter(|rights| !rights.operate)
+    }
+
+    /// Why this console's token cannot give orders, if so.
+    pub fn lacks_operate(&self) -> Option<String> {
+        let name = self.limited_rights().and(self.token_name())?;
+        Some(format!("the token of {name} lacks operate = true"))
+    }
+
+    fn latest_with_token(&self) -> Option<&AccessStatus> {
         let statuses = self.nodes.values().filter_map(|node| node.status.as_ref());
-        let named = statuses.chain(&self.status).filter_map(|known| {
-            let name = known.value.access.as_ref()?.token.as_deref()?;
-            Some((known.received_ms, name))
-        });
-        named.max().map(|(_, name)| name)
+        let all = statuses.chain(&self.status);
+        let all = all.filter_map(|known| Some((known.received_ms, known.value.access.as_ref()?)));
+        let named = all.filter(|(_, access)| access.token.is_some());
+        Some(named.max_by_key(|(ms, _)| *ms)?.1)
     }
 
     /// The keys per partition of the members that have their data, for all partitions.

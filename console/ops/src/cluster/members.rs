@@ -1,5 +1,7 @@
 //! The state of each member. Screens, subcommands and the doctor all read it here.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MemberInfo, ring::RingNode},
@@ -89,6 +91,23 @@ impl Cluster {
     pub fn unlisted(&self) -> impl Iterator<Item = &RingNode> {
         let ring = self.ring.iter().flat_map(|ring| &ring.value.nodes);
         ring.filter(|node| self.member(&node.id).is_none())
+    }
+
+    /// The zones with several members that are all dead, with those members, if the ring has other zones.
+    pub fn zones_down(&self) -> Vec<(&str, Vec<&NodeId>)> {
+        let mut zones: BTreeMap<&str, Vec<&NodeId>> = BTreeMap::new();
+        for member in self.topology.iter().flat_map(|ring| &ring.members) {
+            zones.entry(&member.zone).or_default().push(&member.id);
+        }
+        let is_dead = |id: &&NodeId| {
+            let is_marked = self
+                .member(id)
+                .is_some_and(|m| m.status == MemberStatus::Dead);
+            is_marked && self.own_status(id).is_none()
+        };
+        let has_several = zones.len() > 1;
+        zones.retain(|_, ids| has_several && ids.len() > 1 && ids.iter().all(is_dead));
+        zones.into_iter().collect()
     }
 
     /// The status of a node that answers, as of the member list.

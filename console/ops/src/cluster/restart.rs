@@ -3,17 +3,21 @@
 use ringmaster_shared::{
     api::{
         health::{NodeStatus, StatusResponse, WaitingCause},
-        procedure::ProcedureStatus,
+        procedure::{Procedure, ProcedureKind, ProcedureStatus},
     },
-    member::Lifecycle,
+    id::NodeId,
+    member::{Lifecycle, MemberStatus},
 };
 
-use super::Cluster;
+use super::{Cluster, members::is_unseen};
 use crate::{format, messages};
 
 /// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
 /// end of this console.
 pub const LEASE_SECONDS: u64 = 10;
+
+/// A restarting node answers while it closes and opens its store, so only a fault keeps it silent this long.
+const SILENT_MAX_MS: u64 = 10_000;
 
 /// Why a node drains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +75,39 @@ pub fn current_procedure<'a>(
     Some(found)
 }
 
+/// The nodes that a restart works on. A rolling one includes the previous node, whose return may not be reported yet.
+fn works_on(restart: &Procedure) -> &[NodeId] {
+    let end = restart.step.min(restart.nodes.len());
+    match restart.kind {
+        ProcedureKind::CleanRestart => &restart.nodes,
+        ProcedureKind::RollingRestart => &restart.nodes[end.saturating_sub(2)..end],
+    }
+}
+
 impl Cluster {
+    /// The nodes that may be away because of a restart. **It explains nothing else,** and no node that has died.
+    pub fn restarting(&self, now_ms: u64) -> Vec<NodeId> {
+        let restart = self.restart_in_effect(now_ms);
+        let nodes = restart.iter().flat_map(|r| works_on(&r.procedure));
+        let nodes = nodes.filter(|id| !self.has_failed(id, now_ms));
+        nodes.cloned().collect()
+    }
+
+    /// Whether the node is silent, and marked dead or away for longer than the exchange of its process takes.
+    fn has_failed(&self, id: &NodeId, now_ms: u64) -> bool {
+        let node = self.nodes.get(id);
+        let error = node.and_then(|node| node.error.as_ref());
+        let silent_ms = error.map_or(0, |error| now_ms.saturating_sub(error.since_ms));
+        let gone = self.member(id).zip(self.members.as_ref());
+        let is_gone = gone.is_some_and(|(member, list)| {
+            let away = format::between(member.status_since, list.stamped);
+            (member.status == MemberStatus::Dead && !is_unseen(member))
+                || (!member.status.is_reachable() && away.as_millis() >= SILENT_MAX_MS.into())
+        });
+        let answers = node.is_some_and(|node| node.answer(now_ms).is_some());
+        !answers && (is_gone || silent_ms >= SILENT_MAX_MS)
+    }
+
     /// The procedure that the currently answering nodes report. The node that delivers the feed is included,
     /// because it reports each step first.
     pub fn procedure_under_way(&self, now_ms: u64) -> Option<ProcedureStatus> {
@@ -101,8 +137,8 @@ impl Cluster {
         let current = self.procedure_under_way(now_ms);
         let current = current.and_then(|_| self.restart_in_effect(now_ms));
         let last = self.last_restart.take().filter(|(restart, _)| {
-            let mut nodes = restart.procedure.nodes.iter();
-            !nodes.all(|id| self.has_settled(id))
+            let mut nodes = works_on(&restart.procedure).iter();
+            !nodes.all(|id| self.has_settled(id) || self.has_failed(id, now_ms))
         });
         self.last_restart = current.map(|restart| (restart, now_ms)).or(last);
     }
@@ -110,8 +146,6 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
-
     use super::*;
 
     #[test]

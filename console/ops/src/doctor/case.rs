@@ -8,7 +8,7 @@ use ringmaster_shared::{
         health::{Container, Problem, ProblemCode, ProcessInfo, StatusResponse},
         membership::MemberInfo,
     },
-    event::{Event, EventCode},
+    event::{Event, EventCode, Severity},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -32,6 +32,8 @@ pub struct Case<'a> {
     pub cuts: Vec<CutPath>,
     /// The nodes that gossip reports as available.
     pub available: BTreeSet<NodeId>,
+    /// See [`Cluster::restarting`].
+    pub restarting: Vec<NodeId>,
 }
 
 impl<'a> Case<'a> {
@@ -43,6 +45,7 @@ impl<'a> Case<'a> {
             utc,
             cuts: cluster.cut_paths(now_ms),
             available: cluster.available(),
+            restarting: cluster.restarting(now_ms),
         }
     }
 
@@ -108,6 +111,14 @@ impl<'a> Case<'a> {
     pub fn unavailable<'i>(&self, ids: impl IntoIterator<Item = &'i NodeId>) -> Vec<&'i NodeId> {
         let ids = ids.into_iter();
         ids.filter(|id| !self.available.contains(*id)).collect()
+    }
+
+    /// The severity of a difference between the nodes that a restart in progress may be removing.
+    pub fn severity_of_difference(&self) -> Severity {
+        match self.cluster.restart_in_effect(self.now_ms) {
+            Some(_) => Severity::Info,
+            None => Severity::Warning,
+        }
     }
 
     /// Whether `id` comes and goes, which is a finding of its own.

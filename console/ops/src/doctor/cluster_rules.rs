@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use ringmaster_shared::{
+    api::health::StatusResponse,
     event::{Details, Event, EventCode, ForeignSender, Severity},
     id::NodeId,
     member::Lifecycle,
@@ -14,6 +15,7 @@ use super::{
     code::Code,
     finding::{Finding, has_code},
     fix::Operation,
+    node_rules::join_refusal,
     ring_rules::fork_finding,
 };
 use crate::{
@@ -85,6 +87,7 @@ fn isolated_nodes(case: &Case) -> Option<Finding> {
          quorum, reads and writes are refused, so no data diverges. If their ports reach each \
          other (UDP and TCP), a clean restart reunites them.",
     );
+    let finding = finding.caused_by(case.ring_members());
     // while some node serves, a clean restart would end that
     let serves = case
         .answering()
@@ -213,7 +216,9 @@ fn inconsistent_views(case: &Case) -> Option<Finding> {
             )
     } else {
         let title = "The nodes' views differ after a recent change";
+        let last = case.members().max_by_key(|m| m.status_since);
         Finding::info(Code::ViewsConverging, title)
+            .caused_by(last.map(|member| &member.node_id))
             .advise("Wait: gossip usually needs a few seconds, at most a minute.")
     };
     let named = disagreements.iter().take(DISAGREEMENTS_MAX);
@@ -251,7 +256,9 @@ fn epochs(case: &Case) -> Option<Finding> {
             Severity::Warning
         };
         let title = "Not all nodes are at the newest ring epoch";
+        let behind = stamps.iter().filter(|s| Some(&s.1) != epochs.last());
         Finding::new(severity, Code::EpochsDiffer, title)
+            .caused_by(behind.map(|s| s.0))
             .explain(
                 "A node that is behind learns the newer epoch from gossip, or from the next \
                  request that carries it. This usually takes seconds.",
@@ -272,7 +279,8 @@ fn epochs(case: &Case) -> Option<Finding> {
 /// An upgrade that is prepared or was interrupted, and nodes with different programs.
 fn builds(case: &Case) -> Option<Finding> {
     let mut builds: BTreeMap<String, Vec<&NodeId>> = BTreeMap::new();
-    for (id, status) in case.answering() {
+    // a node that the cluster refuses has a finding of its own
+    for (id, status) in case.answering().filter(|(_, s)| join_refusal(s).is_none()) {
         let build = format!("{} ({})", status.node.version, status.node.commit);
         builds.entry(build).or_default().push(id);
     }
@@ -288,7 +296,11 @@ fn builds(case: &Case) -> Option<Finding> {
             let nodes = names_of(&outdated);
             let run = if outdated.len() == 1 { "runs" } else { "run" };
             let title = format!("An upgrade is unfinished: {nodes} still {run} the old program");
-            Finding::warning(Code::UpgradeUnfinished, title)
+            Finding::new(
+                case.severity_of_difference(),
+                Code::UpgradeUnfinished,
+                title,
+            )
         } else {
             let title = "A new program is installed, and no node runs it yet";
             Finding::info(Code::UpgradeUnfinished, title)
@@ -299,12 +311,7 @@ fn builds(case: &Case) -> Option<Finding> {
             format::plural(outdated.len(), "node")
         ))
     } else if !left.is_empty() {
-        let done = all - left.len();
-        let title = format!("A rolling restart was interrupted: {done} of {all} nodes restarted");
-        Finding::warning(Code::RestartUnfinished, title)
-            .explain("Every node serves. This notice ends an hour after the interruption.")
-            .evidence([format!("not restarted: {}", names_of(&left))])
-            .advise("Restart the others, if the restart was for them too:")
+        return Some(unfinished_restart(case, &left));
     } else if builds.len() > 1 {
         let title = format!("{} builds of ringd are running", builds.len());
         let finding = Finding::info(Code::VersionsMixed, title)
@@ -323,6 +330,23 @@ fn builds(case: &Case) -> Option<Finding> {
         return None;
     };
     Some(finding.step(case.run(Operation::RestartOutdated)))
+}
+
+/// `left` are the nodes that a rolling restart did not come to.
+fn unfinished_restart(case: &Case, left: &[(&NodeId, &StatusResponse)]) -> Finding {
+    let (severity, how) = if left.iter().any(|(_, own)| own.node.restart_cancelled) {
+        (Severity::Info, "cancelled")
+    } else {
+        (Severity::Warning, "interrupted")
+    };
+    let title = format!("A rolling restart was {how} before {}", names_of(left));
+    let nodes = left.iter().map(|(id, _)| (*id).clone()).collect();
+    Finding::new(severity, Code::RestartUnfinished, title)
+        .explain("These nodes have not restarted. This notice ends after an hour.")
+        .advise("Restart them, if the restart was for them too:")
+        .step(case.run(Operation::RestartOutdated))
+        .advise("Or dismiss this notice:")
+        .step(case.run(Operation::DismissRestart(nodes)))
 }
 
 /// The first eight characters of a digest or cluster id.

@@ -16,6 +16,7 @@ pub enum Code {
     ConsoleDisconnected,
     ConsoleFallback,
     ConsoleSeesOne,
+    DiskFilling,
     DiskNearlyFull,
     DiskSlow,
     EpochsDiffer,
@@ -31,6 +32,7 @@ pub enum Code {
     MemberReturning,
     MemberStopped,
     MemberSuspected,
+    NoRoomToRemove,
     NodeCrashes,
     NodeDrained,
     NodeRecovering,
@@ -57,6 +59,7 @@ pub enum Code {
     RingChangeStalled,
     RingFork,
     SeedUnreachable,
+    SettingIneffective,
     SettingsDiffer,
     SiblingsMany,
     SplitBrain,
@@ -146,12 +149,15 @@ impl Code {
             | Self::ConsoleDisconnected
             | Self::ConsoleFallback
             | Self::ConsoleSeesOne
+            | Self::DiskFilling
             | Self::FewCopies
+            | Self::NoRoomToRemove
             | Self::NodeWontJoin
             | Self::RedisDatabasesShared
             | Self::RedisUnsupported
             | Self::Reported
             | Self::SeedUnreachable
+            | Self::SettingIneffective
             | Self::UpgradeUnfinished
             | Self::VersionsMixed
             | Self::ZoneLossStops => return None,

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ringmaster_shared::{
     id::NodeId,
     member::{Lifecycle, MemberStatus},
+    settings,
 };
 
 use super::{
@@ -13,17 +14,6 @@ use super::{
     fix::{Connection, Fix, Machine, Operation, curl},
 };
 use crate::format::shell_word;
-
-const KEYRING_FLAG: &str = "--gossip-keyring-file=";
-/// The flags that a new node does not take over from the one that it replaces.
-const OWN_FLAGS: [&str; 6] = [
-    "--node-id",
-    "--port",
-    "--data-dir",
-    "--bind",
-    "--advertise",
-    "--join",
-];
 
 /// Ends the advice about a wrong clock.
 pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";
@@ -58,6 +48,11 @@ impl Case<'_> {
                 format!("{id} is in standby: do not start a second process, end the standby:");
             let start = self.run(Operation::Start(vec![id.clone()]));
             return Some(vec![Fix::Advice(advice), start]);
+        }
+        if self.restarting.contains(id) {
+            return Some(vec![Fix::Advice(format!(
+                "{id} is restarting: wait for it."
+            ))]);
         }
         if let Some(viewer) = self.isolated_viewer() {
             let viewer = &viewer.node.id;
@@ -158,8 +153,7 @@ impl Case<'_> {
         }
         flags.push("--data-dir=<an empty directory>".to_owned());
         let is_inherited = |flag: &String| {
-            let name = flag.trim_start_matches('\'').split('=').next();
-            !name.is_some_and(|name| OWN_FLAGS.contains(&name))
+            settings::of_flag(flag.trim_start_matches('\'')).is_none_or(|setting| !setting.is_own)
         };
         flags.extend(self.flags_of(lost).into_iter().filter(is_inherited));
         flags.extend((new != lost).then(|| "--join=manual".to_owned()));
@@ -238,20 +232,22 @@ impl Case<'_> {
         let zone = self.cluster.member(id).map(|m| &m.zone);
         let zone = zone.filter(|zone| *zone != "default");
         flags.extend(zone.map(|zone| shell_word(&format!("--zone={zone}"))));
-        // gossip flags are the same on all nodes, except for the path of the keyring
+        // other settings are the same on all nodes, except for paths, and for ports on one machine
         let others = self.cluster.nodes.keys();
         let mut others = others.filter_map(|id| Some(&self.last_status(id)?.node.start_flags[..]));
         let like = others.find(|flags| !flags.is_empty()).unwrap_or_default();
         if like.iter().any(|flag| flag.starts_with("--config=")) {
             flags.push("--config=<its config file>".to_owned());
         }
-        let gossip = like.iter().filter(|flag| flag.starts_with("--gossip-"));
-        flags.extend(gossip.map(|flag| {
-            if flag.starts_with(KEYRING_FLAG) {
-                format!("{KEYRING_FLAG}<its keyring>")
-            } else {
-                shell_word(flag)
-            }
+        flags.extend(like.iter().filter_map(|flag| {
+            let setting = settings::of_flag(flag).filter(|s| !s.is_own && s.key != "zone")?;
+            let placeholder = match setting.value_name {
+                "FILE" => "its file",
+                "DIR" => "its directory",
+                "PORT" if is_local(address) => "its port",
+                _ => return Some(shell_word(flag)),
+            };
+            Some(format!("--{}=<{placeholder}>", setting.flag()))
         }));
         flags
     }

@@ -159,7 +159,7 @@ pub(super) fn of_slow_requests(case: &Case, nodes: &[&NodeId]) -> Option<String>
                 client_name(&example.client),
                 count(alike),
                 count(all),
-                operation_name(example.operation),
+                operation_name(example),
                 count(example.took_ms),
                 cause(example),
             )

@@ -1,7 +1,7 @@
 //! A finding, and how a rule builds one. Its JSON is part of the released interface.
 
 use jiff::Timestamp;
-use ringmaster_shared::event::Severity;
+use ringmaster_shared::{event::Severity, id::NodeId};
 use serde::Serialize;
 
 use super::{
@@ -26,6 +26,9 @@ pub struct Finding {
     /// What to do, in order.
     pub fix: Vec<Fix>,
     pub since: Option<Timestamp>,
+    /// The nodes whose absence or return is all that it reports. A restart of all of them explains it.
+    #[serde(skip)]
+    pub absent: Vec<NodeId>,
 }
 
 impl Finding {
@@ -36,11 +39,28 @@ impl Finding {
         first.map_while(|command| command).collect()
     }
 
-    /// The severity of its mark on a screen. Too few copies are marked as a risk, although they fail no check: a
-    /// small cluster may be intended.
+    /// With the steps on the machine of `id` before those on other machines.
+    #[must_use]
+    pub fn with_machine_first(mut self, id: &NodeId) -> Self {
+        let is_own = |step: &Fix| matches!(step, Fix::OnMachine(machine, _) if machine.node == *id);
+        let first = self
+            .fix
+            .iter()
+            .position(|s| matches!(s, Fix::OnMachine(..)));
+        if let Some((first, own)) = first.zip(self.fix.iter().position(is_own)) {
+            let after = self.fix[own + 1..].iter();
+            let there = after.take_while(|s| matches!(s, Fix::Shell(_) | Fix::StillThere(_)));
+            let last = own + there.count();
+            self.fix[first..=last].rotate_left(own - first);
+        }
+        self
+    }
+
+    /// The severity of its mark on a screen. Too few copies and ineffective settings are marked as a risk, although
+    /// they fail no check: they may be intended.
     pub fn marked_as(&self) -> Severity {
         match self.code {
-            Code::FewCopies => Severity::Warning,
+            Code::FewCopies | Code::SettingIneffective => Severity::Warning,
             _ => self.severity,
         }
     }
@@ -66,6 +86,7 @@ impl Finding {
             evidence: Vec::new(),
             fix: Vec::new(),
             since: None,
+            absent: Vec::new(),
         }
     }
 
@@ -111,6 +132,11 @@ impl Finding {
 
     pub(super) fn shell(self, command: impl Into<String>) -> Self {
         self.step(Fix::shell(command))
+    }
+
+    pub(super) fn caused_by<'a>(mut self, absent: impl IntoIterator<Item = &'a NodeId>) -> Self {
+        self.absent.extend(absent.into_iter().cloned());
+        self
     }
 
     pub(super) fn since(mut self, since: impl Into<Option<Timestamp>>) -> Self {

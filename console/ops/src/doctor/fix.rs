@@ -104,6 +104,8 @@ pub enum Operation {
     RestartOutdated,
     FinishRestart,
     AbortRestart,
+    /// End the notice of an unfinished restart on these nodes.
+    DismissRestart(Vec<NodeId>),
     Start(Vec<NodeId>),
     Drain(NodeId),
     Resume(NodeId),
@@ -160,6 +162,7 @@ impl Operation {
             Self::RestartOutdated => "restart --rolling --outdated".to_owned(),
             Self::FinishRestart => "restart --finish".to_owned(),
             Self::AbortRestart => "restart --abort".to_owned(),
+            Self::DismissRestart(_) => "restart --dismiss".to_owned(),
             Self::Start(nodes) => format!("start {}", list(nodes)),
             Self::Drain(node) => format!("drain {node}"),
             Self::Resume(node) => format!("resume {node}"),

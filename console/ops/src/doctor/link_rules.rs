@@ -14,6 +14,7 @@ use super::{
     fix::{Fix, Operation},
 };
 use crate::{
+    failure::FailureCause,
     format,
     link::{EndpointView, LinkState, WS_TRY_TIMEOUT_MS, Way},
 };
@@ -57,6 +58,11 @@ fn sees_one(case: &Case, viewer: &StatusResponse) -> Finding {
         )
         .evidence(viewer.node.waiting_for.iter().map(|w| waiting_line(id, w)))
         .evidence(others().map(heard))
+        .caused_by(
+            others()
+                .filter(|id| case.answer_of(id).is_none())
+                .chain([id]),
+        )
         .advise("Connect to the other nodes, and start those that are down:")
         .step(case.run(Operation::OpenDashboard(addresses.collect())))
 }
@@ -86,6 +92,12 @@ fn fallback(case: &Case) -> Finding {
     let at = at.map_or("localhost:8081", String::as_str);
     let finding = Finding::warning(Code::ConsoleFallback, "No live feed: polling over REST")
         .evidence(link.endpoints.iter().map(endpoint_line))
+        .caused_by(
+            case.cluster
+                .status
+                .iter()
+                .map(|viewer| &viewer.value.node.id),
+        )
         .since(state_since(case));
     if link.has_met_feed_limit {
         return finding
@@ -112,10 +124,18 @@ fn disconnected(case: &Case) -> Finding {
     let endpoints = &case.link.endpoints;
     let first = endpoints.first().map_or("localhost:8081", |e| &e.address);
     let mut fix = vec![case.curl_status(first)];
-    let (title, known) = if endpoints.iter().any(|e| e.refuses_token) {
-        fix = vec![Fix::advice(ADD_THE_TOKEN)];
-        let known = "A node that refuses the token runs: do not start it again.";
-        ("No node accepts the token of this console", known)
+    let (title, known) = if let Some((title, advice)) = case.link.access_problem() {
+        fix = vec![Fix::advice(advice)];
+        if endpoints
+            .iter()
+            .any(|e| e.failure == Some(FailureCause::Token))
+        {
+            fix.push(Fix::advice(ADD_THE_TOKEN));
+        }
+        (
+            title,
+            "A node that refuses this console runs: do not start it again.",
+        )
     } else if !case.link.cluster_ids.others.is_empty() {
         fix.push(Fix::advice("Start the nodes of this cluster:"));
         fix.extend(case.members().map(|m| case.start_command(&m.node_id)));
@@ -150,6 +170,7 @@ fn disconnected(case: &Case) -> Finding {
         ))
         .evidence(endpoints.iter().map(endpoint_line))
         .steps(fix)
+        .caused_by(case.ring_members())
         .since(state_since(case))
 }
 

@@ -75,6 +75,19 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     }
     let waiting = status.node.waiting_for.as_deref();
     let waiting = waiting.unwrap_or("a reachable seed").trim_end_matches('.');
+    if let Some(code) = join_refusal(status) {
+        let finding = Finding::info(
+            Code::NodeWontJoin,
+            format!("{id} is refused by its seed: {code}"),
+        )
+        .explain("It keeps asking, and serves no requests until the cause is removed.")
+        .evidence([format!("waiting for: {waiting}")])
+        .advise(match code {
+            "TOO_OLD" => "Upgrade it to the version of the cluster.",
+            _ => "Look up the code under Node does not join in the runbook.",
+        });
+        return Some(finding.since(status.node.start_time));
+    }
     let finding = Finding::info(Code::NodeWontJoin, format!("{id} cannot join the cluster"))
         .explain(
             "It keeps trying its seeds, and joins as soon as one of them answers. Until then it \
@@ -92,9 +105,14 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         } else {
             let advice = "Or stop it (Ctrl+C) and start it with that seed:";
             vec![Fix::advice(advice), case.start_command(id)]
-        })
-        .advise("If a seed refuses it, look up the code under Node does not join in the runbook.");
-    Some(finding.since(status.node.start_time))
+        });
+    Some(finding.caused_by([id]).since(status.node.start_time))
+}
+
+/// The code with which a seed refuses a joining node.
+pub(super) fn join_refusal(status: &StatusResponse) -> Option<&str> {
+    let waiting_for = status.node.waiting_for.as_deref();
+    messages::join_refusal(waiting_for.filter(|_| status.node.lifecycle == Lifecycle::Joining)?)
 }
 
 fn members_down(case: &Case, found: &mut Vec<Finding>) {
@@ -108,10 +126,14 @@ fn members_down(case: &Case, found: &mut Vec<Finding>) {
         "quorum holds"
     };
     let is_quorum_lost = has_code(found, Code::QuorumLost);
+    let zones = case.cluster.zones_down();
+    let zones_down = zones.iter().filter(|_| !is_quorum_lost);
+    found.extend(zones_down.map(|(zone, ids)| zone_down(case, zone, ids, quorum)));
     let has_other_finding = |id: &NodeId| {
         // gossip lists a member in standby as stopped
         lifecycle_of(case, id) == Some(Lifecycle::Standby)
             || (is_quorum_lost && case.is_in_ring(id))
+            || zones.iter().any(|(_, ids)| ids.contains(&id))
             || case.is_unstable(id)
             || case.is_cut_off(id)
     };
@@ -124,9 +146,25 @@ fn members_down(case: &Case, found: &mut Vec<Finding>) {
             } else {
                 member_down(case, m, quorum)
             };
-            found.push(finding.since(m.status_since));
+            found.push(finding.caused_by([&m.node_id]).since(m.status_since));
         }
     }
+}
+
+/// One cause has stopped all its nodes, and their disks are probably intact. So it offers no removal.
+fn zone_down(case: &Case, zone: &str, ids: &[&NodeId], quorum: &str) -> Finding {
+    let members = ids.iter().filter_map(|id| case.cluster.member(id));
+    let how = "Check its power and network first. If its machines run, start the nodes:";
+    Finding::warning(Code::MemberDead, format!("Zone {zone} is down; {quorum}"))
+        .explain(format!(
+            "All its {} nodes are dead. The writes that they miss are kept as hints, and they catch \
+             up when the zone returns.",
+            ids.len()
+        ))
+        .evidence([format!("dead: {}", format::names(ids))])
+        .steps(case.start_advice(how, ids.iter().copied()))
+        .caused_by(ids.iter().copied())
+        .since(members.map(|member| member.status_since).max())
 }
 
 fn is_service(case: &Case, id: &NodeId) -> bool {
@@ -237,7 +275,7 @@ fn dead(case: &Case, m: &MemberInfo, title: String) -> Finding {
         .steps(case.start_advice(start_again(case, id), [id]));
     match case.hung_process(id) {
         Some(pid) if case.container_of(id).is_none() => finding.explain(format!(
-            "No connection to it is refused, so its machine is unreachable, or its process {pid} \
+            "Connections time out, so its machine is unreachable, or its process {pid} \
              exists and hangs: paused, swapping, or waiting for its disk. The writes that it \
              misses are kept as hints."
         )),
@@ -284,6 +322,7 @@ fn standby(case: &Case, found: &mut Vec<Finding>) {
             let what = node.waiting_for.as_deref();
             waiting_line(id, what.unwrap_or("the order to start"))
         }))
+        .caused_by(ids.iter().copied())
         .step(case.run(Operation::Start(ids.into_iter().cloned().collect())));
     found.push(finding.since(since));
 }
@@ -323,7 +362,8 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
         .step(case.curl_status(&node.address))
         .advise("If it stays, open its port for this machine, or correct its --advertise.")
     };
-    Some(finding.evidence([format!("{}: {}", node.address, error.message)]))
+    let finding = finding.evidence([format!("{}: {}", node.address, error.message)]);
+    Some(finding.caused_by([id]))
 }
 
 /// A node that an operator has drained.

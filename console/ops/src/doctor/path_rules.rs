@@ -286,7 +286,13 @@ fn recent_failure(case: &Case) -> Option<Finding> {
         let paths = stopped_paths(status).filter(|path| runs(&path.node_id) && is_news(path));
         paths.map(move |path| CutPath::new(from, path))
     });
-    let failed: Vec<CutPath> = failed.collect();
+    // the paths of a new process take a moment in both directions
+    let is_restart = |cut: &CutPath| {
+        [&cut.from, &cut.to]
+            .iter()
+            .any(|id| case.restarting.contains(id))
+    };
+    let failed: Vec<CutPath> = failed.filter(|cut| !is_restart(cut)).collect();
     let first = failed.first()?;
     // they may have ended, so the title does not blame the network
     let targets = Vec::from_iter(failed.iter().map(|cut| &cut.to).collect::<BTreeSet<_>>());

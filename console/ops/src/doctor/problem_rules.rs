@@ -1,12 +1,18 @@
-//! Problems that no other rule covers: failed jobs of any node, and what else the connected node reports.
+//! Problems that no other rule covers: failed jobs and ineffective settings of any node, and what else the connected node reports.
 
-use ringmaster_shared::api::health::{Problem, ProblemCode};
+use std::collections::BTreeMap;
+
+use ringmaster_shared::{
+    api::health::{Problem, ProblemCode},
+    id::NodeId,
+};
 
 use super::{
     case::Case,
     code::Code,
     finding::{Finding, has_code},
 };
+use crate::format;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     for (id, problem) in case.reporting(ProblemCode::JobFailed) {
@@ -17,6 +23,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             ));
         found.push(finding.since(problem.since));
     }
+    found.extend(ineffective_settings(case));
     let Some(status) = &case.cluster.status else {
         return;
     };
@@ -32,8 +39,30 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             .explain(explanation)
             .step(case.curl(&["-s"], &target))
             .advise("Look up the code in the API reference of that node's release.");
-        found.push(finding.since(problem.since));
+        found.push(finding.caused_by(&problem.subject).since(problem.since));
     }
+}
+
+/// One finding for each warning, with the nodes that report it.
+fn ineffective_settings(case: &Case) -> Vec<Finding> {
+    let mut nodes: BTreeMap<&String, Vec<&NodeId>> = BTreeMap::new();
+    for (id, status) in case.answering() {
+        for warning in &status.node.setting_warnings {
+            nodes.entry(warning).or_default().push(id);
+        }
+    }
+    let finding = |(warning, ids): (&String, Vec<&NodeId>)| {
+        let (what, advice) = warning
+            .split_once("; ")
+            .unwrap_or((warning, "correct the setting"));
+        Finding::info(
+            Code::SettingIneffective,
+            format!("{}: {what}", format::names(&ids)),
+        )
+        .explain("The node starts with this setting, but it probably does not do what was meant.")
+        .advise(format!("{}.", format::capitalised(advice)))
+    };
+    nodes.into_iter().map(finding).collect()
 }
 
 fn is_covered(found: &[Finding], problem: &Problem) -> bool {

@@ -1,28 +1,9 @@
-//! A restart in progress: the common cause of many findings about its nodes.
+//! A restart in progress. It explains the absence of the nodes that it works on, and nothing else.
 
-use ringmaster_shared::{api::procedure::ProcedureKind, event::Severity};
+use ringmaster_shared::{api::procedure::ProcedureKind, event::Severity, id::NodeId};
 
 use super::{case::Case, code::Code, finding::Finding, fix::Operation};
 use crate::{cluster::restart::LEASE_SECONDS, format};
-
-/// Findings about nodes that are down or have just started.
-const CAUSED_BY_RESTART: [Code; 15] = [
-    Code::ConsoleFallback,
-    Code::ConsoleSeesOne,
-    Code::EpochsDiffer,
-    Code::InconsistentViews,
-    Code::MemberDead,
-    Code::MemberReturning,
-    Code::MemberStopped,
-    Code::MemberSuspected,
-    Code::NodeStandby,
-    Code::NodeUnreachable,
-    Code::NodeWontJoin,
-    Code::Reported,
-    Code::SettingsDiffer,
-    Code::SplitBrain,
-    Code::ViewsConverging,
-];
 
 /// Runs last, because it removes the findings that the restart causes.
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
@@ -31,18 +12,15 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     };
     let procedure = &running.procedure;
     let is_clean = procedure.kind == ProcedureKind::CleanRestart;
-    found.retain(|finding| match finding.code {
-        Code::ConsoleDisconnected | Code::QuorumLost => !is_clean,
-        // requests to a process that is being replaced fail, too
-        Code::PathCut => !case.cuts.is_empty(),
-        code => !CAUSED_BY_RESTART.contains(&code),
-    });
+    let is_restarting = |id: &NodeId| case.restarting.contains(id);
+    found.retain(|f| f.absent.is_empty() || !f.absent.iter().all(is_restarting));
     let (severity, effect) = if is_clean {
         let effect = "All nodes stop and start again. Reads and writes are refused until a quorum \
                       is back.";
         (Severity::Warning, effect)
     } else {
-        let effect = "One node restarts after the other; the others serve.";
+        let effect =
+            "One node restarts after the other, each only while the others keep every quorum.";
         (Severity::Info, effect)
     };
     let (kind, nodes) = (procedure.kind.title(), format::names(&procedure.nodes));
@@ -56,7 +34,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     let finding = Finding::new(severity, Code::RestartUnderWay, title)
         .explain(format!(
             "{effect} Its console renews a lease on every node. If that console is gone, the \
-             restart ends by itself within {LEASE_SECONDS} s, and every node serves."
+             restart ends within {LEASE_SECONDS} s, and nodes in standby start."
         ))
         .evidence([format!("step: {}", procedure.title)])
         .evidence([format!("nodes in starting order: {nodes}")]);

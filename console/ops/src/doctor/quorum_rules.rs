@@ -82,7 +82,9 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
         .brief(what_to_start(case, missing))
         .evidence(missing.iter().map(|id| describe_missing(case, id)))
         .evidence(case.cuts.first().map(CutPath::sentence))
-        .steps(fix);
+        .steps(fix)
+        // only a restart of all nodes means to stop requests
+        .caused_by(case.ring_members());
     // the latest of them made the difference
     Some(finding.since(members().map(|m| m.status_since).max()))
 }

@@ -24,9 +24,9 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     }
     let mut changes = case.events(EventCode::RingChangeStarted);
     let title = if changes.next().is_some_and(|change| change.time >= since) {
-        format!("{id} has joined and catches up")
+        format!("{id} has joined and is catching up")
     } else {
-        format!("{id} is back and catches up")
+        format!("{id} is back and catching up")
     };
     let finding = Finding::info(Code::MemberReturning, title)
         .explain(
@@ -34,7 +34,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
              as soon as their requests reach it.",
         )
         .advise("Wait: this takes seconds.");
-    found.push(finding.since(since));
+    found.push(finding.caused_by([id]).since(since));
 }
 
 fn is_catching_up(case: &Case, id: &NodeId) -> bool {

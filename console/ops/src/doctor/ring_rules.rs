@@ -30,7 +30,8 @@ const STEP_MAX_MS: u64 = 300_000;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(acceptor_state_lost(case));
-    found.extend(stalled(case).or_else(|| under_way(case)));
+    let change = waits_for_space(case).or_else(|| stalled(case));
+    found.extend(change.or_else(|| under_way(case)));
     fork(case, found);
     found.extend(candidates_wait(case));
     // the nodes of another cluster may be the missing ones, and new nodes could join the wrong one
@@ -38,6 +39,39 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         found.extend(few_copies(case));
     }
     found.extend(loss_of_a_zone(case));
+}
+
+/// A change whose receivers have paused their copies.
+fn waits_for_space(case: &Case) -> Option<Finding> {
+    let change = change::transition(case.cluster)?;
+    let full = case.answering().filter_map(|(id, status)| {
+        let copy = status
+            .replication
+            .copying
+            .filter(|c| c.copied < c.partitions)?;
+        (status.storage.transfer_room_bytes == Some(0)).then_some((id, copy))
+    });
+    let full: Vec<_> = full.collect();
+    let (first, _) = full.first()?;
+    let title = format!("A ring change waits for disk space on {}", names_of(&full));
+    let finding = Finding::warning(Code::RingChangeStalled, title)
+        .explain(
+            "More data would make these nodes refuse writes, so they have paused their copies.",
+        )
+        .evidence([words(&seen(change))])
+        .evidence(full.iter().map(|(id, copy)| copied_line(case, id, copy)))
+        .step(case.on_machine(
+            first,
+            ", free some space; the ring change resumes automatically:",
+        ))
+        .step(case.disk_command(first))
+        .advise("Or cancel it; the ring stays as it was (shows the plan first):");
+    Some(finding.step(case.run(Operation::CancelChange)))
+}
+
+fn copied_line(case: &Case, id: &NodeId, copy: &CopyProgress) -> String {
+    let (copied, all, took) = (copy.copied, copy.partitions, case.age_of(copy.since));
+    format!("{id} has copied {copied} of {all} partitions in {took}")
 }
 
 /// A change in progress that waits for members, or one that cannot begin.
@@ -64,19 +98,11 @@ fn stalled(case: &Case) -> Option<Finding> {
     let finding = Finding::warning(Code::RingChangeStalled, title)
         .explain(
             "Each step waits until a quorum of every partition's replicas has confirmed it, so \
-             that no write is lost between two epochs. Reads and writes continue as before.",
+             that no write is lost between two epochs. Until then, writes need a quorum of the old and of the new replicas.",
         )
         .evidence(events.iter().map(|e| e.message.clone()))
         .evidence(case.answering().filter_map(|(id, status)| {
-            let CopyProgress {
-                copied,
-                partitions,
-                since,
-            } = status.replication.copying?;
-            let took = case.age_of(since);
-            Some(format!(
-                "{id} has copied {copied} of {partitions} partitions in {took}"
-            ))
+            Some(copied_line(case, id, &status.replication.copying?))
         }));
     fix.extend(case.way_out(down));
     Some(finding.steps(fix).since(since))
@@ -97,9 +123,8 @@ fn overdue(case: &Case) -> Option<Timestamp> {
 fn under_way(case: &Case) -> Option<Finding> {
     let change = change::transition(case.cluster)?;
     let title = format!("A ring change is under way: {}", words(&seen(change)));
-    let finding = Finding::info(Code::RingChange, title).explain(
-        "Partitions are copied to their new replicas. Reads and writes continue as before.",
-    );
+    let finding = Finding::info(Code::RingChange, title)
+        .explain("Partitions are copied to their new replicas. That interrupts no request.");
     Some(finding.advise("Wait; Overview (1) shows the progress."))
 }
 

@@ -1,5 +1,7 @@
 //! The data of the nodes: full, slow and broken disks, blocked recovery, siblings.
 
+use std::{collections::BTreeSet, time::Duration};
+
 use ringmaster_shared::{
     api::health::StorageStatus,
     event::{Event, EventCode},
@@ -19,6 +21,8 @@ use crate::{cluster::median, format};
 
 /// Free disk space of a node below which there is a finding.
 const DISK_FREE_LOW_BYTES: u64 = 1_000_000_000;
+/// A disk that fills up within this time has a finding.
+const FULL_SOON: Duration = Duration::from_secs(24 * 3600);
 /// A sync of the commit log that takes longer is noticed by clients.
 const SYNC_SLOW_US: u32 = 100_000;
 
@@ -30,6 +34,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(case.answering().filter_map(|(id, _)| slow_disk(case, id)));
     blocked_recovery(case, found);
     found.extend(siblings(case));
+    found.extend(no_room_to_remove(case));
 }
 
 /// The most severe finding about one node's disk.
@@ -41,7 +46,51 @@ fn disk(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
         return Some(full(case, id, storage));
     }
     let free = storage.disk_free_bytes?;
-    (free < DISK_FREE_LOW_BYTES).then(|| nearly_full(case, id, storage, free))
+    let left = storage.full_in_seconds.map(Duration::from_secs);
+    let left = left.filter(|left| *left < FULL_SOON).map(format::age);
+    let filling = left.map(|left| {
+        format!("{id} will refuse writes in about {left}, if its disk keeps filling up")
+    });
+    let finding = if free < DISK_FREE_LOW_BYTES {
+        let title = format!("Only {} free on the disk of {id}", format::bytes(free));
+        Finding::warning(Code::DiskNearlyFull, title).evidence(filling)
+    } else {
+        Finding::info(Code::DiskFilling, filling?)
+    };
+    Some(with_advice_on_space(case, id, storage, finding))
+}
+
+/// A member whose data the others could not take over. An estimate: only a plan places the partitions.
+fn no_room_to_remove(case: &Case) -> Option<Finding> {
+    let ring = case.cluster.topology.as_ref()?;
+    let copies = usize::from(ring.replication_factor);
+    if ring.transition.is_some() || ring.members.len() <= copies {
+        return None;
+    }
+    let zones: BTreeSet<&String> = ring.members.iter().map(|m| &m.zone).collect();
+    let (id, receiver, missing) = ring.members.iter().find_map(|gone| {
+        // with a zone for each copy, the data stays in its zone
+        let stays = zones.len() == copies
+            && ring
+                .members
+                .iter()
+                .any(|m| m != gone && m.zone == gone.zone);
+        let others = ring
+            .members
+            .iter()
+            .filter(|m| *m != gone && (!stays || m.zone == gone.zone));
+        let share =
+            case.cluster.member(&gone.id)?.load.bytes_on_disk / others.clone().count() as u64;
+        others.into_iter().find_map(|other| {
+            let room = case.answer_of(&other.id)?.storage.transfer_room_bytes?;
+            (room < share).then(|| (&gone.id, &other.id, share - room))
+        })
+    })?;
+    let title = format!("{id} could not be removed: the others lack the disk space");
+    let finding = Finding::info(Code::NoRoomToRemove, title)
+        .explain("If it fails for good, only a new node can restore the copies of its keys.")
+        .evidence([format!("{receiver} lacks about {}", format::bytes(missing))]);
+    Some(finding.advise("Add disk space or a node."))
 }
 
 fn broken(case: &Case, id: &NodeId, event: &Event) -> Finding {
@@ -94,10 +143,14 @@ fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
         .since(events.find(|e| e.reporter == *id).map(|e| e.time))
 }
 
-fn nearly_full(case: &Case, id: &NodeId, storage: &StorageStatus, free: u64) -> Finding {
+fn with_advice_on_space(
+    case: &Case,
+    id: &NodeId,
+    storage: &StorageStatus,
+    finding: Finding,
+) -> Finding {
     let used = format::bytes(storage.bytes_on_disk);
-    let title = format!("Only {} free on the disk of {id}", format::bytes(free));
-    Finding::warning(Code::DiskNearlyFull, title)
+    finding
         .explain(
             "Before the disk is full the node stops taking writes, so that it can still start and \
              compact. Deleted keys take space until every replica has confirmed the deletion.",

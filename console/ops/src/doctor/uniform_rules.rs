@@ -137,7 +137,7 @@ fn settings(case: &Case, differences: &BTreeMap<&str, Values>) -> Option<Finding
         let each = each.map(|(value, ids)| format!("{value} on {}", names(ids)));
         format!("{name} is {}", each.collect::<Vec<_>>().join("; "))
     });
-    let finding = Finding::warning(Code::SettingsDiffer, title)
+    let finding = Finding::new(case.severity_of_difference(), Code::SettingsDiffer, title)
         .explain(
             "These settings must be equal on all nodes. Otherwise the result of a request depends \
              on the node that gets it, or one node's timeouts apply to all.",

@@ -67,8 +67,9 @@ impl Finding {
     /// The check that it fails; `None` for a mere hint.
     pub fn check(&self) -> Option<Check> {
         let is_hint = self.severity == Severity::Info;
-        // a dead node is a hint only outside the ring
-        if self.code.is_about_this_console() || (is_hint && self.code == Code::MemberDead) {
+        // a dead node outside the ring, and a restart that was cancelled on purpose
+        let is_note = is_hint && matches!(self.code, Code::MemberDead | Code::RestartUnfinished);
+        if self.code.is_about_this_console() || is_note {
             return None;
         }
         let other = || (!is_hint).then_some(Check::NoOtherProblem);

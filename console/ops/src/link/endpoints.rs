@@ -21,7 +21,7 @@ struct Entry {
     rest: Way,
     rest_at_ms: u64,
     error: Option<String>,
-    refuses_token: bool,
+    failure: Option<FailureCause>,
 }
 
 impl Entry {
@@ -33,7 +33,7 @@ impl Entry {
             rest: Way::Untried,
             rest_at_ms: 0,
             error: None,
-            refuses_token: false,
+            failure: None,
         }
     }
 }
@@ -126,7 +126,7 @@ impl Endpoints {
     pub(super) fn ws_answers(&mut self, address: &str) {
         self.change(address, |e| {
             e.ws = Way::Up;
-            e.refuses_token = false;
+            e.failure = None;
             e.error = None;
         });
     }
@@ -142,14 +142,14 @@ impl Endpoints {
         self.change(address, |e| {
             e.rest = Way::Up;
             e.rest_at_ms = now_ms;
-            e.refuses_token = false;
+            e.failure = None;
         });
     }
 
     pub(super) fn rest_down(&mut self, address: &str, reason: &str, cause: FailureCause) {
         self.change(address, |e| {
             e.rest = Way::Down;
-            e.refuses_token = cause == FailureCause::Token;
+            e.failure = Some(cause);
             e.error = Some(format!("REST: {reason}"));
         });
     }
@@ -190,7 +190,7 @@ impl Endpoints {
                 ws: ws(e),
                 rest: e.rest,
                 last_error: e.error.clone(),
-                refuses_token: e.refuses_token,
+                failure: e.failure,
             })
             .collect()
     }
@@ -235,9 +235,9 @@ mod tests {
         let mut e = Endpoints::new(&list(&["a:1"]));
         e.rest_down("a:1", "unknown token", FailureCause::Token);
         e.ws_down("a:1", "closed");
-        assert!(e.all[0].refuses_token);
+        assert_eq!(e.all[0].failure, Some(FailureCause::Token));
         e.rest_up("a:1", 5);
-        assert!(!e.all[0].refuses_token);
+        assert_ne!(e.all[0].failure, Some(FailureCause::Token));
     }
 
     #[test]

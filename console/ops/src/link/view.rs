@@ -2,6 +2,7 @@
 use ringmaster_client::admin::Access;
 
 use super::ClusterIds;
+use crate::failure::FailureCause;
 
 /// Why a console that shows a bundle sends no request.
 pub const IS_FILE: &str = "refused: this is a file, without a connection to the cluster";
@@ -46,7 +47,8 @@ pub struct EndpointView {
     pub ws: Way,
     pub rest: Way,
     pub last_error: Option<String>,
-    pub refuses_token: bool,
+    /// Why its last request failed.
+    pub failure: Option<FailureCause>,
 }
 
 impl LinkView {
@@ -79,6 +81,12 @@ impl LinkView {
             Some(endpoint) => Ok(endpoint.clone()),
             None => Err("no endpoint has answered yet; retrying"),
         }
+    }
+
+    /// What is wrong and what to do, if a node runs, but this console lacks the token or the CA.
+    pub fn access_problem(&self) -> Option<(&'static str, &'static str)> {
+        let mut endpoints = self.endpoints.iter();
+        endpoints.find_map(|endpoint| endpoint.failure?.of_access())
     }
 
     /// Whether the operator named no endpoints.

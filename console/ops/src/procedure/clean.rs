@@ -9,13 +9,13 @@ pub mod gates;
 use std::collections::BTreeMap;
 
 use ringmaster_shared::{
-    api::ring::ClusterResponse,
+    api::health::StatusResponse,
     id::{ClusterId, Epoch, NodeId},
     member::Lifecycle,
 };
 
 use super::{Gate, Refusal, lease::LEASE_SECONDS, not_serving, preflight};
-use crate::snapshot::{Snapshot, Target};
+use crate::{change::transition, cluster::Cluster, snapshot::Target};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -73,11 +73,11 @@ impl Plan {
 
 /// Makes the plan, or returns why there is none. `own` is the ID of the procedure if it took over from
 /// another console: the nodes may then be in any state between serving and standby.
-pub fn plan(snapshot: &Snapshot, own: Option<&str>) -> Result<Plan, Refusal> {
-    preflight(snapshot, own)?;
-    let missing: Vec<String> = snapshot
-        .members()
-        .filter_map(|(t, v)| v.err().map(|why| format!("{} ({why})", t.id)))
+pub fn plan(cluster: &Cluster, own: Option<&str>) -> Result<Plan, Refusal> {
+    preflight(cluster, own)?;
+    let roster = cluster.roster().into_iter();
+    let missing: Vec<String> = roster
+        .filter_map(|(t, own)| own.err().map(|why| format!("{} ({why})", t.id)))
         .collect();
     if !missing.is_empty() {
         return Err(Refusal(format!(
@@ -85,56 +85,53 @@ pub fn plan(snapshot: &Snapshot, own: Option<&str>) -> Result<Plan, Refusal> {
             missing.join(", ")
         )));
     }
-    let views: Vec<(&Target, &ClusterResponse)> = snapshot.answering().collect();
-    let ids = views.iter().map(|(_, v)| &v.status.cluster.cluster_id);
-    let Some(cluster_id) = ids
-        .into_iter()
-        .find(|id| ClusterId::new(id.as_str()).is_ok())
-    else {
-        return Err(Refusal(snapshot.no_cluster_message()));
+    let statuses: Vec<&StatusResponse> = cluster.statuses().collect();
+    let mut ids = statuses.iter().map(|status| &status.cluster.cluster_id);
+    let Some(cluster_id) = ids.find(|id| ClusterId::new(id.as_str()).is_ok()) else {
+        return Err(Refusal(cluster.no_cluster_message()));
     };
-    for (target, view) in &views {
-        let id = &target.id;
-        if view.status.cluster.cluster_id != *cluster_id {
+    if transition(cluster).is_some() {
+        let why = "a ring change is under way; wait until it is done";
+        return Err(Refusal(why.to_owned()));
+    }
+    for status in &statuses {
+        let id = &status.node.id;
+        if status.cluster.cluster_id != *cluster_id {
             return Err(Refusal(format!("{id} does not belong to a cluster yet")));
         }
-        if view.ring.transition.is_some() {
-            return Err(Refusal(format!(
-                "{id} is in the middle of a ring change; wait until it is done"
-            )));
-        }
-        let unready = not_serving(id, &view.status).filter(|_| own.is_none());
+        let unready = not_serving(id, status).filter(|_| own.is_none());
         if let Some(why) = unready.as_ref().and_then(Gate::why) {
             return Err(Refusal(why.to_owned()));
         }
     }
-    let strangers = outside(&views);
+    let strangers = outside(cluster, &statuses);
     if !strangers.is_empty() {
         return Err(Refusal(format!(
             "a clean restart needs every node down at the same time, but can only stop members of the ring: {}",
             strangers.join("; ")
         )));
     }
-    let epoch = views.iter().map(|(_, v)| v.ring.epoch).max().unwrap_or(0);
-    // `views` is sorted by ID, so of several with the newest ring the lowest ID bootstraps
-    let bootstrap = views.iter().position(|(_, v)| v.ring.epoch == epoch);
-    let mut order = snapshot.targets.clone();
+    let epochs = || statuses.iter().map(|status| status.cluster.ring_epoch);
+    let epoch = epochs().max().unwrap_or(0);
+    // `statuses` is sorted by ID, so of several with the newest ring the lowest ID bootstraps
+    let bootstrap = epochs().position(|own| own == epoch);
+    let mut order = cluster.targets();
     order[..=bootstrap.unwrap_or(0)].rotate_right(1);
     Ok(Plan {
         cluster_id: cluster_id.clone(),
         order,
         epoch,
-        notes: notes(&views),
+        notes: notes(&statuses),
     })
 }
 
 /// Reachable nodes outside the ring, and what to do about each. If one kept running, it would spread the
 /// old gossip state to the restarted members.
-fn outside(views: &[(&Target, &ClusterResponse)]) -> Vec<String> {
+fn outside(cluster: &Cluster, members: &[&StatusResponse]) -> Vec<String> {
     let mut outside = BTreeMap::new();
-    for (_, view) in views {
-        for (id, member) in &view.members.cluster_members {
-            let in_ring = views.iter().any(|(t, _)| &t.id == id);
+    for list in cluster.member_lists() {
+        for (id, member) in &list.cluster_members {
+            let in_ring = members.iter().any(|own| own.node.id == *id);
             if member.status.is_reachable() && !in_ring {
                 outside.insert(id, member.lifecycle);
             }
@@ -153,19 +150,19 @@ fn outside(views: &[(&Target, &ClusterResponse)]) -> Vec<String> {
     outside.into_iter().map(says).collect()
 }
 
-fn notes(views: &[(&Target, &ClusterResponse)]) -> Vec<String> {
+fn notes(statuses: &[&StatusResponse]) -> Vec<String> {
     let mut notes = Vec::new();
-    let digest = |v: &ClusterResponse| v.members.membership_digest.clone();
-    if views.windows(2).any(|w| digest(w[0].1) != digest(w[1].1)) {
+    let mut pairs = statuses.windows(2).map(|w| (&w[0].cluster, &w[1].cluster));
+    if pairs
+        .clone()
+        .any(|(a, b)| a.membership_digest != b.membership_digest)
+    {
         notes.push(
             "the members disagree about which nodes are alive; the clean restart resolves that"
                 .into(),
         );
     }
-    if views
-        .windows(2)
-        .any(|w| w[0].1.ring.epoch != w[1].1.ring.epoch)
-    {
+    if pairs.any(|(a, b)| a.ring_epoch != b.ring_epoch) {
         notes.push("not all members know the newest ring yet; they will learn it".into());
     }
     notes
@@ -173,10 +170,15 @@ fn notes(views: &[(&Target, &ClusterResponse)]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::member::MemberStatus;
+    use ringmaster_shared::{api::ring::ClusterResponse, member::MemberStatus};
 
     use super::*;
-    use crate::fixture::procedure::{CLUSTER, cut, heard, id, members, snapshot};
+    use crate::fixture::procedure::{CLUSTER, cut, heard, id, members, no_answer, snapshot};
+    use crate::snapshot::Snapshot;
+
+    fn plan(snapshot: &Snapshot, own: Option<&str>) -> Result<Plan, Refusal> {
+        super::plan(&snapshot.cluster(), own)
+    }
 
     #[test]
     fn the_newest_ring_bootstraps_then_the_lowest_id() {
@@ -216,7 +218,7 @@ mod tests {
         assert!(why.contains("z:1 (z)"), "{why}");
 
         let mut missing = snapshot(&["a", "b"], &[5, 5]);
-        missing.answers[1].view = Err("b:1 does not answer: connection refused".into());
+        missing.answers[1].view = Err(no_answer());
         let why = plan(&missing, None).expect_err("refused").0;
         assert!(why.contains("no answer from b ("), "{why}");
 
@@ -232,13 +234,14 @@ mod tests {
             ),
             (
                 |v| {
+                    v.ring.epoch += 1;
                     v.ring.transition = Some(ringmaster_shared::api::ring::TransitionInfo {
                         kind: ringmaster_shared::topology::ChangeKind::Join,
                         step: ringmaster_shared::topology::Step::Filling,
                         joining: vec![],
                         leaving: vec![],
                         moving: 1,
-                        target: vec![],
+                        target: v.ring.table.clone(),
                     });
                 },
                 "ring change",

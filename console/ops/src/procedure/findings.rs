@@ -2,12 +2,12 @@
 //! holds them up, too, if it fails one of the [checks](NEEDED) that they need. Pure.
 
 use crate::{
+    cluster::Cluster,
     diagnosis::findings,
     doctor::{
         Finding,
         code::{Check, Code},
     },
-    snapshot::Snapshot,
 };
 
 /// The checks that must pass before a node restarts. What fails the others is cured by a restart, or does
@@ -20,8 +20,8 @@ const NEEDED: [Check; 4] = [
 ];
 
 /// The most urgent finding that forbids restarts.
-pub fn obstacle(snapshot: &Snapshot) -> Option<Finding> {
-    findings(snapshot).into_iter().find(is_obstacle)
+pub fn obstacle(cluster: &Cluster) -> Option<Finding> {
+    findings(cluster).into_iter().find(is_obstacle)
 }
 
 fn is_obstacle(finding: &Finding) -> bool {
@@ -41,8 +41,8 @@ mod tests {
         for view in snapshot.answers[1..].iter_mut().flat_map(|a| &mut a.view) {
             view.status.storage.read_only = true;
         }
-        let found = findings(&snapshot);
+        let found = findings(&snapshot.cluster());
         assert!(found.iter().any(|f| f.code == Code::WriteQuorumLost));
-        assert_eq!(obstacle(&snapshot), None);
+        assert_eq!(obstacle(&snapshot.cluster()), None);
     }
 }

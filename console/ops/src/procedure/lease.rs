@@ -12,9 +12,9 @@ use std::{
 };
 
 use futures_util::future::{AbortHandle, Abortable, BoxFuture, abortable, join_all};
-use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_client::{Client, Error as ClientError, admin::Node};
 use ringmaster_shared::{
-    api::procedure::{LeaseAction, LeaseOrder, LeaseResponse, Procedure},
+    api::procedure::{CANCELLED, LeaseAction, LeaseOrder, LeaseResponse, Procedure, ProcedureKind},
     error::ErrorCode,
     id::NodeId,
 };
@@ -175,6 +175,11 @@ impl Lease {
         self.holder.lock().granted.get(node) != Some(&true)
     }
 
+    /// With the end of the lease, the nodes learn that the operator has cancelled the procedure.
+    pub fn mark_cancelled(&self) {
+        CANCELLED.clone_into(&mut self.holder.lock().procedure.title);
+    }
+
     /// `is_done`: the procedure was carried out. Otherwise the nodes learn how far a rolling restart came, so that
     /// the doctor can propose to continue it.
     pub async fn end(self, is_done: bool) {
@@ -266,11 +271,31 @@ impl Holder {
     }
 }
 
+/// Has a node forget its expired lease. The end of an unknown procedure does that, and leaves a held lease alone.
+pub async fn forget_last(node: Node<'_>) -> Result<(), ClientError> {
+    let procedure = Procedure {
+        id: "dismissal".to_owned(),
+        kind: ProcedureKind::RollingRestart,
+        operator: operator(),
+        step: 0,
+        title: "dismiss".to_owned(),
+        nodes: Vec::new(),
+    };
+    let order = LeaseOrder {
+        action: LeaseAction::End,
+        procedure,
+        lease_seconds: LEASE_SECONDS,
+        replaces: None,
+    };
+    node.lease(&order).await.map(drop)
+}
+
 /// `user@host` of this process, shown to other operators.
 pub fn operator() -> String {
     let variable = |name: &str| std::env::var(name).ok().filter(|user| !user.is_empty());
     let user = variable("USER").or_else(|| variable("LOGNAME"));
-    let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
+    let user = user.or_else(|| uzers::get_current_username()?.into_string().ok());
+    let user = user.unwrap_or_else(|| format!("uid {}", uzers::get_current_uid()));
     let system = rustix::system::uname();
     format!("{user}@{}", system.nodename().to_string_lossy())
 }

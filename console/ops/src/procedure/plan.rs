@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Refusal, clean, lease::LEASE_SECONDS, reported, rolling, takeover};
+use super::{Refusal, clean, lease::LEASE_SECONDS, rolling, takeover};
 use crate::{
     cluster::Cluster,
     format,
     link::{EndpointView, same_address},
     progress::{Job, Preview, ProcedureKind},
-    snapshot::{Snapshot, Target},
+    snapshot::Target,
 };
 
 const UPGRADE_TITLE: &str = "Rolling restart of the nodes that still run their old program";
@@ -26,26 +26,26 @@ pub enum RestartAction {
 
 /// The title and the plan. `pause` is that of a rolling restart.
 pub fn plan(
-    snapshot: &Snapshot,
+    cluster: &Cluster,
     action: RestartAction,
     pause: Duration,
 ) -> Result<(String, Preview), Refusal> {
     let (title, job) = match action {
         RestartAction::Begin(kind) => (kind.title(), Job::Begin(kind)),
         RestartAction::Upgrade => (UPGRADE_TITLE, Job::Upgrade),
-        RestartAction::Finish | RestartAction::Abort => return plan_takeover(snapshot, action),
+        RestartAction::Finish | RestartAction::Abort => return plan_takeover(cluster, action),
     };
-    Ok((title.to_owned(), plan_begin(snapshot, job, pause)?))
+    Ok((title.to_owned(), plan_begin(cluster, job, pause)?))
 }
 
-fn plan_begin(snapshot: &Snapshot, job: Job, pause: Duration) -> Result<Preview, Refusal> {
+fn plan_begin(cluster: &Cluster, job: Job, pause: Duration) -> Result<Preview, Refusal> {
     let (steps, effects, order) = match job.kind() {
         ProcedureKind::CleanRestart => {
-            let plan = clean::plan(snapshot, None)?;
+            let plan = clean::plan(cluster, None)?;
             (plan.steps(), plan.effects(), plan.order)
         }
         ProcedureKind::RollingRestart => {
-            let plan = rolling::plan(snapshot, job == Job::Upgrade)?;
+            let plan = rolling::plan(cluster, job == Job::Upgrade)?;
             (plan.steps(), rolling::Plan::effects(pause), plan.order)
         }
     };
@@ -58,8 +58,9 @@ fn plan_begin(snapshot: &Snapshot, job: Job, pause: Duration) -> Result<Preview,
     })
 }
 
-fn plan_takeover(snapshot: &Snapshot, action: RestartAction) -> Result<(String, Preview), Refusal> {
-    let running = reported(snapshot).ok_or_else(|| {
+fn plan_takeover(cluster: &Cluster, action: RestartAction) -> Result<(String, Preview), Refusal> {
+    let running = cluster.procedure_under_way(cluster.picture_ms());
+    let running = running.ok_or_else(|| {
         Refusal(format!(
             "no restart is under way. Without contact to its console, nodes serve again by \
              themselves after {LEASE_SECONDS} s"
@@ -94,13 +95,16 @@ pub fn preview(job: &Job, cluster: &Cluster, asked: &[EndpointView], now_ms: u64
     if cluster.is_stale(now_ms) {
         return blocked("the known state of the cluster is too old to act on".to_owned());
     }
-    let Some(snapshot) = cluster.snapshot(now_ms) else {
+    if cluster.topology.is_none() {
         return blocked("the ring is not known yet".to_owned());
-    };
-    if let Some(why) = unpolled_message(job.kind(), &snapshot.targets, asked) {
+    }
+    if let Some(why) = cluster.lacks_operate() {
         return blocked(why);
     }
-    plan_begin(&snapshot, job.clone(), rolling::PAUSE).unwrap_or_else(|refusal| blocked(refusal.0))
+    if let Some(why) = unpolled_message(job.kind(), &cluster.targets(), asked) {
+        return blocked(why);
+    }
+    plan_begin(cluster, job.clone(), rolling::PAUSE).unwrap_or_else(|refusal| blocked(refusal.0))
 }
 
 /// Why the dashboard cannot decide, if so: it polls only a limited number of nodes.
@@ -169,7 +173,10 @@ mod tests {
         let [why] = &preview_of(&scene).blocked[..] else {
             panic!("one reason");
         };
-        assert!(why.contains("node-3 (it has not answered yet)"), "{why}");
+        assert!(
+            why.contains("node-3 (it has not answered recently)"),
+            "{why}"
+        );
         scene
             .link
             .endpoints

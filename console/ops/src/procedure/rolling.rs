@@ -7,6 +7,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use ringmaster_shared::{
+    api::{health::StatusResponse, membership::MembersResponse},
     id::{Generation, NodeId},
     member::{Lifecycle, MemberStatus},
     quorum::partition_counts,
@@ -14,7 +15,11 @@ use ringmaster_shared::{
 
 use super::{Gate, Refusal, findings::obstacle, not_serving, preflight};
 use crate::{
-    cluster::restart::{awaits_restart, is_progressing},
+    change::transition,
+    cluster::{
+        Cluster,
+        restart::{awaits_restart, is_progressing},
+    },
     format,
     progress::lanes::Stage,
     snapshot::{Snapshot, Target, describe_state},
@@ -60,46 +65,42 @@ pub(super) fn describe_pause(pause: Duration) -> String {
 
 /// Makes the plan, or returns why there is none. `only_outdated`: for nodes that [await a
 /// restart](awaits_restart).
-pub fn plan(snapshot: &Snapshot, only_outdated: bool) -> Result<Plan, Refusal> {
-    preflight(snapshot, None)?;
-    let Some(first) = snapshot.statuses().next() else {
-        let why = snapshot.members().find_map(|(_, view)| view.err());
-        return Err(Refusal(match why {
-            Some(why) => format!("no member answers: {why}"),
-            None => snapshot.no_cluster_message(),
+pub fn plan(cluster: &Cluster, only_outdated: bool) -> Result<Plan, Refusal> {
+    preflight(cluster, None)?;
+    let mut roster = cluster.roster();
+    let Some(first) = cluster.statuses().next() else {
+        return Err(Refusal(match roster.first() {
+            Some((_, Err(why))) => format!("no member answers: {why}"),
+            _ => cluster.no_cluster_message(),
         }));
     };
-    let mut plan = Plan {
-        cluster_id: first.cluster.cluster_id.clone(),
-        order: snapshot.targets.clone(),
-    };
-    if only_outdated {
-        let members = snapshot.answering();
-        let outdated = members.filter(|(_, view)| awaits_restart(&view.status.node));
-        plan.order = outdated.map(|(target, _)| target.clone()).collect();
-        if plan.order.is_empty() {
-            let why = "every node that answers runs the program on its disk, and no restart was interrupted";
-            return Err(Refusal(why.to_owned()));
-        }
-    }
-    if let Some(why) = unsettled(snapshot).as_ref().and_then(Gate::why) {
+    roster.retain(|(_, own)| !only_outdated || own.is_ok_and(|own| awaits_restart(&own.node)));
+    if roster.is_empty() {
+        let why =
+            "every node that answers runs the program on its disk, and no restart was interrupted";
         return Err(Refusal(why.to_owned()));
     }
-    if let Some(finding) = obstacle(snapshot) {
+    let plan = Plan {
+        cluster_id: first.cluster.cluster_id.clone(),
+        order: roster.into_iter().map(|(target, _)| target).collect(),
+    };
+    if let Some(why) = unsettled(cluster).as_ref().and_then(Gate::why) {
+        return Err(Refusal(why.to_owned()));
+    }
+    if let Some(finding) = obstacle(cluster) {
         return Err(Refusal(finding.title));
     }
     // the restart waits for pending hints, but not for space on a disk
-    for (from, to, n) in pending_hints(snapshot) {
-        if snapshot.status_of(to).is_some_and(|s| s.storage.read_only) {
-            let hints = format::plural(n as usize, "hint");
-            return Err(Refusal(format!(
-                "{to} is read-only and cannot take the {hints} that {from} has for it; free space on its \
-                 disk first"
-            )));
-        }
+    let mut hints = pending_hints(cluster.statuses());
+    if let Some((from, to, n)) = hints.find(|(_, to, _)| cluster.is_read_only(to)) {
+        let hints = format::plural(n as usize, "hint");
+        return Err(Refusal(format!(
+            "{to} is read-only and cannot take the {hints} that {from} has for it; free space on its \
+             disk first"
+        )));
     }
     for target in &plan.order {
-        if let Some(why) = keeps_quorum(snapshot, &target.id).why() {
+        if let Some(why) = keeps_quorum(cluster, &target.id).why() {
             return Err(Refusal(why.to_owned()));
         }
     }
@@ -107,65 +108,67 @@ pub fn plan(snapshot: &Snapshot, only_outdated: bool) -> Result<Plan, Refusal> {
 }
 
 /// Whether `node` may be restarted now.
-pub fn may_restart(snapshot: &Snapshot, node: &NodeId) -> Gate {
-    if let Some(gate) = unsettled(snapshot) {
+pub fn may_restart(cluster: &Cluster, node: &NodeId) -> Gate {
+    if let Some(gate) = unsettled(cluster) {
         return gate;
     }
-    if let Some(cut) = snapshot.cut_path_message() {
+    if let Some(cut) = cluster.cut_path_message(&[]) {
         return Gate::Waiting(cut);
     }
-    if let Some(finding) = obstacle(snapshot) {
+    if let Some(finding) = obstacle(cluster) {
         return Gate::Waiting(finding.title);
     }
-    if let Some((from, to, n)) = pending_hints(snapshot).next() {
+    if let Some((from, to, n)) = pending_hints(cluster.statuses()).next() {
         let hints = format::plural(n as usize, "hint");
         return Gate::Working(format!("{from} still has {hints} pending for {to}"));
     }
-    keeps_quorum(snapshot, node)
+    keeps_quorum(cluster, node)
 }
 
 /// The node that has hints, the node that they are for, and their number.
-fn pending_hints(snapshot: &Snapshot) -> impl Iterator<Item = (&NodeId, &NodeId, u64)> {
-    snapshot.statuses().flat_map(|status| {
+fn pending_hints<'a>(
+    statuses: impl Iterator<Item = &'a StatusResponse>,
+) -> impl Iterator<Item = (&'a NodeId, &'a NodeId, u64)> {
+    statuses.flat_map(|status| {
         let pending = status.storage.hints_owed.iter().filter(|(_, n)| **n > 0);
         pending.map(|(to, n)| (&status.node.id, to, *n))
     })
 }
 
 /// Why the cluster is not at rest; `None` if every member serves and sees the others, without a ring change.
-fn unsettled(snapshot: &Snapshot) -> Option<Gate> {
-    snapshot.members().find_map(|(Target { id, .. }, view)| {
-        let view = match view {
-            Ok(view) => view,
-            Err(why) => return Some(Gate::Waiting(format!("{id} must answer first: {why}"))),
-        };
-        if view.ring.transition.is_some() {
-            return Some(Gate::Waiting("a ring change is under way".to_owned()));
-        }
-        let not_alive = |other: &Target| match view.members.cluster_members.get(&other.id) {
-            Some(m) if m.status == MemberStatus::Alive => None,
-            Some(m) => Some(format!("{id} sees {} as {}", other.id, m.status.as_str())),
-            None => Some(format!("{id} sees no {}", other.id)),
-        };
-        not_serving(id, &view.status).or_else(|| {
-            snapshot
-                .targets
-                .iter()
-                .find_map(not_alive)
-                .map(Gate::Waiting)
-        })
+fn unsettled(cluster: &Cluster) -> Option<Gate> {
+    let roster = cluster.roster();
+    let of_member = roster
+        .iter()
+        .find_map(|(Target { id, .. }, own)| match own {
+            Err(why) => Some(Gate::Waiting(format!("{id} must answer first: {why}"))),
+            Ok(_) if transition(cluster).is_some() => {
+                Some(Gate::Waiting("a ring change is under way".to_owned()))
+            }
+            Ok(own) => not_serving(id, own),
+        });
+    let not_alive = |list: &MembersResponse| {
+        let viewer = &list.current_node;
+        roster.iter().find_map(
+            |(Target { id, .. }, _)| match list.cluster_members.get(id) {
+                Some(m) if m.status == MemberStatus::Alive => None,
+                Some(m) => Some(format!("{viewer} sees {id} as {}", m.status.as_str())),
+                None => Some(format!("{viewer} does not list {id}")),
+            },
+        )
+    };
+    of_member.or_else(|| {
+        cluster
+            .member_lists()
+            .find_map(not_alive)
+            .map(Gate::Waiting)
     })
 }
 
 /// Whether every partition keeps its quorum while only `node` is away.
-fn keeps_quorum(snapshot: &Snapshot, node: &NodeId) -> Gate {
-    let others = snapshot
-        .targets
-        .iter()
-        .map(|t| &t.id)
-        .filter(|id| *id != node);
-    let others: BTreeSet<NodeId> = others.cloned().collect();
-    let cluster = snapshot.cluster();
+fn keeps_quorum(cluster: &Cluster, node: &NodeId) -> Gate {
+    let members = cluster.targets().into_iter().map(|target| target.id);
+    let others: BTreeSet<NodeId> = members.filter(|id| id != node).collect();
     let Some(reach) = cluster.reach() else {
         return Gate::Waiting("no member shows a ring".to_owned());
     };
@@ -185,7 +188,7 @@ fn keeps_quorum(snapshot: &Snapshot, node: &NodeId) -> Gate {
     }
     let unwritable = lost.writes;
     if unwritable > 0 {
-        let full = snapshot.statuses().filter(|s| s.storage.read_only);
+        let full = cluster.statuses().filter(|s| s.storage.read_only);
         let full: Vec<&NodeId> = full.map(|s| &s.node.id).collect();
         return Gate::Waiting(format!(
             "without {node}, {unwritable} of {} partitions would take no writes, because {} cannot write \
@@ -262,7 +265,7 @@ pub fn stage(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Stage {
     match snapshot.status_of(node).map(|status| &status.node) {
         Some(own) if own.generation <= old => Stage::Stop,
         Some(own) if own.lifecycle == Lifecycle::Serving => {
-            let has_hints = pending_hints(snapshot).any(|(_, to, _)| to == node);
+            let has_hints = pending_hints(snapshot.statuses()).any(|(_, to, _)| to == node);
             if has_hints && is_seen() {
                 Stage::Hints
             } else {
@@ -293,7 +296,15 @@ pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::procedure::{cut, heard, id, snapshot};
+    use crate::fixture::procedure::{CLUSTER, cut, heard, id, no_answer, snapshot};
+
+    fn plan(snapshot: &Snapshot, only_outdated: bool) -> Result<Plan, Refusal> {
+        super::plan(&snapshot.cluster(), only_outdated)
+    }
+
+    fn may_restart(snapshot: &Snapshot, node: &NodeId) -> Gate {
+        super::may_restart(&snapshot.cluster(), node)
+    }
 
     #[test]
     fn a_node_stops_until_a_new_process_answers() {
@@ -331,10 +342,11 @@ mod tests {
     fn the_reason_why_no_member_answers_is_named() {
         let mut two = snapshot(&["a", "b"], &[5, 5]);
         for answer in &mut two.answers {
-            answer.view = Err("a:1: failed to lookup address".into());
+            answer.view = Err(no_answer());
         }
+        two.answers.push(heard("balancer:1", "a", CLUSTER));
         let why = plan(&two, false).expect_err("refused").0;
-        let want = "no member answers: a:1: failed to lookup address";
+        let want = format!("no member answers: {}", no_answer());
         assert_eq!(why, want);
     }
 
@@ -391,7 +403,7 @@ mod tests {
         );
 
         let mut silent = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-        silent.answers[1].view = Err("no answer in time".into());
+        silent.answers[1].view = Err(no_answer());
         assert!(matches!(may_restart(&silent, &id("a")), Gate::Waiting(_)));
     }
 
@@ -480,7 +492,7 @@ mod tests {
             is_back(&s, &id("b"), 1)
         };
         let down = with(1, Lifecycle::Draining, Some("it is about to stop"));
-        let want = "b has not restarted yet, it is draining: it is about to stop";
+        let want = "b has not restarted yet, it is draining before it stops";
         assert_eq!(down, Gate::Working(want.into()));
         let opens = with(2, Lifecycle::Joining, Some("the store to open"));
         let want = "b is joining, waiting for the store to open";

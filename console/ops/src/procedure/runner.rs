@@ -17,7 +17,7 @@ use std::{
 };
 
 use ringmaster_client::{Client, Error as ClientError, admin::Order};
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::procedure::CANCELLED, id::NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
@@ -62,7 +62,7 @@ enum Stop {
 impl Stop {
     fn sentence(&self) -> String {
         match self {
-            Self::Cancelled => "cancelled by the operator".to_owned(),
+            Self::Cancelled => CANCELLED.to_owned(),
             Self::Failed(why) => why.clone(),
             Self::TakenOver(why) => format!("taken over by another operator: {why}"),
         }
@@ -167,6 +167,9 @@ impl Runner {
 
     async fn end(mut self, result: Result<String, Stop>) -> Progress {
         let is_ours = !matches!(result, Err(Stop::TakenOver(_)));
+        if let (Err(Stop::Cancelled), Some(lease)) = (&result, &self.lease) {
+            lease.mark_cancelled();
+        }
         let outcome = result.map_err(|stop| stop.sentence());
         if let Err(why) = &outcome {
             self.record.close(StepState::Failed, why.clone());

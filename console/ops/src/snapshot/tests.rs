@@ -2,18 +2,18 @@ use super::{
     visibility::{best_view, rank_endpoints},
     *,
 };
-use crate::fixture::procedure::{CLUSTER, heard, id, snapshot};
+use crate::fixture::procedure::{CLUSTER, heard, id, no_answer, snapshot};
 
 const OTHER: &str = "d32d7c1e-2f43-4a52-9f7e-3c1de9c0a222";
 
 #[test]
 fn silent_and_joining_nodes_are_no_split() {
     let mut one = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-    assert_eq!(one.several_clusters_message(), None);
-    one.answers[1].view = Err("connection refused".into());
+    assert_eq!(one.cluster().several_clusters_message(), None);
+    one.answers[1].view = Err(no_answer());
     one.answers
         .extend([heard("a:1", "a", CLUSTER), heard("d:1", "d", "")]);
-    assert_eq!(one.several_clusters_message(), None);
+    assert_eq!(one.cluster().several_clusters_message(), None);
 }
 
 #[test]
@@ -21,7 +21,10 @@ fn a_split_names_every_cluster_and_its_endpoints() {
     let mut two = snapshot(&["a"], &[5]);
     two.answers
         .extend([heard("a:1", "a", CLUSTER), heard("b:1", "b", OTHER)]);
-    let why = two.several_clusters_message().expect("two clusters");
+    let why = two
+        .cluster()
+        .several_clusters_message()
+        .expect("two clusters");
     for part in [
         "2 clusters",
         &format!("{CLUSTER} at a:1 (a)"),
@@ -36,7 +39,10 @@ fn a_split_names_every_cluster_and_its_endpoints() {
     if let Ok(view) = &mut inner.answers[1].view {
         view.status.cluster.cluster_id = OTHER.into();
     }
-    let why = inner.several_clusters_message().expect("two clusters");
+    let why = inner
+        .cluster()
+        .several_clusters_message()
+        .expect("two clusters");
     assert!(why.contains(&format!("{OTHER} at b:1 (b)")), "{why}");
 }
 
@@ -45,7 +51,7 @@ fn the_newest_ring_counts_and_of_equals_the_first() {
     let refused = || Answer {
         address: "d:1".to_owned(),
         is_endpoint: true,
-        view: Err(NoView::Failed(ClientError::no_endpoint())),
+        view: Err(no_answer()),
     };
     let mut answers = snapshot(&["a", "b", "c"], &[0, 7, 7]).answers;
     answers.insert(0, refused());
@@ -140,9 +146,9 @@ fn a_silent_member_may_run_or_have_ended() {
         effect.lost.all > 0
     };
     assert!(!loses(&three));
-    three.answers[2].view = Err("no answer".into());
+    three.answers[2].view = Err(no_answer());
     assert!(loses(&three), "c may have ended");
-    three.answers[1].view = Err("no answer".into());
+    three.answers[1].view = Err(no_answer());
     assert!(
         !loses(&three),
         "b and c both run, or there is nothing to lose"

@@ -159,7 +159,7 @@ impl Absence<'_> {
         if thread.is_recovering() && self.lasts {
             self.says(back, State::UnderWay, "is back and recovers its data")
         } else if self.is_behind {
-            self.says(back, State::UnderWay, &format!("{what}, catches up"))
+            self.says(back, State::UnderWay, &format!("{what}, catching up"))
         } else if thread.has(C::PartitionsFilled) {
             self.says(back, state, &format!("{what}, data recovered"))
         } else if self.delivered > 0 {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmaster_client::Error as ClientError;
 use ringmaster_shared::{
     api::ring::ClusterResponse,
     id::{Epoch, NodeId},
@@ -18,8 +19,7 @@ use crate::{
     format::{names, plural},
     reach::reached_by,
     snapshot::{
-        Answer, NoView, Snapshot, clusters::several_clusters, describe_state, members_of,
-        topology_of,
+        Answer, Snapshot, clusters::several_clusters, describe_state, members_of, topology_of,
     },
 };
 
@@ -111,7 +111,7 @@ pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
         let Some((id, view)) = views.get_key_value(&member.id) else {
             let asked = snapshot.answer_at(&member.address);
             let why = asked.and_then(|a| a.view.as_ref().err());
-            let why = why.map_or("another node answers there", NoView::reason);
+            let why = why.map_or("another node answers there", ClientError::why);
             absent.push(format!("{} at {}: {why}", member.id, member.address));
             continue;
         };
@@ -190,7 +190,7 @@ fn out_of_reach(
 }
 
 fn failure(answer: &Answer) -> Option<String> {
-    let why = answer.view.as_ref().err()?.reason();
+    let why = answer.view.as_ref().err()?.why();
     Some(format!("{}: {why}", answer.address))
 }
 

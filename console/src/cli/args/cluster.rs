@@ -103,9 +103,9 @@ pub struct AdoptArgs {
 
 #[derive(Debug, Clone, Args)]
 #[group(id = "restart")]
-#[command(group = ArgGroup::new("what").args(["node", "clean", "rolling", "finish", "abort"]))]
+#[command(group = ArgGroup::new("what").args(["node", "clean", "rolling", "finish", "abort", "dismiss"]))]
 pub struct RestartArgs {
-    /// Only this node; the command does not wait for its return
+    /// Only this node; the command returns when it serves again
     #[arg(value_name = "NODE", value_parser = node_id)]
     pub node: Option<NodeId>,
     /// Put all nodes in standby, clear their gossip state, and start them again
@@ -126,6 +126,9 @@ pub struct RestartArgs {
     /// Abort the restart that another console began; every node serves again
     #[arg(long)]
     pub abort: bool,
+    /// End the notice that a rolling restart was cancelled or interrupted
+    #[arg(long, conflicts_with = "pause")]
+    pub dismiss: bool,
     /// Do it; without this only the plan is shown
     #[arg(long)]
     pub yes: bool,

@@ -9,6 +9,7 @@ use clap::{
 };
 use ringmaster_client::admin::Access;
 use ringmaster_ops::link::ENDPOINTS_DEFAULT;
+use ringmaster_shared::settings::{self, IN_IMAGE};
 
 use crate::config::background::ThemeChoice;
 use crate::config::{
@@ -20,6 +21,7 @@ use crate::config::{
 
 /// Options of all verbs.
 #[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Shared options")]
 pub struct Common {
     /// A node to connect to, host:port; repeat it or separate several by commas
     #[arg(
@@ -109,6 +111,11 @@ impl Common {
             https: take_https(&mut self.endpoints),
             token_file: given(self.token_file.as_ref()),
         };
+        if source("endpoints") == Some(ValueSource::DefaultValue)
+            && let Some(port) = port_in_image()
+        {
+            self.endpoints = vec![format!("localhost:{port}")];
+        }
         if self.cluster.is_none() && purpose == Purpose::Local {
             return Ok(());
         }
@@ -241,6 +248,15 @@ impl Common {
     pub fn refuses_changes(&self) -> bool {
         self.read_only || self.is_cluster_read_only
     }
+}
+
+/// In the container image, the console runs beside one node, and shares its variables.
+fn port_in_image() -> Option<u16> {
+    std::env::var(IN_IMAGE).ok().filter(|value| value == "1")?;
+    std::env::var(settings::find("port")?.variable())
+        .ok()?
+        .parse()
+        .ok()
 }
 
 fn path() -> impl TypedValueParser<Value = PathBuf> {

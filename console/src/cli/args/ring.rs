@@ -74,6 +74,9 @@ pub struct ApplyFlags {
     /// Apply the plan and wait until it is done; without this it is only shown
     #[arg(long)]
     pub yes: bool,
+    /// Apply it although disk space is missing; the change pauses until there is more
+    #[arg(long)]
+    pub force: bool,
     /// How long to wait; the change continues after that
     #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
     pub timeout: Timeout,
@@ -83,7 +86,7 @@ pub struct ApplyFlags {
 
 #[derive(Debug, Clone, Args)]
 pub struct RingArgs {
-    /// Show the replicas of this key; write -- before a key that is also a verb
+    /// Show the replicas of this key; write -- before a key that is also a subcommand
     pub key: Option<String>,
     #[command(flatten)]
     pub output: OutputArgs,
@@ -133,6 +136,9 @@ pub struct ApplyArgs {
     /// Wait until the change is done; exit 1 if it is aborted
     #[arg(long)]
     pub wait: bool,
+    /// Apply it although disk space is missing; the change pauses until there is more
+    #[arg(long)]
+    pub force: bool,
     /// How long to wait; the change continues after that
     #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
     pub timeout: Timeout,

@@ -11,7 +11,7 @@ use super::{
     values::{OutputArgs, days, node_id},
 };
 
-/// Write the files of a cluster with TLS and login: a finished directory for each node
+/// Write the files of a cluster with TLS and tokens: a finished directory for each node
 ///
 /// The first run creates the CA, the tokens and the gossip key. Later runs keep them, and add a node, give a node another
 /// machine, or remove one. Each run prints what to copy where; it contacts no machine.

@@ -78,7 +78,7 @@ fn verdict(plan: &PlanResponse) -> Exit {
 
 /// `ring apply`: applies a plan, and with `--wait` waits until it is done.
 pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<Exit> {
-    let applied = change::apply(client, &args.plan_id)
+    let applied = change::apply(client, &args.plan_id, args.force)
         .await
         .map_err(CliError::Order)?;
     output.lines([applied.message.clone()]);
@@ -100,7 +100,13 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
     let timeout = flags.timeout.0;
     let mut attempt = 1;
     let (plan, applied) = loop {
-        let (plan, planner) = change::plan(client, &change).await?;
+        let (mut plan, planner) = change::plan(client, &change).await?;
+        // nodes that report no such obstacle may not know the field
+        let force = flags.force && !plan.overridable.is_empty();
+        if force {
+            plan.obstacles.retain(|why| !plan.overridable.contains(why));
+            plan.risks.splice(..0, plan.overridable.clone());
+        }
         output.lines(lines(&plan));
         if !flags.yes || !plan.obstacles.is_empty() {
             output.json(&plan)?;
@@ -114,7 +120,7 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
             }
             return Ok(exit);
         }
-        match change::apply(&planner, &plan.plan_id).await {
+        match change::apply(&planner, &plan.plan_id, force).await {
             Ok(applied) => break (plan, applied),
             Err(error) if error.is(ErrorCode::Conflict) && attempt < ATTEMPTS => {
                 report!("{}; planning again", error.why());

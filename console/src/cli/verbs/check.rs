@@ -77,10 +77,7 @@ mod tests {
         ];
         let (mut planned, mut refused) = (0, 0);
         for (name, app) in fixture::all() {
-            let Some(snapshot) = app.cluster.snapshot(app.now_ms) else {
-                continue;
-            };
-            if rolling::plan(&snapshot, false).is_err() {
+            if rolling::plan(&app.cluster, false).is_err() {
                 refused += 1;
                 continue;
             }

@@ -45,6 +45,16 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
     for file in &done.kept {
         report!("{}", kept(file));
     }
+    let ports = done.nodes.iter().map(|node| node.machine.port);
+    if let Some(port) = ports
+        .chain(args.redis_port)
+        .find(|port| (1..1024).contains(port))
+    {
+        report!(
+            "warning: the packaged service cannot bind port {port}; add CAP_NET_BIND_SERVICE to its \
+             AmbientCapabilities and CapabilityBoundingSet with `systemctl edit ringd`"
+        );
+    }
     args.output.output.print(&done, lines(&done))?;
     Ok(exit::OK)
 }

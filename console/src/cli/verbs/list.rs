@@ -6,6 +6,7 @@ use ringmaster_client::{
     admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
 use ringmaster_ops::{
+    connect,
     key_lines::line,
     lock::{self, Held},
     siblings,
@@ -119,6 +120,7 @@ async fn with_siblings(client: &Client, args: &ListArgs) -> Result<Exit> {
 
 async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     let found = lock::list(client, &args.prefix, args.cursor.clone(), limit(args)).await?;
+    note_hidden_locks(client, &args.prefix).await;
     let locks = found.iter().map(held_json);
     let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
     let columns = ["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"];
@@ -138,6 +140,15 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     }
     args.output.output.print(&document, table.lines())?;
     Ok(exit::OK)
+}
+
+/// Nodes leave out the locks that the token may not read.
+pub(super) async fn note_hidden_locks(client: &Client, prefix: &str) {
+    if let Some((name, rights)) = connect::token(client).await
+        && !rights.may_read(prefix)
+    {
+        report!("locks may be missing, because the token of {name} may not read all keys");
+    }
 }
 
 pub(super) fn held_json(held: &Held) -> serde_json::Value {

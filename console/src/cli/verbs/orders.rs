@@ -1,13 +1,14 @@
 //! `ringmaster drain`, `resume`, `restart NODE`, `standby` and `start`: orders to single nodes.
 //!
+//! Each returns when its effect holds.
 //! Each order goes to an address at which that very node answers: its advertised one, or else an endpoint.
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
     format,
     order::{NodeOrder, effect_on_clients},
-    procedure::single::wait_until_back,
-    snapshot::Snapshot,
+    procedure::single::wait_for_effect,
+    snapshot::{Snapshot, find_targets},
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
@@ -47,6 +48,17 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
 pub async fn restart(client: &Client, node: &NodeId, args: &RestartArgs) -> Result<Exit> {
     let (nodes, output) = (std::slice::from_ref(node), args.output.output);
     plan_or_send(client, nodes, NodeOrder::Restart, args.yes, output).await
+}
+
+pub async fn dismiss(client: &Client, args: &RestartArgs) -> Result<Exit> {
+    let members = find_targets(client).await?.into_iter();
+    let nodes: Vec<NodeId> = members.map(|member| member.id).collect();
+    if nodes.is_empty() {
+        return Err(CliError::refused(
+            "no node that answers has joined a cluster",
+        ));
+    }
+    send(client, &nodes, NodeOrder::Dismiss, args.output.output).await
 }
 
 async fn plan_or_send(
@@ -111,14 +123,14 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     let mut results = order
         .send_to(client, nodes.iter().map(|id| (id.clone(), address(id))))
         .await;
-    for result in &mut results {
-        if result.ok && order == NodeOrder::Restart {
+    for result in results.iter_mut().filter(|result| result.ok) {
+        if order == NodeOrder::Restart {
             report!("{} restarts; waiting until it serves", result.node_id);
-            (result.ok, result.message) =
-                match wait_until_back(client, &snapshot, &result.node_id).await {
-                    Ok(()) => (true, "restarted, and serves again".to_owned()),
-                    Err(why) => (false, why),
-                };
+        }
+        if let Some(effect) = wait_for_effect(client, &snapshot, &result.node_id, &order).await {
+            result.ok = effect.is_ok();
+            let (Ok(message) | Err(message)) = effect;
+            result.message = message;
         }
     }
     let ok = results.iter().all(|r| r.ok);
@@ -162,6 +174,7 @@ mod tests {
                 return ok(&*shown.lock().expect("one thread"));
             }
             log.lock().expect("one thread").push(request.to_owned());
+            shown.lock().expect("one thread").status.node.lifecycle = Lifecycle::Serving;
             ok(&OrderResponse {
                 node_id: id("node-1"),
                 accepted: true,

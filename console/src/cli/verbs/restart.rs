@@ -17,7 +17,7 @@ use ringmaster_ops::{
     progress::{Job, Preview, ProcedureKind, Progress, StepState, StepView},
     snapshot::Snapshot,
 };
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::procedure::CANCELLED, id::NodeId};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 
@@ -53,6 +53,9 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     if let Some(node) = &args.node {
         return super::orders::restart(client, node, args).await;
     }
+    if args.dismiss {
+        return super::orders::dismiss(client, args).await;
+    }
     let what = match args {
         _ if args.clean => RestartAction::Begin(ProcedureKind::CleanRestart),
         _ if args.finish => RestartAction::Finish,
@@ -63,7 +66,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     let output = args.output.output;
     let snapshot = Snapshot::take_with_paths(client).await?;
     let pause = args.pause.unwrap_or(PAUSE);
-    let (title, plan) = plan(&snapshot, what, pause)?;
+    let (title, plan) = plan(&snapshot.cluster(), what, pause)?;
     if output == Output::Table {
         print_plan(title, &plan);
     }
@@ -209,10 +212,10 @@ impl Printer {
         let mut printed = 0;
         print_lines(steps.map(|s| {
             printed += 1;
-            let mark = if s.state == StepState::Done {
-                "done  "
-            } else {
-                "failed"
+            let mark = match s.state {
+                StepState::Done => "done  ",
+                _ if s.detail == CANCELLED => "ended ",
+                _ => "failed",
             };
             let seconds = s.elapsed_ms as f64 / 1000.0;
             format!(

@@ -47,7 +47,13 @@ fn lines(found: &Diagnosis) -> Vec<String> {
             p.unavailable
         ),
         format!("keys        {} on this node", s.storage.key_count),
+        format!("replication factor {}", s.replication.replication_factor),
     ];
+    lines.extend(
+        s.node
+            .redis_port
+            .map(|port| format!("redis       port {port} on this node")),
+    );
     if let Some(waiting) = &s.node.waiting_for {
         lines.push(format!("waits for   {waiting}"));
     }

@@ -12,7 +12,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::api::top::{Load, TopResponse, WINDOW_SECONDS};
 
-use super::list::held_json;
+use super::list::{held_json, note_hidden_locks};
 use crate::{
     cli::{
         args::TopArgs,
@@ -52,6 +52,7 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
                 report!("locks may be missing, because too few replicas have responded");
                 document["locks_partial"] = true.into();
             }
+            note_hidden_locks(client, &args.prefix).await;
             if locks.has_more {
                 report!("there are more locks; `ringmaster list --locks` shows all");
             }
@@ -194,7 +195,7 @@ fn logged_requests(top: &TopResponse, now: Timestamp) -> Table {
         table.row([
             event_time(request.at, now),
             request.node.to_string(),
-            format!("{} {key}", operation_name(request.operation)),
+            format!("{} {key}", operation_name(request)),
             client_name(&request.client),
             count(request.repeats + 1),
             request.status.to_string(),

@@ -142,7 +142,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
         ConfirmAction::Release(op) => release::confirmed(&mut app.screens.top, ctx, op)?,
         ConfirmAction::DeleteFolder(folder) => app.screens.data.deletion.confirmed(ctx, folder)?,
         ConfirmAction::Order { order, targets } => {
-            ctx.may_write()?;
+            ctx.may_operate()?;
             let nodes: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();
             let effects = orders::effects(ctx, &order, &nodes);
             if let Some(confirm) = &mut ctx.confirm

@@ -277,7 +277,9 @@ pub(super) fn paste(app: &mut App, text: &str) {
     }
     // as JSON, a value keeps the characters that a line cannot show
     let text = match form.filter(|_| is_value) {
-        Some(Form::Json | Form::Collection(_)) => edit::typable(text.trim_end()),
+        Some(Form::Json | Form::JsonInString | Form::Collection(_)) => {
+            edit::typable(text.trim_end())
+        }
         Some(_) => edit::with_line_feeds(text),
         None => text.trim_end().replace(char::is_control, " "),
     };

@@ -15,13 +15,11 @@ pub(super) fn ask(
     order: NodeOrder,
     mut nodes: Vec<NodeId>,
 ) -> Result<(), String> {
-    ctx.may_write()?;
+    ctx.may_operate()?;
     if nodes.is_empty() && order == NodeOrder::Repair {
-        let snapshot = ctx
-            .cluster
-            .snapshot(ctx.now_ms)
-            .ok_or("the ring is not known yet")?;
-        nodes = snapshot.targets.into_iter().map(|t| t.id).collect();
+        let ring = ctx.cluster.topology.as_ref();
+        let members = &ring.ok_or("the ring is not known yet")?.members;
+        nodes = members.iter().map(|member| member.id.clone()).collect();
     } else if nodes.is_empty() {
         nodes = held(ctx);
         if nodes.is_empty() {

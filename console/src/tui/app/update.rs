@@ -6,6 +6,7 @@ use ringmaster_ops::{
     link::{LinkState, LinkView},
     progress::{ProcedureKind, Progress},
 };
+use ringmaster_shared::api::procedure::CANCELLED;
 
 use super::{App, act, input, merging, mouse, orders, other_cluster};
 use crate::tui::{
@@ -205,6 +206,7 @@ fn progressed(ctx: &mut Context, progress: Progress) {
         let title = progress.title;
         match outcome {
             Ok(text) => ctx.notify(Tone::Info, text.clone()),
+            Err(text) if text == CANCELLED => ctx.notify(Tone::Info, format!("{title} cancelled")),
             Err(text) => ctx.notify(Tone::Error, format!("{title} failed: {text}")),
         }
         ctx.cluster.last_restart.take_if(|_| outcome.is_err());

@@ -131,7 +131,7 @@ fn badges(view: &View) -> Line<'static> {
     if is_open(view) {
         line.push_span(Span::styled("open ", theme.strong(Tone::Warn)));
     }
-    line.push_span(if view.ctx.read_only { "RO" } else { "RW" });
+    line.push_span(permissions(view));
     if let Some(frozen) = &view.ctx.frozen {
         let s = view.ctx.now_ms.saturating_sub(frozen.since_ms) / 1000;
         let text = format!(" FROZEN {:02}:{:02} +{} ", s / 60, s % 60, frozen.held);
@@ -139,6 +139,25 @@ fn badges(view: &View) -> Line<'static> {
             .extend([Span::raw(" "), Span::styled(text, theme.selected())]);
     }
     line
+}
+
+/// `RW` or `RO`, and for a token that is limited to some keys their prefix: `RW shop:`, `RO 3 prefixes`.
+fn permissions(view: &View) -> String {
+    let is_read_only = view.ctx.read_only;
+    let Some(rights) = view.cluster.limited_rights() else {
+        return if is_read_only { "RO" } else { "RW" }.to_owned();
+    };
+    let (mode, prefixes) = match &rights.write[..] {
+        write @ [_, ..] if !is_read_only => ("RW", write.to_vec()),
+        write => ("RO", [write, &rights.read].concat()),
+    };
+    let keys = match &prefixes[..] {
+        [] => "no keys".to_owned(),
+        all if all.iter().any(String::is_empty) => "keys".to_owned(),
+        [one] => format::truncate(&format::printable(one), NAME_MAX, "…"),
+        several => format!("{} prefixes", several.len()),
+    };
+    format!("{mode} {keys}")
 }
 
 /// Whether other machines reach the connected node, and it does not enforce access.

@@ -37,6 +37,7 @@ const CONNECT: Advice = (
     "Connect to a running node:",
     &["ringmaster --endpoint HOST:PORT"],
 );
+const WITH_ACCESS: &[&str] = &["ringmaster --ca-file ca.crt --token-file admin.token"];
 
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let (theme, endpoints) = (&view.theme, &view.ctx.link.endpoints);
@@ -48,10 +49,17 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
         return draw_endpoints(view, buf, rows);
     }
     // named endpoints belong to a cluster that exists
-    let is_new = view.ctx.link.has_default_endpoints();
+    let refused = view.ctx.link.access_problem();
+    let is_new = view.ctx.link.has_default_endpoints() && refused.is_none();
+    let (title, last) = match refused {
+        Some((title, advice)) => (title, (advice, WITH_ACCESS)),
+        None => ("No node has answered yet", CONNECT),
+    };
     let mut advice: Vec<(bool, String)> = Vec::new();
-    for (text, commands) in FOUND.into_iter().filter(|_| is_new).chain([CONNECT]) {
-        advice.extend([(false, String::new()), (false, text.to_owned())]);
+    for (text, commands) in FOUND.into_iter().filter(|_| is_new).chain([last]) {
+        advice.push((false, String::new()));
+        let lines = format::wrap(text, usize::from(width) - 4, 0, usize::MAX);
+        advice.extend(lines.into_iter().map(|line| (false, line)));
         let lines = commands
             .iter()
             .flat_map(|command| format::wrap_command(command, usize::from(width) - 6));
@@ -67,8 +75,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let mut panels = Rows::new(widget::centered(area, width, listed + advised));
 
     let top = panels.take(panels.left().saturating_sub(advised).max(4));
-    let panel =
-        Panel::new(format!("{} No node has answered yet.", theme.glyphs.bad)).tone(Tone::Bad);
+    let panel = Panel::new(format!("{} {title}.", theme.glyphs.bad)).tone(Tone::Bad);
     let panel = panel.keys(&[(Action::RetryNow, "r", "retry now")]);
     let mut rows = Rows::new(panel.draw(view, buf, top).text);
     rows.line(

@@ -95,8 +95,8 @@ impl Screen for Overview {
             keys::draw(view, buf, for_keys, Panel::new("Keys").keys(&quorum));
         }
         draw_nodes_and_load(view, buf, right, size);
-        match view.problems().next() {
-            Some(problem) => finding::draw(view, buf, below_right, problem),
+        match view.shown_problem() {
+            Some(problem) => finding::draw(view, buf, below_right, &problem),
             None => events::draw(view, buf, below_right),
         }
     }
@@ -106,7 +106,11 @@ impl Screen for Overview {
     }
 
     fn selection(&self, ctx: &Context) -> Option<String> {
-        members::fix_command(ctx).or_else(|| ctx.node_at_cursor().map(|row| row.id.to_string()))
+        let shown = View::new(ctx).shown_problem();
+        shown
+            .as_ref()
+            .and_then(finding::command)
+            .or_else(|| ctx.node_at_cursor().map(|row| row.id.to_string()))
     }
 
     fn shows_moment(&self) -> bool {

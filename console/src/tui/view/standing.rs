@@ -2,8 +2,18 @@
 
 use std::time::Duration;
 
-use ringmaster_ops::{doctor::verdict::Verdict, format, link::LinkState, progress::ProcedureKind};
-use ringmaster_shared::{id::NodeId, member::Lifecycle};
+use ringmaster_ops::{
+    check,
+    doctor::{
+        Finding,
+        code::{Check, Code},
+        verdict::Verdict,
+    },
+    format,
+    link::LinkState,
+    progress::ProcedureKind,
+};
+use ringmaster_shared::{event::Severity, id::NodeId, member::Lifecycle};
 
 use super::{View, ring_view::Copies, work};
 use crate::tui::{
@@ -40,8 +50,12 @@ impl Level {
         match self {
             Self::Healthy => Tone::Good,
             Self::Settling | Self::RollingRestart | Self::CleanRestart => Tone::Busy,
-            Self::FewCopies | Self::Degraded | Self::NeedsAttention | Self::Stale => Tone::Warn,
-            Self::NoWrites | Self::PartlyDown | Self::Unavailable | Self::Disconnected => Tone::Bad,
+            Self::FewCopies | Self::Degraded | Self::Stale => Tone::Warn,
+            Self::NeedsAttention
+            | Self::NoWrites
+            | Self::PartlyDown
+            | Self::Unavailable
+            | Self::Disconnected => Tone::Bad,
             Self::Unknown | Self::Connecting => Tone::Quiet,
         }
     }
@@ -68,6 +82,11 @@ impl Level {
         }
     }
 
+    /// Whether the effect matters more than its cause.
+    fn is_outage(self) -> bool {
+        self.tone() == Tone::Bad && self != Self::NeedsAttention
+    }
+
     /// Whether the picture shows the past.
     pub fn is_outdated(self) -> bool {
         matches!(self, Self::Stale | Self::Disconnected)
@@ -83,14 +102,16 @@ impl Level {
         !matches!(self, Self::Unknown | Self::Connecting | Self::CleanRestart)
     }
 
-    /// The level while a restart explains the nodes that are away. Any other problem still shows.
-    fn during(self, kind: ProcedureKind) -> Self {
+    /// The level during a restart. Any problem that it does not explain still shows.
+    fn during(self, kind: ProcedureKind, view: &View) -> Self {
+        let mut problems = view.problems().filter(|f| f.code != Code::RestartUnderWay);
+        let is_worse = |f: &Finding| f.severity == Severity::Error || !f.absent.is_empty();
         match (kind, self) {
-            (_, Self::NeedsAttention) => self,
-            (ProcedureKind::CleanRestart, _) => Self::CleanRestart,
-            (_, Self::Healthy | Self::Settling | Self::FewCopies | Self::Unknown) => {
-                Self::RollingRestart
-            }
+            (ProcedureKind::CleanRestart, _) if !problems.any(is_worse) => Self::CleanRestart,
+            (
+                ProcedureKind::RollingRestart,
+                Self::Healthy | Self::Settling | Self::FewCopies | Self::Unknown,
+            ) => Self::RollingRestart,
             _ => self,
         }
     }
@@ -140,15 +161,9 @@ pub struct Standing {
 impl Standing {
     pub(super) fn of(view: &View) -> Self {
         let level = Level::of(view);
-        // a restart explains nodes that are stopped or silent, but no dead one
-        let has_dead = view
-            .ring_members()
-            .any(|row| view.mark(row).tone == Tone::Bad);
-        let level = match &view.restart {
-            Some(restart) if !has_dead => level.during(restart.kind),
-            _ => level,
-        };
-        let restart = work::restart(view).filter(|_| !has_dead && level != Level::NeedsAttention);
+        let level = work::restart_kind(view).map_or(level, |kind| level.during(kind, view));
+        let is_explained = view.problems().next().is_none() || level == Level::CleanRestart;
+        let restart = work::restart(view).filter(|_| is_explained);
         let is_restart = restart.is_some();
         let causes = match level {
             _ if is_restart => restart.into_iter().collect(),
@@ -156,7 +171,14 @@ impl Standing {
             Level::Disconnected if !view.ctx.link.cluster_ids.others.is_empty() => {
                 vec!["Only nodes of another cluster answer".to_owned()]
             }
-            Level::Disconnected => vec!["No node answers".to_owned()],
+            Level::Disconnected => {
+                let refused = view.ctx.link.access_problem();
+                vec![
+                    refused
+                        .map_or("No node answers", |(title, _)| title)
+                        .to_owned(),
+                ]
+            }
             Level::Stale => vec!["The node sends no data".to_owned()],
             Level::Unknown => vec![match view.cluster.isolated_viewer(view.now_ms) {
                 Some(viewer) => format!("{} does not see the other nodes", viewer.node.id),
@@ -183,7 +205,7 @@ impl Standing {
             .flat_map(|cause| [effect, brief].map(|effect| format!("{cause}. {effect}")));
         let alone = match self.causes.last() {
             None => vec![effect.clone(), brief.clone()],
-            Some(_) if self.level.tone() == Tone::Bad && !brief.is_empty() => vec![brief.clone()],
+            Some(_) if self.level.is_outage() && !brief.is_empty() => vec![brief.clone()],
             Some(cause) => vec![format!("{cause}.")],
         };
         let all: Vec<String> = both
@@ -228,9 +250,11 @@ fn unwell(view: &View) -> Vec<String> {
         (mark, _) if mark.word == "standby" => Some("in standby"),
         (mark, _) => matches!(mark.tone, Tone::Warn | Tone::Bad).then_some(mark.word),
     };
+    let zones = view.cluster.zones_down();
     let mut groups: Vec<(&str, Vec<&NodeId>)> = Vec::new();
     for (word, id) in view
         .ring_members()
+        .filter(|row| zones.iter().all(|(_, ids)| !ids.contains(&&row.id)))
         .filter_map(|row| Some((word(row)?, &row.id)))
     {
         match groups.iter_mut().find(|(known, _)| *known == word) {
@@ -249,7 +273,8 @@ fn unwell(view: &View) -> Vec<String> {
                 format::plural_of(ids.len(), "node is", "nodes are")
             ),
         });
-        each.collect::<Vec<_>>().join(", ")
+        let zones = zones.iter().map(|(zone, _)| format!("Zone {zone} is down"));
+        zones.chain(each).collect::<Vec<_>>().join(", ")
     };
     let short = |id: &NodeId| view.short_name(id);
     let mut texts = vec![
@@ -258,7 +283,7 @@ fn unwell(view: &View) -> Vec<String> {
         text(&short, 1),
         text(&short, 0),
     ];
-    if groups.len() > 1 {
+    if groups.len() > 1 && zones.is_empty() {
         let all: usize = groups.iter().map(|(_, ids)| ids.len()).sum();
         texts.push(format!("{all} nodes are in trouble"));
     }
@@ -336,6 +361,9 @@ fn effect(view: &View, level: Level) -> String {
             let what = ring.may_fail();
             let comma = if what.contains(',') { "," } else { "" };
             format!("{copies} {}{comma} may fail.", format::capitalised(&what))
+        }
+        _ if !check::result(Check::NoHintsOwed, view.cluster, &view.findings).ok => {
+            "Every key can be read and written.".to_owned()
         }
         _ => complete,
     }

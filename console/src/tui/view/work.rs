@@ -6,14 +6,13 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ringmaster_ops::{
     change::{list, seen, transition, words},
-    cluster::Cluster,
     format,
-    progress::{ProcedureKind, StepState},
+    progress::{MERGE_TITLE, ProcedureKind, StepState},
 };
-use ringmaster_shared::{api::health::CopyProgress, id::NodeId, member::Lifecycle};
+use ringmaster_shared::{api::health::CopyProgress, id::NodeId, member::Lifecycle, topology::Step};
 
 use super::View;
-use crate::tui::context::{Context, rows::MemberRow};
+use crate::tui::context::rows::MemberRow;
 
 pub const RING_CHANGE_STEPS: [&str; 4] = [
     "Agree on the plan",
@@ -41,42 +40,22 @@ pub fn restart(view: &View) -> Option<String> {
     };
     let current = own.steps.iter().position(|s| s.state != StepState::Done);
     let name = current.map_or("done", |step| &own.steps[step].title);
+    if let Some(node) = name
+        .strip_prefix("merge ")
+        .filter(|_| own.title == MERGE_TITLE)
+    {
+        return Some(format!("Merging {node}"));
+    }
     let kind = own.lanes.as_ref().map(|lanes| lanes.kind);
     let step = current.filter(|_| kind == Some(ProcedureKind::RollingRestart));
     Some(at_step(own.title, step, name, own.nodes.len()))
 }
 
-/// The restart of this console or of another.
-pub(super) struct Restart {
-    pub kind: ProcedureKind,
-    /// The nodes that may be away. In a rolling restart: the current one, and the one before it, whose return may
-    /// not be reported yet.
-    pub stopped: Vec<NodeId>,
-}
-
-impl Restart {
-    pub fn of(ctx: &Context, cluster: &Cluster, now_ms: u64) -> Option<Self> {
-        let own = ctx
-            .progress
-            .as_ref()
-            .filter(|progress| progress.is_running());
-        let own = own.and_then(|progress| {
-            let lanes = progress.lanes.as_ref()?;
-            let begun = lanes
-                .current()
-                .map_or(progress.nodes.len(), |(row, _)| row + 1);
-            Some((lanes.kind, begun, progress.nodes.clone()))
-        });
-        let (kind, begun, nodes) = own.or_else(|| {
-            let other = cluster.restart_in_effect(now_ms)?.procedure;
-            Some((other.kind, other.step, other.nodes))
-        })?;
-        let stopped = match kind {
-            ProcedureKind::RollingRestart => nodes.into_iter().take(begun).rev().take(2).collect(),
-            ProcedureKind::CleanRestart => nodes,
-        };
-        Some(Self { kind, stopped })
-    }
+/// The kind of the restart of this console or of another.
+pub(super) fn restart_kind(view: &View) -> Option<ProcedureKind> {
+    let own = view.ctx.progress.as_ref().filter(|own| own.is_running());
+    let own = own.and_then(|progress| Some(progress.lanes.as_ref()?.kind));
+    own.or_else(|| Some(view.cluster.restart_in_effect(view.now_ms)?.procedure.kind))
 }
 
 /// `rolling_step` is the index of a rolling restart's step: 0 is the preflight, and each node has one.
@@ -132,22 +111,18 @@ fn recovers(row: &MemberRow) -> bool {
     row.lifecycle == Some(Lifecycle::Recovering)
 }
 
-/// What the running ring change copies.
+/// What the running ring change copies. The figures of a node may be older than its end, or than its step.
 pub fn of_ring_change(view: &View) -> Option<Copying> {
+    transition(view.cluster).filter(|change| change.step == Step::Filling)?;
     Copying::of(view.members.iter().filter(|row| !recovers(row)), view.utc)
 }
 
 /// `node-6 joins: 62% copied, 19 s left`, for a ring change and for nodes that lost their data.
 pub fn copying(view: &View) -> Option<String> {
-    let what = transition(view.cluster).map(|transition| words(&seen(transition)));
-    let change = match (what, of_ring_change(view)) {
-        (what, Some(copying)) => Some(format!(
-            "{}: {}",
-            what.as_deref().unwrap_or("Ring change"),
-            copying.text()
-        )),
-        (what, None) => what,
-    };
+    let change = transition(view.cluster).map(|transition| {
+        let progress = of_ring_change(view).map(|copying| format!(": {}", copying.text()));
+        words(&seen(transition)) + &progress.unwrap_or_default()
+    });
     let recovering = || {
         view.members
             .iter()
@@ -204,10 +179,7 @@ mod tests {
         let recovers = "node-2 recovers: 25% copied, 1m 30s left";
         assert_eq!(text(&app), recovers);
         copies(&mut app, "node-3", 50, Lifecycle::Serving);
-        assert_eq!(
-            text(&app),
-            format!("Ring change: 50% copied, 30 s left; {recovers}")
-        );
+        assert_eq!(text(&app), recovers, "its ring change has ended");
     }
 
     #[test]

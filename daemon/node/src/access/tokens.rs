@@ -39,7 +39,7 @@ pub enum Need<'a> {
 #[derive(Debug)]
 pub struct Token {
     pub name: String,
-    rights: Rights,
+    pub rights: Rights,
     /// The file has no such field, so this is when it was written, as of the first load that had this token.
     valid_from: Timestamp,
     /// The first moment at which it is not valid.
@@ -81,16 +81,12 @@ impl Token {
     }
 
     pub fn allows(&self, need: Need<'_>) -> bool {
-        let covers = |prefixes: &[String], key: &str| prefixes.iter().any(|p| key.starts_with(p));
-        let Rights { read, write, .. } = &self.rights;
-        self.rights.operate
-            || match need {
-                Need::Observe => true,
-                Need::Operate => false,
-                // of a listed prefix, all keys have to be covered
-                Need::Read(key) | Need::List(key) => covers(read, key) || covers(write, key),
-                Need::Write(key) => covers(write, key),
-            }
+        match need {
+            Need::Observe => true,
+            Need::Operate => self.rights.operate,
+            Need::Read(key) | Need::List(key) => self.rights.may_read(key),
+            Need::Write(key) => self.rights.may_write(key),
+        }
     }
 }
 

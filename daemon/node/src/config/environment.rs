@@ -15,14 +15,12 @@ use ringmaster_shared::variables;
 
 use super::{
     layers::{Given, Layer, Origin},
-    settings::{self, SETTINGS, Setting},
+    settings::{self, IN_IMAGE, SETTINGS, Setting},
 };
 use crate::restart::ticket::VARIABLE as STANDBY_VARIABLE;
 
 const PREFIX: &str = "RINGD_";
 const CONFIG: &str = "RINGD_CONFIG";
-/// The container image sets it to 1.
-const IN_IMAGE: &str = "RINGD_IN_IMAGE";
 /// Read elsewhere, and by tests.
 const OTHERS: [&str; 4] = [
     CONFIG,

@@ -15,7 +15,7 @@
 //! | any | end with another id | no effect |
 //!
 //! A rolling restart that ends early leaves its expired lease behind, by which the node knows that it was not
-//! restarted.
+//! restarted. Any later end drops it.
 //!
 //! Consequences:
 //!
@@ -36,7 +36,8 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use ringmaster_shared::{
     api::procedure::{
-        LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, Procedure, ProcedureKind, ProcedureStatus,
+        CANCELLED, LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, Procedure, ProcedureKind,
+        ProcedureStatus,
     },
     id::NodeId,
 };
@@ -209,6 +210,13 @@ impl Leases {
     /// Whether a rolling restart ended within the last hour, before it came to this process.
     pub fn missed_restart(&self, me: &NodeId) -> bool {
         missed(self.lease.borrow().as_ref(), me, Instant::now())
+    }
+
+    /// Whether the operator of the last procedure has cancelled it.
+    pub fn was_cancelled(&self) -> bool {
+        let last = self.lease.borrow();
+        last.as_ref()
+            .is_some_and(|l| l.procedure.title == CANCELLED)
     }
 
     pub fn carry(&self, unix_ms: u64) -> Option<CarriedLease> {

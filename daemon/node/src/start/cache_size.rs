@@ -11,7 +11,14 @@ const BYTES_MIN: u64 = 64 << 20;
 pub fn default_bytes() -> u64 {
     let own_limits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     let limits = own_limits.into_iter().chain([memory(Path::new("/"))]);
-    (limits.flatten().min().unwrap_or(0) / MEMORY_PARTS).max(BYTES_MIN)
+    let memory = limits.flatten().min().unwrap_or(0);
+    let bytes = (memory / MEMORY_PARTS).max(BYTES_MIN);
+    tracing::info!(
+        "the table's cache may use {} MiB of {} MiB of memory (storage.cache_bytes)",
+        bytes >> 20,
+        memory >> 20
+    );
+    bytes
 }
 
 /// The memory of the machine, or the lowest limit of this process's cgroups and their parents.
@@ -24,7 +31,10 @@ fn memory(root: &Path) -> Option<u64> {
         let mut fields = line.splitn(3, ':').skip(1);
         let (mount, files): (_, &[&str]) = match fields.next() {
             Some("") => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
-            Some("memory") => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
+            Some("memory") => (
+                "sys/fs/cgroup/memory",
+                &["memory.limit_in_bytes", "memory.stat"],
+            ),
             _ => continue,
         };
         let own = fields.next().unwrap_or_default().trim_start_matches('/');
@@ -33,7 +43,11 @@ fn memory(root: &Path) -> Option<u64> {
             let limit = |file| read(&Path::new(mount).join(group).join(file));
             let limits = files.iter().map(limit);
             least = limits.fold(least, |least, text| {
-                text.trim().parse().map_or(least, |limit| least.min(limit))
+                // with cgroup v1, only this line shows the limit of a parent that is not mounted
+                let mut lines = text.lines();
+                let inherited = lines.find_map(|l| l.strip_prefix("hierarchical_memory_limit "));
+                let limit = inherited.unwrap_or(&text).trim().parse();
+                limit.map_or(least, |limit| least.min(limit))
             });
         }
     }
@@ -71,6 +85,8 @@ mod tests {
         let version_1 = "5:cpu,cpuacct:/docker/1\n4:memory:/docker/1";
         let limit = ("memory/memory.limit_in_bytes", "500");
         assert_eq!(memory_with(version_1, &[limit]), Some(500));
+        let of_parent = ("memory/memory.stat", "rss 7\nhierarchical_memory_limit 400");
+        assert_eq!(memory_with(version_1, &[limit, of_parent]), Some(400));
         assert!(memory(Path::new("/")).is_some(), "this machine");
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::{
     announce::update_place,
-    backlog,
+    backlog, disk_trend,
     health::{QuorumChange, QuorumSummary, QuorumWatch},
     view::{Views, same_members, same_status},
     wrong_clock,
@@ -41,6 +41,7 @@ struct Poller {
     built: Option<Instant>,
     shown: Instant,
     loaded: Instant,
+    disk_sampled: Instant,
     failure_reported: bool,
     /// A full disk was reported, and its end was not yet.
     full_disk_reported: bool,
@@ -58,6 +59,7 @@ pub async fn run(node: SharedNode) {
         built: None,
         shown: Instant::now(),
         loaded: Instant::now(),
+        disk_sampled: Instant::now(),
         failure_reported: false,
         full_disk_reported: false,
         read_only_times: 0,
@@ -82,6 +84,13 @@ impl Poller {
         if let Some(store) = stage.store() {
             self.stop_if_poisoned(store);
             self.report_disk_space(store);
+            if is_due(self.disk_sampled, disk_trend::SAMPLE_INTERVAL)
+                && let Some(free) = store.stats().disk_free_bytes
+            {
+                self.disk_sampled = Instant::now();
+                let writable = free.saturating_sub(self.node.config.storage.min_free_bytes);
+                self.node.disk_trend.lock().add(writable);
+            }
         }
         self.report_abandoned_restart();
         if read {

@@ -56,6 +56,7 @@ const UNREACHED_MAX: usize = 32;
 pub struct NodeFacts {
     pub id: NodeId,
     pub address: String,
+    pub redis_port: Option<u16>,
     pub zone: String,
     pub generation: Generation,
     pub start_time: Timestamp,
@@ -94,6 +95,7 @@ pub struct StoreSnapshot {
     pub dirty: BTreeMap<NodeId, u64>,
     pub tombstones_wait_for: Vec<NodeId>,
     pub stalled: Vec<StalledBacklog>,
+    pub full_in_seconds: Option<u64>,
 }
 
 /// Everything the views are built from, at one moment.
@@ -130,6 +132,8 @@ pub struct NodeSnapshot {
     pub program_replaced: bool,
     /// A rolling restart ended before it came to this process.
     pub restart_missed: bool,
+    pub restart_cancelled: bool,
+    pub setting_warnings: Vec<String>,
     pub access: AccessSnapshot,
     /// What must be equal on all nodes.
     pub uniform: BTreeMap<String, String>,
@@ -352,6 +356,9 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         program: facts.program.clone(),
         program_replaced: look.program_replaced,
         restart_missed: look.restart_missed,
+        restart_cancelled: look.restart_missed && look.restart_cancelled,
+        redis_port: facts.redis_port,
+        setting_warnings: look.setting_warnings.clone(),
         procedure: look.procedure.clone(),
         pauses: look.pauses,
         uniform: look.uniform.clone(),
@@ -370,6 +377,8 @@ fn storage_status(store: &StoreSnapshot) -> StorageStatus {
         hints_owed: store.pending_hints.clone(),
         read_only_reason: store.poisoned.clone().or(store.stats.read_only.clone()),
         disk_free_bytes: store.stats.disk_free_bytes,
+        transfer_room_bytes: store.stats.transfer_room_bytes,
+        full_in_seconds: store.full_in_seconds,
         sync_us: store.stats.recent_sync_us,
         dirty_partitions: store.dirty.clone(),
         tombstones_wait_for: store.tombstones_wait_for.clone(),

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
     time::Duration,
 };
 
@@ -10,10 +11,10 @@ use ringmaster_shared::{
     api::top::Absence,
     id::{NodeId, PartitionId},
     key::Key,
+    lock::is_claim,
     topology::{Access, Topology},
-    version::{Record, Value},
+    version::Record,
 };
-use serde_json::value::RawValue;
 
 use super::{
     Disclosure, Scope,
@@ -22,8 +23,6 @@ use super::{
 use crate::{SharedNode, stage::Running};
 
 const ANSWER_TIME: Duration = Duration::from_secs(1);
-/// Of the value of a lock.
-const CLAIM_FIELDS: [&str; 5] = ["holder", "pid", "command", "since", "id"];
 
 pub struct Candidates {
     /// The first ones in byte order. Only a read tells whether a key is a lock.
@@ -36,12 +35,8 @@ pub struct Candidates {
 
 /// Whether the record of a candidate has a claim. The store's index only searches the text.
 pub fn is_lock(record: &Record) -> bool {
-    let is_claim = |value: &Value| {
-        let object = serde_json::from_slice::<BTreeMap<String, &RawValue>>(value.bytes());
-        object.is_ok_and(|object| CLAIM_FIELDS.iter().all(|field| object.contains_key(*field)))
-    };
     let mut values = record.siblings.iter().filter_map(|s| s.value.as_ref());
-    values.any(is_claim)
+    values.any(|value| is_claim(value.bytes()))
 }
 
 pub async fn of_cluster(
@@ -78,12 +73,24 @@ pub(super) fn of_member(
         let is_named = matches!(scope.disclosure(Some(key.as_str())), Disclosure::Named(_));
         is_named && after.is_none_or(|after| key.as_str() > after)
     };
+    // once for a whole listing
+    if after.is_none() {
+        store.rebuild_lock_indexes()?;
+    }
+    let prefix = scope.prefix.as_str();
+    let first = Key::new(after.unwrap_or_default().max(prefix)).ok();
     let mut found = BTreeSet::new();
     for partition in 0..store.keys_by_partition().len() as PartitionId {
-        found.extend(store.locks(partition)?.into_iter().filter(is_wanted));
-        while found.len() > rows {
-            found.pop_last();
-        }
+        store.visit_locks(partition, first.as_ref(), |key, is_lock| {
+            let is_past_prefix = key.as_str() > prefix && !key.as_str().starts_with(prefix);
+            if is_past_prefix || (found.len() >= rows && found.last() < Some(key)) {
+                return ControlFlow::Break(());
+            }
+            if is_lock && is_wanted(key) && found.insert(key.clone()) && found.len() > rows {
+                found.pop_last();
+            }
+            ControlFlow::Continue(())
+        })?;
     }
     Ok(found)
 }

@@ -22,28 +22,44 @@ use crate::{
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
+const NO_ROOM: &str =
+    "paused: more data would make the disk of this node too full for writes; free some space";
+
 pub(super) struct ScanError {
     pub why: String,
-    /// Other partitions may still be scanned at this replica.
-    pub partition_only: bool,
+    pub scope: Scope,
+}
+
+/// What else would fail in the same way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Partition,
+    Replica,
+    /// This node has no space for the records of any replica.
+    Receiver,
+}
+
+impl ScanError {
+    fn of_replica(why: String, is_partition_only: bool) -> Self {
+        let scope = if is_partition_only {
+            Scope::Partition
+        } else {
+            Scope::Replica
+        };
+        Self { why, scope }
+    }
 }
 
 impl From<String> for ScanError {
     fn from(why: String) -> Self {
-        let partition_only = true;
-        Self {
-            why,
-            partition_only,
-        }
+        Self::of_replica(why, true)
     }
 }
 
 impl From<AskError> for ScanError {
     fn from(error: AskError) -> Self {
-        Self {
-            partition_only: error.is_storage_error(),
-            why: error.why(),
-        }
+        let is_partition_only = error.is_storage_error();
+        Self::of_replica(error.why(), is_partition_only)
     }
 }
 
@@ -112,10 +128,14 @@ pub(super) async fn scan(
         }
         let records = entries.len();
         if records > 0 {
+            if ctx.replica.store.stats().transfer_room_bytes == Some(0) {
+                let (why, scope) = (NO_ROOM.to_owned(), Scope::Receiver);
+                return Err(ScanError { why, scope });
+            }
             let merged = ctx.replica.store.merge_many_issued(entries, issued).await;
-            let merged = merged.map_err(|error| ScanError {
-                partition_only: matches!(error, StorageError::Read { .. }),
-                why: error.to_string(),
+            let merged = merged.map_err(|error| {
+                let is_partition_only = matches!(error, StorageError::Read { .. });
+                ScanError::of_replica(error.to_string(), is_partition_only)
             })?;
             keys += merged.changed;
             if merged.stale > 0 {

@@ -25,7 +25,7 @@ use ringd_node::{
 use ringmaster_shared::{
     api::{
         HEADER_COORDINATOR,
-        top::{ClientId, LoggedRequest, Operation, SLOW_MS},
+        top::{ClientId, DASHBOARD_AGENT, LoggedRequest, Operation, SLOW_MS},
     },
     error::ErrorCode,
     id::NodeId,
@@ -215,18 +215,23 @@ impl Recording {
         let bytes = received.saturating_add(sent);
         let whole = Access::of(operation, key.as_deref(), refusal.is_some(), keys, bytes);
         let now_s = unix_ms() / 1000;
+        let count = |accesses: &mut dyn Iterator<Item = Access<'_>>| {
+            if client.agent != DASHBOARD_AGENT || operation.is_write() {
+                self.recorder.count(now_s, client, accesses);
+            }
+        };
         if let Some(BatchKeys(batch)) = extensions.get().filter(|BatchKeys(b)| !b.is_empty()) {
-            let accesses = batch.iter().map(|(key, error)| Access {
+            let mut accesses = batch.iter().map(|(key, error)| Access {
                 is_refused: error.is_some_and(is_refusal),
                 ..whole.part(key, batch.len())
             });
-            self.recorder.count(now_s, client, accesses);
+            count(&mut accesses);
             let refused = batch.iter().find(|(_, e)| e.is_some_and(is_refusal));
             refusal = refused.and_then(|(_, error)| *error);
             key = Some(refused.unwrap_or(&batch[0]).0.as_str().into());
             keys = batch.len() as u64;
         } else {
-            self.recorder.count(now_s, client, [whole]);
+            count(&mut std::iter::once(whole));
         }
         // the node itself slows backups down
         let is_slow = took > SLOW && operation != Operation::Records;

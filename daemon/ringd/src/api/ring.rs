@@ -1,10 +1,13 @@
 //! `/api/v1/ring`: the partition table, and changing it by plan and apply.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Json, extract::State, http::StatusCode};
 use ringd_base::events::Cause;
-use ringd_node::{SharedNode, status::view};
+use ringd_node::{
+    SharedNode,
+    status::{figures, view},
+};
 use ringd_rpc::frames::MemberState;
 use ringd_topology::{
     RingChangeError,
@@ -16,7 +19,7 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     event::{AdminCommand, EventCode},
-    id::Epoch,
+    id::{Epoch, NodeId},
     key::Key,
     member::RingStamp,
     topology::Topology,
@@ -65,10 +68,18 @@ pub async fn locate(
 struct RingSnapshot {
     topology: Arc<Topology>,
     members: Vec<MemberState>,
+    room: BTreeMap<NodeId, u64>,
 }
 
 impl RingSnapshot {
-    fn of(node: &SharedNode) -> ApiResult<Self> {
+    async fn of(node: &SharedNode) -> ApiResult<Self> {
+        let reported = figures::of_cluster(node).await.members.into_iter();
+        let room = reported
+            .filter(|(_, own)| own.answered)
+            .filter_map(|(id, own)| {
+                // earlier releases report only the free space
+                Some((id, own.transfer_room_bytes.or(own.disk_free_bytes)?))
+            });
         let look = node.snapshot();
         let Some(topology) = look.topology.clone() else {
             return Err(not_serving(node));
@@ -77,6 +88,7 @@ impl RingSnapshot {
         Ok(Self {
             topology,
             members: members.iter().map(|m| (*m.state).clone()).collect(),
+            room: room.collect(),
         })
     }
 
@@ -84,6 +96,7 @@ impl RingSnapshot {
         PlanInput {
             topology: &self.topology,
             members: &self.members,
+            room: &self.room,
         }
     }
 }
@@ -95,7 +108,7 @@ pub async fn plan(
     State(node): State<SharedNode>,
     AdminBody(order): AdminBody<PlanRequest>,
 ) -> ApiResult<Json<PlanResponse>> {
-    let snapshot = RingSnapshot::of(&node)?;
+    let snapshot = RingSnapshot::of(&node).await?;
     Ok(Json(
         plan::plan(&snapshot.plan_input(), &order.change).response,
     ))
@@ -110,7 +123,10 @@ pub async fn apply(
     State(node): State<SharedNode>,
     AdminBody(order): AdminBody<ApplyRequest>,
 ) -> ApiResult<(StatusCode, Json<ApplyResponse>)> {
-    let snapshot = RingSnapshot::of(&node)?;
+    let mut snapshot = RingSnapshot::of(&node).await?;
+    if order.force {
+        snapshot.room.clear();
+    }
     let resumed = plan::resume(&snapshot.plan_input(), &order.plan_id);
     let (plan, next) = resumed.map_err(refusal)?;
     let epoch = begin(&node, &snapshot.topology, &plan, &next).await?;
@@ -124,7 +140,7 @@ pub async fn apply(
 
 /// Plans and applies the leave of this node, which hands over all its data first.
 pub async fn leave_now(node: &SharedNode) -> ApiResult<(StatusCode, Json<PlanResponse>)> {
-    let snapshot = RingSnapshot::of(node)?;
+    let snapshot = RingSnapshot::of(node).await?;
     let change = ringmaster_shared::api::ring::Change::Leave {
         node: node.facts.id.clone(),
     };

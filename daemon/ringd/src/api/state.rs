@@ -20,6 +20,8 @@ use crate::exec::Program;
 
 /// How long the result of a survey of observations or figures is reused.
 const SURVEY_MAX_AGE: Duration = Duration::from_millis(500);
+/// Reports of load, sizes and locks in progress; a dashboard requests up to three at once.
+const REPORTS_MAX: usize = 64;
 /// Memory for the bodies of orders.
 const ORDERS_BYTES_TOTAL: usize = 64 * ORDER_BYTES_MAX;
 
@@ -41,6 +43,7 @@ pub struct Api {
     /// Backups read one page at a time.
     pub backup_turn: Mutex<()>,
     pub feeds: Arc<Semaphore>,
+    pub reports: Semaphore,
     /// Started by the first watcher.
     pub watches: OnceLock<Watches>,
     pub observations: SurveyCache<Survey>,
@@ -60,6 +63,7 @@ impl ApiState {
             answers: bodies(),
             backup_turn: Mutex::default(),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
+            reports: Semaphore::new(REPORTS_MAX),
             watches: OnceLock::new(),
             observations: SurveyCache::new(SURVEY_MAX_AGE),
             figures: SurveyCache::new(SURVEY_MAX_AGE),

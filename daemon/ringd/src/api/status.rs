@@ -159,7 +159,9 @@ pub async fn cluster(
 
 fn with_token(mut status: StatusResponse, permit: Option<&Permit>) -> StatusResponse {
     if let Some(access) = &mut status.access {
-        access.token = permit.and_then(Permit::token_name);
+        let token = permit.and_then(Permit::token);
+        access.token = token.map(|token| token.name.clone());
+        access.rights = token.filter(|_| access.enforced).map(|t| t.rights.clone());
     }
     status
 }

@@ -1,6 +1,6 @@
 //! `GET /api/v1/top`, `/sizes` and `/locks`: what applications do to the cluster.
 //!
-//! They take no admission slot, because an operator needs them most during an overload.
+//! They take no admission slot, because an operator needs them most during an overload, but a slot for reports.
 
 use std::time::{Duration, Instant};
 
@@ -20,19 +20,24 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     key::{KEY_MAX_BYTES, Key},
+    version::Value,
 };
 use serde::Deserialize;
 use serde_json::json;
+use tokio::sync::SemaphorePermit;
 
 use super::{
     data::{self, service::DataService},
     error::{ApiError, ApiResult, not_serving, running},
     login::{self, Permit},
     query::{Query, page_size},
+    state::SharedApi,
 };
 
 /// For the reads of a page of locks. A screen waits for it, so a lock without a quorum is soon left out.
 const READ_TIME: Duration = Duration::from_secs(2);
+/// A page of locks ends after the value that exceeds this.
+const PAGE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -69,6 +74,12 @@ fn scope(prefix: String, permit: Option<&Permit>) -> ApiResult<Scope> {
     Ok(Scope { prefix, readable })
 }
 
+fn slot(api: &SharedApi) -> ApiResult<SemaphorePermit<'_>> {
+    let why = "too many reports of load, sizes and locks are requested at once";
+    let slot = api.reports.try_acquire();
+    slot.map_err(|_| ApiError::new(ErrorCode::TooBusy, why).retry_after(1))
+}
+
 fn rows(limit: Option<usize>) -> ApiResult<usize> {
     page_size(limit.or(Some(ROWS_DEFAULT)))
 }
@@ -83,13 +94,14 @@ fn rows(limit: Option<usize>) -> ApiResult<usize> {
     responses((status = 200, body = TopResponse)))]
 pub async fn top(
     State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
     permit: Option<Extension<Permit>>,
     Query(query): Query<TopQuery>,
 ) -> ApiResult<Json<TopResponse>> {
     let clients = ClientFilter::of(&query)
         .map_err(|_| ApiError::bad_request("query string: address must be an IP address"))?;
     let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
-    let running = running(&node)?;
+    let (running, _slot) = (running(&node)?, slot(&api)?);
     let report = usage::top::of_cluster(&node, &running, (scope, clients), rows);
     Ok(Json(report.await))
 }
@@ -101,11 +113,12 @@ pub async fn top(
     responses((status = 200, body = SizesResponse)))]
 pub async fn sizes(
     State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
     permit: Option<Extension<Permit>>,
     Query(query): Query<SizesQuery>,
 ) -> ApiResult<Json<SizesResponse>> {
     let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
-    let running = running(&node)?;
+    let (running, _slot) = (running(&node)?, slot(&api)?);
     let ring = node.topology.current().ok_or_else(|| not_serving(&node))?;
     let report = usage::sizes::of_cluster(&node, (&running, &ring), scope, rows).await;
     report.map(Json).map_err(|missing| {
@@ -126,11 +139,12 @@ pub async fn sizes(
     responses((status = 200, body = LocksResponse)))]
 pub async fn locks(
     State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
     permit: Option<Extension<Permit>>,
     Query(query): Query<LocksQuery>,
 ) -> ApiResult<Json<LocksResponse>> {
     let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
-    let running = running(&node)?;
+    let (running, _slot) = (running(&node)?, slot(&api)?);
     let ring = node.topology.current().ok_or_else(|| not_serving(&node))?;
     let found = usage::locks::of_cluster(&node, (&running, &ring), scope, query.after, rows).await;
     let last = found.keys.last().filter(|_| found.has_more);
@@ -144,17 +158,27 @@ pub async fn locks(
     let left = || READ_TIME.saturating_sub(began.elapsed());
     let reads = stream::iter(found.keys).map(|key| read(&node, key, left()));
     let mut reads = reads.buffered(SINGLES_AT_ONCE);
+    let mut bytes = 0;
     while let Some(read) = reads.next().await {
         match read {
-            Ok(lock) => page.locks.extend(lock),
+            Ok(None) => {}
+            Ok(Some((lock, size))) => {
+                bytes += size;
+                let key = lock.key.clone();
+                page.locks.push(lock);
+                if bytes > PAGE_BYTES {
+                    page.next = Some(key);
+                    break;
+                }
+            }
             Err(_) => page.partial = true,
         }
     }
     Ok(Json(page))
 }
 
-/// A quorum read that counts as no client's load; `None` if the key is no lock.
-async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<ReadResponse>> {
+/// A quorum read that counts as no client's load, with the bytes of its values; `None` if the key is no lock.
+async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<(ReadResponse, usize)>> {
     let service = DataService::open(node)?;
     let reading = service
         .coordinator()
@@ -163,5 +187,7 @@ async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<ReadRes
     if !usage::locks::is_lock(&outcome.record) {
         return Ok(None);
     }
-    data::read_response(&service, &key, &outcome)
+    let values = outcome.record.siblings.iter().flat_map(|s| &s.value);
+    let bytes = values.map(Value::len).sum();
+    Ok(data::read_response(&service, &key, &outcome)?.map(|lock| (lock, bytes)))
 }

@@ -14,7 +14,7 @@ use ringd_base::{
 use ringd_gossip::encryption;
 use ringd_node::{
     access::Access,
-    config::Config,
+    config::{Config, warnings},
     data_dir::STORE_DIR,
     discovery::Discovery,
     membership::{departure, duplicates},
@@ -102,6 +102,7 @@ fn check_as(owner: Option<Owner>, config: &Config, file: Option<&Path>) -> Resul
         config.data_dir.display()
     );
     let warnings = access.warnings().into_iter().chain(little_space(config));
+    let warnings = warnings.chain(warnings::address(config));
     let warnings = warnings.chain(out.map(|why| format!("the node would only wait: {why}")));
     text.extend(warnings.map(|warning| format!("warning: {warning}\n")));
     Ok(text)

@@ -62,6 +62,7 @@ pub(crate) struct Guard {
     /// How often it became read-only, including starts on a full disk.
     times_read_only: AtomicU64,
     free: AtomicU64,
+    spare: AtomicU64,
     /// Whether the last check found plenty of space.
     roomy: AtomicBool,
     /// Bytes that the committer has written since then.
@@ -120,6 +121,7 @@ impl Guard {
             takes_deletes: AtomicBool::new(true),
             times_read_only: AtomicU64::new(0),
             free: AtomicU64::new(u64::MAX),
+            spare: AtomicU64::new(0),
             roomy: AtomicBool::new(false),
             written: AtomicU64::new(0),
             taken: AtomicU64::new(0),
@@ -176,6 +178,8 @@ impl Guard {
         };
         self.takes_deletes
             .store(self.limits.takes_deletes(usable), Ordering::Release);
+        self.spare
+            .store(self.limits.spare(usable), Ordering::Relaxed);
         let before = state.mode;
         self.set_mode(&mut state, self.limits.mode(before, usable));
         match self.limits.ballast(disk) {
@@ -313,6 +317,14 @@ impl Guard {
     pub fn free(&self) -> Option<u64> {
         let free = self.free.load(Ordering::Relaxed);
         (free != u64::MAX).then_some(free)
+    }
+
+    /// [`SpaceLimits::transfer_room`] at the last check.
+    pub fn transfer_room(&self, data_bytes: u64) -> Option<u64> {
+        self.free()?;
+        let spare = self.spare.load(Ordering::Relaxed);
+        let room = self.limits.transfer_room(spare, data_bytes);
+        Some(if self.is_read_only() { 0 } else { room })
     }
 
     /// Why the store is read-only, if it is.

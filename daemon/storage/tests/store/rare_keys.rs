@@ -1,5 +1,7 @@
 //! Locks and large values are found without a scan, after any kind of start.
 
+use std::ops::ControlFlow;
+
 use ringmaster_shared::{
     clock::Hlc,
     key::Key,
@@ -27,7 +29,21 @@ async fn store_all(store: &Store, entries: impl IntoIterator<Item = (Key, Record
 fn found(store: &Store) -> (Vec<Key>, Vec<Key>) {
     let large = store.large_keys(0, "").expect("readable").expect("few");
     let large = large.into_iter().map(|sized| sized.key).collect();
-    (store.locks(0).expect("readable"), large)
+    store.rebuild_lock_indexes().expect("readable");
+    (visited(store, None, usize::MAX), large)
+}
+
+fn visited(store: &Store, first: Option<&Key>, most: usize) -> Vec<Key> {
+    let mut locks = Vec::new();
+    let visit = |key: &Key, is_lock: bool| {
+        locks.extend(is_lock.then(|| key.clone()));
+        if locks.len() == most {
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    };
+    store.visit_locks(0, first, visit).expect("readable");
+    locks
 }
 
 #[tokio::test]
@@ -79,14 +95,17 @@ async fn they_are_known_after_a_crash_a_clean_stop_and_a_scan() {
 async fn more_locks_than_an_index_holds_are_all_found() {
     let dir = tempfile::tempdir().expect("dir");
     let (store, _) = open(dir.path());
-    let keys: Vec<Key> = (0..400).map(|n| key_in(0, n)).collect();
+    let candidates = (0..).map(|n| Key::new(&format!("{n:0200}")).expect("a key"));
+    let count = store.keys_by_partition().len() as u16;
+    let keys = candidates.filter(|key| key.partition(count) == 0);
+    let keys: Vec<Key> = keys.take(400).collect();
     store_all(&store, keys.iter().map(|key| (key.clone(), lock()))).await;
     assert_eq!(found(&store).0, keys);
+    assert_eq!(visited(&store, Some(&keys[7]), 3), keys[7..10]);
     let released = keys[1..]
         .iter()
         .map(|key| (key.clone(), tombstone("a", 2, 11)));
     store_all(&store, released).await;
-    for _ in ["by a scan", "from the index"] {
-        assert_eq!(found(&store).0, keys[..1]);
-    }
+    assert_eq!(visited(&store, None, 9), keys[..1], "by a scan");
+    assert_eq!(found(&store).0, keys[..1], "from the index");
 }

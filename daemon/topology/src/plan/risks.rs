@@ -48,6 +48,20 @@ pub(super) fn obstacles(input: &PlanInput<'_>, next: &Topology) -> Vec<String> {
     found
 }
 
+/// The receivers whose disks cannot take their copies, with the bytes that are missing.
+pub(super) fn lack_of_space(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
+    let lacks = copies(next).into_iter().filter_map(|(id, copies)| {
+        let missing = bytes(input, copies).saturating_sub(*input.room.get(&id)?);
+        (missing > 0).then(|| format!("{} on {id}", size(missing)))
+    });
+    let lacks = list::with_commas(lacks);
+    (!lacks.is_empty()).then(|| {
+        format!(
+            "disk space is missing for the copies, about {lacks}: the change would pause until there is more"
+        )
+    })
+}
+
 /// New replicas are bootstrapped from a quorum of the old ones.
 fn without_sources(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
     let sources = moving(next).map(|(partition, _)| next.replicas(partition));

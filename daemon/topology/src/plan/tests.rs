@@ -27,6 +27,7 @@ fn state(name: &str, status: MemberStatus, lifecycle: Lifecycle) -> MemberState 
 struct Case {
     ring: Topology,
     members: Vec<MemberState>,
+    room: BTreeMap<NodeId, u64>,
 }
 
 impl Case {
@@ -35,6 +36,7 @@ impl Case {
         Self {
             ring: topology(5, names),
             members: names.iter().map(serving).collect(),
+            room: BTreeMap::new(),
         }
     }
 
@@ -58,6 +60,7 @@ impl Case {
         PlanInput {
             topology: &self.ring,
             members: &self.members,
+            room: &self.room,
         }
     }
 
@@ -78,6 +81,7 @@ impl Case {
         Self {
             ring: plan.next.expect("a change"),
             members: self.members.clone(),
+            room: self.room.clone(),
         }
     }
 }
@@ -412,4 +416,26 @@ fn a_plan_is_resumed_only_while_it_is_valid() {
         resume(&moved.input(), &join_plan),
         Err(PlanError::Different)
     );
+}
+
+#[test]
+fn missing_disk_space_is_an_obstacle_that_can_be_overridden() {
+    let mut case = Case::new(&["a", "b", "c", "d"]).candidate("e");
+    case.room = ["a", "b", "e"].map(|name| (id(name), 1_000_000)).into();
+    let leave = Change::Leave { node: id("d") };
+    assert_eq!(case.plan(&leave).response.obstacles, [""; 0]);
+    case.room.extend([(id("b"), 1_000), (id("e"), 0)]);
+    let plan = case.plan(&leave).response;
+    assert_eq!(plan.obstacles, plan.overridable);
+    let [lack] = &plan.obstacles[..] else {
+        panic!("{plan:?}");
+    };
+    assert!(lack.contains("kB on b:"), "only b, c is unknown: {lack}");
+    let (dead, with) = (id("d"), id("e"));
+    let replace = case
+        .dead("d")
+        .plan(&Change::Replace { dead, with })
+        .response;
+    assert_eq!(replace.obstacles, [""; 0]);
+    assert!(replace.risks[0].contains("kB on e:"), "{:?}", replace.risks);
 }

@@ -333,6 +333,7 @@ impl Cluster {
             &PlanInput {
                 topology: &ring,
                 members: &members,
+                room: &std::collections::BTreeMap::new(),
             },
             change,
         );

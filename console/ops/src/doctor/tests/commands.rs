@@ -190,7 +190,7 @@ fn the_start_command_repeats_the_flags_of_the_node() {
     change_status(&mut scene, "node-2", |s| {
         s.node.start_flags = flags("node-2", "/etc/ringd/two");
     });
-    let gossip = "--gossip-keyring-file=<its keyring> --gossip-verify-incoming=false";
+    let gossip = "--gossip-keyring-file=<its file> --gossip-verify-incoming=false";
     assert_eq!(
         start(&scene),
         format!("{guess} {gossip} --seed-node=localhost:8081")
@@ -448,7 +448,7 @@ fn the_advice_for_an_unreachable_node_follows_the_error() {
 fn a_console_whose_token_is_refused_starts_no_node() {
     let mut scene = fixture::disconnected();
     for endpoint in &mut scene.link.endpoints {
-        endpoint.refuses_token = true;
+        endpoint.failure = Some(crate::failure::FailureCause::Token);
     }
     let found = &findings(&scene)[0];
     assert_eq!(found.title, "No node accepts the token of this console");

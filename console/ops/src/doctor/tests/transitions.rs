@@ -148,7 +148,7 @@ fn a_return_is_no_cut_path_until_the_nodes_had_time_to_notice_it() {
         .iter()
         .map(|f| f.title.clone())
         .collect();
-    assert_eq!(titles, ["node-3 is back and catches up"]);
+    assert_eq!(titles, ["node-3 is back and catching up"]);
     assert_eq!(verdict(&returned(1)), Some(Verdict::Settling));
     assert_eq!(codes(&returned(20)), [Code::PathCut]);
 }

@@ -87,5 +87,6 @@ fn a_setting_from_a_flag_needs_more_than_a_rolling_restart() {
 fn settings_may_differ_during_a_restart() {
     let mut scene = fixture::clean_restart();
     report(&mut scene, "limits.value_bytes", ["1", "2", "3"]);
-    assert_eq!(codes(&scene), [Code::RestartUnderWay]);
+    assert_eq!(codes(&scene), [Code::RestartUnderWay, Code::SettingsDiffer]);
+    assert_eq!(findings(&scene)[1].severity, Severity::Info);
 }

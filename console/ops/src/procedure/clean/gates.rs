@@ -270,13 +270,13 @@ mod tests {
         down.node.waiting_for = Some("it is about to stop".into());
         assert_eq!(
             barrier(&[stands("a"), (id("b"), Ok(down))]),
-            Gate::Working("b is draining: it is about to stop".into())
+            Gate::Working("b is draining before it stops".into())
         );
     }
 
     #[test]
     fn a_node_that_opens_its_store_is_working() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
         let mut opens = status("a", Lifecycle::Joining, 5);
         opens.node.waiting_for = Some("the store to open".into());
         let opens = Ok(opens);
@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_node_that_waits_for_a_quorum_delays_only_the_end() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
         let mut waits = status("a", Lifecycle::Joining, 5);
         waits.gossip.get_or_insert_default();
         let waits = Ok(waits);
@@ -338,7 +338,7 @@ mod tests {
     /// It needs the others to recover, so only the last gate waits for it.
     #[test]
     fn a_recovering_node_does_not_delay_the_others() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
         let mut recovering = status("a", Lifecycle::Recovering, 5);
         recovering.node.waiting_for = Some("its data to be copied back".into());
         let mut poor = status("b", Lifecycle::Serving, 5);
@@ -361,7 +361,7 @@ mod tests {
 
     #[test]
     fn a_node_that_lost_its_data_directory_is_reported() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
         let stands = |n: &str| (id(n), Ok(status(n, Lifecycle::Standby, 5)));
         assert_eq!(
             lost_data_directory(&plan, &[stands("a"), stands("b")]),
@@ -402,7 +402,7 @@ mod tests {
 
     #[test]
     fn the_end_needs_one_epoch_and_quorum() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
         let at = |n: &str, e| (id(n), Ok(status(n, Lifecycle::Serving, e)));
         assert!(matches!(
             verified(&plan, &[at("a", 5), at("b", 5)]),

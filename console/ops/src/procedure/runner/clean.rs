@@ -42,9 +42,9 @@ impl Runner {
                 .await?;
             snapshot = Snapshot::take(&self.client).await?;
             let own = self.lease.as_ref().map(Lease::id);
-            clean::plan(&snapshot, own.as_deref()).map_err(|r| Stop::Failed(r.0))?
+            clean::plan(&snapshot.cluster(), own.as_deref()).map_err(|r| Stop::Failed(r.0))?
         } else {
-            let plan = clean::plan(&snapshot, None).map_err(|r| Stop::Failed(r.0))?;
+            let plan = clean::plan(&snapshot.cluster(), None).map_err(|r| Stop::Failed(r.0))?;
             self.take_lease(&plan.order).await?;
             plan
         };

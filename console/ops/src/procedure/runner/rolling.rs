@@ -28,7 +28,7 @@ impl Runner {
             let detail = format!("taken over from {}", taken.operator);
             (order, taken.step.saturating_sub(1), detail)
         } else {
-            let plan = rolling::plan(&snapshot, self.job == Job::Upgrade);
+            let plan = rolling::plan(&snapshot.cluster(), self.job == Job::Upgrade);
             let plan = plan.map_err(|r| Stop::Failed(r.0))?;
             let detail = format::plural_of(
                 snapshot.targets.len(),
@@ -114,8 +114,10 @@ impl Runner {
         everyone: &Client,
         members: &[Target],
     ) -> Result<(), Stop> {
-        self.snapshot_gate(everyone, |now| rolling::may_restart(now, &target.id))
-            .await?;
+        self.snapshot_gate(everyone, |now| {
+            rolling::may_restart(&now.cluster(), &target.id)
+        })
+        .await?;
         let before = self.client.node(&target.address).status().await?;
         let order = RestartOrder {
             reason: Some("rolling restart".to_owned()),

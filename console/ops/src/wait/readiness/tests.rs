@@ -1,7 +1,7 @@
 use ringmaster_shared::api::ring::ring_response;
 
 use super::*;
-use crate::fixture::procedure::{CLUSTER, id, members, snapshot, topology};
+use crate::fixture::procedure::{CLUSTER, id, members, no_answer, snapshot, topology};
 
 const OTHER: &str = "d32d7c1e-2f43-4a52-9f7e-3c1de9c0a222";
 
@@ -17,7 +17,7 @@ fn view(answers: &mut [Answer], i: usize) -> &mut ClusterResponse {
 }
 
 fn silent(answers: &mut [Answer], i: usize) {
-    answers[i].view = Err("connection refused".into());
+    answers[i].view = Err(no_answer());
 }
 
 /// Node `i` considers these alone alive.
@@ -51,7 +51,7 @@ fn what_is_missing_for_each_goal() {
                 sees_only(a, 1, &["a", "b"]);
             },
             [
-                Some("c at c:1: connection refused"),
+                Some("c at c:1: no endpoint was given"),
                 Some("2 of 3 members serve"),
                 READY,
                 READY,
@@ -65,7 +65,7 @@ fn what_is_missing_for_each_goal() {
                 silent(a, 2);
             },
             [
-                Some("b at b:1: connection refused"),
+                Some("b at b:1: no endpoint was given"),
                 Some("1 of 3 members serve"),
                 Some("1 of 2 members serve"),
                 Some(
@@ -144,7 +144,7 @@ fn what_is_missing_for_each_goal() {
         (
             "no node answers",
             |a| (0..3).for_each(|i| silent(a, i)),
-            [Some("a:1: connection refused"); 4],
+            [Some("a:1: no endpoint was given"); 4],
         ),
     ];
     let goals = [
@@ -175,7 +175,7 @@ fn a_member_counts_wherever_it_answers() {
         a.push(Answer {
             address: "c:1".to_owned(),
             is_endpoint: false,
-            view: Err("no such host".into()),
+            view: Err(no_answer()),
         });
     });
     let found = readiness(&forwarded, Goal::AllMembers);

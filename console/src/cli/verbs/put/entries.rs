@@ -53,9 +53,20 @@ fn parse(text: &str) -> anyhow::Result<Vec<BatchPut>> {
         Batch::Object(entries) => entries,
     };
     let has = |name: &str| entries.iter().any(|entry| entry.key == name);
+    let is_list = |e: &BatchPut| e.key == "entries" && e.value.as_str().starts_with('[');
+    let is_body = |e: &BatchPut| {
+        let list = serde_json::from_str::<Vec<BatchPut>>(e.value.as_str());
+        is_list(e) && list.is_ok_and(|list| !list.is_empty())
+    };
+    let is_option = |e: &BatchPut| ["ttl", "expires_at"].contains(&e.key.as_str());
+    ensure!(
+        !(entries.iter().any(is_body)
+            && entries.iter().any(is_option)
+            && entries.iter().all(|e| is_list(e) || is_option(e))),
+        "it has a list of entries with a deadline beside it; put \"ttl\" or \"expires_at\" into each entry, or use --ttl"
+    );
     if let [only] = entries.as_slice()
-        && has("entries")
-        && only.value.as_str().starts_with('[')
+        && is_list(only)
     {
         let body: BatchPutRequest = serde_json::from_str(text).context(
             "an object with the single name \"entries\" is read as the body of a REST request; \

@@ -47,6 +47,7 @@ fn figure(view: &View) -> Figure {
             ["the state of the", "keys is not known"],
             "unknown",
         ),
+        (Level::Unavailable, _) => figure("0", Tone::Bad, ["keys", "have a quorum"], "keys work"),
         (_, Copies::NoQuorum) => share(
             ring.count(Copies::NoQuorum),
             Tone::Bad,

@@ -41,6 +41,7 @@ fn keys_text(keys: u64) -> String {
 impl Deletion {
     fn start(&mut self, ctx: &mut Context, prefix: String, op: FolderOp) -> Result<(), String> {
         ctx.may_write()?;
+        ctx.token_may_write(&prefix)?;
         if let Self::Running { request, .. } = self {
             let other = quoted(&request.prefix);
             return Err(format!("still working on {other}; Esc stops that"));

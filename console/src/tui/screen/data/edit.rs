@@ -41,6 +41,7 @@ pub fn edit(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), Str
         return data.ask_new_key(ctx);
     }
     ctx.may_write()?;
+    ctx.token_may_write(&data.key)?;
     let key = data.key.clone();
     if let Some(flight) = data.in_flight.as_mut()
         && flight.request.op.key() == key
@@ -127,7 +128,7 @@ pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>,
     };
     data.draft.take_if(|draft| draft.key == edit.key);
     let text = match edit.form {
-        Form::Json | Form::Collection(_) => text,
+        Form::Json | Form::JsonInString | Form::Collection(_) => text,
         Form::Lines | Form::Raw => with_ends_of(&edit.text, text),
     };
     let result = write_value(data, ctx, &text);

@@ -1,6 +1,6 @@
 //! Decides about each write of the operator: it is dropped if it changes nothing, and asks first if it can do harm.
 //!
-//! Harm is a lock that its holder loses, a value that is deleted or expires sooner, and siblings that are discarded.
+//! Harm is a lock that its holder loses, a value that is deleted, expires sooner or stops expiring, and siblings that are discarded.
 
 use std::time::Duration;
 
@@ -88,6 +88,7 @@ impl Data {
 
 /// Every write that the operator orders begins here.
 pub fn submit(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String> {
+    ctx.token_may_write(op.key())?;
     let replaced = data.replaced_by(&op);
     // the same value may be written to supersede a write with an unknown outcome
     let failed = data.failed_write(op.key());
@@ -161,12 +162,17 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
         if let Lifetime::Chosen(Some(ttl)) = lifetime(&op)
             && ttl < left.unwrap_or(Duration::MAX)
         {
-            let instead = left.map_or("never".to_owned(), |left| {
-                format!("in {}", countdown::text(left))
-            });
-            let ttl = countdown::text(ttl);
-            let text = format!("{key} is deleted in {ttl} instead of {instead}");
+            let instead = left.map(|left| format!(" instead of {}", countdown::text(left)));
+            let (ttl, instead) = (countdown::text(ttl), instead.unwrap_or_default());
+            let text = format!("{key} will expire in {ttl}{instead}");
             harms.push(("Expire", "expire", text));
+        }
+        // no value shows whether a Redis client uses it as a lock or a limit
+        if lifetime(&op) == Lifetime::Chosen(None) && left.is_some() && ctx.cluster.serves_redis() {
+            let text = format!(
+                "{key} will never expire; a lock or a rate limit of a Redis client may then last forever"
+            );
+            harms.push(("Keep", "keep", text));
         }
         if let count @ 2.. = replaced.sibling_values().count() {
             let text = format!("replaces all {count} siblings of {key} with this value");

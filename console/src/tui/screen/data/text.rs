@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use ringmaster_client::admin::Content;
 use ringmaster_shared::{
     collection::{self, CollectionKind},
-    json_text::JsonText,
+    json_text::{JsonText, compact},
     version::ValueType,
 };
 
@@ -16,8 +16,10 @@ use crate::tui::message::{DataOp, DataOutcome};
 pub enum Form {
     #[default]
     Json,
-    /// A JSON string of several lines.
+    /// A JSON string of several lines, or one that contains loosely written JSON.
     Lines,
+    /// A JSON string that contains a compact object or array, as Redis clients store sessions.
+    JsonInString,
     /// Raw bytes in UTF-8.
     Raw,
     Collection(CollectionKind),
@@ -28,6 +30,7 @@ impl Form {
         match self {
             Self::Json => "JSON",
             Self::Lines => "text",
+            Self::JsonInString => "JSON as text",
             Self::Raw => "raw text",
             Self::Collection(CollectionKind::Hash) => "hash",
             Self::Collection(CollectionKind::SortedSet) => "sorted set",
@@ -36,7 +39,7 @@ impl Form {
 
     /// Whether the text is JSON.
     pub fn is_json(self) -> bool {
-        matches!(self, Self::Json | Self::Collection(_))
+        matches!(self, Self::Json | Self::JsonInString | Self::Collection(_))
     }
 
     pub fn content(self, text: &str) -> Result<Content, String> {
@@ -44,10 +47,14 @@ impl Form {
             Self::Json => {
                 // other text is probably JSON with a typing error, and must not become a string
                 let value = JsonText::parse(text.trim())?;
-                let value = value.ok_or("not valid JSON; a text needs quotes")?;
+                let value = value.ok_or("not valid JSON; strings need quotes")?;
                 value.compact().into()
             }
             Self::Lines => JsonText::string(text).into(),
+            Self::JsonInString => {
+                let value = JsonText::parse(text.trim())?.ok_or("not valid JSON")?;
+                JsonText::string(value.compact().as_str()).into()
+            }
             Self::Raw => Content::Raw(text.into()),
             Self::Collection(kind) => {
                 let value = JsonText::parse(text.trim())?.ok_or("not valid JSON")?;
@@ -61,9 +68,13 @@ impl Form {
 /// `None` for binary data.
 pub fn of(content: &Content) -> Option<(Form, String)> {
     match content {
-        Content::Json(json) => Some(match json.contents().filter(|text| text.contains('\n')) {
-            Some(lines) => (Form::Lines, lines),
-            None => (Form::Json, json.as_str().to_owned()),
+        Content::Json(json) => Some(match json.contents() {
+            // an edit must not change the white space, so only compact text is laid out
+            Some(text) if is_document(&text) && compact(&text) == text => {
+                (Form::JsonInString, text)
+            }
+            Some(text) if is_document(&text) || text.contains('\n') => (Form::Lines, text),
+            _ => (Form::Json, json.as_str().to_owned()),
         }),
         Content::Collection(kind, json) => {
             Some((Form::Collection(*kind), json.as_str().to_owned()))
@@ -74,6 +85,10 @@ pub fn of(content: &Content) -> Option<(Form, String)> {
             (!text.contains(is_binary)).then(|| (Form::Raw, text.to_owned()))
         }
     }
+}
+
+fn is_document(text: &str) -> bool {
+    text.starts_with(['{', '[']) && matches!(JsonText::parse(text), Ok(Some(_)))
 }
 
 /// Of a value in a response. `raw` is the node's flag, which older nodes lack.

@@ -43,7 +43,7 @@ fn label(check: Check) -> &'static str {
         Check::NoRestart => "Restarts are complete",
         Check::AccessEnforced => "Access is in order",
         Check::SettingsAgree => "Settings agree",
-        Check::NoOtherProblem => "All else is well",
+        Check::NoOtherProblem => "No other problems",
     }
 }
 

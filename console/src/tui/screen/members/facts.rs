@@ -280,6 +280,7 @@ impl<'a> Node<'a> {
             self.disk_sync(),
             self.uptime(),
             fact("Address", row.address.clone()),
+            self.redis_port(),
             fact("Zone", row.zone.clone()),
             fact("Disk free", row.figures.disk_free_bytes.map(format::bytes)),
             fact(
@@ -342,12 +343,17 @@ impl<'a> Node<'a> {
         let [cpu, memory] = self.usage();
         let all = [
             fact("Process", process),
+            self.redis_port(),
             self.service(),
             self.uptime(),
             cpu,
             memory,
         ];
         all.into_iter().flatten().collect()
+    }
+
+    fn redis_port(&self) -> Option<Fact> {
+        fact("Redis port", self.status?.node.redis_port?.to_string())
     }
 
     fn storage(&self) -> Vec<Fact> {

@@ -148,9 +148,7 @@ fn a_clean_restart_is_one_state_with_and_without_a_connection() {
 
 #[test]
 fn a_restart_explains_stopped_nodes_but_no_dead_one() {
-    let mut app = fixture::healthy();
-    app.progress.clone_from(&fixture::clean_restart().progress);
-    fixture::stop_gossip(&mut app.cluster, &[("node-3", Lifecycle::Standby)]);
+    let mut app = fixture::clean_restart();
     assert!(
         headline(&app, 100).contains(": Clean restart: "),
         "{}",

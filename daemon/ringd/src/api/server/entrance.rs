@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use hyper::{Request, body::Incoming};
+use hyper::{Method, Request, body::Incoming};
 use ringd_rpc::{accept::PEER_PATH, tls::Admitted};
 use ringmaster_shared::{api::HEADER_FORWARDED_BY, error::ErrorCode};
 
@@ -67,6 +67,10 @@ impl Entrance {
     /// Passes on what the connection knows of its client: for the login, and the certificate that a connection
     /// between nodes ends with.
     pub fn mark(&self, mut request: Request<Incoming>, from: SocketAddr) -> Request<Incoming> {
+        // the default of HAProxy's health check
+        if request.method() == Method::OPTIONS && PROBES.contains(&request.uri().path()) {
+            *request.method_mut() = Method::GET;
+        }
         let extensions = request.extensions_mut();
         extensions.insert(ClientConnection {
             from,

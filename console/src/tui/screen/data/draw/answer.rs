@@ -103,7 +103,7 @@ impl Text<'_> {
                 let end = (0..=SHOWN_MAX).rfind(|end| text.is_char_boundary(*end));
                 let start = &text[..end.unwrap_or(0)];
                 let text = match form {
-                    Form::Json | Form::Collection(_) => &json::indent(start),
+                    Form::Json | Form::JsonInString | Form::Collection(_) => &json::indent(start),
                     _ => start.strip_suffix('\n').unwrap_or(start),
                 };
                 let code = code::numbered(text, form, None, self.width, theme);

@@ -44,7 +44,7 @@ pub fn numbered(text: &str, form: Form, caret: Option<usize>, width: usize, them
     for (index, source) in text.split('\n').enumerate() {
         let (mut line, mut used) = (gutter(&(index + 1).to_string()), digits + 2);
         let tokens = match form {
-            Form::Json | Form::Collection(_) => json::tokens(source),
+            Form::Json | Form::JsonInString | Form::Collection(_) => json::tokens(source),
             Form::Lines | Form::Raw => vec![(Token::Text, source)],
         };
         for (token, text) in tokens {

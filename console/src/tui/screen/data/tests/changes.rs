@@ -92,9 +92,9 @@ fn every_change_of_a_held_lock_names_its_holder_and_has_no_undo() {
 #[test]
 fn only_a_sooner_deadline_asks() {
     for (seconds, keys, question) in [
-        (None, "t30\n", "\"k\" is deleted in 30s instead of never"),
-        (None, "e2\t30\n", "instead of never"),
-        (Some(600), "t30\n", "instead of in 10m 00s"),
+        (None, "t30\n", "\"k\" will expire in 30s;"),
+        (None, "e2\t30\n", "will expire in 30s;"),
+        (Some(600), "t30\n", "instead of 10m 00s"),
         (Some(600), "t1h\n", ""),
         (Some(600), "tnever\n", ""),
     ] {

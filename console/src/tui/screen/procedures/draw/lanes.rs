@@ -32,13 +32,13 @@ const FADE: f64 = 0.25;
 /// The head of a column, and its short form.
 fn head(stage: Stage) -> [&'static str; 2] {
     match stage {
-        Stage::Check => ["may it go?", "check"],
+        Stage::Check => ["safety check", "check"],
         Stage::Stop => ["stops", "stop"],
         Stage::Standby => ["stop all", "stop"],
         Stage::ClearGossip => ["clear gossip", "clear"],
         Stage::Start => ["starts", "start"],
         Stage::Seen => ["seen by all", "seen"],
-        Stage::Hints => ["gets hints", "hints"],
+        Stage::Hints => ["catch-up", "hints"],
         Stage::Verify => ["verify", "verify"],
         Stage::Canary => ["test write", "test"],
     }

@@ -9,6 +9,7 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{change, format, progress::StepState};
+use ringmaster_shared::api::procedure::CANCELLED;
 use ringmaster_shared::id::NodeId;
 
 use super::{GRAPH_MIN, Page};
@@ -154,6 +155,7 @@ pub fn asked_or(page: Page, figure: String) -> Line<'static> {
 pub fn result_panel(theme: &Theme, outcome: &Result<String, String>) -> Panel<'static> {
     match outcome {
         Ok(_) => Panel::new(format!("{} Done", theme.glyphs.done)).tone(Tone::Good),
+        Err(why) if why == CANCELLED => Panel::new("Cancelled"),
         Err(_) => Panel::new(format!("{} Failed", theme.glyphs.bad)).tone(Tone::Bad),
     }
 }

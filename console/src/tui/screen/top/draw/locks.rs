@@ -30,7 +30,21 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let mut section = Section::new(view, top, Pane::Locks, "Locks");
     section.name_prefix();
     section.shows(report, "locks");
-    let mut empty = "No lock is held.";
+    let prefix = &top.reports.scope().prefix;
+    let rights = view.cluster.limited_rights();
+    let (mut empty, remark) = if rights.is_some_and(|rights| !rights.may_read(prefix)) {
+        (
+            "The token may not read all keys; among its own, no lock is held.",
+            "The token may not read all locks.",
+        )
+    } else if view.cluster.serves_redis() {
+        (
+            "No lock is held, except perhaps by Redis clients: theirs are ordinary keys.",
+            "Locks of Redis clients are not listed.",
+        )
+    } else {
+        ("No lock is held.", "")
+    };
     if let Some(report) = &report.value {
         let is_cut = locks.len() >= LOCKS_MAX || report.is_partial;
         let more = if is_cut { "+" } else { "" };
@@ -65,7 +79,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         yields: Some(1),
         ..List::default()
     };
-    section.list(buf, area, list, [empty, ""]);
+    section.list(buf, area, list, [empty, remark]);
 }
 
 fn cells(view: &View, top: &Top, lock: &Held) -> Vec<Cell> {

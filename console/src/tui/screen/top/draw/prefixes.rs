@@ -45,7 +45,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
     section.also_shows(&reports.sizes, "sizes");
     if let Some(report) = &reports.load.value {
         let total = marked(&rate(report.total.requests), report.estimated);
-        let window = format!("/s · last {WINDOW_SECONDS} s");
+        let window = format!(" requests/s · last {WINDOW_SECONDS} s");
         section.figure = vec![Span::styled(total, theme.bold()), window.into()].into();
     }
     section.keys = vec![

@@ -57,7 +57,7 @@ fn cells(view: &View, request: &LoggedRequest) -> Vec<Cell> {
     let key = request.key.as_deref().map(figures::prefix);
     vec![
         Cell::new(format::event_time(request.at, view.utc), theme.quiet()),
-        operation_name(request.operation).into(),
+        operation_name(request).into(),
         key.map_or_else(|| Cell::new("other", theme.quiet()), Cell::from),
         format::printable(request.client.name()).into(),
         outcome,
@@ -106,7 +106,7 @@ pub fn describe(view: &View, request: &LoggedRequest, sheet: &mut Sheet) {
             "Time",
             format!("{} UTC", format::event_time(request.at, view.utc)),
         ),
-        ("Operation", operation_name(request.operation).to_owned()),
+        ("Operation", operation_name(request)),
         ("Key", key),
         ("Status", format!("{} {error}", request.status)),
         ("Cause", cause(request)),

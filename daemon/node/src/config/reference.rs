@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use super::{SETTINGS, Setting};
+use super::settings::{SETTINGS, Setting};
 
-const BEGIN: &str = "<!-- Generated from the table in config/settings.rs -->\n";
+const BEGIN: &str = "<!-- Generated from the table in shared/src/settings.rs -->\n";
 const END: &str = "<!-- End of the generated part -->\n";
 const WRITES: &str = "a String takes everything";
 

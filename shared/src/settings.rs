@@ -1,17 +1,22 @@
-//! The table of settings: the one place that names a flag, its variable, its key and its default.
+//! The table of a node's settings: the one place that names a flag, its variable, its key and its default.
+
+/// The container image sets this variable to 1.
+pub const IN_IMAGE: &str = "RINGD_IN_IMAGE";
 
 /// One setting, whatever source it comes from.
 #[derive(Debug)]
 pub struct Setting {
     /// Name in the file, `section.name` inside a section.
     pub key: &'static str,
-    /// For the help. Values of settings with the same name have the same form, see `plain` in
-    /// `start_flags.rs`.
+    /// For the help. Values of settings with the same name have the same form, see `plain` in the
+    /// node's `start_flags.rs`.
     pub value_name: &'static str,
     pub default: Option<&'static str>,
     pub repeatable: bool,
     /// `--flag` alone means true.
     pub switch: bool,
+    /// It identifies one node or says how that node enters the cluster, so no other node takes it over.
+    pub is_own: bool,
     pub heading: &'static str,
     pub help: &'static str,
     /// Follows `help` in the long help and in `docs/reference/configuration.md`; no full stop.
@@ -33,6 +38,11 @@ impl Setting {
         format!("{}{}", self.help, remark.unwrap_or_default())
     }
 
+    const fn own(mut self) -> Self {
+        self.is_own = true;
+        self
+    }
+
     const fn remark(mut self, remark: &'static str) -> Self {
         self.remark = Some(remark);
         self
@@ -41,6 +51,12 @@ impl Setting {
 
 pub fn find(key: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|s| s.key == key)
+}
+
+/// The setting of a word such as `--port=8081`.
+pub fn of_flag(word: &str) -> Option<&'static Setting> {
+    let name = word.strip_prefix("--")?.split('=').next()?;
+    SETTINGS.iter().find(|s| s.flag() == name)
 }
 
 const fn setting(
@@ -56,6 +72,7 @@ const fn setting(
         default,
         repeatable: false,
         switch: false,
+        is_own: false,
         heading,
         help,
         remark: None,
@@ -88,14 +105,14 @@ pub static SETTINGS: &[Setting] = &[
         "NAME",
         None,
         "Name of this node, unique in the cluster and the same at every start; letters, digits, '-', '_' and '.' [required]",
-    ),
+    ).own(),
     setting(
         NODE,
         "port",
         "PORT",
         Some("8081"),
         "Port for HTTP, WebSocket, gossip (UDP) and the other nodes",
-    ),
+    ).own(),
     setting(
         NODE,
         "redis_port",
@@ -109,14 +126,14 @@ pub static SETTINGS: &[Setting] = &[
         "DIR",
         None,
         "Data directory; belongs to one node and one process [default: data/NAME]",
-    ),
+    ).own(),
     setting(
         NODE,
         "bind",
         "IP",
         Some("127.0.0.1"),
         "Address to listen on",
-    )
+    ).own()
     .remark("0.0.0.0 needs --advertise"),
     setting(
         NODE,
@@ -124,7 +141,7 @@ pub static SETTINGS: &[Setting] = &[
         "HOST:PORT",
         None,
         "Address at which others reach this node [default: localhost:PORT when bound to 127.0.0.1, else BIND:PORT]",
-    ),
+    ).own(),
     setting(
         NODE,
         "zone",
@@ -145,14 +162,14 @@ pub static SETTINGS: &[Setting] = &[
         "HOST:PORT",
         None,
         "A node to join the cluster through; may be repeated. Without seeds an empty node founds a new cluster",
-    )),
+    )).own(),
     repeatable(setting(
         CLUSTER,
         "seed_nodes",
         "HOST:PORT,...",
         None,
         "The same, separated by commas",
-    ))
+    )).own()
     .remark("The same list may be set on every node: a node skips its own address"),
     setting(
         CLUSTER,
@@ -167,21 +184,21 @@ pub static SETTINGS: &[Setting] = &[
         "BOOL",
         Some("false"),
         "If a seed belongs to another cluster: leave this node's cluster, copy all its data into the other one, and join it",
-    )),
+    )).own(),
     setting(
         CLUSTER,
         "copy",
         "NAME",
         None,
         "For copied data directories: start them as a cluster of its own, beside the original. The same NAME on all copies, with the other copies as seeds",
-    ),
+    ).own(),
     setting(
         CLUSTER,
         "join",
         "WAY",
         Some("auto"),
         "auto: the members admit this node automatically; manual: it waits as a candidate for an operator's plan (join, or replace a dead node)",
-    ),
+    ).own(),
     switch(setting(
         CLUSTER,
         "wait_after_leave",
@@ -495,9 +512,6 @@ pub static SETTINGS: &[Setting] = &[
     ))
     .remark("false needs --gossip-verify-incoming=false as well"),
 ];
-
-#[cfg(test)]
-mod reference;
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,103 @@
+//! The members of the ring with their own answers, as plans need them. All is as of the member list.
+
+use std::collections::BTreeSet;
+
+use ringmaster_shared::{
+    api::{health::StatusResponse, membership::MembersResponse},
+    id::NodeId,
+};
+
+use super::{
+    Cluster,
+    paths::{refusal, takes_part},
+};
+use crate::snapshot::{Target, clusters::several_clusters, members_of, state_at};
+
+impl Cluster {
+    /// The members of the ring, sorted by ID, at the addresses where they answer this console.
+    pub fn targets(&self) -> Vec<Target> {
+        let known = self.ring.as_ref().zip(self.members.as_ref());
+        let targets = known.map(|(ring, members)| members_of(&ring.value, &members.value));
+        let mut targets = targets.unwrap_or_default();
+        for target in &mut targets {
+            let answers_at = self.nodes.get(&target.id).map(|node| &node.answers_at);
+            let elsewhere = answers_at.filter(|all| !all.contains(&target.advertised));
+            if let Some(address) = elsewhere.and_then(|all| all.first()) {
+                target.address.clone_from(address);
+            }
+        }
+        targets
+    }
+
+    /// Each member with its own status, or the reason why there is none.
+    pub fn roster(&self) -> Vec<(Target, Result<&StatusResponse, &str>)> {
+        let with_status = |target: Target| {
+            let error = self.nodes.get(&target.id).and_then(|n| n.error.as_ref());
+            let error = error.or(self.unidentified.get(&target.advertised));
+            let why = error.map_or("it has not answered recently", |e| &e.message);
+            let status = self.own_status(&target.id).ok_or(why);
+            (target, status)
+        };
+        self.targets().into_iter().map(with_status).collect()
+    }
+
+    /// The statuses of the members that answer.
+    pub fn statuses(&self) -> impl Iterator<Item = &StatusResponse> {
+        self.roster().into_iter().filter_map(|(_, own)| own.ok())
+    }
+
+    /// Whether some member has a Redis port.
+    pub fn serves_redis(&self) -> bool {
+        self.statuses().any(|own| own.node.redis_port.is_some())
+    }
+
+    /// The lists of members that are known: that of the connected node, and those that a snapshot has asked for.
+    pub fn member_lists(&self) -> impl Iterator<Item = &MembersResponse> {
+        let own = self.nodes.values().flat_map(|node| &node.own_members);
+        own.chain(self.members.as_ref().map(|known| &known.value))
+    }
+
+    /// Names a cut path between the members, or from them to `joining`, and what to do; `None` if all are open.
+    pub fn cut_path_message(&self, joining: &[NodeId]) -> Option<String> {
+        let is_member = |id: &NodeId| self.topology.as_ref().is_some_and(|ring| ring.contains(id));
+        let runs = |id: &NodeId| {
+            let own = self.own_status(id).filter(|_| is_member(id));
+            joining.contains(id) || own.is_some_and(|own| takes_part(own.node.lifecycle))
+        };
+        let mut cuts = self.failed_probes.clone();
+        cuts.extend(self.cut_paths(self.picture_ms()));
+        cuts.retain(|cut| is_member(&cut.from) && runs(&cut.to));
+        cuts.sort_by(|a, b| (&a.from, &a.to).cmp(&(&b.from, &b.to)));
+        cuts.dedup_by(|a, b| (&a.from, &a.to) == (&b.from, &b.to));
+        refusal(&cuts)
+    }
+
+    /// For the case that no node that answers has a ring.
+    pub fn no_cluster_message(&self) -> String {
+        let states: Vec<String> = self.all_answers().map(state_at).collect();
+        let states = states.join("; ");
+        format!("no node that answers has joined a cluster: {states}")
+    }
+
+    /// Names the clusters of the endpoints and members, and what to do; `None` if there is only one.
+    pub fn several_clusters_message(&self) -> Option<String> {
+        let nodes = self.all_answers();
+        let nodes = nodes.map(|(at, s)| (&*s.cluster.cluster_id, format!("{at} ({})", s.node.id)));
+        let nodes: BTreeSet<_> = nodes.collect();
+        let (count, list) = several_clusters(nodes, |id, at| format!("{id} at {at}"))?;
+        Some(format!(
+            "these endpoints belong to {count} clusters: {list}. Merge them with `ringmaster adopt` (see \
+             docs/operations/merge.md, \"Merge two clusters\"), or name only the \
+             endpoints of one cluster"
+        ))
+    }
+
+    /// Of members and other nodes, each with the address at which it answers.
+    fn all_answers(&self) -> impl Iterator<Item = (&str, &StatusResponse)> {
+        let nodes = self.nodes.values().filter_map(|node| {
+            let address = node.stand_in().unwrap_or(&node.address);
+            Some((address, node.answer(self.picture_ms())?))
+        });
+        nodes.chain(self.outsiders.iter().map(|(at, own)| (at.as_str(), own)))
+    }
+}
