@@ -105,7 +105,7 @@ async fn a_restart_without_its_console_is_taken_over() {
     let cluster = Cluster::start(3).await;
     let mut console = open(&endpoints(&cluster));
     let words = "finish clean restart";
-    // on a slow machine the nodes may start by themselves before the operator has confirmed
+    // on a slow machine the nodes may start automatically before the operator has confirmed
     loop {
         console.press("1");
         console.wait_for("a healthy cluster", GENEROUS, |s| is_well(s, 3));

@@ -114,7 +114,7 @@ async fn a_killed_node_is_marked_dead_with_a_reason() {
     console.wait_for("the members", GENEROUS, |s| s.contains("2 of 3 serve · as"));
     console.press("w");
     console.wait_for("the matrix", GENEROUS, |s| {
-        s.contains("Who sees whom") && s.contains("✖ dead") && !s.contains("sees them")
+        s.contains("Membership views") && s.contains("✖ dead") && !s.contains("sees them")
     });
     console.wait_for("the node without response", GENEROUS, |s| {
         s.contains("node-3  connection refused")

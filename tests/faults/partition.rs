@@ -1,5 +1,5 @@
 //! Network partitions: each node runs in a network namespace, and links drop packets. A minority
-//! never serves requests, acknowledged writes survive, and the nodes reconnect by themselves.
+//! never serves requests, acknowledged writes survive, and the nodes reconnect automatically.
 //!
 //! Skipped if network namespaces are not available.
 

@@ -120,7 +120,7 @@ async fn the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks(
     cluster.install(&old.ringd);
     let members = &endpoints(&cluster)[..3];
     // the console refuses for another reason until gossip has spread the new epoch
-    eventually("the nodes refuse the old program", GENEROUS, async || {
+    eventually("the nodes refuse the old binary", GENEROUS, async || {
         let back = ringmaster(members, &["restart", "--rolling", "--yes"]).await;
         assert_ne!(back.code, Some(0), "{back:?}");
         holds(back.err.contains("format 6"), back.err)

@@ -69,7 +69,7 @@ impl Registration {
         self.state.borrow().error.clone()
     }
 
-    /// Deletes the key, unless another client has replaced its value. After an error, the key expires by itself.
+    /// Deletes the key, unless another client has replaced its value. After an error, the key expires with its TTL.
     pub async fn deregister(mut self) -> Result<()> {
         if let Some(context) = self.stop() {
             self.heartbeat.delete(&context).await?;

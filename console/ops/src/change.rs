@@ -80,7 +80,7 @@ impl ChangeVerb {
         match self {
             Self::Join => {
                 "Adds nodes that were started with --join manual to the ring. They copy their data \
-                 before they count as replicas; clients notice nothing."
+                 before they count as replicas; reads and writes continue."
             }
             Self::Leave => {
                 "Hands over all data of a live node, then removes it from the ring. Until the end it \
@@ -96,7 +96,7 @@ impl ChangeVerb {
             }
             Self::Rebalance => {
                 "Spreads the partitions evenly over the same members and their zones, with the \
-                 fewest moves. Clients notice nothing."
+                 fewest moves. Reads and writes continue."
             }
             Self::Cancel => {
                 "Cancels the ring change that is under way; the current ring stays as it is. Data \

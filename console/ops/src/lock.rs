@@ -147,7 +147,7 @@ fn report_holder(key: &LockKey, state: &LockState, notice: fn(&str)) {
             notice("this lock never expires; one that is taken with --ttl 30s frees itself");
         }
         None => notice(&format!(
-            "waiting until {name} is deleted; its value is no lock"
+            "waiting until {name} is deleted; its value is not a lock"
         )),
     }
 }
@@ -171,7 +171,7 @@ pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
                     let name = shell_word(key.name());
                     let failure = format!("cannot cancel the attempt to lock {name}: {error}");
                     if key.expires() {
-                        notice(&format!("{failure}; it expires by itself"));
+                        notice(&format!("{failure}; it expires with its TTL"));
                         return false;
                     }
                     notice(&format!("{failure}; retrying until the next signal"));

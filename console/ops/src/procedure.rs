@@ -2,7 +2,7 @@
 //!
 //! [`clean`] and [`rolling`] are pure: they make the plan from a [`Cluster`], and evaluate the
 //! gates. [`runner`] gives the orders and waits, [`gate_timeout`] has the timeouts. After a cancelled or failed
-//! procedure the nodes serve again by themselves, because their standby expires.
+//! procedure the nodes resume automatically, because their standby expires.
 
 pub mod clean;
 mod findings;
@@ -80,9 +80,9 @@ fn not_serving(id: &NodeId, status: &StatusResponse) -> Option<Gate> {
 fn advice(status: &StatusResponse) -> &'static str {
     match status.node.lifecycle {
         _ if DrainCause::of(status) == Some(DrainCause::Operator) => {
-            "resume it (POST /api/v1/admin/resume) or restart it"
+            "resume it (`ringmaster resume`) or restart it"
         }
-        Lifecycle::Standby => "start it first (POST /api/v1/admin/start)",
+        Lifecycle::Standby => "start it first (`ringmaster start`)",
         _ => "wait until it serves",
     }
 }
@@ -121,7 +121,7 @@ mod tests {
         let mut drained = status("a", Lifecycle::Draining, 5);
         drained.node.waiting_for = Some("drained by an operator (backup) until resumed".into());
         assert!(!is_progressing(&drained));
-        assert!(advice(&drained).contains("/api/v1/admin/resume"));
+        assert!(advice(&drained).contains("ringmaster resume"));
         let mut stops = drained.clone();
         stops.node.waiting_for = Some(format!("{STOPPING_REASON}, for a clean restart"));
         assert!(is_progressing(&stops));

@@ -24,7 +24,7 @@ pub enum Job {
     Upgrade,
     /// Take over the procedure that another console began, and continue it.
     Finish(Procedure),
-    /// Take it over, and have every node serve again.
+    /// Take it over, and return every node to service.
     Abort(Procedure),
 }
 

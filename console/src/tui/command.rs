@@ -277,7 +277,7 @@ fn quoted(text: &str) -> Result<Option<(String, &str)>, String> {
         return Ok(None);
     };
     let parts = parts.filter(|(_, rest)| rest.chars().next().is_none_or(char::is_whitespace));
-    let (word, rest) = parts.ok_or("the key begins with a quote, but is no complete string")?;
+    let (word, rest) = parts.ok_or("the key begins with a quote, but has no closing quote")?;
     Ok(Some((word, rest.trim())))
 }
 

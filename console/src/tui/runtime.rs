@@ -207,7 +207,7 @@ impl Loop {
     }
 
     /// Cancels a running restart or merge when the dashboard ends. Nodes in standby that do not respond in
-    /// time start by themselves when their leases expire.
+    /// time start automatically when their leases expire.
     async fn end_procedure(&mut self) {
         let Some(Run { cancel, mut task }) = self.procedure.take() else {
             return;

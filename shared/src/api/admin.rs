@@ -36,7 +36,7 @@ pub struct RestartOrder {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StandbyOrder {
-    /// Seconds after which the node starts by itself with the members it remembers; 120 by default.
+    /// Seconds after which the node starts automatically with the members it remembers; 120 by default.
     #[serde(
         default,
         deserialize_with = "crate::time::optional_whole_seconds_field",

@@ -1,4 +1,4 @@
-//! Nodes reconnect by themselves: after long partitions, after a failure of all nodes, with new
+//! Nodes reconnect automatically: after long partitions, after a failure of all nodes, with new
 //! addresses, and after a restart that the failure detector did not notice.
 
 use anyhow::Context;

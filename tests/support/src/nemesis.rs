@@ -1,6 +1,6 @@
 //! Injects random faults into a cluster under load. Each kind is used once before any repeats.
 //!
-//! After each fault, all links work and all nodes run, so the cluster can recover by itself. Faults
+//! After each fault, all links work and all nodes run, so the cluster can recover automatically. Faults
 //! that delete data wait until all replicas are complete.
 
 mod clocks;

@@ -115,8 +115,8 @@ fn suspects(newer: &[Listed]) -> Option<String> {
 fn warnings(history: &History, at: usize) -> Vec<String> {
     let misdated = names(history.all[..at].iter().filter(|b| b.is_misdated));
     let others = names(history.all[at + 1..].iter().rev().filter(|b| !b.is_suspect));
-    let misdated = misdated.map(|all| format!("passed over backups dated in the future: {all}"));
-    let others = others.map(|all| format!("passed over newer backups of other clusters: {all}"));
+    let misdated = misdated.map(|all| format!("skipped backups dated in the future: {all}"));
+    let others = others.map(|all| format!("skipped newer backups of other clusters: {all}"));
     let unreadable = history.unreadable.iter().map(|old| old.why.clone());
     let larger = history.shrunk_from(at).map(|larger| {
         format!(

@@ -60,13 +60,13 @@ impl Plan {
         } else if self.delete && backup.is_undo() {
             return Some(
                 "an undo backup has only the changed keys, and --delete would delete all others; \
-                 --overwrite alone goes back"
+                 use --overwrite alone to undo"
                     .into(),
             );
         } else if backup.manifest.origin.cluster_id != *cluster {
             "the latest backup is of another cluster"
         } else if choice.suspects.is_some() {
-            "newer backups were passed over"
+            "newer backups were skipped"
         } else {
             return None;
         };

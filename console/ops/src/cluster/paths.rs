@@ -112,7 +112,7 @@ pub fn refusal(cuts: &[CutPath]) -> Option<String> {
         n => format!(" (and {})", format::plural(n, "more path")),
     };
     Some(format!(
-        "{}{more}. Open the path first (`ringmaster doctor` has the steps); the nodes reconnect by themselves",
+        "{}{more}. Open the path first (`ringmaster doctor` has the steps); the nodes reconnect automatically",
         first.sentence()
     ))
 }

@@ -119,7 +119,7 @@ fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
     Finding::error(Code::SplitBrain, title)
         .explain(
             "A node that starts without a seed and with an empty data directory founds a cluster \
-             of its own. Clusters never merge by themselves, and a key may have different values \
+             of its own. Clusters never merge automatically, and a key may have different values \
              in each.",
         )
         .advise(
@@ -160,7 +160,7 @@ fn other_cluster(case: &Case) -> Option<Finding> {
     let both = ours.zip(theirs);
     let both = both.map(|(ours, theirs)| vec![ours.address.clone(), theirs]);
     let reporters: Vec<&NodeId> = met.iter().map(|event| &event.reporter).collect();
-    let title = format!("{} met nodes of another cluster", format::names(&reporters));
+    let title = format!("{} found nodes of another cluster", format::names(&reporters));
     let finding = Finding::warning(Code::OtherCluster, title)
         .explain(
             "Their messages are refused. Either a seed or an address is wrong, or the cluster has \
@@ -264,7 +264,7 @@ fn epochs(case: &Case) -> Option<Finding> {
                  request that carries it. This usually takes seconds.",
             )
             .advise(
-                "Wait. If it stays, gossip does not reach the nodes that are behind: see Members \
+                "Wait. If it persists, gossip does not reach the nodes that are behind: see Members \
                  (2).",
             )
     } else {
@@ -295,18 +295,18 @@ fn builds(case: &Case) -> Option<Finding> {
         let finding = if outdated.len() < all {
             let nodes = names_of(&outdated);
             let run = if outdated.len() == 1 { "runs" } else { "run" };
-            let title = format!("An upgrade is unfinished: {nodes} still {run} the old program");
+            let title = format!("An upgrade is unfinished: {nodes} still {run} the old binary");
             Finding::new(
                 case.severity_of_difference(),
                 Code::UpgradeUnfinished,
                 title,
             )
         } else {
-            let title = "A new program is installed, and no node runs it yet";
+            let title = "A new binary is installed, but no node runs it yet";
             Finding::info(Code::UpgradeUnfinished, title)
         };
         finding.evidence(evidence).explain(format!(
-            "The program file of {} was replaced after the start. A restart runs the new one. \
+            "The binary of {} was replaced after the start. A restart runs the new one. \
              Nodes of both builds work together, so there is no hurry.",
             format::plural(outdated.len(), "node")
         ))
@@ -316,7 +316,7 @@ fn builds(case: &Case) -> Option<Finding> {
         let title = format!("{} builds of ringd are running", builds.len());
         let finding = Finding::info(Code::VersionsMixed, title)
             .explain(
-                "They work together, as during an upgrade. Each node runs the program on its own \
+                "They work together, as during an upgrade. Each node runs the binary on its own \
                  disk.",
             )
             .evidence(evidence);
@@ -325,7 +325,7 @@ fn builds(case: &Case) -> Option<Finding> {
                 "Give all containers the same image, one at a time (docs/operations/upgrade.md).";
             return Some(finding.advise(advice));
         }
-        finding.advise("Install the same program on all machines; then continue the upgrade:")
+        finding.advise("Install the same binary on all machines; then continue the upgrade:")
     } else {
         return None;
     };

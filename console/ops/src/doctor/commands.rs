@@ -90,7 +90,7 @@ impl Case<'_> {
                     [
                         self.on_machine(
                             id,
-                            ", look whether its process is there; state T means paused:",
+                            ", check whether its process exists; state T means paused:",
                         ),
                         Fix::Shell(format!("ps -o pid,stat,etime,args -p {pid}")),
                         Fix::Shell(format!("kill -CONT {pid}")),

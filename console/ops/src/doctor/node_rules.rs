@@ -259,7 +259,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let brief = [
         format!("{state} No write is lost."),
         case.how_to_start_container(id)
-            .unwrap_or("Start it on its machine; it catches up by itself:")
+            .unwrap_or("Start it on its machine; it catches up automatically:")
             .to_owned(),
     ];
     let finding = finding.brief(brief.into_iter().filter(|_| case.has_ended(id)));
@@ -290,7 +290,7 @@ fn dead(case: &Case, m: &MemberInfo, title: String) -> Finding {
         _ => finding.explain(
             "No node reached it within the suspicion timeout. No data has moved: its partitions \
              have one replica fewer, and the writes that it misses are kept as hints. Once \
-             started, it catches up by itself.",
+             started, it catches up automatically.",
         ),
     }
 }
@@ -316,7 +316,7 @@ fn standby(case: &Case, found: &mut Vec<Finding>) {
     let finding = Finding::new(severity, Code::NodeStandby, title)
         .explain(
             "A node in standby serves no requests until it is told to start. When its hold time \
-             expires, it starts by itself with the ring and data on its disk.",
+             expires, it starts automatically with the ring and data on its disk.",
         )
         .evidence(nodes.iter().map(|(id, node)| {
             let what = node.waiting_for.as_deref();
@@ -360,7 +360,7 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
                  address may not work from here, or a firewall blocks this machine.",
         )
         .step(case.curl_status(&node.address))
-        .advise("If it stays, open its port for this machine, or correct its --advertise.")
+        .advise("If it persists, open its port for this machine, or correct its --advertise.")
     };
     let finding = finding.evidence([format!("{}: {}", node.address, error.message)]);
     Some(finding.caused_by([id]))
@@ -375,7 +375,7 @@ fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding>
     let title = format!("{id} is drained: other nodes answer its clients");
     let finding = Finding::warning(Code::NodeDrained, title)
         .explain(
-            "It stays so until it is resumed or restarts. It still stores its replicas and takes \
+            "It stays drained until it is resumed or restarts. It still stores its replicas and takes \
              part in every quorum.",
         )
         .evidence(why.map(|why| format!("{id}: {why}")));
@@ -410,7 +410,7 @@ fn recovery_steps(case: &Case, id: &NodeId) -> Vec<Fix> {
     }
     let mut down = case.unavailable(case.ring_members());
     down.retain(|other| case.advice_if_running(other).is_none());
-    let wait = "Wait. It copies its data from the other replicas by itself.";
+    let wait = "Wait. It copies its data from the other replicas automatically.";
     let how = "It may need the data of the members that are down; start them:";
     let mut steps = vec![Fix::advice(wait)];
     steps.extend(case.start_or_replace(how, &down));

@@ -71,7 +71,7 @@ fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
     let (severity, effect) = effect(case, cuts);
     let finding = Finding::new(severity, code, title)
         .explain(format!(
-            "{why} {effect} They reconnect by themselves within seconds after the repair; a restart \
+            "{why} {effect} They reconnect automatically within seconds after the repair; a restart \
              would not help."
         ))
         .evidence(cuts.iter().take(NAMED_MAX).map(|cut| {
@@ -166,7 +166,7 @@ fn refused_while_absent(case: &Case) -> Option<Finding> {
         format!("{id} cannot rejoin: TLS fails at its address"),
     )
     .explain(format!(
-        "{why} If {id} does not run there, another program has its address."
+        "{why} If {id} does not run there, another process has its address."
     ))
     .evidence(evidence.map(|path| format!("{}: {}", path.sentence(), path.error)))
     .steps(fix);
@@ -253,7 +253,7 @@ fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static 
                 on_sender(", count the lost packets:"),
                 Fix::Shell(format!("ping -c 20 {host}")),
                 Fix::Advice(format!(
-                    "Repair the network if some are lost; otherwise give {} more processor time or memory.",
+                    "Repair the network if some are lost; otherwise give {} more CPU time or memory.",
                     first.to
                 )),
             ],

@@ -44,7 +44,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         finding
             .advise("Wait until it is done. Or take it over and continue it:")
             .step(case.run(Operation::FinishRestart))
-            .advise("or abort it and have every node serve again:")
+            .advise("or abort it and return every node to service:")
             .step(case.run(Operation::AbortRestart))
     };
     found.push(finding.since(running.since));

@@ -140,7 +140,7 @@ fn write_quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
         .explain(
             "A write needs a quorum of replicas that accept it, and a node with a full disk \
              accepts none. Writes are refused (503 READ_ONLY). So are reads of keys whose latest \
-             write a remaining replica missed; other reads go on.",
+             write a remaining replica missed; other reads continue.",
         )
         .evidence([format!("read-only: {full}")])
         .evidence(missing.iter().map(|id| describe_missing(case, id)))

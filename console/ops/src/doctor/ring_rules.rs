@@ -234,7 +234,7 @@ fn loss_of_a_zone(case: &Case) -> Option<Finding> {
             .step(case.run(Operation::Rebalance))
     } else {
         let more = format::plural(needed - lost.len(), "more zone");
-        let how = format!("Start nodes in {more}, with --zone; they join by themselves.");
+        let how = format!("Start nodes in {more}, with --zone; they join automatically.");
         Finding::info(Code::ZoneLossStops, title).advise(how)
     };
     let evidence = costly()
@@ -258,7 +258,7 @@ fn few_copies(case: &Case) -> Option<Finding> {
     let seed = case.cluster.status.as_ref().map(|s| &s.value.node.address);
     let seed = seed.map_or(String::new(), |at| format!(" --seed-node={at}"));
     let explanation = format!("The ring has {members}. {spare} may fail without an interruption.");
-    let advice = format!("Start {missing} with{seed}; they join by themselves.");
+    let advice = format!("Start {missing} with{seed}; they join automatically.");
     let finding = Finding::info(Code::FewCopies, format!("Each key has {copies}"));
     Some(finding.explain(explanation).advise(advice))
 }

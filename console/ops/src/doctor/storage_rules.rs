@@ -86,7 +86,7 @@ fn no_room_to_remove(case: &Case) -> Option<Finding> {
             (room < share).then(|| (&gone.id, &other.id, share - room))
         })
     })?;
-    let title = format!("{id} could not be removed: the others lack the disk space");
+    let title = format!("Too little disk space on the other nodes to remove {id}");
     let finding = Finding::info(Code::NoRoomToRemove, title)
         .explain("If it fails for good, only a new node can restore the copies of its keys.")
         .evidence([format!("{receiver} lacks about {}", format::bytes(missing))]);
@@ -182,7 +182,7 @@ fn slow_disk(case: &Case, id: &NodeId) -> Option<Finding> {
              is down, every write of its partitions waits for this disk.",
         )
         .evidence([format!("syncs of the others take {usual_ms} ms")])
-        .step(case.on_machine(id, ", look for other programs that use the disk:"));
+        .step(case.on_machine(id, ", look for other processes that use the disk:"));
     let replace = "If the disk is failing, move the node to another one, or replace the node.";
     Some(finding.shell("iostat -x 1 3").advise(replace))
 }
@@ -208,7 +208,7 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let title = format!("{nodes} lost their data; recovery needs your decision");
     let finding = Finding::error(Code::RefillBlocked, title)
         .explain(format!(
-            "Each needs the data of the other, so none can recover by itself{outage}. Only the \
+            "Each needs the data of the other, so none can recover automatically{outage}. Only the \
              data on the remaining replicas is left. Writes that existed only on these nodes are \
              lost, and only you can accept that."
         ))
@@ -227,7 +227,7 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
 fn siblings(case: &Case) -> Option<Finding> {
     let events = case.recent_events(EventCode::SiblingsMany);
     let newest = events.first()?;
-    let finding = Finding::warning(Code::SiblingsMany, "A key has many concurrent versions")
+    let finding = Finding::warning(Code::SiblingsMany, "A key has many siblings (concurrent versions)")
         .explain(
             "Several clients write it with contexts that do not cover each other. No write is \
              lost, but each read returns all siblings, and beyond a limit writes that would add \

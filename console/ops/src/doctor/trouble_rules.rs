@@ -132,7 +132,7 @@ fn drain_advice(case: &Case, id: &NodeId) -> Vec<Fix> {
         return Vec::new();
     }
     vec![
-        Fix::advice("Until it is well, let the other nodes answer its clients:"),
+        Fix::advice("Until it recovers, let the other nodes answer its clients:"),
         case.run(Operation::Drain(id.clone())),
     ]
 }

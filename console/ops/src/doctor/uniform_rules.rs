@@ -87,7 +87,7 @@ fn differing_items(item: &str, values: &Values) -> Vec<String> {
         }
         let other = names(&Vec::from_iter(outliers(variants)));
         (variants.len() > 1)
-            .then(|| format!("{item} {name} has another secret, rights or expiry on {other}"))
+            .then(|| format!("{item} {name} has a different secret, permission or expiry on {other}"))
     });
     lines.collect()
 }

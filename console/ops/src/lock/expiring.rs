@@ -67,7 +67,7 @@ pub async fn release(lock: Lock, name: &str, notice: fn(&str)) -> bool {
         Err(_) => format!("no success within {}", age(left)),
     };
     notice(&format!(
-        "cannot release {name}: {why}; it expires by itself"
+        "cannot release {name}: {why}; it expires with its TTL"
     ));
     true
 }

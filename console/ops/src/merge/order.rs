@@ -188,7 +188,7 @@ fn what_next(status: &Result<StatusResponse, ClientError>, step: &Step) -> Strin
             format!("find out where {} runs now", step.node_id)
         }
         Ok(status) if status.cluster.cluster_id != step.cluster_id => {
-            "it continues by itself".to_owned()
+            "it continues automatically".to_owned()
         }
         Ok(_) => format!(
             "it has not left its cluster yet; check \

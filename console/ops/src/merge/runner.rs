@@ -21,7 +21,7 @@ pub const COUNTING: &str = "counting the keys that have siblings";
 
 /// Stops at the first node that does not merge, and leaves the result of each in `plan`.
 ///
-/// If the future is dropped, the first of [`Plan::pending`] may have the order. It then continues by itself.
+/// If the future is dropped, the first of [`Plan::pending`] may have the order. It then continues automatically.
 pub async fn run(
     client: &Client,
     order: &MergeOrder,

@@ -63,7 +63,7 @@ impl Plan {
         let mut effects = vec![
             "reads and writes are refused from the first step until a quorum is back".to_owned(),
             format!(
-                "without contact to this console, nodes start by themselves after {LEASE_SECONDS} s"
+                "without contact to this console, nodes start automatically after {LEASE_SECONDS} s"
             ),
         ];
         effects.extend(self.notes.iter().cloned());

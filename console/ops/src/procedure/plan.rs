@@ -11,7 +11,7 @@ use crate::{
     snapshot::Target,
 };
 
-const UPGRADE_TITLE: &str = "Rolling restart of the nodes that still run their old program";
+const UPGRADE_TITLE: &str = "Rolling restart of the nodes that still run their old binary";
 
 /// What the operator asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,8 +62,8 @@ fn plan_takeover(cluster: &Cluster, action: RestartAction) -> Result<(String, Pr
     let running = cluster.procedure_under_way(cluster.picture_ms());
     let running = running.ok_or_else(|| {
         Refusal(format!(
-            "no restart is under way. Without contact to its console, nodes serve again by \
-             themselves after {LEASE_SECONDS} s"
+            "no restart is under way. Without contact to its console, nodes resume \
+             automatically after {LEASE_SECONDS} s"
         ))
     })?;
     let (title, nodes) = (running.sentence(), running.procedure.nodes.clone());

@@ -77,7 +77,7 @@ pub fn plan(cluster: &Cluster, only_outdated: bool) -> Result<Plan, Refusal> {
     roster.retain(|(_, own)| !only_outdated || own.is_ok_and(|own| awaits_restart(&own.node)));
     if roster.is_empty() {
         let why =
-            "every node that answers runs the program on its disk, and no restart was interrupted";
+            "every node that answers runs the binary on its disk, and no restart was interrupted";
         return Err(Refusal(why.to_owned()));
     }
     let plan = Plan {

@@ -37,8 +37,8 @@ pub fn aborts(taken: &Procedure) -> (Vec<String>, Vec<String>) {
 
 fn takes_over(taken: &Procedure) -> String {
     let alone = match taken.kind {
-        ProcedureKind::CleanRestart => "the nodes serve again by themselves",
-        ProcedureKind::RollingRestart => "the restart ends by itself",
+        ProcedureKind::CleanRestart => "the nodes resume automatically",
+        ProcedureKind::RollingRestart => "the restart ends automatically",
     };
     format!(
         "the console of {} gives no more orders. If that console is gone, {alone} within {LEASE_SECONDS} s",

@@ -167,7 +167,7 @@ impl ClusterFile {
             if !self.nodes.contains_key(id) {
                 let known: Vec<&NodeId> = self.nodes.keys().collect();
                 return refuse(format!(
-                    "{id} is no node of this cluster, which has {}",
+                    "{id} is not a node of this cluster, which has {}",
                     names(&known)
                 ));
             }

@@ -113,7 +113,7 @@ fn set(
         let inner = table.entry(name).or_insert(Item::Table(new));
         let inner = inner
             .as_table_like_mut()
-            .with_context(|| format!("{name} is no table"))?;
+            .with_context(|| format!("{name} is not a table"))?;
         return set(inner, below, value);
     }
     let Some(value) = value else {

@@ -66,7 +66,7 @@ impl Absence<'_> {
         let died = thread.find(C::MemberDead);
         let time = died.unwrap_or(thread.first()).time;
         let (state, now, past) = match thread.lifecycle() {
-            Some(Lifecycle::Recovering) => (UnderWay, "recovers its data", "lost its data"),
+            Some(Lifecycle::Recovering) => (UnderWay, "is recovering its data", "lost its data"),
             Some(Lifecycle::Candidate) if died.is_none() => {
                 (Note, "waits as a candidate", "started as a candidate")
             }
@@ -157,7 +157,7 @@ impl Absence<'_> {
             (State::Well, format!("was drained for {away}"))
         };
         if thread.is_recovering() && self.lasts {
-            self.says(back, State::UnderWay, "is back and recovers its data")
+            self.says(back, State::UnderWay, "is back and recovering its data")
         } else if self.is_behind {
             self.says(back, State::UnderWay, &format!("{what}, catching up"))
         } else if thread.has(C::PartitionsFilled) {

@@ -192,7 +192,7 @@ fn sentence(thread: &Thread, who: &str, count: usize) -> String {
         C::SettingsDiffer => format!("{who} {has} another tombstone grace period"),
         C::RingFork => format!("{who} saw two different rings of one epoch"),
         C::KeyMismatch => format!("{who} had a gossip key mismatch"),
-        C::ProtocolMismatch => format!("{who} met an incompatible gossip protocol"),
+        C::ProtocolMismatch => format!("{who} found an incompatible gossip protocol"),
         C::ClusterAdopted => format!("{who} took part in a merge of clusters"),
         C::RestartAbandoned => "A restart ended without its console".to_owned(),
         // a code of a newer node, or a report that lacks its subject

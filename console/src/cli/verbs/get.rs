@@ -43,7 +43,7 @@ pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
         }
     };
     if siblings > 1 && output == Output::Table {
-        report!("this is the winner of {siblings} concurrent versions; see --output json");
+        report!("this is the winner of {siblings} siblings; see --output json");
     }
     if let Some(ttl) = ttl.filter(|_| output == Output::Table) {
         report!("this value expires in {}", age(ttl));

@@ -127,7 +127,7 @@ mod tests {
                 node_id: id("node-2"),
                 accepted: true,
                 lifecycle: Lifecycle::Recovering,
-                message: "goes on".to_owned(),
+                message: "continues".to_owned(),
             })
         })
         .await;

@@ -146,7 +146,7 @@ fn cancelling(kind: ProcedureKind) -> &'static str {
     match kind {
         ProcedureKind::CleanRestart => {
             "cancelling; starting the nodes in standby. Ctrl+C again exits at once: they then start \
-             by themselves within seconds"
+             automatically within seconds"
         }
         ProcedureKind::RollingRestart => {
             "cancelling; a node that is restarting completes its restart. Ctrl+C again exits at once"
@@ -159,7 +159,7 @@ fn unattended(kind: ProcedureKind, waiting_for: Option<&str>) -> String {
     let waited = waiting_for.map_or(String::new(), |w| format!(" while waiting for {w}"));
     let next = match kind {
         ProcedureKind::CleanRestart => format!(
-            "nodes in standby start by themselves in {LEASE_SECONDS} s, and those that are stopping as \
+            "nodes in standby start automatically in {LEASE_SECONDS} s, and those that are stopping as \
              soon as they have stopped. Check with `ringmaster status`"
         ),
         ProcedureKind::RollingRestart => {

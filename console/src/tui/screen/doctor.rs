@@ -39,7 +39,7 @@ const INDENT: usize = 4;
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Doctor", screens: &[ScreenId::Doctor], bindings: &[
     on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "do what the finding proposes")),
-    on(&[Char('t')], Action::Alternative, ("t", "take the other way")),
+    on(&[Char('t')], Action::Alternative, ("t", "use the alternative")),
     on(&[Code(KeyCode::Tab)], Action::NextNode, ("Tab", "select the next command, for y")),
 ]};
 

@@ -131,9 +131,9 @@ pub fn copying(view: &View) -> Option<String> {
     let recovery = Copying::of(recovering(), view.utc).map(|copying| {
         let ids: Vec<NodeId> = recovering().map(|row| row.id.clone()).collect();
         let verb = if ids.len() == 1 {
-            "recovers"
+            "is recovering"
         } else {
-            "recover"
+            "are recovering"
         };
         format!("{} {verb}: {}", list(&ids), copying.text())
     });
@@ -174,9 +174,9 @@ mod tests {
         let mut app = fixture::healthy();
         assert_eq!(text(&app), "");
         copies(&mut app, "node-2", 0, Lifecycle::Recovering);
-        assert_eq!(text(&app), "node-2 recovers: 0% copied");
+        assert_eq!(text(&app), "node-2 is recovering: 0% copied");
         copies(&mut app, "node-2", 25, Lifecycle::Recovering);
-        let recovers = "node-2 recovers: 25% copied, 1m 30s left";
+        let recovers = "node-2 is recovering: 25% copied, 1m 30s left";
         assert_eq!(text(&app), recovers);
         copies(&mut app, "node-3", 50, Lifecycle::Serving);
         assert_eq!(text(&app), recovers, "its ring change has ended");

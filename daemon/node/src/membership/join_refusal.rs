@@ -145,7 +145,7 @@ impl JoinRefusal {
     fn remedy(&self) -> &'static str {
         match self {
             Self::NoCluster => {
-                "nothing: that seed is starting too. If it stays, look at what it waits for"
+                "nothing: that seed is starting too. If this persists, check what it waits for"
             }
             Self::IdInUse { .. } => {
                 "after a crash, wait 10 s; if another node has this ID, choose another `--node-id` and an empty `--data-dir`. The new node exits after 30 s"

@@ -114,7 +114,7 @@ async fn on_welcome(node: &SharedNode, running: &Running, welcome: Welcome) {
     if let Err(failure) = apply_ring(node, welcome.topology).await {
         tracing::warn!("{failure}");
     }
-    // gossip retries by itself
+    // gossip retries automatically
     let _ = timeout(
         Duration::from_secs(20),
         running.gossip.contact(&welcome.seed),

@@ -82,7 +82,7 @@ impl Foreign {
             n => format!("{n} keys"),
         };
         Failure::Failed(format!(
-            "the seed belongs to another cluster: {}. This node holds data or has other members, so it does not join that cluster by itself. To stay, name a seed of this node's cluster. To merge, start this node with --adopt: it copies all it stores ({holds}) into the other cluster and joins it. An empty --data-dir would join without that data",
+            "the seed belongs to another cluster: {}. This node holds data or has other members, so it does not join that cluster automatically. To stay, name a seed of this node's cluster. To merge, start this node with --adopt: it copies all it stores ({holds}) into the other cluster and joins it. An empty --data-dir would join without that data",
             self.why
         ))
     }

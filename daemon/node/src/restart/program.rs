@@ -1,4 +1,4 @@
-//! The program file of this process, and the systemd unit that runs it.
+//! The binary of this process, and the systemd unit that runs it.
 
 use std::{
     fs,

@@ -1,6 +1,6 @@
 //! Standby: the port answers, but nothing is served until it is started.
 //!
-//! The node starts by itself when the lease of the procedure that ordered the standby expires or,
+//! The node starts automatically when the lease of the procedure that ordered the standby expires or,
 //! without a procedure, when the hold time is over.
 
 use std::time::Duration;
@@ -55,7 +55,7 @@ pub async fn hold(
                 } else {
                     "the hold time is over"
                 };
-                tracing::warn!("{over}; starting by itself");
+                tracing::warn!("{over}; starting automatically");
                 return StandbyEnd::Start { seeds: None };
             }
         };

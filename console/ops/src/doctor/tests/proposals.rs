@@ -140,7 +140,7 @@ fn an_interrupted_upgrade_names_what_is_left() {
         change_status(&mut scene, node, |s| s.node.program_replaced = true);
     }
     let found = findings(&scene);
-    let left = "An upgrade is unfinished: node-2 and node-3 still run the old program";
+    let left = "An upgrade is unfinished: node-2 and node-3 still run the old binary";
     assert_eq!(found[0].title, left);
     let operations: Vec<_> = found[0].operations().collect();
     assert_eq!(operations, [&Operation::RestartOutdated]);

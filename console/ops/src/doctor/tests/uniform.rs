@@ -31,7 +31,7 @@ fn the_node_and_the_token_that_differ_are_named() {
         found[0].evidence,
         [
             "token old is on node-3, but not on node-1 and node-2",
-            "token shop has another secret, rights or expiry on node-3"
+            "token shop has a different secret, permission or expiry on node-3"
         ]
     );
     assert_eq!(found[0].severity, Severity::Warning);

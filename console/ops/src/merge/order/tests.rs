@@ -54,7 +54,7 @@ fn only_a_node_that_left_its_cluster_is_certain_to_continue() {
     let status = losing("x").0;
     let step = step_of("x");
     let next = |status: &StatusResponse| what_next(&Ok(status.clone()), &step);
-    let continues = |said: &str| said.contains("continues by itself");
+    let continues = |said: &str| said.contains("continues automatically");
     let mut left = status.clone();
     left.cluster.cluster_id.clear();
     assert!(continues(&next(&left)));

@@ -146,7 +146,7 @@ async fn start_node(
             ),
             Err(e) => Gate::Waiting(e.to_string()),
         };
-        // its lease has expired: if it runs, it starts by itself
+        // its lease has expired: if it runs, it starts automatically
         let silent = *silent_since.get_or_insert_with(Instant::now);
         if seen.is_some() {
             silent_since = None;
@@ -162,7 +162,7 @@ async fn start_node(
 
 /// What happens to a node that did not get the order to start.
 pub(super) fn no_order_advice(seen: Option<Lifecycle>) -> String {
-    let own = format!("it starts by itself {LEASE_SECONDS} s after this procedure ends");
+    let own = format!("it starts automatically {LEASE_SECONDS} s after this procedure ends");
     match seen {
         Some(Lifecycle::Serving) => {
             format!("it continues as before; if it did get the order to enter standby, {own}")

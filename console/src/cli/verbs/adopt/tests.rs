@@ -135,7 +135,7 @@ async fn a_node_that_declines_is_not_waited_for() {
     assert!(said.starts_with("it did not merge"), "{said}");
     let said = failure_of(Then::Stays, Duration::ZERO).await;
     assert!(said.starts_with("timed out after 0 s"), "{said}");
-    assert!(!said.contains("continues by itself"), "{said}");
+    assert!(!said.contains("continues automatically"), "{said}");
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ fn label(check: Check) -> &'static str {
         Check::PathsOpen => "Nodes reach each other",
         Check::NodesKeepUp => "Nodes keep up",
         Check::NoRestart => "Restarts are complete",
-        Check::AccessEnforced => "Access is in order",
+        Check::AccessEnforced => "Access control",
         Check::SettingsAgree => "Settings agree",
         Check::NoOtherProblem => "No other problems",
     }

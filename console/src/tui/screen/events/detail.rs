@@ -104,7 +104,7 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
             section(
                 &mut sheet,
                 ("What to do", "Do"),
-                "The console retries by itself. Press 8 for the cause.",
+                "The console retries automatically. Press 8 for the cause.",
             );
         }
         return sheet;

@@ -45,7 +45,7 @@ struct Columns {
 }
 
 fn panel<'a>(keys: &'a [KeyHint<'a>]) -> Panel<'a> {
-    Panel::new("Who sees whom")
+    Panel::new("Membership views")
         .figure("a row is one node's view")
         .keys(keys)
 }

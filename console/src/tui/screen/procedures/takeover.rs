@@ -42,6 +42,6 @@ pub fn check_still_running(ctx: &Context, id: &str) -> Result<(), String> {
             "that restart has ended; another one is running: {}",
             other.sentence()
         )),
-        None => Err("the restart has ended; the nodes serve again".to_owned()),
+        None => Err("the restart has already ended".to_owned()),
     }
 }

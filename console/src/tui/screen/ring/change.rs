@@ -84,7 +84,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionIn
     }
     rows.skip(1);
     let text = format::wrap(
-        "Reads and writes go on. The old copies stay until the last step.",
+        "Reads and writes continue. The old copies stay until the last step.",
         width.max(1),
         0,
         usize::MAX,

@@ -62,7 +62,7 @@ fn words(lanes: &Lanes) -> Option<(String, &'static str)> {
             "Each must see all others serving.",
         ),
         (Stage::Hints, _) => (
-            format!("{node} gets its hints"),
+            format!("{node} is catching up"),
             "Its peers deliver the writes that it has missed.",
         ),
         (Stage::Verify, _) => (
@@ -83,7 +83,7 @@ fn next(lanes: &Lanes) -> Option<String> {
     let next = next.map(|lane| &lane.node);
     Some(match (lanes.kind, stage, next) {
         (RollingRestart, _, Some(next)) => {
-            format!("{next} follows when all see {node}, it has its hints, and a test passes.")
+            format!("{next} follows once {node} has caught up and passed a test write.")
         }
         (RollingRestart, _, None) => format!("{node} is the last node."),
         (_, Stage::Standby, _) => {
@@ -128,8 +128,8 @@ pub fn keys_lines(view: &View, lanes: &Lanes, width: u16) -> Lines {
     };
     let hints = match node.map_or(0, |node| view.cluster.hints_for(node)) {
         0 => String::new(),
-        1 => " 1 hint waits for it.".to_owned(),
-        hints => format!(" {} hints wait for it.", format::count(hints)),
+        1 => " 1 hint is pending for it.".to_owned(),
+        hints => format!(" {} hints are pending for it.", format::count(hints)),
     };
     text::sentence(&view.theme, worst.tone(), &(copies + &hints), width)
 }
