@@ -17,6 +17,7 @@ mod log;
 mod oversized;
 mod ownership;
 mod redis;
+mod redis_overlap;
 mod redis_types;
 mod released_data;
 mod representations;

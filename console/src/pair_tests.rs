@@ -224,7 +224,7 @@ impl Pair {
                 counts.all_replicas == counts.total,
             ),
             ("Every key can", counts.unavailable == 0),
-            ("All keys work", counts.unavailable == 0),
+            ("All keys are available", counts.unavailable == 0),
             ("quorum holds", counts.unavailable == 0),
             ("% copied", ring.transition.is_some()),
         ];
@@ -337,6 +337,32 @@ fn narrow_token(cluster: &mut Cluster) {
             ..AccessStatus::default()
         });
     });
+}
+
+/// No gossip runs then, and a console that has just started has seen no silence.
+#[test]
+fn a_node_that_dies_while_the_others_wait_in_standby_is_found() {
+    for (waited_s, is_found) in [(2, false), (15, true)] {
+        let mut pair = Pair::draw(Work::Clean, Fault::Nothing, 0);
+        let (cluster, victim) = (&mut pair.app.cluster, node(2));
+        let names: Vec<NodeId> = (0..NODES).map(node).collect();
+        let all: Vec<_> = names
+            .iter()
+            .map(|id| (id.as_str(), Lifecycle::Standby))
+            .collect();
+        fixture::stop_gossip(cluster, &all);
+        each_status(cluster, |status| status.node.start_time = before(waited_s));
+        let record = cluster.nodes.get_mut(&victim).expect("a node");
+        record.error = Some(fixture::node_error("connection refused", NOW_MS));
+        let is_its =
+            |f: &Finding| f.severity > Severity::Info && f.title.starts_with(victim.as_str());
+        assert_eq!(
+            pair.findings().iter().any(is_its),
+            is_found,
+            "{:#?}",
+            pair.findings()
+        );
+    }
 }
 
 #[test]

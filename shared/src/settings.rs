@@ -120,6 +120,13 @@ pub static SETTINGS: &[Setting] = &[
         None,
         "Port for clients of the Redis protocol: sessions, locks and rate limits [default: none]",
     ),
+    switch(setting(
+        NODE,
+        "redis_overlap",
+        "BOOL",
+        Some("false"),
+        "Run the commands of one Redis connection at the same time if their keys differ; they may then take effect in another order",
+    )),
     setting(
         NODE,
         "data_dir",

@@ -129,6 +129,33 @@ async fn during_a_join() {
     faults_are_found(cluster, "waits for disk space on node-5").await;
 }
 
+/// The others wait for it in standby, where no gossip marks it dead.
+#[tokio::test]
+async fn a_new_console_finds_a_node_that_died_in_a_clean_restart() {
+    let mut cluster = Cluster::start(3).await;
+    let all = endpoints(&cluster);
+    let mut restart = spawn(&all, &["restart", "--clean", "--yes"]);
+    let mut lines = BufReader::new(restart.stderr.as_mut().expect("a pipe")).lines();
+    while !lines
+        .next_line()
+        .await
+        .expect("text")
+        .expect("a line")
+        .contains("node-3 holds")
+    {}
+    cluster.nodes[2].kill9();
+    eventually("the doctor names it", LONG, async || {
+        let doctor = ringmaster(&all[..1], &["doctor"]).await;
+        holds(
+            doctor.out.contains("MEMBER_DEAD  node-3"),
+            format!("{doctor:?}"),
+        )
+    })
+    .await;
+    signal(&restart, Signal::KILL);
+    wait(restart).await;
+}
+
 #[tokio::test]
 async fn a_cancelled_restart_is_a_note_that_can_be_dismissed() {
     let cluster = Cluster::start(3).await;

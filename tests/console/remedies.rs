@@ -228,7 +228,7 @@ async fn an_interrupted_upgrade_is_continued() {
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "what is left", |s| {
         s.contains("An upgrade is unfinished: node-2 and node-3 still run the old binary")
-            && s.contains("Enter continue the upgrade")
+            && s.contains("Enter restart the remaining nodes")
     });
     let [_, later] = &mut consoles;
     later.press_until("\r", "the preview", GENEROUS, |s| {

@@ -25,6 +25,7 @@ async fn sessions_locks_and_counts_survive_the_faults_of_each_node() {
     files.add_token("sites", &["--write", ""]);
     let token = fs::read_to_string(files.path("sites.token")).expect("readable");
     let mut cluster = Cluster::empty().with_redis();
+    cluster.set_env("RINGD_REDIS_OVERLAP", "true");
     cluster.form_secure(NODES, &files).await;
     let mut nodes = Balanced::start(cluster).await;
     let url = format!("rediss://default:{}@{}", token.trim(), nodes.address);

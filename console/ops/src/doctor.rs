@@ -37,8 +37,8 @@ mod tests;
 use jiff::Timestamp;
 use ringmaster_shared::id::NodeId;
 
-use self::case::Case;
 pub use self::finding::Finding;
+use self::{case::Case, code::Code};
 use crate::{cluster::Cluster, link::LinkView};
 
 /// The shell command that starts a member again; `None` if it is known to run.
@@ -77,7 +77,12 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     uniform_rules::check(&case, &mut found);
     problem_rules::check(&case, &mut found);
     procedure_rules::check(&case, &mut found);
-    // the sort is stable: within one severity, rules run in order of urgency
-    found.sort_by_key(|f| std::cmp::Reverse(f.severity));
+    // the sort is stable: within one severity, rules run in order of urgency, and a notice comes last
+    found.sort_by_key(|f| {
+        (
+            std::cmp::Reverse(f.severity),
+            f.code == Code::RestartUnfinished,
+        )
+    });
     found
 }

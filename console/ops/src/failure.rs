@@ -24,7 +24,7 @@ impl FailureCause {
     pub fn of_access(self) -> Option<(&'static str, &'static str)> {
         Some(match self {
             Self::Token => (
-                "No node accepts the token of this console",
+                "This console has no token that the nodes accept",
                 "Give the console a valid token with --token-file.",
             ),
             Self::Certificate => (

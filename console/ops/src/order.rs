@@ -52,7 +52,7 @@ impl NodeOrder {
             Self::Standby { .. } => "standby",
             Self::Start => "start",
             Self::Repair => "repair",
-            Self::Dismiss => "dismiss the notice of",
+            Self::Dismiss => "dismiss the restart notice of",
         }
     }
 
@@ -71,7 +71,7 @@ impl NodeOrder {
             }
             Self::Start => "ends its standby and serves with the data on its disk".to_owned(),
             Self::Repair => "compares its replicas with the others, and repairs differences".to_owned(),
-            Self::Dismiss => "no longer reports that a rolling restart left it out".to_owned(),
+            Self::Dismiss => "shows no notice of an unfinished restart".to_owned(),
         }
     }
 

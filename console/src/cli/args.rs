@@ -258,7 +258,7 @@ pub enum Verb {
     /// Create the certificates with which nodes use TLS
     #[command(subcommand)]
     Cert(CertVerb),
-    /// Create the tokens with which clients log in
+    /// Create the tokens that authenticate clients
     #[command(subcommand)]
     Token(TokenVerb),
     /// Start a local cluster, open the console on it, and stop it on exit
@@ -325,7 +325,7 @@ pub enum BatchVerb {
     Import(ImportArgs),
     /// Restart one node, or all: at once or one after the other
     Restart(RestartArgs),
-    /// Have nodes forward client requests to the others; they still serve as replicas
+    /// Make nodes forward client requests to the others; they still serve as replicas
     Drain(DrainArgs),
     /// Have drained nodes accept client requests again
     Resume(DrainArgs),
@@ -337,7 +337,7 @@ pub enum BatchVerb {
     Change(ChangeVerb<ApplyFlags>),
     /// Merge a cluster into another one after a split brain: its nodes push their data and join
     Adopt(AdoptArgs),
-    /// Start to compare and repair the replicas on all members
+    /// Start a repair of the replicas on all members
     Repair(RepairArgs),
     /// Show the background jobs of all members, or set their share of the time
     Jobs(JobsArgs),

@@ -277,7 +277,7 @@ fn quoted(text: &str) -> Result<Option<(String, &str)>, String> {
         return Ok(None);
     };
     let parts = parts.filter(|(_, rest)| rest.chars().next().is_none_or(char::is_whitespace));
-    let (word, rest) = parts.ok_or("the key begins with a quote, but has no closing quote")?;
+    let (word, rest) = parts.ok_or("the key begins with a quote, but is not one quoted string")?;
     Ok(Some((word, rest.trim())))
 }
 
@@ -396,8 +396,8 @@ mod tests {
             ("put", "usage: :put KEY [VALUE]"),
             (r#"put k {"a": 1,}"#, "not valid JSON: trailing comma"),
             (r#"put k "open"#, "not valid JSON"),
-            (r#"put "a b 7"#, "no complete string"),
-            (r#"put "a"b 7"#, "no complete string"),
+            (r#"put "a b 7"#, "one quoted string"),
+            (r#"put "a"b 7"#, "one quoted string"),
             (r#"del "a" b"#, "after the quoted key"),
             ("put k 1e400", "the value cannot be stored"),
             ("restart", "rolling keeps serving, clean refuses writes"),

@@ -41,7 +41,7 @@ impl Proposal {
                 Command::Restart(Job::Begin(ProcedureKind::RollingRestart)),
             ),
             Operation::RestartOutdated => (
-                "continue the upgrade: preview".to_owned(),
+                "restart the remaining nodes: preview".to_owned(),
                 Command::Restart(Job::Upgrade),
             ),
             Operation::FinishRestart => (

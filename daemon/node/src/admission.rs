@@ -8,7 +8,10 @@ mod controller;
 mod pacing;
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -16,6 +19,7 @@ use parking_lot::Mutex;
 use ringd_base::{events::Events, failpoints::broken};
 use ringmaster_shared::event::{EventCode, Severity};
 use serde_json::json;
+use tokio::{sync::Notify, time::timeout};
 
 use self::{
     controller::{AdmissionRefusal, Controller, Cost},
@@ -33,6 +37,9 @@ const RECENT: Duration = Duration::from_secs(10);
 pub struct Admission {
     controller: Mutex<Controller>,
     refusals: Mutex<Refusals>,
+    /// As the controller has it.
+    distance_us: AtomicU64,
+    slot_freed: Notify,
     started: Instant,
     events: Events,
     /// `admission` in `RINGD_BREAK` (debug builds): nothing is refused.
@@ -82,6 +89,8 @@ impl Drop for AdmissionSlot {
         let now = self.admission.started.elapsed();
         let mut controller = self.admission.controller.lock();
         controller.leave(self.cost, self.took, now);
+        drop(controller);
+        self.admission.slot_freed.notify_one();
     }
 }
 
@@ -90,10 +99,37 @@ impl Admission {
         Arc::new(Self {
             controller: Mutex::new(Controller::new(bounds)),
             refusals: Mutex::default(),
+            distance_us: AtomicU64::new(0),
+            slot_freed: Notify::new(),
             started: Instant::now(),
             events,
             open: broken("admission"),
         })
+    }
+
+    /// `distance` is the round trip to the farthest replica.
+    pub fn set_distance(&self, distance: Duration) {
+        let us = distance.as_micros() as u64;
+        if self.distance_us.load(Relaxed) != us {
+            self.distance_us.store(us, Relaxed);
+            self.controller.lock().set_distance(distance);
+        }
+    }
+
+    /// How many more commands of a pipeline may begin beside its first.
+    pub fn spare_slots(&self) -> usize {
+        self.controller.lock().spare_slots()
+    }
+
+    /// Returns when a small operation would be admitted, or the patience has run out.
+    pub async fn wait_for_slot(&self, patience: Duration) {
+        let is_full = || self.controller.lock().room(Cost::of_bytes(0)).is_err();
+        let waiting = async {
+            while is_full() {
+                self.slot_freed.notified().await;
+            }
+        };
+        let _ = timeout(patience, waiting).await;
     }
 
     /// Refuses what would not be admitted now. Takes no slot: that is [`enter`](Self::enter).

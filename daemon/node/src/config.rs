@@ -42,6 +42,7 @@ pub struct Config {
     pub node_id: NodeId,
     pub port: u16,
     pub redis_port: Option<u16>,
+    pub redis_overlap: bool,
     pub data_dir: PathBuf,
     pub bind: IpAddr,
     /// `host:port` at which others reach this node.
@@ -198,6 +199,7 @@ impl Config {
             node_id,
             port,
             redis_port,
+            redis_overlap: layers.required("redis_overlap", boolean)?,
             data_dir,
             bind,
             advertise,

@@ -172,6 +172,7 @@ impl Node {
             overloaded: false,
             background: jobs.status(),
             redis_refusals: Vec::new(),
+            redis_queues: None,
             gossip: None,
             refill_blocked: None,
             copying: None,
@@ -298,6 +299,7 @@ impl Node {
                     .current()
                     .is_some_and(|t| t.has_redis_databases),
             ),
+            redis_queues: self.redis.queues(),
             gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),
             failed_paths: failed_paths.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! What the node knows of its Redis port beyond one connection: the loaded scripts, and what clients lack.
+//! What the node knows of its Redis port beyond one connection: the loaded scripts, and what clients lack or wait for.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -6,14 +6,17 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::ready};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use ringd_redis::Scripts;
 use ringd_rpc::{
     frames::{Request, Response},
     peers::Class,
 };
-use ringmaster_shared::api::{health::RedisRefusal, top::ClientId};
+use ringmaster_shared::api::{
+    health::{RedisQueues, RedisRefusal},
+    top::ClientId,
+};
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -22,6 +25,7 @@ use crate::{Node, survey};
 const REFUSALS_MAX: usize = 32;
 /// Clients choose the names of unknown commands, so the log takes only so many.
 const LOGGED_MAX: usize = 256;
+const QUEUES_COUNTED_FOR: SignedDuration = SignedDuration::from_secs(60);
 
 #[derive(Default)]
 pub struct RedisState {
@@ -29,6 +33,7 @@ pub struct RedisState {
     /// The latest first.
     refusals: Mutex<VecDeque<RedisRefusal>>,
     logged: Mutex<HashSet<String>>,
+    queues: Mutex<Option<RedisQueues>>,
 }
 
 impl RedisState {
@@ -70,6 +75,21 @@ impl RedisState {
         let mut refusals = self.refusals.lock();
         refusals.retain(|refusal| !(has_databases && refusal.is_of_database));
         refusals.iter().cloned().collect()
+    }
+
+    /// Many commands of one connection have waited for each other.
+    pub fn note_queue(&self, client: ClientId, now: Timestamp) {
+        let mut queues = self.queues.lock();
+        let recent = queues.take_if(|old| now.duration_since(old.last) < QUEUES_COUNTED_FOR);
+        *queues = Some(RedisQueues {
+            client,
+            count: recent.map_or(0, |old| old.count) + 1,
+            last: now,
+        });
+    }
+
+    pub(crate) fn queues(&self) -> Option<RedisQueues> {
+        self.queues.lock().clone()
     }
 
     /// The response to another member's [`Request::Script`].

@@ -86,6 +86,22 @@ impl Command {
         !self.only_reads() && !matches!(self, Self::Delete | Self::GetAndDelete)
     }
 
+    /// Whether the key may lose its value, or elements of it.
+    pub fn may_remove(&self) -> bool {
+        match self {
+            Self::Set(Set { lifetime, .. })
+            | Self::GetAndExpire(Ok(lifetime))
+            | Self::Expire(lifetime, _) => lifetime.may_have_passed(),
+            Self::Delete
+            | Self::GetAndDelete
+            | Self::Hash(HashCommand::Delete(_))
+            | Self::SortedSet(SortedSetCommand::Remove(_) | SortedSetCommand::RemoveRange(_)) => {
+                true
+            }
+            _ => false,
+        }
+    }
+
     pub fn may_set_deadline(&self) -> bool {
         match self {
             Self::Set(Set { lifetime, .. })
@@ -175,6 +191,14 @@ impl Command {
 }
 
 impl Set {
+    /// In milliseconds, if its deadline counts from now.
+    pub fn ttl(&self) -> Option<u64> {
+        match self.lifetime {
+            Lifetime::After(ms) => u64::try_from(ms).ok(),
+            _ => None,
+        }
+    }
+
     /// Whether neither its effect nor its reply depends on the key's value.
     pub fn is_plain(&self) -> bool {
         self.if_exists.is_none()

@@ -30,7 +30,7 @@ pub use self::{
     error::Refusal,
     handshake::Identity,
     keyspace::Abilities,
-    pipeline::{Following, Pipeline},
+    pipeline::{Following, PIPELINE_BYTES_MAX, PIPELINE_COMMANDS_MAX, Pipeline, next_runs},
     program::{Access, Job, Plan, Program, Rename},
     reply::{Protocol, REPLY_BYTES_MAX, Reply},
     scan::Scan,

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A program to run on each of these keys, which are at least one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Job {
     pub keys: Vec<Key>,
     pub program: Arc<Program>,
@@ -75,6 +75,10 @@ impl Nonce {
 }
 
 impl Job {
+    pub fn is_write(&self) -> bool {
+        self.program.access() != Access::Read
+    }
+
     pub(crate) fn new(body: Body, keys: Vec<Key>, keyspace: Keyspace, bytes: usize) -> Self {
         let program = Arc::new(Program { body, keyspace });
         Self {
@@ -150,6 +154,18 @@ impl Program {
 
     pub fn may_set_deadline(&self) -> bool {
         self.may_run(Command::may_set_deadline)
+    }
+
+    pub(crate) fn may_remove(&self) -> bool {
+        self.may_run(Command::may_remove)
+    }
+
+    /// Of a single `SET` whose deadline counts from now, in milliseconds.
+    pub fn ttl(&self) -> Option<u64> {
+        match &self.body {
+            Body::Single(Step::Command(Command::Set(set), _)) => set.ttl(),
+            _ => None,
+        }
     }
 
     pub fn watched(&self) -> Option<&Revision> {

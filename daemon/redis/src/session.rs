@@ -20,7 +20,7 @@ use crate::{
     error::{Error, Result},
     handshake::{self, Counts, Handshake, Identity},
     keyspace::{Abilities, Keyspace},
-    program::{Access, Body, Job, Nonce, Rename, Step},
+    program::{Body, Job, Nonce, Rename, Step},
     reply::{Protocol, Reply},
     scan::Scan,
     script::Scripts,
@@ -91,7 +91,7 @@ pub enum Work {
 impl Work {
     pub fn is_write(&self) -> bool {
         match self {
-            Self::Job(job) => job.program.access() != Access::Read,
+            Self::Job(job) => job.is_write(),
             Self::SetEach(_) | Self::Rename(_) => true,
             Self::Watch(_) | Self::Scan(_) => false,
         }

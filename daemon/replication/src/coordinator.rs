@@ -106,6 +106,8 @@ pub struct WriteOutcome {
     pub context: VersionVector,
     /// Time spent waiting for other writes of the same key, also through other nodes.
     pub waited: Duration,
+    /// The moment from which the `ttl` of the request counts, in Unix milliseconds.
+    pub ttl_start: Option<u64>,
     /// After an election: the round in which the record was first proposed.
     pub fence: Option<u64>,
     /// What the updates of a chain have found.
@@ -167,7 +169,7 @@ struct Inner {
     expiries: ExpiryCounters,
     /// A replica has refused all rounds up to this one, as it does after a start.
     ended_round: AtomicU64,
-    /// How long the winning attempt of the latest update took.
+    /// How long the winning attempt of the latest election took.
     election_ms: AtomicU64,
     operations: Arc<Semaphore>,
     tails: Arc<Semaphore>,
@@ -189,6 +191,8 @@ impl Coordinator {
         let hints = Hints::start(&ctx);
         let repair = AntiEntropy::start(ctx.clone());
         promise_repair::start(ctx.clone());
+        let promises = ctx.replica.promises.clone();
+        ctx.spawn_worker("ballot bound", promises.keep_bound_ahead());
         let (recovery, scans) = transfer::start(&ctx);
         let tombstones = tombstones::start(&ctx, repair.clone());
         let inner = Inner {
@@ -317,6 +321,11 @@ impl Coordinator {
     /// The least of these times since the start.
     pub fn replica_fastest_us(&self) -> BTreeMap<NodeId, u32> {
         self.inner.selector.fastest_us()
+    }
+
+    /// The shortest round trip to the farthest member that this node has asked.
+    pub fn distance(&self) -> Duration {
+        self.inner.selector.distance()
     }
 
     /// Accepts, for the operator, the loss of data that no other replica holds. `None` when nothing

@@ -10,8 +10,10 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
+use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use ringd_base::{
     failpoints::broken,
@@ -19,6 +21,10 @@ use ringd_base::{
     time::unix_ms,
 };
 use ringmaster_shared::{key::Key, proposal::WriteBallot};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
 use super::{
     key_locks::{KeyGuard, KeyLocks, TooManyWaiters},
@@ -27,6 +33,9 @@ use super::{
 
 /// Keys whose promises are remembered.
 const KEYS_MAX: usize = 65_536;
+/// For so long after a vote, the next one needs no sync of its own. After that an idle node leaves its disk alone.
+const BOUND_KEPT_AHEAD: Duration = Duration::from_secs(600);
+const BOUND_CHECK: Duration = Duration::from_millis(rounds::LEASE / 4);
 
 /// What a coordinator asks of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +54,7 @@ pub struct Promises {
     locks: Arc<KeyLocks>,
     /// Held while the bound is saved ahead of time.
     saving: Arc<tokio::sync::Mutex<()>>,
+    voted: Arc<Notify>,
     /// This process has copied the promises of all other replicas.
     is_restored: Arc<AtomicBool>,
 }
@@ -58,6 +68,7 @@ impl Promises {
             ))),
             locks: Arc::default(),
             saving: Arc::default(),
+            voted: Arc::default(),
             is_restored: Arc::default(),
         }
     }
@@ -80,9 +91,27 @@ impl Promises {
         ballot: WriteBallot,
         vote: Vote,
     ) -> Result<Result<(), WriteBallot>, IdentityError> {
+        self.voted.notify_one();
         Ok(self
             .reserve(ballot.round)?
             .promise(key.hash(), ballot, vote))
+    }
+
+    /// Moves the saved bound along with the clock between votes, so that an election after a rest does not wait for it.
+    pub async fn keep_bound_ahead(self) {
+        loop {
+            self.voted.notified().await;
+            let mut last_vote = Instant::now();
+            while last_vote.elapsed() < BOUND_KEPT_AHEAD {
+                sleep(BOUND_CHECK).await;
+                if self.voted.notified().now_or_never().is_some() {
+                    last_vote = Instant::now();
+                }
+                if let Some(next) = rounds::renewed_bound(self.identity.ballot_bound(), unix_ms()) {
+                    self.save_ahead(next);
+                }
+            }
+        }
     }
 
     /// Takes over what a replica has promised whose data this one copies.
@@ -140,17 +169,21 @@ impl Promises {
             drop(table);
             self.identity.store_ballot_bound(next)?;
         };
-        if bound - round <= (next - round) / 2
-            && let Ok(saving) = self.saving.clone().try_lock_owned()
-        {
+        if bound - round <= (next - round) / 2 {
+            self.save_ahead(next);
+        }
+        Ok(table)
+    }
+
+    fn save_ahead(&self, bound: u64) {
+        if let Ok(saving) = self.saving.clone().try_lock_owned() {
             let identity = self.identity.clone();
             tokio::task::spawn_blocking(move || {
                 // if it fails, the request that needs the bound reports that
-                drop(identity.store_ballot_bound(next));
+                drop(identity.store_ballot_bound(bound));
                 drop(saving);
             });
         }
-        Ok(table)
     }
 }
 

@@ -59,6 +59,12 @@ pub fn bound_above(round: u64, now_ms: u64) -> u64 {
     round.saturating_add(lease.clamp(LEASE_MIN, LEASE))
 }
 
+/// The next bound of a replica that expects a ballot at any moment; `None` if the saved one will do. Only a bound that
+/// is near the clock follows it, so a wrong clock promises nothing by itself.
+pub fn renewed_bound(bound: u64, now_ms: u64) -> Option<u64> {
+    (bound.abs_diff(now_ms) <= LEASE / 2).then(|| now_ms + LEASE)
+}
+
 /// A write that is elected in this round outranks every write with an earlier timestamp.
 pub fn cutoff(round: u64) -> Hlc {
     let lag = if broken("cutoff-lag") { 0 } else { CUTOFF_LAG };

@@ -285,7 +285,7 @@ fn must_be_member(ring: &Topology, node: &NodeId) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{node} is no member of the ring (members: {})",
+        "{node} is not a member of the ring (members: {})",
         list::with_commas(ring.members.iter().map(|m| &m.id))
     ))
 }
@@ -357,7 +357,7 @@ fn summary(
     copied: usize,
 ) -> String {
     let Some(next) = next else {
-        return "this change cannot be made".to_owned();
+        return "no change to apply".to_owned();
     };
     let Some(transition) = &next.transition else {
         let under_way = input.topology.transition.as_ref();

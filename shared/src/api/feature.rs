@@ -67,6 +67,7 @@ features! {
     BATCH_HASHES: "post /api/v1/batch/put .entries .raw =hash", "store hashes";
     BATCH_SORTED_SETS: "post /api/v1/batch/put .entries .raw =zset", "store sorted sets";
     DATABASES: "post /api/v1/admin/redis-databases", "keep Redis databases apart";
+    FORCED_CHANGE: "post /api/v1/ring/apply .force", "apply a plan that lacks disk space";
     EXPIRING_RECORDS: "get /api/v1/records ?expiring", "store values that expire";
 }
 

@@ -35,8 +35,22 @@ pub struct StatusResponse {
     /// The unsupported features that clients of the Redis port have used since the node started; the latest 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub redis_refusals: Vec<RedisRefusal>,
+    /// Absent unless the commands of a Redis connection have queued, which `redis_overlap` prevents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redis_queues: Option<RedisQueues>,
     /// Unix seconds.
     pub timestamp: i64,
+}
+
+/// How often many commands of one connection have waited for each other.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RedisQueues {
+    /// Of the last one.
+    pub client: ClientId,
+    /// Since the last minute without any.
+    pub count: u64,
+    #[schema(value_type = String, format = DateTime)]
+    pub last: Timestamp,
 }
 
 /// The commands of one client that need something which the Redis port lacks.

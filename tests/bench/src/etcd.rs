@@ -16,7 +16,10 @@ use serde_json::{Value, json};
 use test_support::port::free_port;
 use tokio::process::{Child, Command};
 
-use crate::client::{Operation, Protocol, Target};
+use crate::{
+    client::{Operation, Protocol, Target},
+    distance::delays::Delays,
+};
 
 const NODES: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -30,25 +33,31 @@ pub struct Etcd {
 
 impl Etcd {
     /// Starts three members with data below `directory` and waits for a leader.
-    pub async fn start(etcd: &Path, dir: &Path) -> anyhow::Result<Self> {
+    pub async fn start(etcd: &Path, dir: &Path, delays: Delays) -> anyhow::Result<Self> {
         let ports: Vec<u16> = (0..2 * NODES).map(|_| free_port()).collect();
         let (clients, peers) = ports.split_at(NODES);
+        let relays = peers.iter().map(|port| delays.relay(*port));
+        let relays: Vec<u16> = relays.collect::<Result<_, _>>()?;
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let names: Vec<String> = (1..=NODES).map(|n| format!("etcd-{n}")).collect();
         let cluster: Vec<String> = names
             .iter()
-            .zip(peers)
+            .zip(&relays)
             .map(|(name, port)| format!("{name}={}", url(port)))
             .collect();
         let mut nodes = Vec::new();
-        for ((name, client), peer) in names.iter().zip(clients).zip(peers) {
-            let child = Command::new(etcd)
+        let words = [delays.wrapper(), vec![etcd.display().to_string()]].concat();
+        for ((name, client), (peer, relay)) in
+            names.iter().zip(clients).zip(peers.iter().zip(&relays))
+        {
+            let child = Command::new(&words[0])
+                .args(&words[1..])
                 .args(["--name", name, "--initial-cluster-state", "new"])
                 .args(["--data-dir", &dir.join(name).display().to_string()])
                 .args(["--listen-client-urls", &url(client)])
                 .args(["--advertise-client-urls", &url(client)])
                 .args(["--listen-peer-urls", &url(peer)])
-                .args(["--initial-advertise-peer-urls", &url(peer)])
+                .args(["--initial-advertise-peer-urls", &url(relay)])
                 .args(["--initial-cluster", &cluster.join(",")])
                 .args(["--log-level", "error"])
                 // etcd keeps every revision, and refuses writes beyond 2 GiB by default

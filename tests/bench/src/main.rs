@@ -13,7 +13,7 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `flood.rs`,
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `flood.rs`,
 //! `gossip.rs`, `steady.rs` and `watch.rs`.
 
 #![expect(
@@ -26,6 +26,7 @@ mod backup;
 mod client;
 mod counts;
 mod deletes;
+mod distance;
 mod echo;
 mod etcd;
 mod flood;
@@ -50,6 +51,7 @@ use anyhow::Context;
 use clap::Parser;
 
 use client::Target;
+use distance::delays::Delays;
 use etcd::Etcd;
 use rates::Role;
 use ringd::Ringd;
@@ -107,6 +109,8 @@ struct Args {
     #[arg(long, hide = true)]
     echo_server: Option<u16>,
     #[command(flatten)]
+    distance: distance::Settings,
+    #[command(flatten)]
     gossip: gossip::Settings,
     #[command(flatten)]
     steady: steady::Settings,
@@ -145,6 +149,16 @@ async fn main() -> anyhow::Result<()> {
     if let Some(keys) = args.steady.steady {
         let etcd = find_etcd(&args).await?;
         return steady::run(&args.steady, keys, value_bytes, &programs, etcd.as_deref()).await;
+    }
+    if let Some(round_trip) = args.distance.distance {
+        let etcd = find_etcd(&args).await?;
+        return distance::run(
+            &args.distance,
+            round_trip,
+            &args.rates,
+            (&ringd, etcd.as_deref()),
+        )
+        .await;
     }
     let dir = tempfile::tempdir()?;
     if let Some(connections) = args.flood {
@@ -283,7 +297,11 @@ async fn start_etcd(args: &Args, dir: &Path) -> anyhow::Result<Option<Etcd>> {
     let Some(path) = find_etcd(args).await? else {
         return Ok(None);
     };
-    Ok(Some(Etcd::start(&path, dir).await.context("etcd")?))
+    Ok(Some(
+        Etcd::start(&path, dir, Delays::default())
+            .await
+            .context("etcd")?,
+    ))
 }
 
 async fn find_valkey(args: &Args) -> anyhow::Result<Option<PathBuf>> {

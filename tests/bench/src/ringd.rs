@@ -18,6 +18,7 @@ use test_support::{
 use crate::{
     access::Access,
     client::{Protocol, Target},
+    distance::delays::Delays,
 };
 
 pub const NODES: usize = 3;
@@ -39,6 +40,29 @@ impl Ringd {
 
     pub async fn start_with_redis(ringd: &Path) -> anyhow::Result<Self> {
         Self::start_with(Cluster::empty().with_redis(), ringd, None).await
+    }
+
+    /// With Redis ports whose commands overlap.
+    pub async fn start_distant(ringd: &Path, delays: Delays) -> anyhow::Result<Self> {
+        let mut cluster = Cluster::empty().with_redis();
+        cluster.set_program(ringd);
+        cluster.set_env("RINGD_REDIS_OVERLAP", "true");
+        let mut seed = Vec::new();
+        for i in 0..NODES {
+            cluster.prepare(1);
+            let node = &mut cluster.nodes[i];
+            let address = format!("127.0.0.1:{}", delays.relay(node.port)?);
+            node.set_env("RINGD_ADVERTISE", &address);
+            node.add_wrapper(delays.wrapper());
+            cluster.run(i, &seed).await;
+            seed = vec![format!("--seed-node={address}")];
+        }
+        cluster.all_agree().await;
+        Ok(Self {
+            cluster,
+            agreed_after_s: 0.0,
+            access: None,
+        })
     }
 
     /// With TLS and a login; needs the `ringmaster` beside the daemon.

@@ -38,7 +38,11 @@ fn writable(dir: &Path) -> anyhow::Result<PathBuf> {
     let mut ancestors = dir.ancestors();
     let existing = ancestors.find(|path| path.symlink_metadata().is_ok());
     let existing = existing.unwrap_or(&dir);
-    ensure!(existing.is_dir(), "{} is not a directory", existing.display());
+    ensure!(
+        existing.is_dir(),
+        "{} is not a directory",
+        existing.display()
+    );
     let access = rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK);
     access.with_context(|| existing.display().to_string())?;
     Ok(dir)

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
 };
 
-use super::{Cluster, members::is_unseen};
+use super::{Cluster, NodeError, members::is_unseen, paths::uptime_s};
 use crate::{format, messages};
 
 /// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
@@ -96,7 +96,7 @@ impl Cluster {
     /// Whether the node is silent, and marked dead or away for longer than the exchange of its process takes.
     fn has_failed(&self, id: &NodeId, now_ms: u64) -> bool {
         let node = self.nodes.get(id);
-        let error = node.and_then(|node| node.error.as_ref());
+        let error = self.silence_of(id);
         let silent_ms = error.map_or(0, |error| now_ms.saturating_sub(error.since_ms));
         let gone = self.member(id).zip(self.members.as_ref());
         let is_gone = gone.is_some_and(|(member, list)| {
@@ -104,8 +104,31 @@ impl Cluster {
             (member.status == MemberStatus::Dead && !is_unseen(member))
                 || (!member.status.is_reachable() && away.as_millis() >= SILENT_MAX_MS.into())
         });
+        // this console may be too new to have seen the silence, and no gossip runs in standby
+        let is_overdue = error.is_some() && self.longest_standby_s(now_ms) * 1_000 >= SILENT_MAX_MS;
         let answers = node.is_some_and(|node| node.answer(now_ms).is_some());
-        !answers && (is_gone || silent_ms >= SILENT_MAX_MS)
+        !answers && (is_gone || is_overdue || silent_ms >= SILENT_MAX_MS)
+    }
+
+    /// Why a member of the ring does not answer. A node in standby lists only itself, so a new console may know no more
+    /// of the others than their addresses.
+    pub fn silence_of(&self, id: &NodeId) -> Option<&NodeError> {
+        let known = self.nodes.get(id).and_then(|node| node.error.as_ref());
+        known.or_else(|| {
+            self.unidentified
+                .get(&self.topology.as_ref()?.member(id)?.address)
+        })
+    }
+
+    /// For how long nodes have waited in standby for the next step of a clean restart.
+    fn longest_standby_s(&self, now_ms: u64) -> u64 {
+        let answers = self.nodes.values().filter_map(|node| node.answer(now_ms));
+        let waiting = answers
+            .filter(|own| own.node.lifecycle == Lifecycle::Standby && own.node.procedure.is_some());
+        waiting
+            .map(|own| uptime_s(own).max(0).unsigned_abs())
+            .max()
+            .unwrap_or(0)
     }
 
     /// The procedure that the currently answering nodes report. The node that delivers the feed is included,

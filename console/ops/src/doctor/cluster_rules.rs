@@ -160,7 +160,10 @@ fn other_cluster(case: &Case) -> Option<Finding> {
     let both = ours.zip(theirs);
     let both = both.map(|(ours, theirs)| vec![ours.address.clone(), theirs]);
     let reporters: Vec<&NodeId> = met.iter().map(|event| &event.reporter).collect();
-    let title = format!("{} found nodes of another cluster", format::names(&reporters));
+    let title = format!(
+        "{} found nodes of another cluster",
+        format::names(&reporters)
+    );
     let finding = Finding::warning(Code::OtherCluster, title)
         .explain(
             "Their messages are refused. Either a seed or an address is wrong, or the cluster has \
@@ -343,7 +346,7 @@ fn unfinished_restart(case: &Case, left: &[(&NodeId, &StatusResponse)]) -> Findi
     let nodes = left.iter().map(|(id, _)| (*id).clone()).collect();
     Finding::new(severity, Code::RestartUnfinished, title)
         .explain("These nodes have not restarted. This notice ends after an hour.")
-        .advise("Restart them, if the restart was for them too:")
+        .advise("Restart the remaining nodes:")
         .step(case.run(Operation::RestartOutdated))
         .advise("Or dismiss this notice:")
         .step(case.run(Operation::DismissRestart(nodes)))

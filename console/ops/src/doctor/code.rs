@@ -47,6 +47,7 @@ pub enum Code {
     PartitionsDirty,
     PathCut,
     QuorumLost,
+    RedisCommandsQueue,
     RedisDatabasesShared,
     RedisUnsupported,
     RefillBlocked,
@@ -153,6 +154,7 @@ impl Code {
             | Self::FewCopies
             | Self::NoRoomToRemove
             | Self::NodeWontJoin
+            | Self::RedisCommandsQueue
             | Self::RedisDatabasesShared
             | Self::RedisUnsupported
             | Self::Reported

@@ -157,7 +157,7 @@ fn zone_down(case: &Case, zone: &str, ids: &[&NodeId], quorum: &str) -> Finding 
     let how = "Check its power and network first. If its machines run, start the nodes:";
     Finding::warning(Code::MemberDead, format!("Zone {zone} is down; {quorum}"))
         .explain(format!(
-            "All its {} nodes are dead. The writes that they miss are kept as hints, and they catch \
+            "Its {} nodes are dead. The writes that they miss are kept as hints, and they catch \
              up when the zone returns.",
             ids.len()
         ))
@@ -259,7 +259,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let brief = [
         format!("{state} No write is lost."),
         case.how_to_start_container(id)
-            .unwrap_or("Start it on its machine; it catches up automatically:")
+            .unwrap_or("Start it on its machine, and it will catch up:")
             .to_owned(),
     ];
     let finding = finding.brief(brief.into_iter().filter(|_| case.has_ended(id)));

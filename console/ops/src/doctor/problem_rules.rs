@@ -57,7 +57,7 @@ fn ineffective_settings(case: &Case) -> Vec<Finding> {
             .unwrap_or((warning, "correct the setting"));
         Finding::info(
             Code::SettingIneffective,
-            format!("{}: {what}", format::names(&ids)),
+            format!("Check a setting of {}: {what}", format::names(&ids)),
         )
         .explain("The node starts with this setting, but it probably does not do what was meant.")
         .advise(format!("{}.", format::capitalised(advice)))

@@ -1,6 +1,8 @@
 //! A restart in progress. It explains the absence of the nodes that it works on, and nothing else.
 
-use ringmaster_shared::{api::procedure::ProcedureKind, event::Severity, id::NodeId};
+use ringmaster_shared::{
+    api::procedure::ProcedureKind, event::Severity, id::NodeId, member::Lifecycle,
+};
 
 use super::{case::Case, code::Code, finding::Finding, fix::Operation};
 use crate::{cluster::restart::LEASE_SECONDS, format};
@@ -14,6 +16,18 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     let is_clean = procedure.kind == ProcedureKind::CleanRestart;
     let is_restarting = |id: &NodeId| case.restarting.contains(id);
     found.retain(|f| f.absent.is_empty() || !f.absent.iter().all(is_restarting));
+    let is_named = |id: &&NodeId| found.iter().any(|f| f.absent == [(*id).clone()]);
+    let is_waiting = case
+        .answering()
+        .any(|(_, own)| own.node.lifecycle == Lifecycle::Standby);
+    let failed = procedure
+        .nodes
+        .iter()
+        .filter(|id| is_clean && is_waiting && !is_restarting(id) && !is_named(id));
+    let failed: Vec<_> = failed
+        .filter_map(|id| lost_in_clean_restart(case, id))
+        .collect();
+    found.extend(failed);
     let (severity, effect) = if is_clean {
         let effect = "All nodes stop and start again. Reads and writes are refused until a quorum \
                       is back.";
@@ -48,4 +62,17 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             .step(case.run(Operation::AbortRestart))
     };
     found.push(finding.since(running.since));
+}
+
+/// No gossip runs in standby, so no member list has this node as dead.
+fn lost_in_clean_restart(case: &Case, id: &NodeId) -> Option<Finding> {
+    let error = case.cluster.silence_of(id)?;
+    let title = format!("{id} has stopped answering during the clean restart");
+    let finding = Finding::new(Severity::Error, Code::MemberDead, title)
+        .explain("The restart waits for it until its step times out, and the other nodes stay in standby for so long.")
+        .evidence([format!("{id}: {}", error.message)])
+        .steps(case.start_advice("Start it again:", [id]))
+        .advise("Or abort the restart, so that the other nodes serve without it:")
+        .step(case.run(Operation::AbortRestart));
+    Some(finding.caused_by([id]))
 }

@@ -1,4 +1,6 @@
-//! Clients of the Redis port that ask for what it lacks. Many libraries hide the error, so a limiter lets all pass.
+//! Clients of the Redis port that ask for what it lacks, or whose commands queue.
+//!
+//! Many libraries hide an error, so a limiter lets all pass.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +13,7 @@ use crate::{format, redis_refusals};
 const PERSISTENT: u64 = 10;
 const CURRENT_MS: u64 = 60_000;
 const REMEMBERED_MS: u64 = 3_600_000;
+const QUEUES_REMEMBERED_MS: u64 = 600_000;
 const NAMED_MAX: usize = 10;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
@@ -20,6 +23,35 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     others.retain(|refusal| case.ms_since(refusal.last) < REMEMBERED_MS);
     found.extend(unsupported(case, &others));
     found.extend(shared_databases(case, &selects));
+    found.extend(queues(case));
+}
+
+fn queues(case: &Case) -> Option<Finding> {
+    let all = case
+        .answering()
+        .filter_map(|(id, status)| Some((id, status.redis_queues.as_ref()?)));
+    let (id, queues) = all
+        .filter(|(_, queues)| {
+            queues.count >= PERSISTENT && case.ms_since(queues.last) < QUEUES_REMEMBERED_MS
+        })
+        .max_by_key(|(_, queues)| queues.count)?;
+    let title = format::printable(&format!(
+        "The commands of the Redis client {} wait for each other",
+        queues.client.name()
+    ));
+    let (count, age) = (format::count(queues.count), case.age_of(queues.last));
+    Some(
+        Finding::info(Code::RedisCommandsQueue, title)
+            .explain(
+                "A connection runs one command at a time, and each waits for other nodes. That limits a client \
+                 that shares one connection, as Node.js programs do.",
+            )
+            .evidence([format!("{id}: {count} queues, the last {age} ago")])
+            .advise(
+                "If no client relies on the order of commands for different keys, set redis_overlap = true on all \
+                 nodes and restart them (docs/using/redis.md#pipelines).",
+            ),
+    )
 }
 
 fn evidence(case: &Case, refusals: &[RedisRefusal]) -> impl Iterator<Item = String> {

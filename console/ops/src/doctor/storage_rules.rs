@@ -227,17 +227,20 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
 fn siblings(case: &Case) -> Option<Finding> {
     let events = case.recent_events(EventCode::SiblingsMany);
     let newest = events.first()?;
-    let finding = Finding::warning(Code::SiblingsMany, "A key has many siblings (concurrent versions)")
-        .explain(
-            "Several clients write it with contexts that do not cover each other. No write is \
+    let finding = Finding::warning(
+        Code::SiblingsMany,
+        "A key has many siblings (concurrent versions)",
+    )
+    .explain(
+        "Several clients write it with contexts that do not cover each other. No write is \
              lost, but each read returns all siblings, and beyond a limit writes that would add \
              one are refused. A client should read, merge, and write with the context of that \
              read.",
-        )
-        .evidence(events.iter().map(|e| e.message.clone()))
-        .advise("Find the key:")
-        .step(case.run(Operation::ListSiblings))
-        .advise("Read its versions, then write the correct value without a context:")
-        .step(case.run(Operation::ReadSiblings));
+    )
+    .evidence(events.iter().map(|e| e.message.clone()))
+    .advise("Find the key:")
+    .step(case.run(Operation::ListSiblings))
+    .advise("Read its versions, then write the correct value without a context:")
+    .step(case.run(Operation::ReadSiblings));
     Some(finding.since(newest.time))
 }

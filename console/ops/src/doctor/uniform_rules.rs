@@ -86,8 +86,9 @@ fn differing_items(item: &str, values: &Values) -> Vec<String> {
             return Some(format!("{item} {name} is on {have}, but not on {lack}"));
         }
         let other = names(&Vec::from_iter(outliers(variants)));
-        (variants.len() > 1)
-            .then(|| format!("{item} {name} has a different secret, permission or expiry on {other}"))
+        (variants.len() > 1).then(|| {
+            format!("{item} {name} has a different secret, permission or expiry on {other}")
+        })
     });
     lines.collect()
 }

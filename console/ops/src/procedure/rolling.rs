@@ -453,7 +453,10 @@ mod tests {
         let Gate::Waiting(why) = may_restart(&drained, &id("b")) else {
             panic!("it waits for an operator");
         };
-        for part in ["c is not serving but draining: drained by", "admin/resume"] {
+        for part in [
+            "c is not serving but draining: drained by",
+            "ringmaster resume",
+        ] {
             assert!(why.contains(part), "no {part}: {why}");
         }
     }

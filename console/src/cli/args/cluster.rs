@@ -126,7 +126,7 @@ pub struct RestartArgs {
     /// Abort the restart that another console began; every node serves again
     #[arg(long)]
     pub abort: bool,
-    /// End the notice that a rolling restart was cancelled or interrupted
+    /// Dismiss the notice that a rolling restart was cancelled or interrupted
     #[arg(long, conflicts_with = "pause")]
     pub dismiss: bool,
     /// Do it; without this only the plan is shown

@@ -74,7 +74,7 @@ pub struct ApplyFlags {
     /// Apply the plan and wait until it is done; without this it is only shown
     #[arg(long)]
     pub yes: bool,
-    /// Apply it although disk space is missing; the change pauses until there is more
+    /// Apply it despite insufficient disk space; the change pauses until there is more
     #[arg(long)]
     pub force: bool,
     /// How long to wait; the change continues after that
@@ -136,7 +136,7 @@ pub struct ApplyArgs {
     /// Wait until the change is done; exit 1 if it is aborted
     #[arg(long)]
     pub wait: bool,
-    /// Apply it although disk space is missing; the change pauses until there is more
+    /// Apply it despite insufficient disk space; the change pauses until there is more
     #[arg(long)]
     pub force: bool,
     /// How long to wait; the change continues after that

@@ -305,7 +305,7 @@ fn brief_effect(view: &View, level: Level) -> Option<String> {
             ring.label(Copies::Short)
         ),
         (Level::Settling | Level::RollingRestart | Level::NeedsAttention, _) => {
-            "All keys work.".to_owned()
+            "All keys are available.".to_owned()
         }
         (Level::CleanRestart, _) => "Requests are refused.".to_owned(),
         (Level::Healthy, _) => format!("All keys have {}.", ring.label(Copies::All)),

@@ -7,6 +7,8 @@
 //! used and operations take about as long as on an idle node. It shrinks by a factor when more than half
 //! of them take several times that. "Idle" is the lowest recent median.
 //!
+//! Waiting for distant replicas is no load. So the thresholds, and the least limit, rise with the distance.
+//!
 //! When small operations are late, the limit of the large ones shrinks first, and long before small ones
 //! would be refused: large operations are what slows small ones down. What exceeds a limit is refused at
 //! once, because a queue would delay everything.
@@ -36,6 +38,13 @@ const SLOWED_LEAST: Duration = Duration::from_millis(15);
 const SLOWED_FACTOR: u32 = 2;
 /// Operations are late when they take this many times as long as on an idle node.
 const LATE_FACTOR: u32 = 4;
+/// The most round trips of an operation that meets no other: an election through a node that is no replica, which
+/// first writes its base back.
+const ROUND_TRIPS_MAX: u32 = 5;
+/// The least limit of small operations, without any distance.
+const SMALL_LEAST: usize = 16;
+/// Each millisecond of distance adds so many, which 4,000 elections a second keep in flight.
+const SMALL_PER_MS: usize = 12;
 /// Keys of a batch that count as one small operation. So the largest batch fits the lowest limit.
 const BATCH_KEYS_A_UNIT: usize = 16;
 
@@ -142,6 +151,8 @@ struct ControllerState {
     slowed: Duration,
     /// The threshold for late operations lies between these.
     late: (Duration, Duration),
+    /// Added to both thresholds.
+    travel: Duration,
 }
 
 impl ControllerState {
@@ -165,7 +176,8 @@ impl ControllerState {
         let (least, most) = self.late;
         let times = |factor| idle.map_or(most, |idle| *idle * factor);
         let late = times(LATE_FACTOR).clamp(least, most);
-        (times(SLOWED_FACTOR).max(self.slowed).min(late), late)
+        let slowed = times(SLOWED_FACTOR).max(self.slowed).min(late);
+        (slowed + self.travel, late + self.travel)
     }
 
     /// Ends a window: how late its median operation was; `None` without samples.
@@ -230,6 +242,7 @@ impl Controller {
                 medians: VecDeque::with_capacity(MEDIANS_KEPT),
                 slowed,
                 late,
+                travel: Duration::ZERO,
             }
         };
         let ms = Duration::from_millis;
@@ -239,7 +252,7 @@ impl Controller {
             in_flight: 0,
             small: lane(
                 128,
-                16,
+                SMALL_LEAST,
                 bounds.requests,
                 8,
                 SLOWED_LEAST,
@@ -256,6 +269,22 @@ impl Controller {
             ),
             adjusted: Duration::ZERO,
         }
+    }
+
+    /// `distance` is the round trip to the farthest replica.
+    pub fn set_distance(&mut self, distance: Duration) {
+        let small = &mut self.small;
+        let in_transit = SMALL_PER_MS * distance.as_millis() as usize;
+        small.minimum = (SMALL_LEAST + in_transit).min(small.maximum);
+        small.limit = small.limit.max(small.minimum);
+        small.travel = distance * ROUND_TRIPS_MAX;
+        self.large.travel = small.travel;
+    }
+
+    /// The small operations that may begin now, and still leave a quarter of the limit free.
+    pub fn spare_slots(&self) -> usize {
+        let spare = (self.small.limit * 3 / 4).saturating_sub(self.small.in_use);
+        spare.min(self.maximum.saturating_sub(self.in_flight))
     }
 
     /// Whether there is room, without taking it.

@@ -13,7 +13,7 @@ pub fn address(config: &Config) -> Option<String> {
     let is_elsewhere = match host.parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => {
             return Some(format!(
-                "--advertise={advertise} names no machine, so nodes on other machines connect to themselves; \
+                "--advertise={advertise} is a wildcard address, so nodes on other machines connect to themselves; \
                  advertise the address of this machine"
             ));
         }
@@ -22,7 +22,7 @@ pub fn address(config: &Config) -> Option<String> {
     };
     is_elsewhere.then(|| {
         format!(
-            "the node advertises {advertise}, but listens only on {bind}; unless that leads here, set --bind"
+            "the node advertises {advertise}, but listens only on {bind}; set --bind, unless that address is forwarded here"
         )
     })
 }
@@ -33,7 +33,7 @@ pub fn replication_factor(config: &Config, in_use: u8) -> Option<String> {
     (config.is_factor_given && wanted != in_use).then(|| {
         format!(
             "replication_factor is set to {wanted}, but the cluster was founded with {in_use}, which cannot \
-             change; for {wanted}, restore a backup into a new cluster"
+             change; to get {wanted} replicas, restore a backup into a new cluster"
         )
     })
 }

@@ -20,8 +20,8 @@ use ringmaster_shared::{
         background::BackgroundStatus,
         health::{
             ClusterStatus, Container, CopyProgress, FailedRequests, GossipHealth, NodeStatus,
-            PathFault, Pauses, ProcessInfo, RedisRefusal, ReplicationStatus, StalledBacklog,
-            StatusResponse, StorageStatus, UnreachedMember, Usage,
+            PathFault, Pauses, ProcessInfo, RedisQueues, RedisRefusal, ReplicationStatus,
+            StalledBacklog, StatusResponse, StorageStatus, UnreachedMember, Usage,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::ProcedureStatus,
@@ -113,6 +113,7 @@ pub struct NodeSnapshot {
     pub overloaded: bool,
     pub background: BackgroundStatus,
     pub redis_refusals: Vec<RedisRefusal>,
+    pub redis_queues: Option<RedisQueues>,
     /// `None` while gossip does not run.
     pub gossip: Option<GossipHealth>,
     /// Why lost data cannot be recovered before an operator decides, if so.
@@ -301,6 +302,7 @@ fn status(
         access: Some(look.access.status.clone()),
         background: Some(look.background.clone()),
         redis_refusals: look.redis_refusals.clone(),
+        redis_queues: look.redis_queues.clone(),
         timestamp: look.now.as_second(),
     }
 }

@@ -56,6 +56,10 @@ impl Lifetime {
         matches!(self, Self::After(_) | Self::Until(_))
     }
 
+    pub fn may_have_passed(self) -> bool {
+        matches!(self, Self::After(..=0) | Self::Until(_))
+    }
+
     pub fn deadline(self, before: Option<u64>, now: u64) -> Result<Option<u64>> {
         Ok(match self {
             Self::Unlimited => None,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ringmaster_shared::version::Value;
 
 use super::{ALL, NOW, port};
-use crate::{Action, Following, Job, Pipeline, Session, Work};
+use crate::{Action, Following, Job, Pipeline, Session, Work, next_runs};
 
 /// `lines` are inline commands that end with semicolons.
 fn jobs(first: &str, lines: &str) -> (Job, Vec<Following>) {
@@ -46,6 +46,60 @@ fn only_the_next_updates_of_the_same_key_follow() {
         let found = jobs(first, lines).1.into_iter().map(|f| f.length);
         assert!(found.eq(lengths), "{lines}");
     }
+}
+
+#[test]
+fn commands_overlap_until_one_may_remove_a_value_or_must_run_alone() {
+    let harmless =
+        "GET a;SET b 1 EX 5;SET c 1 NX;INCR d;EXPIRE e 1;PERSIST e;HSET f x 1;ZADD g 1 x;";
+    assert_eq!(overlapping(harmless).len(), 8);
+    assert_eq!(overlapping(&"GET j;".repeat(40)).len(), 32);
+    let removing = [
+        "DEL j",
+        "UNLINK j",
+        "GETDEL j",
+        "EXPIRE j 0",
+        "PEXPIRE j -1",
+        "EXPIREAT j 1",
+        "GETEX j PXAT 1",
+        "SET j 1 EXAT 1",
+        "HDEL j x",
+        "ZREM j x",
+        "ZREMRANGEBYRANK j 0 1",
+        "EVAL 'return 1' 1 j",
+    ];
+    let alone = [
+        "MGET a b",
+        "MSET a 1 b 2",
+        "RENAME a b",
+        "SCAN 0",
+        "SELECT 1",
+        "WATCH a",
+        "MULTI",
+        "AUTH x",
+        "PING",
+    ];
+    for command in removing.into_iter().chain(alone) {
+        assert_eq!(
+            overlapping(&format!("GET a;{command};GET b;")).len(),
+            1,
+            "{command}"
+        );
+    }
+}
+
+#[test]
+fn each_key_has_one_run_at_a_time() {
+    let all = overlapping("INCR a;GET b;EXPIRE a 5;INCR b;GET a;INCR a;SET c 1;SET c 2;");
+    let runs = next_runs(all.iter().map(|request| &request.job).enumerate());
+    assert_eq!(runs, [vec![0, 2], vec![1], vec![6]]);
+}
+
+fn overlapping(lines: &str) -> Vec<Following> {
+    let (port, input) = (port(), lines.replace(';', "\n"));
+    let mut session = Session::new(&port);
+    session.handle(&[Bytes::from("PING")], &mut true, ALL, NOW);
+    session.overlapping(input.as_bytes(), 32)
 }
 
 #[test]

@@ -17,7 +17,11 @@ mod sending;
 mod wire;
 pub mod writing;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
@@ -43,6 +47,7 @@ use super::{
     protocol::{
         messages::{FailureKind, READ_ONLY, ReplicaFailure, ReplicaResponse},
         quorum::Reach,
+        readings::Time,
         request::Needs,
         step::OperationFailure,
     },
@@ -71,6 +76,8 @@ struct Driver {
     silent: BTreeSet<NodeId>,
     /// Nothing has happened since the hedge timer fired.
     has_hedged: bool,
+    /// It has asked for promises. These may wait for another election of the key.
+    has_prepared: bool,
     /// The timestamp of the attempts that begin before the next wait. They share it, and so their messages.
     issued: Option<Hlc>,
 }
@@ -97,6 +104,7 @@ impl Driver {
             read_only: BTreeSet::new(),
             silent: BTreeSet::new(),
             has_hedged: false,
+            has_prepared: false,
             issued: None,
         })
     }
@@ -130,14 +138,27 @@ impl Driver {
         self.quorums.needs[usize::from(self.partition(at))].clone()
     }
 
-    /// Sends what the keys have asked for, and waits until the multiplexer has further inputs.
-    async fn exchange(&mut self, can_hedge: bool) {
+    /// Sends what the keys have asked for. Returns the answer to a single read of the local store.
+    fn send_new(&mut self) -> Option<Answer> {
         self.issued = None;
         self.cancel_dropped();
         if self.multiplexer.has_messages() {
             (self.has_hedged, self.hedge_at) = (false, None);
         }
-        let answer = if let Some(here) = self.send(self.deadline) {
+        self.send(self.deadline)
+    }
+
+    /// Sends what the keys have asked for, and asks for the time beside that. The answers wait for [`Self::exchange`].
+    async fn ask_time(&mut self) -> Result<Time, ReplicationError> {
+        if let Some(here) = self.send_new() {
+            self.calls.add_answer(here);
+        }
+        self.calls.during(self.inner.ask_time(self.deadline)).await
+    }
+
+    /// Sends what the keys have asked for, and waits until the multiplexer has further inputs.
+    async fn exchange(&mut self, can_hedge: bool) {
+        let answer = if let Some(here) = self.send_new() {
             here
         } else {
             self.arm(can_hedge);
@@ -200,15 +221,18 @@ impl Driver {
         } else if !self.has_hedged && self.calls.waits_only_for(&self.silent) {
             self.hedge_at = Some(Instant::now());
         } else if self.hedge_at.is_none() {
-            let asked: Vec<NodeId> = self.calls.reads().cloned().collect();
-            let patience = if asked.is_empty() {
-                // latencies are measured on the reads of single requests only; syncs and batches take longer
-                HEDGE_MAX
-            } else {
-                self.inner.selector.hedge_delay(&asked)
-            };
-            self.hedge_at = Some(Instant::now() + patience);
+            self.hedge_at = Some(Instant::now() + self.hedge_delay());
         }
+    }
+
+    fn hedge_delay(&self) -> Duration {
+        let selector = &self.inner.selector;
+        let asked: Vec<NodeId> = self.calls.measured().cloned().collect();
+        if asked.is_empty() {
+            return HEDGE_MAX + selector.distance();
+        }
+        let election = Duration::from_millis(self.inner.election_ms.load(Relaxed));
+        selector.hedge_delay(&asked) + election.min(HEDGE_MAX) * u32::from(self.has_prepared)
     }
 
     fn answered(&mut self, envelope: &Envelope, inputs: Vec<Input>) {
@@ -254,10 +278,10 @@ impl Driver {
     /// Updates the latency estimate of the replica.
     fn record_latency(&self, answer: &Answer) {
         let (selector, replica) = (&self.inner.selector, &answer.envelope.to);
-        match (answer.read_since, &answer.outcome) {
+        match (answer.took, &answer.outcome) {
             // the replica may not have got the message
             (Some(_), Ok(inputs)) if inputs.first() == Some(&Input::Skipped) => {}
-            (Some(since), Ok(_)) => selector.answered(replica, since.elapsed()),
+            (Some(took), Ok(_)) => selector.answered(replica, took),
             (Some(_), Err(AskError::Failed(_))) => selector.late(replica),
             _ => {}
         }
@@ -268,7 +292,7 @@ impl Driver {
             return self.multiplexer.notify_all(&Input::Deadline);
         }
         self.hedge_at = None;
-        for replica in self.calls.reads() {
+        for replica in self.calls.measured() {
             self.inner.selector.late(replica);
         }
         self.silent.extend(self.calls.replicas().cloned());

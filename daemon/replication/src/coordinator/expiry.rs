@@ -51,7 +51,7 @@ impl Coordinator {
             .ok_or(ReplicationError::DeadlinesNotAccepted)
     }
 
-    /// The moment from which the `ttl` of a request counts, in Unix milliseconds. It asks other members.
+    /// The time in Unix milliseconds, for a request that needs it before its write begins. It asks other members.
     pub async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
         let _slot = self.inner.admit()?;
         self.check_deadlines_accepted()?;
@@ -68,23 +68,24 @@ impl Coordinator {
         Duration::from_millis(deadline.saturating_sub(self.inner.time_to_show()))
     }
 
-    /// Lets the value of a key live at least until `deadline`, if the condition holds.
+    /// Lets the value of a key live at least for `ttl` milliseconds, if the condition holds.
     pub async fn renew(
         &self,
         key: Key,
         condition: Condition,
-        deadline: u64,
+        ttl: u64,
         until: Instant,
     ) -> WriteResult {
         let (inner, began) = (&self.inner, Instant::now());
         let _slot = inner.admit()?;
+        self.check_deadlines_accepted()?;
         let request = WriteRequest {
             condition,
-            // of its arrival, so that waiting for the key does not make it late
-            time: inner.remembered_time(),
+            ttl: Some(ttl),
             ..WriteRequest::without_client(key)
         };
-        let renewal = Purpose::Change(InPlace::Renewal { deadline });
+        // it gets its deadline with the time
+        let renewal = Purpose::Change(InPlace::Renewal { deadline: 0 });
         let renewing = async {
             let locked = inner.lock(request, renewal, until).await?;
             let waited = began.elapsed();

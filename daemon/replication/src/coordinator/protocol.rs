@@ -8,6 +8,7 @@ pub mod messages;
 pub mod operation;
 pub mod quorum;
 pub mod read;
+pub mod readings;
 pub mod request;
 pub mod step;
 pub mod unresolved;

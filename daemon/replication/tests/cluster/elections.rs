@@ -62,6 +62,7 @@ fn write(
         timeout,
         time: None,
         keeps_deadline: false,
+        ttl: None,
     };
     let coordinator = lab.node(at).coordinator.clone();
     tokio::spawn(async move { coordinator.write(request).await })

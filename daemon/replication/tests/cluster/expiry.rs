@@ -87,7 +87,7 @@ async fn no_request_finds_a_due_value() {
         .renew(
             key("renewed"),
             Condition::Present,
-            unix_ms() + HOUR_MS,
+            HOUR_MS,
             Instant::now() + PATIENCE,
         )
         .await;
@@ -289,10 +289,8 @@ async fn renewals_keep_the_context_and_raise_the_fencing_number() {
     };
     let taken = lab.node("a").coordinator.write(take).await.expect("taken");
     let (context, mut fence) = (taken.context.without_decision(), taken.fence);
-    for (at, asked, kept) in [
-        ("b", deadline + 5, deadline + 5),
-        ("c", deadline, deadline + 5),
-    ] {
+    let mut kept = None;
+    for (at, asked) in [("b", 2 * HOUR_MS), ("c", HOUR_MS)] {
         let renewing = lab.node(at).coordinator.renew(
             key("lock"),
             Condition::Exactly(context.clone()),
@@ -300,6 +298,8 @@ async fn renewals_keep_the_context_and_raise_the_fencing_number() {
             Instant::now() + PATIENCE,
         );
         let renewed = renewing.await.expect("renewed");
+        let kept = *kept.get_or_insert(renewed.ttl_start.expect("a time") + asked);
+        assert!(kept > deadline);
         assert_eq!(renewed.record.presence(), Presence::Until(kept));
         assert_eq!(renewed.context.without_decision(), context);
         assert!(fence.is_some() && renewed.fence > fence);
@@ -312,7 +312,7 @@ async fn renewals_keep_the_context_and_raise_the_fencing_number() {
         .renew(
             key("lock"),
             Condition::Present,
-            deadline,
+            HOUR_MS,
             Instant::now() + PATIENCE,
         )
         .await;

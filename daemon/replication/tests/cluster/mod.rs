@@ -5,6 +5,7 @@ mod batches;
 mod bulk_reads;
 mod coalescing;
 mod damage;
+mod distance;
 mod elections;
 mod expiry;
 mod failed_writes;

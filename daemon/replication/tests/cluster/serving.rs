@@ -134,6 +134,7 @@ async fn a_timeout_says_whether_the_write_may_have_been_stored() {
             timeout: Duration::from_millis(800),
             time: None,
             keeps_deadline: false,
+            ttl: None,
         };
         let error = lab.node("a").coordinator.write(request).await;
         let Err(ReplicationError::Deadline {
@@ -161,6 +162,7 @@ async fn creating_an_existing_key_is_refused() {
         timeout: Duration::from_secs(10),
         time: None,
         keeps_deadline: false,
+        ttl: None,
     };
     let at = |name| &lab.node(name).coordinator;
     at("a").write(create(1)).await.expect("created");
@@ -197,6 +199,7 @@ async fn later_reads_return_the_version_that_a_refusal_showed() {
             timeout: Duration::from_secs(10),
             time: None,
             keeps_deadline: false,
+            ttl: None,
         };
         let refused = lab.node("b").coordinator.write(request).await;
         let Err(ReplicationError::Precondition {
@@ -348,6 +351,7 @@ async fn a_write_is_in_flight_until_it_ends_even_if_its_client_disconnected() {
         timeout: Duration::from_secs(5),
         time: None,
         keeps_deadline: false,
+        ttl: None,
     };
     let coordinator = &lab.node("a").coordinator;
     let mut write = Box::pin(coordinator.write(request));
@@ -447,6 +451,7 @@ async fn a_retry_with_a_context_keeps_a_write_of_unknown_outcome() {
         timeout: Duration::from_secs(if n == 2 { 1 } else { 30 }),
         time: None,
         keeps_deadline: false,
+        ttl: None,
     };
     let write = |n, context, condition| d.coordinator.write(request(n, context, condition));
     let lost = write(2, None, Condition::Always).await;

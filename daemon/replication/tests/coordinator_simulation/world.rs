@@ -449,5 +449,6 @@ pub fn request_for(value: u64, condition: Condition) -> WriteRequest {
         timeout: std::time::Duration::ZERO,
         time: None,
         keeps_deadline: false,
+        ttl: None,
     }
 }

@@ -52,7 +52,7 @@ pub async fn drain(
     let why = format!("drained by an operator ({reason}) until resumed");
     node.control.update(|facts| facts.drained = Some(why));
     let message =
-        "forwards client requests to other nodes until it is resumed; replicas are served";
+        "forwards client requests to other nodes until it is resumed; it still serves as a replica";
     Ok(done(&node, StatusCode::OK, message))
 }
 

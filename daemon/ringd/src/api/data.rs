@@ -38,7 +38,7 @@ use serde_json::json;
 
 use self::{
     conditions::Form,
-    lifetime::{Deadlines, Lifetime, TimeLeft, check_keep_ttl, given_once},
+    lifetime::{Lifetime, TimeLeft, check_keep_ttl, deadline_of, given_once},
     service::DataService,
 };
 use super::{
@@ -274,13 +274,10 @@ pub async fn write(
     } else if lifetime.is_none() {
         lifetime = Lifetime::in_headers(&headers)?;
     }
-    order.value = Some(match lifetime {
-        // boxed: its state would enlarge the future of every write
-        Some(lifetime) => put
-            .value
-            .until(Box::pin(Deadlines::new(&service).of(lifetime)).await?),
-        None => put.value,
-    });
+    order.value = Some(put.value);
+    if let Some(lifetime) = lifetime {
+        lifetime.apply(service.coordinator(), &mut order)?;
+    }
     let answer = carry_out(&service, order).await?;
     held.answer(answer).await
 }
@@ -336,10 +333,15 @@ fn order(
 
 async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<Response> {
     let (key, mut value) = (order.key.clone(), order.value.clone());
-    let keeps_deadline = order.keeps_deadline;
+    let (keeps_deadline, ttl) = (order.keeps_deadline, order.ttl);
     let began = Instant::now();
     let outcome = service.write(order).await?;
-    if keeps_deadline && let Some(deadline) = outcome.record.presence().deadline() {
+    let deadline = if keeps_deadline {
+        outcome.record.presence().deadline()
+    } else {
+        deadline_of(ttl, &outcome)
+    };
+    if let Some(deadline) = deadline {
         value = value.map(|value| value.until(deadline));
     }
     let token = service.token(&key, &outcome.context);

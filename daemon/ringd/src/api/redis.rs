@@ -1,13 +1,15 @@
 //! The I/O of the Redis port. Crate `ringd-redis` decides what each request means; this runs it through the same
 //! admission control, coordinator, tokens and memory limits as a REST request.
 
+mod backlog;
 mod connection;
 mod credentials;
+mod ended;
 mod execute;
+mod pipeline;
 mod recording;
 mod several_keys;
 mod transport;
-mod updates;
 
 use std::sync::Arc;
 
@@ -17,6 +19,9 @@ use ringmaster_shared::error::ErrorCode;
 
 pub use self::{connection::Connection, transport::Transport};
 use super::{error::ApiError, state::ApiState};
+
+/// Of the requests of a connection, and of its replies: the connection itself takes about as much memory.
+const UNCOUNTED_BYTES: usize = 16 << 10;
 
 /// What the connections of the port share.
 pub struct RedisApi {

@@ -211,7 +211,7 @@ fn obstacles_are_described() {
         (
             three(),
             leave("x"),
-            "x is no member of the ring (members: a, b, c)",
+            "x is not a member of the ring (members: a, b, c)",
         ),
         (Case::new(&["a"]), leave("a"), "the last one cannot leave"),
         (three().dead("b"), leave("b"), "start it, or remove it"),

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     client::Target,
+    distance::delays::Delays,
     etcd::Etcd,
     keys,
     load::{Figures, Load, memory_mb},
@@ -75,7 +76,9 @@ impl<'a> Large<'a> {
             return Ok(());
         };
         let dir = tempfile::tempdir()?;
-        let etcd = Etcd::start(program, dir.path()).await.context("etcd")?;
+        let etcd = Etcd::start(program, dir.path(), Delays::default())
+            .await
+            .context("etcd")?;
         keys::preload(&etcd.target(), keys, self.rig.setup.value_bytes).await?;
         rig::rest(&etcd.target()).await;
         let theirs = self.read(&etcd.target(), keys, WARM_UP).await?;

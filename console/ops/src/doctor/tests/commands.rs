@@ -451,7 +451,10 @@ fn a_console_whose_token_is_refused_starts_no_node() {
         endpoint.failure = Some(crate::failure::FailureCause::Token);
     }
     let found = &findings(&scene)[0];
-    assert_eq!(found.title, "No node accepts the token of this console");
+    assert_eq!(
+        found.title,
+        "This console has no token that the nodes accept"
+    );
     assert!(found.commands().is_empty(), "{found:?}");
 }
 

@@ -1,7 +1,10 @@
 //! What Redis clients lack: a warning only while it goes on, or while applications share their keys.
 
 use jiff::SignedDuration;
-use ringmaster_shared::api::{health::RedisRefusal, top::ClientId};
+use ringmaster_shared::api::{
+    health::{RedisQueues, RedisRefusal},
+    top::ClientId,
+};
 
 use super::*;
 
@@ -44,4 +47,23 @@ fn one_database_is_harmless_and_two_are_shared() {
     );
     assert_eq!(found(&[one]), [(code, Severity::Info)]);
     assert_eq!(found(&[one, two]), [(code, Severity::Warning)]);
+}
+
+#[test]
+fn only_repeated_and_recent_queues_get_a_hint() {
+    for (count, age, hints) in [(2, 0, 0), (50, 0, 1), (50, 700, 0)] {
+        let mut scene = fixture::healthy();
+        let last = scene.utc - SignedDuration::from_secs(age);
+        for node in scene.cluster.nodes.values_mut() {
+            let (status, client) = (node.status.as_mut().expect("answered"), ClientId::default());
+            status.value.redis_queues = Some(RedisQueues {
+                client,
+                count,
+                last,
+            });
+        }
+        let found = findings(&scene).into_iter().map(|f| (f.code, f.severity));
+        let hint = (Code::RedisCommandsQueue, Severity::Info);
+        assert_eq!(found.collect::<Vec<_>>(), vec![hint; hints]);
+    }
 }

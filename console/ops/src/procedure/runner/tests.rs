@@ -257,7 +257,8 @@ async fn while_no_node_is_stopped_no_write_is_refused() {
 #[test]
 fn the_advice_for_a_node_without_an_order_depends_on_its_state() {
     assert!(
-        back::no_order_advice(Some(Lifecycle::Draining)).starts_with("it starts automatically 10 s")
+        back::no_order_advice(Some(Lifecycle::Draining))
+            .starts_with("it starts automatically 10 s")
     );
     assert!(back::no_order_advice(Some(Lifecycle::Serving)).starts_with("it continues as before"));
     assert!(back::no_order_advice(None).ends_with("if not, start it"));

@@ -260,7 +260,7 @@ fn init_refuses_what_would_make_a_second_cluster_or_a_broken_one() {
         site.refuses(why, || site.init(&[], &[]));
         site.write(secret, &content);
     }
-    site.refuses("is no node", || site.init(&[], &[4]));
+    site.refuses("is not a node", || site.init(&[], &[4]));
     site.refuses("needs a node", || site.init(&[], &[1, 2, 3]));
     for secret in [
         "ring/keyring",

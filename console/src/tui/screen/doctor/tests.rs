@@ -31,7 +31,7 @@ fn the_overview_has_the_command_and_its_machine() {
     let mut operator = Operator::new(on_machines(fixture::five_one_dead()), (120, 36));
     operator.sees(&[
         "No node has heard from it for 19 s. No write is lost.",
-        "Start it on its machine; it catches up automatically:",
+        "Start it on its machine, and it will catch up:",
         " 10.0.0.3 $ systemctl start ringd ",
         "If it will not come back: X plans to take it out.",
     ]);

@@ -239,3 +239,54 @@ fn batches_leave_a_quarter_of_the_limit_to_single_operations() {
     let admitted = (0..16).filter(|_| controller.enter(single).is_ok());
     assert_eq!(admitted.count(), 12);
 }
+
+/// The refusals of clients that take locks in four round trips, after a while with batches, whose keys count singly.
+fn refusals_at(distance: Duration, clients: usize, is_known: bool) -> usize {
+    let (mut controller, cost) = (Controller::new(bounds()), Cost::of_bytes(0));
+    controller.set_distance(distance * u32::from(is_known));
+    let (mut now, mut refused) = (Duration::ZERO, 0);
+    for round in 0..100 {
+        let (count, took) = if round < 50 {
+            (8, distance / 4)
+        } else {
+            (clients, distance * 4)
+        };
+        let admitted = (0..count)
+            .filter(|_| controller.enter(cost).is_ok())
+            .count();
+        now += took;
+        for _ in 0..admitted {
+            controller.leave(cost, Some(took), now);
+        }
+        refused += count - admitted;
+    }
+    refused
+}
+
+#[test]
+fn distance_is_no_overload() {
+    for (ms, clients) in [(40, 24), (40, 400), (150, 100)] {
+        let distance = Duration::from_millis(ms);
+        assert!(
+            refusals_at(distance, clients, false) > 0,
+            "{ms} ms, {clients}"
+        );
+        assert_eq!(
+            refusals_at(distance, clients, true),
+            0,
+            "{ms} ms, {clients}"
+        );
+    }
+}
+
+#[test]
+fn pipelines_leave_the_last_quarter_to_single_operations() {
+    let (mut controller, cost) = (Controller::new(bounds()), Cost::of_bytes(0));
+    while controller.spare_slots() > 0 {
+        controller.enter(cost).expect("room");
+    }
+    assert_eq!(
+        (0..100).filter(|_| controller.enter(cost).is_ok()).count(),
+        32
+    );
+}

@@ -70,13 +70,8 @@ async fn store(
     lock: KeyGuard,
     until: Instant,
 ) -> Result<(Arc<Evaluation>, Duration), ReplicationError> {
-    let now = if updates.iter().any(|update| update.may_set_deadline()) {
-        inner.time_for_deadlines(until).await?
-    } else {
-        inner.time_to_show()
-    };
-    let asked = Instant::now();
-    let chain = Chain::new(updates, move || now + asked.elapsed().as_millis() as u64);
+    let (now, since) = (inner.time_to_show(), Instant::now());
+    let chain = Chain::new(updates, move || now + since.elapsed().as_millis() as u64);
     let locked = Locked {
         request: WriteRequest::update(key, chain),
         purpose: Purpose::Write { dots: 1 },

@@ -57,6 +57,7 @@ pub fn run(
             source,
             is_delete: write.is_delete(),
             depends_on_value: write.depends_on_value(),
+            needs_time: request.needs_time(),
         },
         deadline,
         bytes: request.key.as_str().len() + request.value.as_ref().map_or(0, Value::len),

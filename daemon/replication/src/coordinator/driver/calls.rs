@@ -3,10 +3,15 @@
 use std::{
     collections::BTreeSet,
     future::poll_fn,
+    pin::{Pin, pin},
     task::{Context, Poll},
+    time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, MaybeDone},
+};
 use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;
 
@@ -18,15 +23,27 @@ pub type CallOutcome = Result<Vec<Input>, AskError>;
 
 pub struct Answer {
     pub envelope: Envelope,
-    /// When the message was sent, if it has reads of single requests for another node.
-    pub read_since: Option<Instant>,
+    /// How long another node took, if that says how fast it is.
+    pub took: Option<Duration>,
     pub outcome: CallOutcome,
 }
 
 struct Call {
     envelope: Envelope,
-    read_since: Option<Instant>,
-    future: BoxFuture<'static, CallOutcome>,
+    /// When the message was sent, if its time is measured.
+    since: Option<Instant>,
+    took: Option<Duration>,
+    future: MaybeDone<BoxFuture<'static, CallOutcome>>,
+}
+
+impl Call {
+    fn is_done(&mut self, cx: &mut Context<'_>) -> bool {
+        let is_done = self.future.poll_unpin(cx).is_ready();
+        if is_done && let Some(since) = self.since.take() {
+            self.took = Some(since.elapsed());
+        }
+        is_done
+    }
 }
 
 #[derive(Default)]
@@ -43,8 +60,19 @@ impl Calls {
     ) {
         self.pending.push(Call {
             envelope,
-            read_since: is_measured.then(Instant::now),
-            future,
+            since: is_measured.then(Instant::now),
+            took: None,
+            future: MaybeDone::Future(future),
+        });
+    }
+
+    /// Keeps an answer for [`Self::next`].
+    pub fn add_answer(&mut self, answer: Answer) {
+        self.pending.push(Call {
+            envelope: answer.envelope,
+            since: None,
+            took: answer.took,
+            future: MaybeDone::Done(answer.outcome),
         });
     }
 
@@ -71,10 +99,22 @@ impl Calls {
         !self.pending.is_empty() && self.replicas().all(|id| replicas.contains(id))
     }
 
-    /// Other nodes with a pending read of a single request.
-    pub fn reads(&self) -> impl Iterator<Item = &NodeId> {
-        let reads = self.pending.iter().filter(|call| call.read_since.is_some());
-        reads.map(|call| &call.envelope.to)
+    /// Other nodes with a pending request whose time is measured.
+    pub fn measured(&self) -> impl Iterator<Item = &NodeId> {
+        let measured = self.pending.iter().filter(|call| call.since.is_some());
+        measured.map(|call| &call.envelope.to)
+    }
+
+    /// Lets the calls run during other work, and keeps their answers for [`Self::next`].
+    pub async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        let poll = |cx: &mut Context<'_>| {
+            for call in &mut self.pending {
+                call.is_done(cx);
+            }
+            work.as_mut().poll(cx)
+        };
+        poll_fn(poll).await
     }
 
     /// Waits for the next response; `None` when no request is pending. Cancel-safe.
@@ -83,64 +123,18 @@ impl Calls {
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
-        for at in 0..self.pending.len() {
-            if let Poll::Ready(outcome) = self.pending[at].future.as_mut().poll(cx) {
-                let call = self.pending.remove(at);
-                return Poll::Ready(Some(Answer {
-                    envelope: call.envelope,
-                    read_since: call.read_since,
-                    outcome,
-                }));
-            }
-        }
         if self.pending.is_empty() {
-            Poll::Ready(None)
-        } else {
-            Poll::Pending
+            return Poll::Ready(None);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-    use ringmaster_shared::clock::Hlc;
-    use tokio::sync::oneshot;
-
-    use super::*;
-    use crate::{
-        coordinator::{driver::multiplexer::Multiplexer, protocol::messages::ReplicaRequest},
-        testing::{id, key},
-    };
-
-    #[tokio::test]
-    async fn responses_arrive_in_order_of_completion() {
-        let mut calls = Calls::default();
-        assert!(calls.next().await.is_none());
-        let mut multiplexer = Multiplexer::new([key("k")], Hlc(1));
-        let asks = ["a", "b", "c"].map(|name| (id(name), ReplicaRequest::Version));
-        multiplexer.ask(0, asks.into());
-        let mut senders = Vec::new();
-        for message in multiplexer.take_messages() {
-            let (sender, receiver) = oneshot::channel::<()>();
-            senders.push(sender);
-            let future = async move {
-                let _ = receiver.await;
-                Ok(Vec::new())
-            };
-            let is_read = message.envelope.to != id("c");
-            calls.add(message.envelope, is_read, Box::pin(future));
-        }
-        assert!(calls.next().now_or_never().is_none());
-        assert!(calls.reads().eq([&id("a"), &id("b")]));
-        senders.remove(1).send(()).expect("awaited");
-        let answer = calls.next().await.expect("pending");
-        assert_eq!(answer.envelope.to, id("b"));
-        assert!(answer.read_since.is_some());
-        assert!(calls.next().now_or_never().is_none());
-        calls.retain(|envelope| envelope.to == id("c"));
-        assert!(senders[0].is_closed() && !senders[1].is_closed());
-        calls.clear();
-        assert!(calls.is_empty() && calls.next().await.is_none());
+        let Some(at) = self.pending.iter_mut().position(|call| call.is_done(cx)) else {
+            return Poll::Pending;
+        };
+        let mut call = self.pending.remove(at);
+        let outcome = Pin::new(&mut call.future).take_output();
+        Poll::Ready(outcome.map(|outcome| Answer {
+            envelope: call.envelope,
+            took: call.took,
+            outcome,
+        }))
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! [`Readings`] decides, and is pure. Each reading is taken after the question was asked and before it is answered.
 
-mod readings;
-
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -16,8 +14,10 @@ use ringd_rpc::{
 use ringmaster_shared::{event::EventCode, id::NodeId};
 use tokio::time::{Instant, sleep_until};
 
-pub use self::readings::{Readings, Time};
-use crate::coordinator::{Inner, ReplicationError, names_with_reasons};
+use crate::coordinator::{
+    Inner, ReplicationError, names_with_reasons,
+    protocol::readings::{Readings, Time},
+};
 
 /// For so long the last answer tells whether a value may be due.
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
@@ -54,6 +54,16 @@ impl ClusterTime {
     }
 }
 
+/// Refuses a time from which no `ttl` may count.
+pub fn for_deadlines(time: Time) -> Result<Time, ReplicationError> {
+    time.for_deadlines().map(|_| time).map_err(|difference| {
+        ReplicationError::NoTime(format!(
+            "only two members report their clocks, and these differ by {} s; correct the wrong one, or start a third member",
+            difference / 1000
+        ))
+    })
+}
+
 impl Inner {
     /// About the time now, if this node has asked lately. It may be too late, so nothing expires by it.
     pub fn remembered_time(&self) -> Option<u64> {
@@ -76,13 +86,7 @@ impl Inner {
 
     /// The moment from which a `ttl` counts.
     pub async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
-        let time = self.ask_time(until).await?;
-        time.for_deadlines().map_err(|difference| {
-            ReplicationError::NoTime(format!(
-                "only two members report their clocks, and these differ by {} s; correct the wrong one, or start a third member",
-                difference / 1000
-            ))
-        })
+        Ok(for_deadlines(self.ask_time(until).await?)?.later)
     }
 
     /// A time by which values may be due: the remembered one if there is one.
@@ -106,10 +110,14 @@ impl Inner {
             .iter()
             .filter(|id| !reach.unreachable.contains_key(*id));
         let ask = |id: NodeId| async move {
+            let sent = Instant::now();
             let answer = ctx
                 .client
                 .ask_without_timer(&id, Class::Data, 0, Request::Clock, until)
                 .await;
+            if answer.is_ok() {
+                self.selector.answered(&id, sent.elapsed());
+            }
             (
                 id,
                 expect_response!(answer, Response::Clock { unix_ms } => unix_ms),

@@ -13,10 +13,10 @@ use std::{
 use ringmaster_shared::{api::health::REPLICA_LATE_US, id::NodeId};
 
 /// Bounds of the hedge delay. The lower one keeps ordinary scheduling delays from doubling the
-/// load. The upper one limits what the failure of a slow replica costs.
+/// load. The upper one limits what the failure of a slow replica costs, and counts from its distance.
 const HEDGE_MIN: Duration = Duration::from_millis(2);
 pub const HEDGE_MAX: Duration = Duration::from_millis(50);
-/// The delay for a replica without samples.
+/// The delay for a replica without samples. It doubles with each late response, or a distant one would never get any.
 const HEDGE_UNKNOWN: Duration = Duration::from_millis(20);
 /// How long a late replica is ranked last; doubles with each further late response.
 const PENALTY_MIN_MS: u64 = 100;
@@ -44,6 +44,8 @@ struct Peer {
     mean_us: u32,
     /// The least mean so far; 0 while unknown.
     fastest_us: u32,
+    /// The least sample so far: its round trip without any load.
+    distance_us: u32,
     deviation_us: u32,
     sampled_ms: u64,
     /// 0 when its last answer was not late.
@@ -55,10 +57,15 @@ impl Latencies {
     pub fn answered(&mut self, replica: &NodeId, took: Duration, now_ms: u64) {
         let sample =
             u32::try_from(took.as_micros()).map_or(SAMPLE_MAX_US, |us| us.min(SAMPLE_MAX_US));
-        let Some(peer) = self.peers.get_mut(replica) else {
+        let Some(peer) = self
+            .peers
+            .get_mut(replica)
+            .filter(|peer| peer.sampled_ms > 0)
+        else {
             let peer = Peer {
                 mean_us: sample,
                 fastest_us: sample,
+                distance_us: sample,
                 deviation_us: sample / 2,
                 sampled_ms: now_ms,
                 ..Peer::default()
@@ -69,12 +76,21 @@ impl Latencies {
         let off = sample.abs_diff(peer.mean_us);
         peer.deviation_us = peer.deviation_us - peer.deviation_us / 4 + off / 4;
         peer.mean_us = peer.mean_us - peer.mean_us / 8 + sample / 8;
-        peer.fastest_us = match peer.fastest_us {
-            0 => peer.mean_us,
-            us => us.min(peer.mean_us),
-        };
+        peer.fastest_us = peer.fastest_us.min(peer.mean_us);
+        peer.distance_us = peer.distance_us.min(sample);
         peer.sampled_ms = now_ms;
         peer.late_times = 0;
+    }
+
+    /// The shortest round trip to a replica so far.
+    pub fn distance_us(&self, replica: &NodeId) -> u32 {
+        self.peers.get(replica).map_or(0, |peer| peer.distance_us)
+    }
+
+    /// That of the farthest one.
+    pub fn longest_distance_us(&self) -> u32 {
+        let each = self.peers.values().map(|peer| peer.distance_us);
+        each.max().unwrap_or(0)
     }
 
     /// The least mean that each replica has had, in microseconds: how far away it is.
@@ -128,20 +144,21 @@ impl Latencies {
 
     /// The hedge delay: how long to wait for `asked` before other replicas are asked as well.
     pub fn patience(&self, asked: &[NodeId]) -> Duration {
-        let each = asked.iter().map(|id| match self.peers.get(id) {
-            Some(peer) if peer.sampled_ms > 0 => {
-                let us = u64::from(peer.mean_us) + 4 * u64::from(peer.deviation_us);
-                Duration::from_micros(us)
-            }
-            _ => HEDGE_UNKNOWN,
-        });
-        each.max()
-            .unwrap_or(HEDGE_UNKNOWN)
-            .clamp(HEDGE_MIN, HEDGE_MAX)
+        let of = |id| self.peers.get(id).map_or(HEDGE_UNKNOWN, Peer::patience);
+        asked.iter().map(of).max().unwrap_or(HEDGE_UNKNOWN)
     }
 }
 
 impl Peer {
+    fn patience(&self) -> Duration {
+        let micros = |us: u32| Duration::from_micros(us.into());
+        if self.sampled_ms == 0 {
+            return (HEDGE_UNKNOWN * (1 << self.late_times.min(4))).min(micros(SAMPLE_MAX_US));
+        }
+        let usual = micros(self.mean_us) + 4 * micros(self.deviation_us);
+        usual.clamp(HEDGE_MIN, HEDGE_MAX + micros(self.distance_us))
+    }
+
     fn penalty_ms(&self) -> u64 {
         let doublings = self.late_times.saturating_sub(1).min(8);
         (PENALTY_MIN_MS << doublings).min(PENALTY_MAX_MS)
@@ -251,6 +268,7 @@ mod tests {
     fn the_hedge_delay_follows_latency_within_bounds() {
         let mut latencies = Latencies::default();
         assert_eq!(latencies.patience(&[id("a")]), HEDGE_UNKNOWN);
+        latencies.answered(&id("c"), Duration::from_millis(1), 1000);
         for n in 0..200 {
             latencies.answered(&id("a"), Duration::from_micros(300), 1000 + n);
             latencies.answered(&id("b"), Duration::from_millis(10), 1000 + n);
@@ -259,6 +277,28 @@ mod tests {
         assert_eq!(latencies.patience(&[id("a")]), HEDGE_MIN);
         let b = latencies.patience(&[id("a"), id("b")]);
         assert!((9..14).contains(&b.as_millis()), "{b:?}");
-        assert_eq!(latencies.patience(&[id("c")]), HEDGE_MAX);
+        assert_eq!(
+            latencies.patience(&[id("c")]),
+            HEDGE_MAX + Duration::from_millis(1)
+        );
+    }
+
+    #[test]
+    fn a_distant_replica_is_waited_for_until_it_has_a_sample() {
+        let (mut latencies, far) = (Latencies::default(), [id("far")]);
+        let round_trip = Duration::from_millis(70);
+        while latencies.patience(&far) < round_trip {
+            latencies.late(&far[0], 1000);
+            assert_eq!(
+                latencies.recent(1000).get(&far[0]).filter(|us| **us > 0),
+                None
+            );
+        }
+        for n in 0..100 {
+            latencies.answered(&far[0], round_trip, 1000 + n);
+            assert!(latencies.patience(&far) >= round_trip);
+        }
+        assert_eq!(latencies.fastest()[&far[0]], 70_000);
+        assert_eq!(latencies.longest_distance_us(), 70_000);
     }
 }

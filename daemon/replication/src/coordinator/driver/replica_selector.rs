@@ -3,7 +3,10 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -29,6 +32,8 @@ pub struct ReplicaSelector {
     standings: ArcSwapOption<Standings>,
     quorums: ArcSwapOption<Quorums>,
     latencies: Mutex<Latencies>,
+    /// The longest distance in `latencies`, which every request reads.
+    distance_us: AtomicU32,
     /// Time zero of `latencies`.
     began: Instant,
 }
@@ -85,6 +90,7 @@ impl ReplicaSelector {
             standings: ArcSwapOption::empty(),
             quorums: ArcSwapOption::empty(),
             latencies: Mutex::default(),
+            distance_us: AtomicU32::new(0),
             began: Instant::now(),
         }
     }
@@ -153,6 +159,10 @@ impl ReplicaSelector {
         self.latencies.lock().fastest()
     }
 
+    pub fn distance(&self) -> Duration {
+        Duration::from_micros(self.distance_us.load(Relaxed).into())
+    }
+
     pub fn hedge_delay(&self, asked: &[NodeId]) -> Duration {
         self.latencies.lock().patience(asked)
     }
@@ -162,10 +172,16 @@ impl ReplicaSelector {
             return;
         }
         let now_ms = self.now_ms();
-        self.latencies.lock().answered(who, took, now_ms);
+        let mut latencies = self.latencies.lock();
+        let before = latencies.distance_us(who);
+        latencies.answered(who, took, now_ms);
+        if latencies.distance_us(who) != before {
+            self.distance_us
+                .store(latencies.longest_distance_us(), Relaxed);
+        }
     }
 
-    /// A read was not answered in time, or refused.
+    /// A request was not answered in time, or refused.
     pub fn late(&self, who: &NodeId) {
         if broken("hedging") {
             return;

@@ -40,8 +40,9 @@ impl Driver {
                 issued,
                 mut requests,
             } = message;
-            // promises may wait for other writes of the key, which says nothing about the replica
             let is_read = requests[0].1.is_read();
+            let is_prepare = matches!(requests[0].1, ReplicaRequest::Prepare { .. });
+            self.has_prepared |= is_prepare;
             let (inner, to) = (Arc::clone(&self.inner), envelope.to.clone());
             let is_local = to == *inner.ctx.me();
             let call: BoxFuture<'static, CallOutcome> = if self.is_single() {
@@ -53,7 +54,7 @@ impl Driver {
                     here = Some(Answer {
                         outcome: response.and_then(|response| inner.one_input(to, response)),
                         envelope,
-                        read_since: None,
+                        took: None,
                     });
                     continue;
                 }
@@ -80,8 +81,8 @@ impl Driver {
                     inner.inputs(&to, answer.await?)
                 })
             };
-            // the times of a batch say nothing about single reads
-            let is_measured = is_read && !is_local && is_urgent;
+            // syncs and batches say nothing about the time of a single read
+            let is_measured = (is_read || is_prepare) && !is_local && is_urgent;
             self.calls.add(envelope, is_measured, call);
         }
         here

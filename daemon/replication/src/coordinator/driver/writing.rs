@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::{
     Driver, TAIL,
     actor_changes::ActorChangeError,
+    cluster_time::for_deadlines,
     multiplexer::{Input, Source},
 };
 use crate::{
@@ -127,6 +128,9 @@ pub struct Writes {
     running: usize,
     /// The first step of a write that continues alone.
     resumes_with: Option<Step>,
+    has_asked_time: bool,
+    /// The moment from which the TTLs count.
+    ttl_start: Option<u64>,
     backoffs: u32,
     began: Instant,
     attempt_began: Instant,
@@ -176,6 +180,8 @@ impl Writes {
             running: writes.len(),
             keys: writes,
             resumes_with: None,
+            has_asked_time: false,
+            ttl_start: None,
             backoffs: 0,
             began,
             attempt_began: began,
@@ -197,6 +203,12 @@ impl Writes {
             if self.running == 0 {
                 return;
             }
+            let awaits_time = |write: &Write| write.lock.is_some() && write.operation.awaits_time();
+            if !self.has_asked_time && self.keys.iter().any(awaits_time) {
+                // boxed: its state would enlarge the future of every write
+                Box::pin(self.ask_time()).await;
+                continue;
+            }
             let can_hedge = |write: &Write| write.lock.is_some() && write.operation.can_hedge();
             let can_hedge = self.keys.iter().any(can_hedge);
             self.driver.exchange(can_hedge).await;
@@ -207,6 +219,24 @@ impl Writes {
                     step if is_skipped => self.continue_alone(at, step),
                     step => self.advance(at, step).await,
                 }
+            }
+        }
+    }
+
+    /// Gives all keys the time. Those that need it have stored nothing yet, and fail without it.
+    async fn ask_time(&mut self) {
+        self.has_asked_time = true;
+        let time = self.driver.ask_time().await.and_then(for_deadlines);
+        self.ttl_start = time.as_ref().ok().map(|time| time.later);
+        for at in 0..self.keys.len() {
+            let write = &mut self.keys[at];
+            match &time {
+                _ if write.lock.is_none() => {}
+                Ok(time) => write.operation.set_time(*time),
+                Err(error) if write.operation.needs_time() => {
+                    self.end(at, Ending::Ended(Err(error.clone())));
+                }
+                Err(_) => {}
             }
         }
     }
@@ -258,6 +288,8 @@ impl Writes {
         let alone = Self {
             resumes_with: Some(step),
             began: self.began,
+            has_asked_time: self.has_asked_time,
+            ttl_start: self.ttl_start,
             ..Self::of(self.driver.split_off(at), vec![write])
         };
         self.endings.push((at, Ending::Alone(Box::new(alone))));
@@ -342,12 +374,12 @@ impl Writes {
                 }
                 Step::Done(Some(written)) => {
                     let mut outcome = driver.outcome(at, write, written);
-                    let is_update = write.operation.is_update();
-                    if is_update || self.backoffs > 0 {
+                    outcome.ttl_start = self.ttl_start;
+                    if write.operation.is_update() || self.backoffs > 0 {
                         // the earlier attempts have lost against other writes of the key
                         outcome.waited = self.attempt_began - self.began;
                     }
-                    if is_update && outcome.fence.is_some() {
+                    if outcome.fence.is_some() {
                         let took_ms = self.attempt_began.elapsed().as_millis() as u64;
                         driver.inner.election_ms.store(took_ms + 1, Relaxed);
                     }
@@ -523,6 +555,7 @@ impl Driver {
             context: written.record.context_for_writer(write.context.as_ref()),
             record: written.record,
             waited: Duration::ZERO,
+            ttl_start: None,
             fence: written.fence,
             found: written.found,
         }

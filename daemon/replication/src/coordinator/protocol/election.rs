@@ -33,7 +33,10 @@ use ringmaster_shared::{
 };
 
 pub use self::ballot::Ballot;
-use super::{in_place::InPlace, request::WriteRequest, step::OperationFailure, update::Evaluation};
+use super::{
+    in_place::InPlace, readings::Time, request::WriteRequest, step::OperationFailure,
+    update::Evaluation,
+};
 
 /// How a ballot has ended.
 #[derive(Debug, Clone, PartialEq)]
@@ -101,6 +104,17 @@ impl Election {
 
     pub fn change_in_place(&self) -> Option<InPlace> {
         self.in_place
+    }
+
+    pub fn set_time(&mut self, time: Time) {
+        let Some(request) = &mut self.request else {
+            return;
+        };
+        request.set_time(time);
+        if let (Some(InPlace::Renewal { deadline }), Some(ttl)) = (&mut self.in_place, request.ttl)
+        {
+            *deadline = time.later + ttl;
+        }
     }
 
     /// Why the write or change is refused for a key that holds this, if it is.

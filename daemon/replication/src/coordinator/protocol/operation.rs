@@ -13,6 +13,7 @@
 //!   So a write that too few replicas would take is stored on none.
 
 mod inputs;
+mod time;
 
 use std::sync::Arc;
 
@@ -119,6 +120,8 @@ pub struct WriteOperation {
     /// Rounds that the next ballot skips.
     skipped_rounds: u64,
     was_outbid: bool,
+    /// The look has found a value with a deadline.
+    has_met_deadline: bool,
     dot: Option<Dot>,
     /// Further attempts after a stale refusal, or a refusal that the quorum read did not confirm.
     attempts_left: u32,
@@ -137,6 +140,7 @@ impl WriteOperation {
             used_round: 0,
             skipped_rounds: 0,
             was_outbid: false,
+            has_met_deadline: false,
             dot: None,
             attempts_left: AGAIN_MAX,
         }
@@ -252,6 +256,7 @@ impl WriteOperation {
     /// `holds` is the condition's result for what the replica has.
     fn after_look(&mut self, clock: VersionVector, presence: Presence, holds: bool) -> Step {
         self.used_round = self.used_round.max(clock.decided());
+        self.has_met_deadline = self.request.time.is_none() && presence.deadline().is_some();
         let fate = self.election.as_mut().map(|e| e.fate(&clock));
         match fate {
             Some(Fate::Won) => self.next(Start::Read),

@@ -15,7 +15,10 @@ use ringmaster_shared::{
 };
 
 pub use self::condition::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
-use super::update::{Chain, Evaluation, Scope};
+use super::{
+    readings::Time,
+    update::{Chain, Evaluation, Scope},
+};
 
 #[derive(Debug, Clone)]
 pub struct WriteRequest {
@@ -27,6 +30,8 @@ pub struct WriteRequest {
     pub condition: Condition,
     /// The value takes the deadline of the one that it replaces.
     pub keeps_deadline: bool,
+    /// In milliseconds. It becomes the value's deadline when the coordinator has asked for the time.
+    pub ttl: Option<u64>,
     pub consistency: Consistency,
     pub timeout: Duration,
     /// The cluster's time, if the coordinator knows it. The condition holds or fails only for a value that is not due.
@@ -61,6 +66,7 @@ impl WriteRequest {
             context: None,
             condition: Condition::Always,
             keeps_deadline: false,
+            ttl: None,
             consistency: Consistency::Quorum,
             timeout,
             time: None,
@@ -82,6 +88,23 @@ impl WriteRequest {
 
     pub fn is_update(&self) -> bool {
         matches!(self.condition, Condition::ChangedBy(_))
+    }
+
+    /// Whether it may set a deadline that counts from now, which needs fresh readings of the clocks.
+    pub fn needs_time(&self) -> bool {
+        match &self.condition {
+            Condition::ChangedBy(chain) => chain.may_set_deadline(),
+            _ => self.ttl.is_some(),
+        }
+    }
+
+    pub fn set_time(&mut self, time: Time) {
+        self.time = Some(time.earlier);
+        if let Condition::ChangedBy(chain) = &self.condition {
+            chain.set_time(time.later);
+        } else if let (Some(value), Some(ttl)) = (&mut self.value, self.ttl) {
+            *value = value.until(time.later + ttl);
+        }
     }
 
     pub fn may_store_value(&self) -> bool {

@@ -6,7 +6,13 @@
 //!
 //! The updates that wait for one key form a [`Chain`], which is one write.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+};
 
 use parking_lot::Mutex;
 use ringd_base::failpoints::broken;
@@ -63,8 +69,10 @@ pub struct Evaluation {
 pub struct Chain {
     updates: Vec<Arc<dyn Update>>,
     pub scope: Scope,
-    /// In Unix milliseconds.
+    /// An estimate, in Unix milliseconds.
     clock: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// What fresh readings add to that.
+    correction: AtomicI64,
     /// The steps of an election mostly find the same value.
     latest: Mutex<Option<Arc<Evaluation>>>,
 }
@@ -79,8 +87,21 @@ impl Chain {
             scope: scope.unwrap_or(Scope::Store),
             updates,
             clock: Box::new(clock),
+            correction: AtomicI64::new(0),
             latest: Mutex::default(),
         })
+    }
+
+    pub fn may_set_deadline(&self) -> bool {
+        self.updates.iter().any(|update| update.may_set_deadline())
+    }
+
+    /// An evaluation by the estimate stays only if that was right, to the millisecond and not early.
+    pub fn set_time(&self, now: u64) {
+        let correction = now.cast_signed() - (self.clock)().cast_signed();
+        self.correction.store(correction, Relaxed);
+        let is_wrong = |known: &mut Arc<Evaluation>| !(now..=now + 1).contains(&known.now);
+        self.latest.lock().take_if(is_wrong);
     }
 
     pub fn evaluate(&self, held: &Record) -> Arc<Evaluation> {
@@ -91,7 +112,8 @@ impl Chain {
             known.values[0].as_ref() != value_of(held) || known.revision != revision
         });
         let evaluation = latest.get_or_insert_with(|| {
-            let (now, mut values) = ((self.clock)(), vec![value_of(held).cloned()]);
+            let now = (self.clock)().saturating_add_signed(self.correction.load(Relaxed));
+            let mut values = vec![value_of(held).cloned()];
             let (mut must_store, mut is_touched, mut skipped) = (false, false, Vec::new());
             for (at, update) in self.updates.iter().enumerate() {
                 let has_passed = |watched| is_touched || Some(watched) != revision.as_ref();

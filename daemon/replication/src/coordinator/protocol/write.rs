@@ -32,6 +32,7 @@ use self::final_query::{Exclusion, FinalQuery};
 use super::{
     messages::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
     quorum::{Nodes, QuorumTracker, Reach},
+    readings::Time,
     request::{Needs, WriteRequest, needs_at},
     step::{MachineStep, OperationFailure},
     update::Evaluation,
@@ -389,6 +390,10 @@ impl WriteMachine {
             fence: None,
             found: None,
         })
+    }
+
+    pub fn set_time(&mut self, time: Time) {
+        self.request.set_time(time);
     }
 
     /// Says whether the record may have an anchor.

@@ -355,6 +355,7 @@ impl Turn<'_> {
             timeout: std::time::Duration::ZERO,
             time: Some(self.program.time),
             keeps_deadline: matches!(op, Op::Update(_)),
+            ttl: None,
         };
         let mut requires = Requires::Nothing;
         match op {

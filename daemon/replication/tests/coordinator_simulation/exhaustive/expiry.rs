@@ -1,7 +1,7 @@
 //! Expiry and renewal, beside reads and all kinds of writes.
 //!
 //! The first value is due at [`DUE`]. Clients are at time 0 unless they say otherwise, in any order with the others.
-//! What clocks may tell a coordinator is checked in `cluster_time/readings.rs`.
+//! What clocks may tell a coordinator is checked in `protocol/readings.rs`.
 
 use ringd_base::failpoints::while_broken;
 

@@ -38,7 +38,7 @@ use tokio::time::Instant;
 
 use super::{
     Level, absent, conditions, key,
-    lifetime::{self, Deadlines, Lifetime, TimeLeft, parse_ttl},
+    lifetime::{self, Lifetime, TimeLeft, deadline_of, parse_ttl},
     put_body_max,
     renew::renewed,
     service::DataService,
@@ -264,12 +264,8 @@ pub async fn renew(
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchRenewRequest = parsed(&headers, &held)?;
     bounded(wanted.entries.len())?;
-    let (mut deadlines, mut renewals) = (Deadlines::new(&batch.service), Vec::new());
-    for entry in wanted.entries {
-        let renewal = batch.renewal(&entry, &mut deadlines).await;
-        renewals.push(batch.finish_renewal(entry.key, renewal));
-    }
-    let results = stream::iter(renewals)
+    let results = stream::iter(wanted.entries)
+        .map(|entry| batch.renew(entry))
         .buffered(SINGLES_AT_ONCE)
         .collect()
         .await;
@@ -383,13 +379,8 @@ impl<'a> Batch<'a> {
         condition: Condition,
     ) -> ApiResult<Response> {
         bounded(changes.len())?;
-        let (mut deadlines, mut requests) = (
-            Deadlines::new(&self.service),
-            Vec::with_capacity(changes.len()),
-        );
-        for change in &changes {
-            requests.push(self.request(change, &condition, &mut deadlines).await);
-        }
+        let request = |change| self.request(change, &condition);
+        let requests = changes.iter().map(request).collect();
         let answers = self.write_all(requests).await;
         let results = changes.into_iter().zip(answers);
         let results = results.map(|(change, answer)| self.result(change.key, answer));
@@ -402,37 +393,21 @@ impl<'a> Batch<'a> {
         Ok(key)
     }
 
-    async fn renewal(
-        &self,
-        entry: &BatchRenew,
-        deadlines: &mut Deadlines<'_>,
-    ) -> ApiResult<(Key, u64)> {
-        let key = self.writable(&entry.key)?;
-        Ok((
-            key,
-            deadlines.of(Lifetime::Ttl(parse_ttl(entry.ttl)?)).await?,
-        ))
-    }
-
-    async fn finish_renewal(&self, text: String, renewal: ApiResult<(Key, u64)>) -> KeyResult {
+    async fn renew(&self, entry: BatchRenew) -> KeyResult {
         let answer = async {
-            let (key, deadline) = renewal?;
+            let (key, ttl) = (self.writable(&entry.key)?, parse_ttl(entry.ttl)?);
             // a late renewal undoes nothing, so each has its own timeout
             let service = DataService::open_since(self.node, Instant::now())?;
-            shown(&Box::pin(renewed(&service, key, Condition::Present, deadline)).await?)
+            shown(&Box::pin(renewed(&service, key, Condition::Present, ttl)).await?)
         };
-        self.result(text, answer.await)
+        let answer = answer.await;
+        self.result(entry.key, answer)
     }
 
-    async fn request(
-        &self,
-        change: &Change<'_>,
-        condition: &Condition,
-        deadlines: &mut Deadlines<'_>,
-    ) -> ApiResult<WriteRequest> {
+    fn request(&self, change: &Change<'_>, condition: &Condition) -> ApiResult<WriteRequest> {
         let key = self.writable(&change.key)?;
         let max_bytes = self.node.config.limits.value_bytes;
-        let mut value = change
+        let value = change
             .value
             .map(|value| value::kept(value, change.value_type, max_bytes))
             .transpose()?;
@@ -442,15 +417,16 @@ impl<'a> Batch<'a> {
             .as_ref()
             .map(|token| self.service.seen(&key, token))
             .transpose()?;
-        if let (Some(value), Some(lifetime)) = (&mut value, change.lifetime.clone()?) {
-            *value = value.until(deadlines.of(lifetime).await?);
-        }
-        Ok(WriteRequest {
+        let mut request = WriteRequest {
             context,
             condition: condition.clone(),
             consistency: self.level,
             ..WriteRequest::plain(key, value, self.service.timeout())
-        })
+        };
+        if let Some(lifetime) = change.lifetime.clone()? {
+            lifetime.apply(self.service.coordinator(), &mut request)?;
+        }
+        Ok(request)
     }
 
     /// The answers, in the order of the requests.
@@ -461,17 +437,19 @@ impl<'a> Batch<'a> {
             match request {
                 Ok(request) => {
                     let deadline = request.value.as_ref().and_then(Value::deadline);
-                    writes.push(((at, request.key.clone(), deadline), request));
+                    writes.push(((at, request.key.clone(), deadline, request.ttl), request));
                 }
                 Err(error) => answers.push((at, Err(error))),
             }
         }
         for part in batch_parts(writes) {
             let (places, requests): (Vec<_>, Vec<_>) = part.into_iter().unzip();
-            for ((at, key, deadline), outcome) in places.into_iter().zip(self.write(requests).await)
+            for ((at, key, deadline, ttl), outcome) in
+                places.into_iter().zip(self.write(requests).await)
             {
                 let answer = outcome.and_then(|outcome| {
                     let token = self.service.token(&key, &outcome.context);
+                    let deadline = deadline.or(deadline_of(ttl, &outcome));
                     let left = deadline.map(|at| TimeLeft::until(self.service.coordinator(), at));
                     // without the value, because the client has it
                     shown(&value::write_answer(&key, token, &outcome, None, left)?)

@@ -8,7 +8,7 @@ use axum::{
 };
 use jiff::Timestamp;
 use ringd_base::time::timestamp_of_ms;
-use ringd_replication::coordinator::Coordinator;
+use ringd_replication::coordinator::{Coordinator, WriteOutcome, WriteRequest};
 use ringmaster_shared::{
     api::{
         data::Consistency,
@@ -18,7 +18,6 @@ use ringmaster_shared::{
 };
 use serde::{Serialize, Serializer};
 
-use super::service::DataService;
 use crate::api::error::{ApiError, ApiResult};
 
 /// The deadline of the longest `ttl` may seem so much later on another node.
@@ -57,6 +56,30 @@ impl Lifetime {
         }
         let ttl = header(headers, &TTL, time::seconds)?;
         Self::parse(ttl.map(|ttl| ttl.as_secs_f64()), None)
+    }
+
+    /// Gives the value of a write this lifetime.
+    pub fn apply(self, coordinator: &Coordinator, write: &mut WriteRequest) -> ApiResult<()> {
+        match self {
+            Self::Ttl(ttl) => write.ttl = Some(milliseconds(ttl.as_nanos())),
+            Self::Until(deadline)
+                if coordinator.time_left(deadline) > TTL_MAX + CLOCK_TOLERANCE =>
+            {
+                return Err(ApiError::bad_request(
+                    "expires_at may be at most ten years ahead",
+                ));
+            }
+            // unless the cluster's clocks are that far back too
+            Self::Until(deadline)
+                if deadline < DEADLINE_MIN_MS && coordinator.time_left(deadline).is_zero() =>
+            {
+                return Err(ApiError::bad_request(
+                    "expires_at is before 2020, like a time that was never set; leave it out for a value that never expires",
+                ));
+            }
+            Self::Until(deadline) => write.value = write.value.take().map(|v| v.until(deadline)),
+        }
+        Ok(coordinator.check_deadlines_accepted()?)
     }
 }
 
@@ -112,55 +135,13 @@ pub fn given_once<T>(in_body: Option<T>, in_query: Option<T>) -> ApiResult<Optio
 }
 
 /// Rounded up, so that no value expires early.
-fn milliseconds(nanos: u128) -> u64 {
+pub fn milliseconds(nanos: u128) -> u64 {
     u64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// Makes the deadlines of one request. It asks for the time once, if at all.
-pub struct Deadlines<'a> {
-    service: &'a DataService<'a>,
-    time: Option<ApiResult<u64>>,
-}
-
-impl<'a> Deadlines<'a> {
-    pub fn new(service: &'a DataService<'a>) -> Self {
-        Self {
-            service,
-            time: None,
-        }
-    }
-
-    pub async fn of(&mut self, lifetime: Lifetime) -> ApiResult<u64> {
-        let coordinator = self.service.coordinator();
-        match lifetime {
-            Lifetime::Ttl(ttl) => {
-                let time = match self.time.take() {
-                    Some(time) => time,
-                    None => self.service.time_for_deadlines().await,
-                };
-                Ok(self.time.insert(time).clone()? + milliseconds(ttl.as_nanos()))
-            }
-            Lifetime::Until(deadline)
-                if coordinator.time_left(deadline) > TTL_MAX + CLOCK_TOLERANCE =>
-            {
-                Err(ApiError::bad_request(
-                    "expires_at may be at most ten years ahead",
-                ))
-            }
-            // unless the cluster's clocks are that far back too
-            Lifetime::Until(deadline)
-                if deadline < DEADLINE_MIN_MS && coordinator.time_left(deadline).is_zero() =>
-            {
-                Err(ApiError::bad_request(
-                    "expires_at is before 2020, like a time that was never set; leave it out for a value that never expires",
-                ))
-            }
-            Lifetime::Until(deadline) => {
-                coordinator.check_deadlines_accepted()?;
-                Ok(deadline)
-            }
-        }
-    }
+/// The deadline that a write with this `ttl` has got.
+pub fn deadline_of(ttl: Option<u64>, written: &WriteOutcome) -> Option<u64> {
+    Some(written.ttl_start? + ttl?)
 }
 
 /// The fields of an answer about a value that expires.

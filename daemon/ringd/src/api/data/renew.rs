@@ -1,5 +1,7 @@
 //! `POST /api/v1/data/{key}/renew`: moves the deadline of a value, and keeps its context.
 
+use std::time::Duration;
+
 use axum::{
     Json,
     body::Body,
@@ -19,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     conditions, key,
-    lifetime::{Deadlines, Lifetime, TimeLeft, given_once, parse_ttl},
+    lifetime::{TimeLeft, given_once, milliseconds, parse_ttl},
     service::DataService,
 };
 use crate::api::{
@@ -79,17 +81,18 @@ pub async fn renew(
             ));
         }
     };
-    let deadline = Deadlines::new(&service).of(Lifetime::Ttl(ttl)).await?;
-    Ok(Json(renewed(&service, key, condition, deadline).await?).into_response())
+    Ok(Json(renewed(&service, key, condition, ttl).await?).into_response())
 }
 
 pub async fn renewed(
     service: &DataService<'_>,
     key: Key,
     condition: Condition,
-    deadline: u64,
+    ttl: Duration,
 ) -> ApiResult<RenewAnswer> {
-    let outcome = service.renew(&key, condition, deadline).await?;
+    let outcome = service
+        .renew(&key, condition, milliseconds(ttl.as_nanos()))
+        .await?;
     let result = outcome.record.presence().deadline().zip(outcome.fence);
     let (deadline, fence) = result.ok_or_else(|| {
         ApiError::new(

@@ -222,7 +222,7 @@ impl<'a> DataService<'a> {
         Ok(found)
     }
 
-    /// The moment from which a `ttl` counts.
+    /// For a request that needs the time before its write begins.
     pub async fn time_for_deadlines(&self) -> ApiResult<u64> {
         let _slot = self.admission_slot()?;
         Ok(self
@@ -235,12 +235,12 @@ impl<'a> DataService<'a> {
         &self,
         key: &Key,
         condition: Condition,
-        deadline: u64,
+        ttl: u64,
     ) -> ApiResult<WriteOutcome> {
         let (slot, began) = (self.admission_slot()?, Instant::now());
         let renewing = self
             .coordinator()
-            .renew(key.clone(), condition, deadline, self.deadline());
+            .renew(key.clone(), condition, ttl, self.deadline());
         let outcome = renewing.await;
         release(slot, began.elapsed(), [&outcome], waited);
         self.count(Kind::Put, began, outcome.as_ref().err());
@@ -310,6 +310,9 @@ impl<'a> DataService<'a> {
     ) {
         let (now_s, took) = (time::unix_ms() / 1000, began.elapsed());
         self.node.jobs.clients().served(took);
+        self.node
+            .admission
+            .set_distance(self.coordinator().distance());
         for _ in errors.filter(|error| error.is_none_or(is_answer)) {
             self.node.metrics.rates.record(now_s, kind, took);
         }

@@ -420,6 +420,7 @@ mod tests {
         );
 
         let write = WriteOutcome {
+            ttl_start: None,
             found: None,
             slowest: None,
             partition: 0,

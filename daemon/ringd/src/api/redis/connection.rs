@@ -1,6 +1,6 @@
-//! Answers the commands of one connection, which take effect in the order in which they were sent.
+//! Answers the commands of one connection, in the order in which they were sent.
 //!
-//! - A command starts when the previous one has ended. Only consecutive updates of one key run together.
+//! - A command starts when the previous one has ended, unless they share a [`Window`].
 //! - A command that has begun always gets its reply, also during a drain. An error of the cluster leaves the
 //!   connection open, because clients resend after a disconnect.
 //! - Requests and replies count against the node's memory for bodies, and hold it for a limited time.
@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
+use jiff::Timestamp;
 use ringd_base::time::unix_ms;
 use ringd_node::redis::fetch_script;
-use ringd_redis::{Action, Decoder, Following, Login, Reply, Session, Work};
+use ringd_redis::{Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, Work};
 use ringd_rpc::tls::Tls;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
 use tokio::{
@@ -21,11 +22,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    RedisApi, Transport,
+    RedisApi, Transport, UNCOUNTED_BYTES,
+    backlog::Backlog,
     credentials::Credentials,
-    error_reply,
-    execute::{self, Answer},
-    recording, updates,
+    ended::{self, Ended},
+    error_reply, execute,
+    pipeline::Window,
+    recording,
 };
 use crate::api::{
     body::busy,
@@ -34,11 +37,6 @@ use crate::api::{
     error::{ApiError, ApiResult, not_serving},
     server::ConnectionSlot,
 };
-
-/// Of requests, and of a reply: the connection itself takes about as much memory.
-const UNCOUNTED_BYTES: usize = 16 << 10;
-/// Faster commands are no stall, however long their pipeline is.
-const SLOW: Duration = Duration::from_millis(200);
 
 pub struct Connection<'a> {
     api: &'a RedisApi,
@@ -50,8 +48,7 @@ pub struct Connection<'a> {
     closing: CancellationToken,
     /// For the input, the running command and the open transaction.
     memory: Option<OwnedSemaphorePermit>,
-    /// The time of the slow commands since the input was last empty. The commands that follow have waited for them.
-    stalled: Duration,
+    backlog: Backlog,
 }
 
 /// The connection closes, after this reply if there is one.
@@ -86,7 +83,7 @@ impl<'a> Connection<'a> {
             slot,
             closing,
             memory: None,
-            stalled: Duration::ZERO,
+            backlog: Backlog::default(),
         }
     }
 
@@ -108,16 +105,7 @@ impl<'a> Connection<'a> {
     async fn exchange(&mut self) -> Result<(), End> {
         let (words, node) = (self.next_request().await?, self.api.node());
         let (began, in_flight) = (Instant::now(), node.metrics.request_guard());
-        if self.closing.is_cancelled() {
-            return Err(End(None));
-        }
-        if !self.credentials.client.is_encrypted
-            && node.access.tls.as_ref().is_some_and(Tls::is_enforced)
-        {
-            let why = "TLS is required here: connect with rediss:// and the CA of the cluster";
-            return Err(ApiError::bad_request(why).into());
-        }
-        self.credentials.refresh();
+        self.check_connection()?;
         let missing = node.redis.scripts.missing(&words);
         if !missing.is_empty() && self.credentials.is_logged_in() {
             join_all(missing.iter().map(|digest| fetch_script(node, digest))).await;
@@ -138,68 +126,155 @@ impl<'a> Connection<'a> {
                 let is_logged_in = self.credentials.is_logged_in();
                 recording::record_reply(node, client, is_logged_in, name, &reply, began.elapsed());
                 drop(in_flight);
-                let _memory = self.memory_for_reply(&reply, false)?;
+                let _memory = ended::memory_for(&self.api.state, &reply, UNCOUNTED_BYTES)?;
                 return self.send(reply).await;
             }
         };
-        self.await_turn(&work).await?;
-        let permit = self.credentials.permit.as_ref();
-        if let Work::Job(job) = &work
-            && let following = self.session.following_updates(job, &self.transport.input)
-            && !following.is_empty()
-        {
-            let result = Box::pin(updates::run(node, permit, job, &following, began)).await;
-            drop(in_flight);
-            self.note_stall(began.elapsed());
-            let answering = self.answer_all((name, work), following, result, began.elapsed());
-            return Box::pin(answering).await;
+        self.await_turn(work.is_write()).await?;
+        if self.transport.input.is_empty() {
+            self.backlog = Backlog::default();
         }
+        let work = match work {
+            Work::Job(job) if !job.runs_alone() => {
+                let following = self.session.following_updates(&job, &self.transport.input);
+                if node.config.redis_overlap || !following.is_empty() {
+                    let mut window = Window::default();
+                    window.extend([Following {
+                        name,
+                        job,
+                        length: 0,
+                    }]);
+                    self.take(following, &mut window);
+                    drop(in_flight);
+                    return Box::pin(self.run_pipeline(window)).await;
+                }
+                Work::Job(job)
+            }
+            work => work,
+        };
+        let permit = self.credentials.permit.as_ref();
         let result = execute::run(&work, node, permit, began).await;
         drop(in_flight);
         let took = began.elapsed();
-        self.note_stall(took);
-        self.answer(name, work, result, took).await
+        self.note_step(took);
+        let ended = Ended::new(
+            &self.api.state,
+            result,
+            work.is_write(),
+            took,
+            UNCOUNTED_BYTES,
+        );
+        self.answer(name, work, ended).await
     }
 
-    fn note_stall(&mut self, took: Duration) {
-        if took > SLOW {
-            self.stalled += took;
+    /// Fails if the connection may begin no further command. Also takes over a change of its token.
+    fn check_connection(&mut self) -> Result<(), End> {
+        if self.closing.is_cancelled() {
+            return Err(End(None));
         }
+        let tls = self.api.node().access.tls.as_ref();
+        if !self.credentials.client.is_encrypted && tls.is_some_and(Tls::is_enforced) {
+            let why = "TLS is required here: connect with rediss:// and the CA of the cluster";
+            return Err(ApiError::bad_request(why).into());
+        }
+        self.credentials.refresh();
+        Ok(())
     }
 
-    /// The following requests that have no answer stay in the input.
-    async fn answer_all(
-        &mut self,
-        first: (&'static str, Work),
-        mut following: Vec<Following>,
-        result: ApiResult<Vec<Answer>>,
-        took: Duration,
-    ) -> Result<(), End> {
-        let results: Vec<_> = match result {
-            Ok(answers) => answers.into_iter().map(Ok).collect(),
-            Err(error) => (0..=following.len()).map(|_| Err(error.clone())).collect(),
-        };
-        following.truncate(results.len() - 1);
-        self.session.count_commands(following.len());
-        self.transport
-            .input
-            .advance(following.iter().map(|f| f.length).sum());
-        let following = following.into_iter().map(|f| (f.name, Work::Job(f.job)));
-        for ((name, work), result) in [first].into_iter().chain(following).zip(results) {
-            self.answer(name, work, result, took).await?;
+    /// Moves these requests from the input into the window.
+    fn take(&mut self, requests: Vec<Following>, window: &mut Window) {
+        self.session.count_commands(requests.len());
+        let length = requests.iter().map(|request| request.length).sum();
+        self.transport.input.advance(length);
+        window.extend(requests);
+    }
+
+    /// Runs until the window is empty. With `redis_overlap`, further commands join it as they arrive.
+    async fn run_pipeline(&mut self, mut window: Window) -> Result<(), End> {
+        let (mut may_receive, mut since) = (self.api.node().config.redis_overlap, Instant::now());
+        while window.len() > 0 {
+            self.take_overlapping(&mut window);
+            self.start_waiting(&mut window).await?;
+            if self.transport.input.is_empty() && window.waiting().next().is_none() {
+                self.backlog = Backlog::default();
+            }
+            let has_room = self.transport.input.len() < PIPELINE_BYTES_MAX;
+            tokio::select! {
+                biased;
+                ended = window.collect() => ended.ok_or(End(None))?,
+                is_open = self.transport.receive(), if may_receive && has_room => {
+                    may_receive = is_open;
+                    continue;
+                }
+            }
+            self.note_step(since.elapsed());
+            while let Some((request, ended)) = window.pop_ended() {
+                self.answer(request.name, Work::Job(request.job), ended)
+                    .await?;
+                // frees the memory of a large first request
+                drop(self.count_memory());
+            }
+            since = Instant::now();
         }
         Ok(())
     }
 
-    async fn answer(
-        &mut self,
-        name: &'static str,
-        work: Work,
-        result: ApiResult<Answer>,
-        took: Duration,
-    ) -> Result<(), End> {
+    /// Whatever needs more than a key, such as a new login, waits for [`Self::exchange`].
+    fn take_overlapping(&mut self, window: &mut Window) {
+        if self.api.node().config.redis_overlap
+            && !self.transport.input.is_empty()
+            && self.check_connection().is_ok()
+            && self.credentials.is_logged_in()
+            && !self.session.has_moved(self.api.abilities())
+        {
+            let ((count, bytes), input) = (window.room(), &self.transport.input);
+            let requests = self
+                .session
+                .overlapping(&input[..input.len().min(bytes)], count);
+            self.take(requests, window);
+        }
+    }
+
+    /// Afterwards, a command of the window is running.
+    async fn start_waiting(&mut self, window: &mut Window) -> Result<(), End> {
+        let (node, began) = (self.api.node(), Instant::now());
+        if node.config.redis_overlap && window.len() > 1 && !window.is_running() {
+            node.admission
+                .wait_for_slot(node.config.limits.request_timeout / 2)
+                .await;
+        }
+        let is_write = window.waiting().any(|(_, job)| job.is_write());
+        match self.await_turn(is_write).await {
+            // the client would take the error for the reply of a running command
+            Err(_) if window.is_running() => return Err(End(None)),
+            turn => turn?,
+        }
+        let width = node
+            .admission
+            .spare_slots()
+            .max(usize::from(!window.is_running()));
+        window.start(
+            &self.api.state,
+            self.credentials.permit.as_ref(),
+            width,
+            began,
+        );
+        Ok(())
+    }
+
+    fn note_step(&mut self, took: Duration) {
+        if self.backlog.add(took) && !self.api.node().config.redis_overlap {
+            let client = recording::client(&self.credentials, &self.session);
+            self.api
+                .node()
+                .redis
+                .note_queue(client.id(), Timestamp::now());
+        }
+    }
+
+    async fn answer(&mut self, name: &'static str, work: Work, ended: Ended) -> Result<(), End> {
         let node = self.api.node();
-        let (mut result, _memory) = self.with_memory(result, &work);
+        let (mut result, took) = (ended.result, ended.took);
         let client = recording::client(&self.credentials, &self.session);
         recording::record(node, client, name, &work, &result, took);
         let revision = result
@@ -276,7 +351,7 @@ impl<'a> Connection<'a> {
     ///
     /// After that, a pause of the process or a stall of a whole timeout, the client may have closed the connection and
     /// written the key through another node. Its old write would undo that, so it is dropped.
-    async fn await_turn(&mut self, work: &Work) -> Result<(), End> {
+    async fn await_turn(&mut self, is_write: bool) -> Result<(), End> {
         let node = self.api.node();
         let is_starting = node.lifecycle.get() == Lifecycle::Joining;
         if is_starting {
@@ -290,43 +365,12 @@ impl<'a> Connection<'a> {
                 return Err(not_serving(node).into());
             }
         }
-        let has_stalled = self.stalled >= node.config.limits.request_timeout;
+        let has_stalled = self.backlog.stalled >= node.config.limits.request_timeout;
         let is_late = || is_starting || has_stalled || node.was_paused(Duration::ZERO);
-        if work.is_write() && is_late() && self.transport.has_ended().await {
+        if is_write && is_late() && self.transport.has_ended().await {
             return Err(abandoned().into());
         }
-        if self.transport.input.is_empty() {
-            self.stalled = Duration::ZERO;
-        }
         Ok(())
-    }
-
-    fn with_memory(
-        &self,
-        result: ApiResult<Answer>,
-        work: &Work,
-    ) -> (ApiResult<Answer>, Option<OwnedSemaphorePermit>) {
-        match result
-            .as_ref()
-            .map(|answer| self.memory_for_reply(&answer.reply, work.is_write()))
-        {
-            Ok(Ok(memory)) => (result, memory),
-            Ok(Err(error)) => (Err(error), None),
-            Err(_) => (result, None),
-        }
-    }
-
-    fn memory_for_reply(
-        &self,
-        reply: &Reply,
-        has_written: bool,
-    ) -> ApiResult<Option<OwnedSemaphorePermit>> {
-        let (answers, mut memory) = (&self.api.state.shared.answers, None);
-        if answers.resize(&mut memory, reply.size().saturating_sub(UNCOUNTED_BYTES)) {
-            return Ok(memory);
-        }
-        let why = "the memory for replies is full of those that clients have not read";
-        Err(ApiError::new(ErrorCode::TooBusy, why).with_unknown_outcome_if(has_written))
     }
 
     async fn send(&mut self, reply: Reply) -> Result<(), End> {

@@ -52,21 +52,12 @@ pub async fn run(
     arrived: Instant,
 ) -> ApiResult<Answer> {
     let mut service = DataService::open_since(node, arrived)?;
-    let need = if work.is_write() {
-        Need::Write
-    } else {
-        Need::Read
-    };
     for key in work.keys() {
-        login::check(permit, need(key.as_str()))?;
+        login::check(permit, need(work.is_write(), key))?;
     }
     // all but the first are rare, so boxed: their state would enlarge the future of every connection
     match work {
-        Work::Job(job) if job.keys.len() == 1 => {
-            let answer = on_key(&service, job).await?;
-            let reply = job.program.combine(vec![answer.reply]);
-            Ok(Answer { reply, ..answer })
-        }
+        Work::Job(job) if job.keys.len() == 1 => single(&service, job).await,
         Work::Job(job) if work.is_write() => {
             Box::pin(several_keys::delete(&mut service, job)).await
         }
@@ -85,6 +76,21 @@ pub async fn run(
             })
         }
     }
+}
+
+pub fn need(is_write: bool, key: &Key) -> Need<'_> {
+    if is_write {
+        Need::Write(key.as_str())
+    } else {
+        Need::Read(key.as_str())
+    }
+}
+
+/// The whole reply of a job with one key.
+pub async fn single(service: &DataService<'_>, job: &Job) -> ApiResult<Answer> {
+    let answer = on_key(service, job).await?;
+    let reply = job.program.combine(vec![answer.reply]);
+    Ok(Answer { reply, ..answer })
 }
 
 /// One program, or several of a pipeline.
@@ -172,7 +178,11 @@ pub fn after_read(service: &DataService<'_>, program: &Program, read: &ReadOutco
 }
 
 async fn overwrite(service: &DataService<'_>, program: &Program, key: &Key) -> ApiResult<Answer> {
-    let now = if program.may_set_deadline() {
+    let ttl = program.ttl();
+    let now = if ttl.is_some() {
+        service.coordinator().time_to_show()
+    } else if program.may_set_deadline() {
+        // an absolute deadline that has passed makes it a delete
         service.time_for_deadlines().await?
     } else {
         0
@@ -181,7 +191,10 @@ async fn overwrite(service: &DataService<'_>, program: &Program, key: &Key) -> A
     if outcome.reply != Reply::OK {
         return Ok(outcome.reply.into());
     }
-    let request = WriteRequest::plain(key.clone(), outcome.value, service.timeout());
+    let request = WriteRequest {
+        ttl,
+        ..WriteRequest::plain(key.clone(), outcome.value, service.timeout())
+    };
     let written = service.write(request).await?;
     Ok(Answer {
         slowest: written.slowest,

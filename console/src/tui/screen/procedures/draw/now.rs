@@ -30,7 +30,7 @@ fn words(lanes: &Lanes) -> Option<(String, &'static str)> {
     let node = &lanes.rows[row].node;
     Some(match (stage, lanes.kind) {
         (Stage::Check, _) => (
-            format!("May {node} go?"),
+            format!("Is it safe to restart {node}?"),
             "It stops only if every partition keeps its quorum without it.",
         ),
         (Stage::Stop, _) => (

@@ -85,7 +85,7 @@ pub fn draw_hot(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let remark = match report {
         Some(report) if report.other.weight() >= total * HOT_SHARE && total > 0.0 => {
             format!(
-                "Keys under \"other\" have {}.",
+                "The keys that are not listed (\"other\") have {}.",
                 share(report.other.weight(), total)
             )
         }

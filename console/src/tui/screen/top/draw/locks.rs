@@ -34,7 +34,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let rights = view.cluster.limited_rights();
     let (mut empty, remark) = if rights.is_some_and(|rights| !rights.may_read(prefix)) {
         (
-            "The token may not read all keys; among its own, no lock is held.",
+            "No lock is held on the keys that this token may read.",
             "The token may not read all locks.",
         )
     } else if view.cluster.serves_redis() {

@@ -28,6 +28,8 @@ pub struct Kind {
     pub is_delete: bool,
     /// Such a write may get an earlier deadline, and its query returns whole records.
     pub depends_on_value: bool,
+    /// The whole group waits for the clocks of other members.
+    pub needs_time: bool,
 }
 
 /// What decides the group of a write.
@@ -75,6 +77,7 @@ mod tests {
                 source: Source::SingleRequests,
                 is_delete: false,
                 depends_on_value: false,
+                needs_time: false,
             },
             deadline: Instant::now(),
             bytes: 100,
@@ -90,10 +93,11 @@ mod tests {
 
     #[test]
     fn only_small_writes_of_one_kind_and_a_near_deadline_share_a_group() {
-        let others: [fn(&mut Profile); 5] = [
+        let others: [fn(&mut Profile); 6] = [
             |p| p.kind.source = Source::Background,
             |p| p.kind.is_delete = true,
             |p| p.kind.depends_on_value = true,
+            |p| p.kind.needs_time = true,
             |p| p.deadline += 2 * DEADLINE_SPREAD_MAX,
             |p| p.bytes = LARGE_BYTES,
         ];

@@ -4,6 +4,7 @@
 //!   acknowledged before it was sent, or get a deadline that counts from an earlier moment.
 //! - Deletes share only with deletes, because a full disk takes these and refuses values.
 //!   Bare deletes share only with their kind, because they rank differently.
+//! - Writes with a TTL share only with their kind, because they fail without the clock of another member.
 //! - A place ends by the earliest deadline of its writes. So a write joins only if its own is near that of the first.
 
 use std::{collections::HashMap, time::Duration};
@@ -23,6 +24,7 @@ const CHAIN_MAX: usize = 256;
 pub enum PlaceKind {
     PlainWrites {
         is_delete: bool,
+        has_ttl: bool,
         consistency: Consistency,
     },
     Updates(Scope),
@@ -37,6 +39,7 @@ impl PlaceKind {
         }
         Self::PlainWrites {
             is_delete: request.value.is_none(),
+            has_ttl: request.ttl.is_some(),
             consistency: request.consistency,
         }
     }

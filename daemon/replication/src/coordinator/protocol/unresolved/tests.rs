@@ -96,6 +96,7 @@ fn begin(condition: Condition, context: Option<VersionVector>) -> WriteMachine {
         timeout: std::time::Duration::ZERO,
         time: None,
         keeps_deadline: false,
+        ttl: None,
     };
     // its query asks b and c
     let (machine, step) = WriteMachine::start(intent, needs(), &off(&["a"]));

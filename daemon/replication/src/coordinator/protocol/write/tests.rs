@@ -27,6 +27,7 @@ fn intent() -> WriteRequest {
         timeout: std::time::Duration::ZERO,
         time: None,
         keeps_deadline: false,
+        ttl: None,
     }
 }
 
