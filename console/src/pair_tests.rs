@@ -184,10 +184,11 @@ impl Pair {
             return;
         }
         assert!(!verdict.is_well(), "{name}: {verdict}");
-        let told: String = problems
+        let told: Vec<_> = problems
             .iter()
             .map(|f| format!("{} {:?}", f.title, f.evidence))
             .collect();
+        let told = told.concat();
         for victim in &self.victims {
             assert!(told.contains(victim.as_str()), "{name}: {findings:#?}");
         }
@@ -272,7 +273,7 @@ fn report_fault(cluster: &mut Cluster, fault: Fault, victim: &NodeId, work: Work
     let record = cluster.nodes.get_mut(victim).expect("a node");
     match fault {
         Fault::JustKilled => {
-            record.error = Some(fixture::node_error("connection refused", since_ms))
+            record.error = Some(fixture::node_error("connection refused", since_ms));
         }
         Fault::Paused => record.error = Some(fixture::node_error("no answer in time", since_ms)),
         Fault::FullDisk => own(cluster, victim).storage.read_only = true,
@@ -306,7 +307,7 @@ fn report_work(cluster: &mut Cluster, work: Work, current: usize) {
             status.node.procedure = Some(restart(ProcedureKind::RollingRestart, current + 1));
         }
         Work::Clean => {
-            status.node.procedure = Some(restart(ProcedureKind::CleanRestart, NODES + 3))
+            status.node.procedure = Some(restart(ProcedureKind::CleanRestart, NODES + 3));
         }
         Work::Cancelled => {
             status.node.restart_missed = status.node.id >= node(current);
@@ -351,7 +352,7 @@ fn a_node_that_dies_while_the_others_wait_in_standby_is_found() {
             .map(|id| (id.as_str(), Lifecycle::Standby))
             .collect();
         fixture::stop_gossip(cluster, &all);
-        each_status(cluster, |status| status.node.start_time = before(waited_s));
+        each_status(cluster, |status| status.node.uptime_seconds = waited_s);
         let record = cluster.nodes.get_mut(&victim).expect("a node");
         record.error = Some(fixture::node_error("connection refused", NOW_MS));
         let is_its =

@@ -118,3 +118,35 @@ async fn a_redis_client_needs_tls_and_a_token_that_allows_each_key() {
     })
     .await;
 }
+
+/// The replies are more than the sockets hold, so the write waits until the client reads.
+#[tokio::test]
+async fn a_pipelined_command_that_still_waits_loses_its_token() {
+    let files = AccessFiles::create(1);
+    files.add_token("shop", &["--write", ""]);
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.set_env("RINGD_REDIS_OVERLAP", "true");
+    cluster.form_secure(1, &files).await;
+    let token = fs::read_to_string(files.path("shop.token")).expect("read");
+    let (auth, large) = (format!("AUTH {}", token.trim()), "x".repeat(1_000_000));
+    let mut slow = connect(&cluster, &files).await.expect("connected");
+    slow.call(&auth).await;
+    assert_eq!(slow.call(&format!("SET k {large}")).await, Resp::ok());
+    let pipeline = "GET k\r\n".repeat(30) + "SET k late\r\n";
+    slow.write(pipeline.as_bytes()).await.expect("sent");
+    assert!(slow.read().await.expect("a reply").text() == Some(&large));
+
+    remove_token(&files.path("tokens.toml"), "shop");
+    let mut other = connect(&cluster, &files).await.expect("connected");
+    eventually("the token is refused", GENEROUS, async || {
+        holds(
+            other.call(&auth).await.is_error("WRONGPASS"),
+            "it still logs in",
+        )
+    })
+    .await;
+    for _ in 1..30 {
+        slow.read().await.expect("a reply");
+    }
+    assert!(slow.read().await.expect("a reply").is_error("NOAUTH"));
+}

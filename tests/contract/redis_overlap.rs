@@ -120,6 +120,28 @@ async fn each_key_keeps_its_order_and_no_command_is_refused() {
     }
 }
 
+/// Together, the replies are more than the node's memory for them.
+#[tokio::test]
+async fn clients_that_read_no_large_reply_leave_memory_for_others() {
+    let cluster = cluster_with(1, &[OVERLAP]).await;
+    let (mut other, large) = (cluster.redis(0).await, "x".repeat(1_000_000));
+    for n in 0..32 {
+        assert_eq!(other.call(&format!("SET k{n} {large}")).await, Resp::ok());
+    }
+    let (mut slow, reads) = (Vec::new(), (0..32).map(|n| format!("GET k{n}")));
+    let reads: Vec<_> = reads.collect();
+    for _ in 0..12 {
+        let mut redis = cluster.redis(0).await;
+        send(&mut redis, &reads).await;
+        assert!(redis.read().await.expect("a reply").text() == Some(&large));
+        assert!(other.call("GET k0").await.text() == Some(&large));
+        slow.push(redis);
+    }
+    for _ in 1..32 {
+        assert!(slow[11].read().await.expect("a reply").text() == Some(&large));
+    }
+}
+
 #[tokio::test]
 async fn a_long_queue_is_reported_only_without_the_setting() {
     for (settings, is_reported) in [(&[][..], true), (&[OVERLAP], false)] {

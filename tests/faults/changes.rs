@@ -143,7 +143,7 @@ async fn nodes_leave_under_load() {
         cluster.nodes[2].exits_with(0).await;
         only_running_nodes_remain(&mut cluster).await;
     };
-    let (history, ()) = run_during(leaving, nodes, "leave", clients(1)).await;
+    let (history, ()) = Box::pin(run_during(leaving, nodes, "leave", clients(1))).await;
     history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
     cannot_start_again(&mut cluster, 3).await;

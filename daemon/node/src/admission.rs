@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use ringd_base::{events::Events, failpoints::broken};
 use ringmaster_shared::event::{EventCode, Severity};
 use serde_json::json;
-use tokio::{sync::Notify, time::timeout};
+use tokio::sync::Notify;
 
 use self::{
     controller::{AdmissionRefusal, Controller, Cost},
@@ -116,20 +116,16 @@ impl Admission {
         }
     }
 
-    /// How many more commands of a pipeline may begin beside its first.
-    pub fn spare_slots(&self) -> usize {
-        self.controller.lock().spare_slots()
+    /// How many more commands may begin in a pipeline that has started so many, which may not have their slots yet.
+    pub fn spare_slots(&self, started: usize) -> usize {
+        self.controller.lock().spare_slots(started)
     }
 
-    /// Returns when a small operation would be admitted, or the patience has run out.
-    pub async fn wait_for_slot(&self, patience: Duration) {
-        let is_full = || self.controller.lock().room(Cost::of_bytes(0)).is_err();
-        let waiting = async {
-            while is_full() {
-                self.slot_freed.notified().await;
-            }
-        };
-        let _ = timeout(patience, waiting).await;
+    /// Returns when an operation with a value of so many bytes would be admitted.
+    pub async fn wait_for_slot(&self, bytes: usize) {
+        while self.controller.lock().room(Cost::of_bytes(bytes)).is_err() {
+            self.slot_freed.notified().await;
+        }
     }
 
     /// Refuses what would not be admitted now. Takes no slot: that is [`enter`](Self::enter).

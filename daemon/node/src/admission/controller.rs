@@ -282,8 +282,8 @@ impl Controller {
     }
 
     /// The small operations that may begin now, and still leave a quarter of the limit free.
-    pub fn spare_slots(&self) -> usize {
-        let spare = (self.small.limit * 3 / 4).saturating_sub(self.small.in_use);
+    pub fn spare_slots(&self, least_in_use: usize) -> usize {
+        let spare = (self.small.limit * 3 / 4).saturating_sub(self.small.in_use.max(least_in_use));
         spare.min(self.maximum.saturating_sub(self.in_flight))
     }
 

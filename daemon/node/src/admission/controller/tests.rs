@@ -282,7 +282,7 @@ fn distance_is_no_overload() {
 #[test]
 fn pipelines_leave_the_last_quarter_to_single_operations() {
     let (mut controller, cost) = (Controller::new(bounds()), Cost::of_bytes(0));
-    while controller.spare_slots() > 0 {
+    while controller.spare_slots(0) > 0 {
         controller.enter(cost).expect("room");
     }
     assert_eq!(

@@ -17,7 +17,7 @@ use ringd_rpc::tls::Tls;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
 use tokio::{
     sync::OwnedSemaphorePermit,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -138,12 +138,7 @@ impl<'a> Connection<'a> {
             Work::Job(job) if !job.runs_alone() => {
                 let following = self.session.following_updates(&job, &self.transport.input);
                 if node.config.redis_overlap || !following.is_empty() {
-                    let mut window = Window::default();
-                    window.extend([Following {
-                        name,
-                        job,
-                        length: 0,
-                    }]);
+                    let mut window = Window::new(name, job);
                     self.take(following, &mut window);
                     drop(in_flight);
                     return Box::pin(self.run_pipeline(window)).await;
@@ -238,27 +233,27 @@ impl<'a> Connection<'a> {
     /// Afterwards, a command of the window is running.
     async fn start_waiting(&mut self, window: &mut Window) -> Result<(), End> {
         let (node, began) = (self.api.node(), Instant::now());
-        if node.config.redis_overlap && window.len() > 1 && !window.is_running() {
-            node.admission
-                .wait_for_slot(node.config.limits.request_timeout / 2)
-                .await;
+        let is_patient = node.config.redis_overlap && !window.is_lone();
+        let patience = node.config.limits.request_timeout / 2 * u32::from(is_patient);
+        let (until, is_idle) = (window.first_since + patience, window.running() == 0);
+        let first_bytes = window.waiting().next().map_or(0, |(_, job)| job.bytes);
+        if is_patient && is_idle {
+            let _ = timeout_at(until, node.admission.wait_for_slot(first_bytes)).await;
         }
         let is_write = window.waiting().any(|(_, job)| job.is_write());
         match self.await_turn(is_write).await {
             // the client would take the error for the reply of a running command
-            Err(_) if window.is_running() => return Err(End(None)),
+            Err(_) if !is_idle => return Err(End(None)),
             turn => turn?,
         }
+        // a client that reads no reply can keep commands waiting until its token is gone
+        self.credentials.refresh();
         let width = node
             .admission
-            .spare_slots()
-            .max(usize::from(!window.is_running()));
-        window.start(
-            &self.api.state,
-            self.credentials.permit.as_ref(),
-            width,
-            began,
-        );
+            .spare_slots(window.running())
+            .max(usize::from(is_idle));
+        let (permit, may_refuse) = (self.credentials.permit.as_ref(), Instant::now() >= until);
+        window.start(&self.api.state, permit, width, may_refuse, began);
         Ok(())
     }
 

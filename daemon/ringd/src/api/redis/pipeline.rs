@@ -21,13 +21,23 @@ use crate::api::{
 };
 
 /// The commands that have no reply yet, in the order in which they were sent.
-#[derive(Default)]
 pub struct Window {
     commands: VecDeque<(Following, State)>,
     /// Commands are numbered, and this is the number of the first.
     answered: usize,
-    /// Each returns the numbers of its commands, and the results of the first ones. The others must run again.
-    runs: JoinSet<(Vec<usize>, Vec<Ended>)>,
+    /// Since when the first command is the first.
+    pub first_since: Instant,
+    /// Each with the numbers of its commands.
+    runs: JoinSet<(Vec<usize>, Outcome)>,
+    /// Replies are large, so only the first command starts.
+    is_serial: bool,
+}
+
+enum Outcome {
+    /// Of the first commands of the run. The others must run again.
+    Ended(Vec<Ended>),
+    /// A read was dropped, because its reply would have had to wait in memory.
+    TooLarge,
 }
 
 enum State {
@@ -44,6 +54,24 @@ impl Drop for Window {
 }
 
 impl Window {
+    pub fn new(name: &'static str, job: Job) -> Self {
+        Self {
+            commands: [(
+                Following {
+                    name,
+                    job,
+                    length: 0,
+                },
+                State::Waiting,
+            )]
+            .into(),
+            answered: 0,
+            first_since: Instant::now(),
+            runs: JoinSet::new(),
+            is_serial: false,
+        }
+    }
+
     pub fn extend(&mut self, requests: impl IntoIterator<Item = Following>) {
         let waiting = |request| (request, State::Waiting);
         self.commands.extend(requests.into_iter().map(waiting));
@@ -53,12 +81,20 @@ impl Window {
         self.commands.len()
     }
 
-    pub fn is_running(&self) -> bool {
-        !self.runs.is_empty()
+    /// Whether it has only ever had one command.
+    pub fn is_lone(&self) -> bool {
+        self.answered + self.len() == 1
+    }
+
+    pub fn running(&self) -> usize {
+        self.runs.len()
     }
 
     /// How many more commands it takes, and of how many bytes.
     pub fn room(&self) -> (usize, usize) {
+        if self.is_serial {
+            return (0, 0);
+        }
         let bytes = self
             .commands
             .iter()
@@ -78,8 +114,16 @@ impl Window {
         })
     }
 
-    /// Starts the next commands of at most `width` keys, of which none is running.
-    pub fn start(&mut self, api: &ApiState, permit: Option<&Permit>, width: usize, began: Instant) {
+    /// Starts the next commands of at most `width` keys, of which none is running. With `may_refuse`, overload is
+    /// the result of the first command. Otherwise it has stored nothing, and waits again.
+    pub fn start(
+        &mut self,
+        api: &ApiState,
+        permit: Option<&Permit>,
+        width: usize,
+        may_refuse: bool,
+        began: Instant,
+    ) {
         let is_free = |(_, job): &(usize, &Job)| {
             let blocks = |(other, state): &(Following, State)| {
                 matches!(state, State::Running) && other.job.keys == job.keys
@@ -91,13 +135,23 @@ impl Window {
             .take(width)
         {
             let is_first = numbers[0] == self.answered;
+            if self.is_serial && !is_first {
+                break;
+            }
             let mut jobs = Vec::with_capacity(numbers.len());
             for number in &numbers {
                 let (request, state) = &mut self.commands[number - self.answered];
                 *state = State::Running;
                 jobs.push(request.job.clone());
             }
-            let running = run(api.clone(), permit.cloned(), jobs, is_first, began);
+            let running = run(
+                api.clone(),
+                permit.cloned(),
+                jobs,
+                is_first,
+                is_first && may_refuse,
+                began,
+            );
             self.runs.spawn(async { (numbers, running.await) });
         }
     }
@@ -106,7 +160,12 @@ impl Window {
     pub async fn collect(&mut self) -> Option<()> {
         let mut next = Some(self.runs.join_next().await?);
         while let Some(run) = next {
-            let (numbers, results) = run.ok()?;
+            let (numbers, outcome) = run.ok()?;
+            self.is_serial |= matches!(outcome, Outcome::TooLarge);
+            let results = match outcome {
+                Outcome::Ended(results) => results,
+                Outcome::TooLarge => Vec::new(),
+            };
             let mut results = results.into_iter().map(Box::new);
             for number in numbers {
                 self.commands[number - self.answered].1 =
@@ -122,6 +181,7 @@ impl Window {
         match self.commands.pop_front()? {
             (request, State::Ended(ended)) => {
                 self.answered += 1;
+                self.first_since = Instant::now();
                 Some((request, *ended))
             }
             unfinished => {
@@ -132,23 +192,28 @@ impl Window {
     }
 }
 
-/// Only the first command of a window is refused for overload. Others have stored nothing then, and wait for a slot.
 async fn run(
     api: ApiState,
     permit: Option<Permit>,
     jobs: Vec<Job>,
     is_first: bool,
+    may_refuse: bool,
     began: Instant,
-) -> Vec<Ended> {
+) -> Outcome {
     let _in_flight = api.node.metrics.request_guard();
     let results: Vec<_> = match of_one_key(&api.node, permit.as_ref(), &jobs, began).await {
+        Ok(answers)
+            if !is_first && !jobs[0].is_write() && answers[0].reply.size() > UNCOUNTED_BYTES =>
+        {
+            return Outcome::TooLarge;
+        }
         Ok(answers) => answers.into_iter().map(Ok).collect(),
-        Err(error) if error.is_overloaded() && !is_first => Vec::new(),
+        Err(error) if error.is_overloaded() && !may_refuse => Vec::new(),
         Err(error) => jobs.iter().map(|_| Err(error.clone())).collect(),
     };
     let uncounted = UNCOUNTED_BYTES / if is_first { 1 } else { PIPELINE_COMMANDS_MAX };
     let ended = |result| Ended::new(&api, result, jobs[0].is_write(), began.elapsed(), uncounted);
-    results.into_iter().map(ended).collect()
+    Outcome::Ended(results.into_iter().map(ended).collect())
 }
 
 /// Several jobs are updates, which run as one. Returns the answers of those that have run, which include the first.
