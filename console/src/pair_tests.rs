@@ -344,7 +344,7 @@ fn narrow_token(cluster: &mut Cluster) {
 #[test]
 fn a_node_that_dies_while_the_others_wait_in_standby_is_found() {
     for (waited_s, is_found) in [(2, false), (15, true)] {
-        let mut pair = Pair::draw(Work::Clean, Fault::Nothing, 0);
+        let mut pair = Pair::draw(Work::Nothing, Fault::Nothing, 0);
         let (cluster, victim) = (&mut pair.app.cluster, node(2));
         let names: Vec<NodeId> = (0..NODES).map(node).collect();
         let all: Vec<_> = names
@@ -352,6 +352,7 @@ fn a_node_that_dies_while_the_others_wait_in_standby_is_found() {
             .map(|id| (id.as_str(), Lifecycle::Standby))
             .collect();
         fixture::stop_gossip(cluster, &all);
+        report_work(cluster, Work::Clean, 0);
         each_status(cluster, |status| status.node.uptime_seconds = waited_s);
         let record = cluster.nodes.get_mut(&victim).expect("a node");
         record.error = Some(fixture::node_error("connection refused", NOW_MS));
