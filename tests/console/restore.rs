@@ -68,7 +68,7 @@ async fn shell(dir: &Path, line: &str) -> Ended {
 /// Runs the printed way back, if there is one.
 async fn go_back(done: &Ended) {
     let mut lines = done.err.lines();
-    if let Some((_, line)) = lines.find_map(|line| line.split_once("to undo: ")) {
+    if let Some((_, line)) = lines.find_map(|line| line.split_once("to go back: ")) {
         let back = shell(Path::new("/"), line).await;
         assert_eq!(back.code, Some(0), "{back:?}");
     }

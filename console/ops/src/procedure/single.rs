@@ -1,4 +1,4 @@
-//! Waits until an admin command has had its effect on a single node. Other members may be down meanwhile.
+//! Waits until an admin command has had its effect on a single node. Other members may be down in the meantime.
 
 use std::time::{Duration, Instant};
 

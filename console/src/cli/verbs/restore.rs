@@ -196,7 +196,7 @@ pub(super) async fn apply(
         let undo = format::shell_word(&undo.to_string_lossy());
         let endpoints = format::shell_word(&client.endpoints().join(","));
         let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
-        report!("to undo: ringmaster restore {undo} --overwrite --yes {flags}");
+        report!("to go back: ringmaster restore {undo} --overwrite --yes {flags}");
     }
     let (plan, tally) = (&restore.plan, restore.apply(&prepared).await?);
     let document = json!({

@@ -64,7 +64,7 @@ pub async fn set(service: &mut DataService<'_>, jobs: &[Job]) -> ApiResult<Answe
     Ok(Reply::OK.into())
 }
 
-/// If a client writes the old key meanwhile, its value is copied again. The request's deadline ends the repetitions.
+/// If a client writes the old key in the meantime, its value is copied again. The request's deadline ends the repetitions.
 pub async fn rename(service: &DataService<'_>, rename: &Rename) -> ApiResult<Answer> {
     let mut has_copied = false;
     loop {
