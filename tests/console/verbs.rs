@@ -48,7 +48,7 @@ async fn output_and_exit_codes() {
     succeeds(&reversed, &["get", "with:two"]).await;
 
     cluster.nodes[1].kill9();
-    cluster.sees_quorum(0, false).await;
+    cluster.sees_alive(0, 1).await;
     for verb in ["status", "quorum", "members", "check"] {
         let ended = ringmaster(&all, &[verb]).await;
         assert_eq!(ended.code, Some(1), "{verb}: {ended:?}");

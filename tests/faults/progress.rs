@@ -58,7 +58,7 @@ async fn every_failure_of_an_outage_is_counted_and_none_outlasts_it() {
     for node in [1, 2] {
         cluster.nodes[node].stop().await;
     }
-    cluster.sees_quorum(0, false).await;
+    cluster.sees_alive(0, 1).await;
     let keys = json!({"keys": ["a", "b", ""]});
     let entries = json!({"entries": [{"key": "a", "value": 1}]});
     let requests = [

@@ -13,7 +13,7 @@ async fn one_of_three_nodes_has_no_quorum_and_rejects_requests() {
     cluster.write(0, "k", &json!("old"), GENEROUS).await;
     cluster.nodes[1].kill9();
     cluster.nodes[2].kill9();
-    cluster.sees_quorum(0, false).await;
+    cluster.sees_alive(0, 1).await;
     let api = cluster.api(0);
     let put = api.put("k", &json!("new")).await.expect("response");
     let error = put.error();
@@ -28,6 +28,7 @@ async fn one_of_three_nodes_has_no_quorum_and_rejects_requests() {
     let read = api.read("k").await.expect("response").error();
     assert_eq!(read.code, ErrorCode::QuorumNotMet);
     let status = api.status().await.expect("response");
+    assert!(!status.replication.quorum_available);
     assert_eq!(status.replication.alive_nodes, 1);
     assert_eq!(status.replication.total_nodes, 3);
     // with a second node there is a quorum, and the rejected write had no effect

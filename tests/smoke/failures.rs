@@ -52,7 +52,7 @@ async fn a_minority_refuses_reads_and_writes() {
     let mut cluster = start_with_keys().await;
     cluster.nodes[1].kill9();
     cluster.nodes[2].kill9();
-    cluster.sees_quorum(0, false).await;
+    cluster.sees_alive(0, 1).await;
     let api = cluster.api(0);
     for reply in [api.read("kept-0").await, api.put("new", &json!(1)).await] {
         let refusal = reply.expect("a response").error();

@@ -53,7 +53,8 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until node `index` reports a quorum for every partition, or not.
+    /// Waits until node `index` reports a quorum for every partition, or not. Failed requests can end a quorum before
+    /// gossip suspects a node: for a stable view of killed nodes, use [`Self::sees_alive`].
     pub async fn sees_quorum(&self, index: usize, want: bool) {
         let api = self.api(index);
         let what = format!("{}: quorum_available {want}", self.nodes[index].id);
