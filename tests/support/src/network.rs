@@ -1,13 +1,14 @@
 //! Network namespaces for nodes, connected by a bridge. Links can drop all packets or some kinds, in
-//! one direction or both.
+//! one direction or both, and can delay them.
 //!
 //! The test process is on the bridge and always reaches every node. Needs root, `ip` and `tc`.
 //! The namespaces are inside those of the test process (`tests/isolate`), and end with it.
 
 use std::{
     ffi::OsStr,
-    process::Stdio,
+    process::{Child, Stdio},
     sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
 };
 
 use crate::process::{self, require_root};
@@ -18,6 +19,8 @@ const OWN_HOST: usize = 254;
 const INSIDE: &str = "eth0";
 /// Dropped packets go to this interface, whose peer is unused.
 const VOID: &str = "void";
+/// Delayed packets pass through this interface, because not every kernel has `netem`.
+const DELAY_LINE: &str = "delay";
 
 static CREATED: AtomicUsize = AtomicUsize::new(0);
 
@@ -63,6 +66,8 @@ pub struct Network {
     /// Also a part of all names.
     subnet: usize,
     hosts: Vec<Host>,
+    /// Between two hosts.
+    round_trip: Duration,
 }
 
 /// One namespace.
@@ -71,6 +76,8 @@ struct Host {
     number: usize,
     /// Addresses with blackhole routes.
     blackholes: Vec<String>,
+    /// Ends when this is dropped, which closes its input.
+    delay_line: Option<Child>,
 }
 
 impl Network {
@@ -80,6 +87,7 @@ impl Network {
         let network = Self {
             subnet: CREATED.fetch_add(1, Ordering::Relaxed),
             hosts: Vec::new(),
+            round_trip: Duration::ZERO,
         };
         let (bridge, own) = (network.bridge(), network.address_of(OWN_HOST));
         must(ip(["link", "add", "name", &bridge, "type", "bridge"]));
@@ -88,6 +96,11 @@ impl Network {
         must(ip(["address", "add", &format!("{own}/24"), "dev", &bridge]));
         must(ip(["link", "set", &bridge, "up"]));
         network
+    }
+
+    /// Hosts that are added later have this distance from each other, but none from the test. Needs Python.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip;
     }
 
     fn bridge(&self) -> String {
@@ -117,6 +130,7 @@ impl Network {
         self.hosts.push(Host {
             number: host + 1,
             blackholes: Vec::new(),
+            delay_line: None,
         });
         let (namespace, link) = (self.namespace(host), self.host_link(host));
         must(ip(["netns", "add", &namespace]));
@@ -136,7 +150,36 @@ impl Network {
             must(self.ip_inside(host, inside));
         }
         must(self.tc_inside(host, &format!("qdisc add dev {INSIDE} clsact")));
+        if !self.round_trip.is_zero() {
+            self.hosts[host].delay_line = Some(self.start_delay_line(host));
+            self.divert_to_delay_line(host);
+        }
         host
+    }
+
+    fn start_delay_line(&self, host: usize) -> Child {
+        must(self.ip_inside(host, &format!("tuntap add mode tun name {DELAY_LINE}")));
+        must(self.ip_inside(host, &format!("link set {DELAY_LINE} up")));
+        let seconds = (self.round_trip / 2).as_secs_f64().to_string();
+        let script = include_str!("network/delay_line.py");
+        process::command("ip")
+            .args(["netns", "exec", &self.namespace(host)])
+            .args(["python3", "-c", script, DELAY_LINE, &seconds])
+            .stdin(Stdio::piped())
+            .spawn()
+            .expect("ip starts")
+    }
+
+    /// These filters come after those that drop packets.
+    fn divert_to_delay_line(&self, host: usize) {
+        let own = self.address_of(OWN_HOST);
+        for rule in [
+            format!("pref 20 u32 match ip src {own}/32 classid 1:1"),
+            format!("pref 30 u32 match u32 0 0 action mirred egress redirect dev {DELAY_LINE}"),
+        ] {
+            let filter = format!("filter add dev {INSIDE} ingress protocol ip {rule}");
+            must(self.tc_inside(host, &filter));
+        }
     }
 
     fn ip_inside(&self, host: usize, words: &str) -> Result<String, String> {
@@ -198,6 +241,9 @@ impl Network {
     pub fn heal(&mut self) {
         for host in 0..self.hosts.len() {
             must(self.tc_inside(host, &format!("filter delete dev {INSIDE} ingress")));
+            if self.hosts[host].delay_line.is_some() {
+                self.divert_to_delay_line(host);
+            }
             for address in std::mem::take(&mut self.hosts[host].blackholes) {
                 must(self.ip_inside(host, &format!("route delete blackhole {address}/32")));
             }

@@ -171,8 +171,8 @@ impl Store {
         random: &mut StdRng,
     ) -> bool {
         match kind {
-            Kind::Redis(command) => self.call(node, &[command], &keys[0], random).await,
-            Kind::Pipeline => self.pipeline(node, &keys[0], random).await,
+            Kind::Redis(command) => self.call(node, &[command], &keys[..1], random).await,
+            Kind::Pipeline => self.pipeline(node, keys, random).await,
             _ => {
                 self.send(node, &Request::draw(self, kind, keys, random))
                     .await
@@ -212,7 +212,8 @@ async fn run(store: Arc<Store>, number: usize, mut random: StdRng) {
     while !store.crowd.is_over() {
         let node = store.node(number + store.crowd.phase.load(Ordering::Relaxed));
         let kind = store.any_kind(&mut random);
-        let keys = locked(&store.pool).pick(kind.is_batch(), &mut random);
+        let has_many_keys = kind.is_batch() || (kind == Kind::Pipeline && random.random());
+        let keys = locked(&store.pool).pick(has_many_keys, &mut random);
         let is_decided = store.send_random(&node, kind, &keys, &mut random).await;
         let pause_ms = random.random_range(if is_decided { PACE_MS } else { BACKOFF_MS });
         sleep(Duration::from_millis(pause_ms)).await;

@@ -232,22 +232,27 @@ impl Call<'_> {
 }
 
 impl Store {
-    pub(super) async fn pipeline(&self, node: &Target, key: &str, random: &mut StdRng) -> bool {
+    pub(super) async fn pipeline(
+        &self,
+        node: &Target,
+        keys: &[String],
+        random: &mut StdRng,
+    ) -> bool {
         let count = random.random_range(2..=4);
         let commands: Vec<_> = PIPELINED.choose_multiple(random, count).copied().collect();
-        let is_decided = self.call(node, &commands, key, random).await;
+        let is_decided = self.call(node, &commands, keys, random).await;
         if is_decided {
             self.count(&format!("{:?}", Kind::Pipeline));
         }
         is_decided
     }
 
-    /// Sends these commands together, and records them. Returns whether replies decided all.
+    /// Sends these commands together, each for one of the keys, and records them. Returns whether replies decided all.
     pub(super) async fn call(
         &self,
         (node, api): &Target,
         commands: &[Command],
-        key: &str,
+        keys: &[String],
         random: &mut StdRng,
     ) -> bool {
         let Ok(mut connection) = api.redis().await else {
@@ -255,7 +260,7 @@ impl Store {
         };
         let mut calls: Vec<_> = commands
             .iter()
-            .map(|command| self.draw(*command, key, random))
+            .map(|command| self.draw(*command, keys.choose(random).expect("a key"), random))
             .collect();
         if matches!(commands, [Command::WatchedSet | Command::WatchedDel]) {
             let opening = timeout(
