@@ -1,10 +1,39 @@
-# Three nodes of Ringmaster in Kubernetes 1.30 or later. docs/operations/deploy.md has the commands.
-#
-#   kubectl create secret generic ringd --from-file=...     certificates, tokens and gossip keys; first
-#   kubectl apply -f kubernetes.yaml
-#
+# Three nodes of Ringmaster in Kubernetes 1.30 or later, without Helm. docs/operations/kubernetes.md has the commands.
 # Without the secret no pod starts, so the cluster is never open to all programs by mistake.
 # Clients use https://ringd:8081. For Redis clients, remove both "#redis " below.
+# Generated from the chart by assets/package/manifest.
+---
+# Evictions take one node at a time: every key keeps two of its three replicas.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: ringd
+  labels: {app.kubernetes.io/name: ringd}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: ringd}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: ringd-update}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: ringd-update}
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [ringd], verbs: [get]}
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [ringd], verbs: [get, update]}
+  - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [ringd], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: ringd-update}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: ringd-update}
+subjects: [{kind: ServiceAccount, name: ringd-update}]
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -21,24 +50,13 @@ apiVersion: v1
 kind: Service
 metadata:
   name: ringd-nodes
-  labels: {app.kubernetes.io/name: ringd}
+  labels: {app.kubernetes.io/name: ringd, app.kubernetes.io/component: nodes}
 spec:
   clusterIP: None
   # After an outage no pod is ready, and the nodes must find each other to become ready.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: ringd}
   ports: [{name: ringd, port: 8081}]
----
-# Evictions take one node at a time: every key keeps two of its three replicas.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: ringd
-  labels: {app.kubernetes.io/name: ringd}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: ringd}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -47,12 +65,12 @@ metadata:
   labels: {app.kubernetes.io/name: ringd}
 spec:
   serviceName: ringd-nodes
-  # More nodes join by themselves. Before you lower this, run `ringmaster leave` for the last ones.
+  # Keep this at the size of your cluster. Before you lower it, run `ringmaster leave` for the last pods.
+  # Without the line, `kubectl apply` would scale an existing StatefulSet to 1.
   replicas: 3
   # All start together: a pod that waits for others must not block them.
   podManagementPolicy: Parallel
-  # With Parallel, a RollingUpdate stops a pod even while another one is down, which costs the quorum.
-  # So an update evicts the pods, under the budget above: see "Update the pods" in docs/operations/deploy.md.
+  # With Parallel, a RollingUpdate stops a pod even while another one is down. So the update job replaces the pods.
   updateStrategy:
     type: OnDelete
     rollingUpdate: null # removes the default from a StatefulSet that exists
@@ -61,10 +79,11 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: ringd}
+      annotations: {kubectl.kubernetes.io/default-container: ringd}
     spec:
       automountServiceAccountToken: false
-      enableServiceLinks: false
       terminationGracePeriodSeconds: 60
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -75,7 +94,6 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
-          # To forbid two nodes on one machine, use requiredDuringSchedulingIgnoredDuringExecution.
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -85,16 +103,20 @@ spec:
       containers:
         - name: ringd
           image: ringmaster:0.5.0
-          # The seeds are fixed names and not a DNS discovery: a new cluster is founded only when all
-          # three answer, so a pod that lost its volume cannot found a second one.
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           args:
             - --node-id=$(POD_NAME)
             - --bind=0.0.0.0
             - --advertise=$(POD_NAME).ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081
             - --allowed-hosts=ringd,ringd.$(POD_NAMESPACE),ringd.$(POD_NAMESPACE).svc,ringd.$(POD_NAMESPACE).svc.cluster.local
+            # A cluster is founded only if the first three pods and all that run have none.
             - --seed-node=ringd-0.ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081
             - --seed-node=ringd-1.ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081
             - --seed-node=ringd-2.ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081
+            - --seed-node=ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081
             - --data-dir=/var/lib/ringd
             # Kubernetes would restart a node that has left for ever.
             - --wait-after-leave
@@ -107,6 +129,11 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # For `kubectl exec -it ringd-0 -- ringmaster`.
+            - {name: RINGMASTER_ENDPOINTS, value: "$(POD_NAME).ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081"}
+            - {name: RINGMASTER_CA_FILE, value: /etc/ringd/ca.crt}
+            - {name: RINGMASTER_TOKEN_FILE, value: /etc/ringd/admin.token}
+            - {name: LANG, value: C.UTF-8}
           # Both answer without TLS and token. A new pod is ready when the others reach its new address.
           readinessProbe:
             httpGet: {path: /readyz, port: 8081}
@@ -123,23 +150,58 @@ spec:
             # Until the services drop the pod, clients still connect to it.
             preStop: {sleep: {seconds: 5}}
           resources:
-            # No limit of CPU: a throttled node answers late and is marked dead.
-            requests: {cpu: 500m, memory: 1Gi}
-            limits: {memory: 2Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 500m
+              memory: 1Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/ringd}
             - {name: secrets, mountPath: /etc/ringd, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
         - name: secrets
           secret: {secretName: ringd, defaultMode: 0440}
+        - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        # Enough for 5 million small keys; see "Memory and disk" in docs/operations/deploy.md.
         resources: {requests: {storage: 10Gi}}
+---
+# Gives every member its pod, and replaces outdated pods one at a time, while all other members serve.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: ringd-update
+  labels: {app.kubernetes.io/name: ringd-update}
+spec:
+  # So the next `kubectl apply` runs it again.
+  ttlSecondsAfterFinished: 0
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: ringd-update}
+    spec:
+      restartPolicy: OnFailure
+      serviceAccountName: ringd-update
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        # With Always, each start would let the group read the rotated gossip keys, and ringd refuses them.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: update
+          image: ringmaster:0.5.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          command: [ringmaster, kubernetes, update, ringd, --cluster-domain=cluster.local, --secret=ringd]
+          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 256Mi}}
+          volumeMounts: [{name: tmp, mountPath: /tmp}]
+      volumes: [{name: tmp, emptyDir: {medium: Memory}}]

@@ -34,7 +34,7 @@ use ringmaster_ops::{
     snapshot::{Target, ask_each},
 };
 use ringmaster_shared::id::NodeId;
-use rustix::process::{Pid, Signal, getpgid, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::process::{Child, ChildStdin, Command};
 
@@ -331,7 +331,8 @@ async fn answers_from(client: &Client, target: &Target, group: Option<Pid>) -> G
         Ok(status) => to_pid(status.node.pid),
         Err(e) => return Gate::Waiting(e.to_string()),
     };
-    if pid.is_some() && getpgid(pid).ok() == group {
+    let ids = pid.and_then(crate::process_ids::of);
+    if ids.is_some_and(|ids| Pid::from_raw(ids.group) == group) {
         Gate::Met(String::new())
     } else {
         Gate::Waiting(format!("another node answers at {}", target.address))

@@ -13,6 +13,7 @@ mod ops_fixture;
 mod output;
 #[cfg(test)]
 mod pair_tests;
+mod process_ids;
 mod signals;
 mod source;
 mod tui;
@@ -81,6 +82,7 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
         Some(args::Verb::Install(args)) => end(verbs::install::run(&args), false),
         Some(args::Verb::Cert(verb)) => end(verbs::cert::run(&verb), false),
         Some(args::Verb::Token(verb)) => end(verbs::token::run(&verb), false),
+        Some(args::Verb::Kubernetes(verb)) => end(verbs::kubernetes::run(&verb).await, false),
         Some(args::Verb::Completions { shell }) => verbs::manual::completions(shell),
         Some(args::Verb::Man { dir }) => verbs::manual::pages(dir.as_deref()),
     }

@@ -3,6 +3,7 @@
 //!
 //! All functions are pure: no I/O, clock or randomness, so that the simulator can use them too.
 
+pub mod address;
 pub mod api;
 pub mod backoff;
 pub mod clock;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use test_support::{
     binaries::binaries,
     cluster::{Cluster, FAST_DETECTION},
-    command::{bundle_text, endpoints, ringmaster},
+    command::{bash, bundle_text, endpoints, ringmaster},
     dashboard::{COLUMNS, ROWS, quits},
     port::free_port,
     pty::Terminal,
@@ -38,6 +38,11 @@ async fn a_colleague_sees_the_incident() {
     assert_eq!((again.code, &*again.out), (Some(4), ""), "{again:?}");
     let left = dir.path().read_dir().expect("a directory").count();
     assert_eq!(left, 1, "no other file is left");
+
+    let piped = format!("ringmaster bundle - > {path}.piped");
+    let piped = bash(&cluster, &piped).status().await.expect("bash runs");
+    assert!(piped.success());
+    assert!(bundle_text(&file.with_extension("gz.piped")).contains("MEMBER_"));
 
     let named = dir.path().join("named.json.gz");
     let with_names = ["bundle", "--key-names", named.to_str().expect("UTF-8")];

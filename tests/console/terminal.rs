@@ -1,5 +1,7 @@
 //! The dashboard and its terminal: redirected output, a burst of input, and the editor.
 
+use std::path::Path;
+
 use serde_json::json;
 use test_support::{
     binaries::binaries,
@@ -54,5 +56,24 @@ async fn text_that_was_saved_in_the_editor_is_never_lost() {
     let kept = std::fs::read_to_string(files.next().expect("a file").path());
     assert_eq!(kept.expect("text").trim(), "\"three\"");
     cluster.reads(0, "k", &json!("two")).await;
+    quits(&mut console);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn the_dashboard_runs_with_its_process_group_outside_its_pid_namespace() {
+    let cluster = Cluster::start(1).await;
+    let program = binaries().ringmaster.display().to_string();
+    let endpoint = cluster.nodes[0].address();
+    let args = [
+        "--pid",
+        "--mount-proc",
+        "--kill-child",
+        &program,
+        "-e",
+        &endpoint,
+    ];
+    let mut console = Terminal::spawn(Path::new("unshare"), &args, ROWS, COLUMNS);
+    console.wait_for("the dashboard", GENEROUS, |screen| is_well(screen, 1));
     quits(&mut console);
 }

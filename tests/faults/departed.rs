@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::json;
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
-    command::{endpoints, succeeds},
+    command::{endpoints, spawn, succeeds},
     wait::GENEROUS,
 };
 
@@ -42,6 +42,18 @@ async fn a_node_that_left_waits_and_joins_only_with_an_empty_data_directory() {
     cluster.nodes[1].delete_data("");
     cluster.run(1, &seed).await;
     cluster.agree().await;
+}
+
+#[tokio::test]
+async fn a_node_that_left_is_unready_and_still_answers_before_it_exits() {
+    let cluster = start(2).await;
+    let leaving = spawn(&endpoints(&cluster), &["leave", "node-2", "--yes"]);
+    cluster.api(1).waits_for("load balancers").await;
+    assert_eq!(status_of(&cluster, 1, "/readyz").await, 503);
+    let put = cluster.api(1).put("late", &json!(1)).await;
+    assert_eq!(put.expect("response").status, 200);
+    cluster.reads(0, "late", &json!(1)).await;
+    drop(leaving);
 }
 
 #[tokio::test]

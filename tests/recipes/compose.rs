@@ -216,3 +216,27 @@ async fn the_dashboard_restarts_nodes_at_forwarded_ports() {
     console.wait_for("a healthy cluster", GENEROUS, |s| is_well(s, 3));
     quits(&mut console);
 }
+
+#[tokio::test]
+#[ignore = "needs root and dnsmasq"]
+async fn a_console_at_one_forwarded_port_does_not_blame_the_cluster() {
+    let mut compose = Compose::up().await;
+    let tunnel = &compose.endpoints()[..1];
+    eventually("the check passes", GENEROUS, async || {
+        let check = compose.run(tunnel, "check").await;
+        let is_honest = check.out.contains("has not examined node-2 and node-3");
+        holds(check.code == Some(0) && is_honest, format!("{check:?}"))
+    })
+    .await;
+    let doctor = compose.run(tunnel, "doctor --output json").await;
+    assert!(doctor.out.contains("CONSOLE_TUNNELLED"), "{doctor:?}");
+    compose.nodes.pop();
+    eventually("a dead node is still found", GENEROUS, async || {
+        let doctor = compose.run(tunnel, "doctor --output json").await;
+        holds(
+            doctor.code == Some(1) && doctor.out.contains("MEMBER_DEAD"),
+            format!("{doctor:?}"),
+        )
+    })
+    .await;
+}

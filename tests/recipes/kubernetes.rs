@@ -1,4 +1,4 @@
-//! Nodes with the arguments of `kubernetes.yaml` and the secret of the deploy page. The test plays kubelet, service and
+//! Nodes with the arguments of `kubernetes.yaml` and the secret of its page. The test plays kubelet, service and
 //! disruption budget. Each pod gets a new address at each start, and DNS learns it late.
 
 use std::{
@@ -23,7 +23,7 @@ use test_support::{
 };
 
 const MANIFEST: &str = include_str!("../../assets/kubernetes.yaml");
-const PAGE: &str = include_str!("../../docs/operations/deploy.md");
+const PAGE: &str = include_str!("../../docs/operations/kubernetes.md");
 const SERVICE: &str = "ringd-nodes.default.svc.cluster.local";
 const PODS: [usize; 3] = [0, 1, 2];
 /// The host of Prometheus.
@@ -72,7 +72,7 @@ impl StatefulSet {
     /// A cold start, at first without names in DNS.
     async fn create() -> Self {
         let containers = Containers::create(MONITOR + 1).await;
-        let script = format!("{TOOLS}{}", fenced(PAGE, "Kubernetes", "sh")[0]);
+        let script = format!("{TOOLS}{}", fenced(PAGE, "A secret of your own", "sh")[0]);
         let made = process::command("bash")
             .args(["-euc", &script])
             .env("RINGMASTER", &binaries().ringmaster)
@@ -286,7 +286,7 @@ async fn the_certificate_serves_clients_further_replicas_and_prometheus() {
     further.expect("the certificate is valid for the eighth pod");
 
     let containers = &set.containers;
-    let settings = fenced(PAGE, "Prometheus in Kubernetes", "yaml")[0]
+    let settings = fenced(PAGE, "Zones and monitoring", "yaml")[0]
         .replace("/etc/prometheus/ringd.token", "admin.token")
         .replace("/etc/prometheus/ringd-ca.crt", "secret/ca.crt");
     let command = containers.command(MONITOR, "monitor", "prometheus");

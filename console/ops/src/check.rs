@@ -86,10 +86,12 @@ fn symptom(check: Check, cluster: &Cluster, counts: PartitionCounts) -> Option<S
         let names: Vec<&NodeId> = ring.map(|m| &m.id).filter(|id| !is_fine(id)).collect();
         (!names.is_empty()).then(|| format!("{} {what}", format::names(&names)))
     };
+    let beyond = cluster.beyond_tunnel();
     let answers = |id: &NodeId| {
         let has_failed = cluster.nodes.get(id).is_some_and(|n| n.error.is_some());
         let state = cluster.state_of(id);
-        !has_failed && state.is_none_or(|(status, _)| status.is_reachable())
+        (!has_failed || beyond.contains(&id))
+            && state.is_none_or(|(status, _)| status.is_reachable())
     };
     let serves = |id: &NodeId| {
         cluster.state_of(id).is_some_and(|(status, lifecycle)| {
@@ -131,9 +133,14 @@ pub fn describe(finding: &Finding) -> String {
 
 fn success_message(check: Check, cluster: &Cluster) -> String {
     let members = cluster.topology.as_ref().map_or(0, |t| t.members.len());
+    let beyond = cluster.beyond_tunnel();
     let own = cluster.status.as_ref().map(|known| &known.value.cluster);
     let of = |read: fn(&ClusterStatus) -> String| own.map(read).unwrap_or_default();
     match check {
+        Check::MembersAnswer if !beyond.is_empty() => format!(
+            "all {members} members are alive, but this console uses a forwarded port and has not examined {}",
+            format::names(&beyond)
+        ),
         Check::MembersAnswer if members == 1 => "the only member answers".to_owned(),
         Check::MembersAnswer => format!("all {members} members answer"),
         Check::MembersServe => format::plural_of(members, "member serves", "members serve"),

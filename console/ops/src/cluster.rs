@@ -18,6 +18,7 @@ mod roster;
 mod series;
 mod state_age;
 mod trouble;
+mod tunnel;
 
 pub use apply::Arrival;
 pub use badges::{Badge, Badges};

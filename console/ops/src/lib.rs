@@ -27,6 +27,7 @@ pub mod format;
 pub mod jobs;
 pub mod key_lines;
 pub mod keyring;
+pub mod kubernetes;
 pub mod lifetime;
 pub mod link;
 pub mod lock;

@@ -8,6 +8,7 @@ mod common;
 pub mod completion;
 mod data;
 mod groups;
+mod kubernetes;
 mod operate;
 mod paths;
 #[cfg(test)]
@@ -36,6 +37,7 @@ use common::Purpose;
 pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
+pub use kubernetes::{KubernetesVerb, UpdateArgs};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
@@ -261,6 +263,9 @@ pub enum Verb {
     /// Create the tokens that authenticate clients
     #[command(subcommand)]
     Token(TokenVerb),
+    /// The steps that the Helm chart runs in pods
+    #[command(subcommand)]
+    Kubernetes(KubernetesVerb),
     /// Start a local cluster, open the console on it, and stop it on exit
     Demo(DemoArgs),
     /// Show the file of `ringmaster bundle` in the dashboard, without a connection

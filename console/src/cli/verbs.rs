@@ -22,6 +22,7 @@ pub mod init;
 pub mod install;
 mod jobs;
 mod keyring;
+pub mod kubernetes;
 mod list;
 mod lock;
 mod logs;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use jiff::Timestamp;
 use ringmaster_shared::{
+    address::{DNS_CACHE_MAX, is_dns_name},
     api::health::{Pauses, ReplicationStatus},
     event::EventCode,
     id::NodeId,
@@ -210,6 +211,7 @@ impl Cluster {
         for (event, subject) in recent.filter_map(|e| Some((e, e.subject.as_ref()?))) {
             match event.code {
                 EventCode::MemberRestarted => drop(restarted.insert(subject)),
+                EventCode::MemberSuspected if self.may_have_moved(subject, event.time) => {}
                 EventCode::MemberSuspected if !restarted.contains(subject) => {
                     *by_observer.entry((subject, &event.reporter)).or_default() += 1;
                 }
@@ -222,6 +224,14 @@ impl Cluster {
             *known = times.max(*known);
         }
         most
+    }
+
+    /// Whether DNS may still have led to the address of the node's previous process at that time.
+    fn may_have_moved(&self, id: &NodeId, time: Timestamp) -> bool {
+        let own = self.nodes.get(id).and_then(|node| node.status.as_ref());
+        own.map(|own| &own.value.node).is_some_and(|node| {
+            is_dns_name(&node.address) && time < node.start_time + DNS_CACHE_MAX
+        })
     }
 
     /// A process that is only paused does not.
@@ -500,6 +510,12 @@ mod tests {
             BTreeMap::new(),
             "this process was never suspected"
         );
+        let mut pod = cluster.clone();
+        let node = pod.nodes.get_mut(&id("node-2")).expect("a node");
+        let own = &mut node.status.as_mut().expect("a status").value.node;
+        (own.address, own.start_time) = ("ringd-1.ringd-nodes:8081".to_owned(), before(45));
+        pod.find_troubles(utc());
+        assert_eq!(pod.troubles, BTreeMap::new(), "DNS had its old address");
         set_dead(&mut cluster, 2);
         cluster.find_troubles(utc());
         assert_eq!(cluster.troubles, unstable(14), "it will be back");

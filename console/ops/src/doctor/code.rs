@@ -16,6 +16,7 @@ pub enum Code {
     ConsoleDisconnected,
     ConsoleFallback,
     ConsoleSeesOne,
+    ConsoleTunnelled,
     DiskFilling,
     DiskNearlyFull,
     DiskSlow,
@@ -150,6 +151,7 @@ impl Code {
             | Self::ConsoleDisconnected
             | Self::ConsoleFallback
             | Self::ConsoleSeesOne
+            | Self::ConsoleTunnelled
             | Self::DiskFilling
             | Self::FewCopies
             | Self::NoRoomToRemove
@@ -180,7 +182,10 @@ impl Code {
     pub fn is_about_this_console(self) -> bool {
         matches!(
             self,
-            Self::ConsoleDisconnected | Self::ConsoleFallback | Self::ConsoleSeesOne
+            Self::ConsoleDisconnected
+                | Self::ConsoleFallback
+                | Self::ConsoleSeesOne
+                | Self::ConsoleTunnelled
         )
     }
 }

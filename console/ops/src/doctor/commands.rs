@@ -108,6 +108,10 @@ impl Case<'_> {
         }
         // each runs in the foreground of its machine, so they are copied one by one
         for id in &down {
+            // one command may start several pods
+            if self.container_of(id).is_some() && steps.contains(&self.start_command(id)) {
+                continue;
+            }
             if down.len() > 1 || self.host_of_machine(id).is_some() {
                 steps.push(self.on_machine(id, ":"));
             }

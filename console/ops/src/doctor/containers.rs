@@ -3,10 +3,11 @@
 use ringmaster_shared::{
     api::health::{Container, Engine},
     id::NodeId,
+    member::MemberStatus,
 };
 
 use super::{case::Case, fix::Fix};
-use crate::format::shell_word;
+use crate::{cluster::members::is_unseen, format::shell_word, kubernetes::set_and_ordinal};
 
 #[derive(Clone, Copy)]
 pub enum Task {
@@ -15,6 +16,7 @@ pub enum Task {
     Restart,
     ReadLog,
     ShowLoad,
+    OpenConsole,
 }
 
 impl Case<'_> {
@@ -29,15 +31,49 @@ impl Case<'_> {
             Task::Restart => ("restart", "delete pod"),
             Task::ReadLog => ("logs --tail 100", "logs --previous --tail 100"),
             Task::ShowLoad => ("stats --no-stream", "top pod"),
+            Task::OpenConsole => ("exec -it", "exec -it"),
         };
         let container = self.container_of(id)?;
+        if let (Task::Start, Some(scale)) = (task, self.scale_up(id)) {
+            return Some(scale);
+        }
         let verb = if is_pod(&container) { verbs.1 } else { verbs.0 };
-        Some(command(id, &container, verb))
+        Some(match (task, command(id, &container, verb)) {
+            (Task::OpenConsole, Fix::Shell(exec)) if is_pod(&container) => {
+                Fix::Shell(exec + " -- ringmaster")
+            }
+            (Task::OpenConsole, Fix::Shell(exec)) => Fix::Shell(exec + " ringmaster"),
+            (_, whole) => whole,
+        })
+    }
+
+    /// The command that brings back a pod which a scale-down may have removed: it and all later ones have shut down.
+    fn scale_up(&self, id: &NodeId) -> Option<Fix> {
+        let container = self.container_of(id).filter(is_pod)?;
+        let (set, ordinal) = set_and_ordinal(id.as_str())?;
+        let mut replicas = ordinal;
+        for member in self.members().filter(|m| self.is_in_ring(&m.node_id)) {
+            let Some((_, later)) = set_and_ordinal(member.node_id.as_str())
+                .filter(|(of, n)| *of == set && *n >= ordinal)
+            else {
+                continue;
+            };
+            if member.status != MemberStatus::Stopped && !is_unseen(member) {
+                return None;
+            }
+            replicas = replicas.max(later.saturating_add(1));
+        }
+        let (namespace, set) = (namespace_flag(&container), shell_word(set));
+        Some(Fix::Shell(format!(
+            "kubectl{namespace} scale statefulset {set} --replicas={replicas}"
+        )))
     }
 
     /// The sentence before the command of [`Task::Start`].
     pub fn how_to_start_container(&self, id: &NodeId) -> Option<&'static str> {
-        Some(if is_pod(&self.container_of(id)?) {
+        Some(if self.scale_up(id).is_some() {
+            "If its StatefulSet was scaled down, scale it up again; the pods return with their data:"
+        } else if is_pod(&self.container_of(id)?) {
             "Kubernetes restarts its pod automatically; find out what prevents that:"
         } else {
             "Start its container; it catches up automatically:"
@@ -48,7 +84,21 @@ impl Case<'_> {
     pub fn if_container_fails(&self, id: &NodeId) -> Option<Vec<Fix>> {
         let container = self.container_of(id)?;
         let advice = |text: &str| Fix::StillThere(text.to_owned());
-        let mut steps = vec![advice("If it keeps exiting, find the reason:")];
+        let mut steps = Vec::new();
+        if self.scale_up(id).is_some() {
+            let describe = command(id, &container, "describe pod");
+            steps.extend([
+                advice("If its pod exists, find out what prevents its start:"),
+                describe,
+            ]);
+        } else if is_pod(&container) && self.hung_process(id).is_some() {
+            let delete = command(id, &container, "delete pod");
+            steps.extend([
+                advice("If it runs and hangs, replace the pod; its volume stays:"),
+                delete,
+            ]);
+        }
+        steps.push(advice("If it keeps exiting, find the reason:"));
         steps.extend(self.container_command(id, Task::ReadLog));
         if is_pod(&container) {
             return Some(steps);
@@ -88,7 +138,10 @@ fn command(id: &NodeId, container: &Container, verb: &str) -> Fix {
     };
     let name = container.name.as_deref().map(shell_word);
     let name = name.unwrap_or_else(|| format!("<the {kind} of {id}>"));
+    Fix::Shell(format!("{tool}{} {verb} {name}", namespace_flag(container)))
+}
+
+fn namespace_flag(container: &Container) -> String {
     let namespace = container.namespace.as_deref().map(shell_word);
-    let namespace = namespace.map_or_else(String::new, |name| format!(" -n {name}"));
-    Fix::Shell(format!("{tool}{namespace} {verb} {name}"))
+    namespace.map_or_else(String::new, |name| format!(" -n {name}"))
 }

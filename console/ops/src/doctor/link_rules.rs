@@ -10,6 +10,7 @@ use super::{
     case::{Case, waiting_line},
     code::Code,
     commands::SET_THE_CLOCK,
+    containers::Task,
     finding::Finding,
     fix::{Fix, Operation},
 };
@@ -32,6 +33,32 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         LinkState::Disconnected => return found.push(disconnected(case)),
     }
     found.extend(case.isolated_viewer().map(|viewer| sees_one(case, viewer)));
+    found.extend(tunnelled(case));
+}
+
+fn tunnelled(case: &Case) -> Option<Finding> {
+    let beyond = case.cluster.beyond_tunnel();
+    let first = beyond.first()?;
+    let title = format!(
+        "This console uses a forwarded port, and does not reach {}",
+        format::names(&beyond)
+    );
+    let pod = case
+        .answering()
+        .find_map(|(id, _)| case.container_command(id, Task::OpenConsole));
+    let advice = match pod {
+        Some(_) => "Run the console in a container of the cluster:",
+        None => {
+            "Forward a port of each node and name all as endpoints, or run the console on a node's machine."
+        }
+    };
+    let finding = Finding::info(Code::ConsoleTunnelled, title)
+        .explain(
+            "The members consider them alive, but their addresses work only inside the cluster's network. Their own \
+             reports, such as those of disks and load, are missing here, and this console cannot restart them.",
+        )
+        .evidence(case.error_of(first).map(|error| format!("{}: {}", case.address_of(first), error.message)));
+    Some(finding.advise(advice).steps(pod))
 }
 
 /// The only endpoint with a live feed is a node that does not know the state of the others.

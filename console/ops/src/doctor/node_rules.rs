@@ -47,7 +47,12 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(case.answering().filter_map(|(id, s)| drained(case, id, s)));
     recovering(case, found);
     if case.link.state != LinkState::Disconnected {
-        let nodes = case.cluster.nodes.iter();
+        let beyond = case.cluster.beyond_tunnel();
+        let nodes = case
+            .cluster
+            .nodes
+            .iter()
+            .filter(|(id, _)| !beyond.contains(id));
         found.extend(nodes.filter_map(|(id, node)| unreachable(case, id, node)));
     }
     if !has_code(found, Code::ClockSkew) {

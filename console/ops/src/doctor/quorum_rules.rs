@@ -55,7 +55,10 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
         let advice = format!("If the others run, only {only} is cut off: check its network.");
         fix.push(Fix::Advice(advice));
     }
-    fix.extend(case.start_advice("", missing.iter().copied()));
+    let how = missing
+        .first()
+        .and_then(|id| case.how_to_start_container(id));
+    fix.extend(case.start_advice(how.unwrap_or_default(), missing.iter().copied()));
     let members = || missing.iter().filter_map(|id| case.cluster.member(id));
     fix.extend(case.way_out(missing.iter().copied()));
     let (lost, total) = (counts.unavailable, counts.total);

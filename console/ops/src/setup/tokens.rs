@@ -62,7 +62,7 @@ pub fn create(file: &Path, grant: &Grant) -> anyhow::Result<String> {
     Ok(token)
 }
 
-pub(super) fn generate() -> String {
+pub(crate) fn generate() -> String {
     token(rand::random())
 }
 
@@ -81,7 +81,7 @@ pub(super) fn accepts(entries: &[Entry], token: &str) -> bool {
 }
 
 /// The file with one more table at its end.
-pub(super) fn with_entry(old: &[u8], token: &str, grant: &Grant) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn with_entry(old: &[u8], token: &str, grant: &Grant) -> anyhow::Result<Vec<u8>> {
     let text = text::decode(old)?;
     let expires = grant.expires.map(|day| day.to_string().parse());
     let entry = Table {

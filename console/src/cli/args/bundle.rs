@@ -12,8 +12,8 @@ use super::values::OutputArgs;
 /// `ringmaster open` shows it.
 #[derive(Debug, Clone, Args)]
 pub struct BundleArgs {
-    /// The new file [default: ringmaster-CLUSTER-TIME.json.gz]
-    #[arg(value_name = "FILE", value_parser = super::paths::destination())]
+    /// The new file, or - for standard output [default: ringmaster-CLUSTER-TIME.json.gz]
+    #[arg(value_name = "FILE", value_parser = super::paths::destination_or_output())]
     pub file: Option<PathBuf>,
     /// Add the reports of `top` and `du`, which name keys, prefixes and clients
     #[arg(long)]

@@ -11,6 +11,14 @@ pub fn destination() -> impl TypedValueParser<Value = PathBuf> {
     })
 }
 
+/// Also accepts `-`.
+pub fn destination_or_output() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| match mistake(&path) {
+        Some(why) if path != Path::new("-") => Err(why),
+        _ => Ok(path),
+    })
+}
+
 /// Only the parts that do not exist are judged, so an existing directory may have any name.
 fn mistake(path: &Path) -> Option<&'static str> {
     let parts = path.ancestors();

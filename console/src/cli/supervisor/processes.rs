@@ -7,6 +7,8 @@ use std::{
 
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
 
+use crate::process_ids;
+
 /// Has no effect on a process that has just ended, or that belongs to another user.
 pub fn send(process: Pid, number: i32) {
     if let Some(signal) = Signal::from_named_raw(number) {
@@ -19,17 +21,8 @@ pub fn send(process: Pid, number: i32) {
     }
 }
 
-/// The parent and the process group; 0 for one outside this PID namespace.
-fn parent_and_group(process: Pid) -> Option<(i32, i32)> {
-    // the name before these fields may contain any byte
-    let stat = fs::read(format!("/proc/{process}/stat")).ok()?;
-    let fields = str::from_utf8(stat.rsplit(|&byte| byte == b')').next()?).ok()?;
-    let mut numbers = fields.split_whitespace().skip(1).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
-}
-
 pub fn is_in_this_group(process: Pid) -> bool {
-    let group = |process| parent_and_group(process).map(|(_, group)| group);
+    let group = |process| process_ids::of(process).map(|ids| ids.group);
     group(process) == group(getpid())
 }
 
@@ -43,7 +36,7 @@ fn parents() -> Vec<(Pid, Pid)> {
     }
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let all = entries.filter_map(|entry| id(entry.file_name().to_str()?));
-    all.filter_map(|process| Some((process, Pid::from_raw(parent_and_group(process)?.0)?)))
+    all.filter_map(|process| Some((process, Pid::from_raw(process_ids::of(process)?.parent)?)))
         .collect()
 }
 

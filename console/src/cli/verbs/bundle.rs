@@ -1,5 +1,10 @@
 //! `ringmaster bundle`: asks all nodes, and saves their answers in one file.
 
+use std::{
+    io::{IsTerminal, stdout},
+    path::Path,
+};
+
 use ringmaster_client::Client;
 use ringmaster_ops::{
     bundle::collect::{Collector, WATCH},
@@ -14,12 +19,18 @@ use crate::{
         long_work::off_thread,
     },
     exit::{self, Exit},
-    output::{Output, report},
+    output::{Output, print_bytes, report},
 };
 
 pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<Exit> {
     let name = common.cluster.as_deref();
-    if let Some(path) = args.file.as_ref().filter(|p| p.symlink_metadata().is_ok()) {
+    let is_printed = args.file.as_deref() == Some(Path::new("-"));
+    if is_printed && (stdout().is_terminal() || args.output.output != Output::Table) {
+        let why = "`bundle -` prints a compressed file: redirect it, without --output and `kubectl exec -t`";
+        return Err(CliError::usage(why));
+    }
+    let file = args.file.as_ref().filter(|_| !is_printed);
+    if let Some(path) = file.filter(|p| p.symlink_metadata().is_ok()) {
         return Err(CliError::refused(format!(
             "{} exists; name a new file",
             path.display()
@@ -39,6 +50,10 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
     }
     for (route, why) in bundle.missing_key_names() {
         report!("the bundle lacks `{route}`: {why}");
+    }
+    if is_printed {
+        print_bytes(&bundle.encode()?);
+        return Ok(exit::OK);
     }
     let (verdict, findings) = (bundle.verdict, bundle.findings.len());
     let target = path.clone();

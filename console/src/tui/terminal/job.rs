@@ -9,12 +9,15 @@ use std::{
 };
 
 use rustix::{
-    process::{Signal, getpgrp, getsid, kill_current_process_group},
+    process::{Signal, kill_current_process_group},
     termios::tcgetpgrp,
 };
 use signal_hook::flag;
 
-use crate::signals::{Signals, wanted};
+use crate::{
+    process_ids,
+    signals::{Signals, wanted},
+};
 
 const TSTP: i32 = Signal::TSTP.as_raw();
 
@@ -38,7 +41,8 @@ impl Job {
         flag::register(Signal::CONT.as_raw(), Arc::clone(&is_continued))?;
         let mut caught = vec![Signal::CONT];
         // Without a shell, as under `ssh -t`, nothing would continue the console. The kernel then ignores SIGTSTP.
-        if getsid(None)? != getpgrp() && !wanted([TSTP]).is_empty() {
+        let has_shell = process_ids::of("self").is_some_and(|ids| ids.session != ids.group);
+        if has_shell && !wanted([TSTP]).is_empty() {
             flag::register(TSTP, Arc::clone(&is_stop_requested))?;
             flag::register_conditional_default(TSTP, Arc::clone(&may_stop))?;
             caught.push(Signal::TSTP);
@@ -88,5 +92,6 @@ pub fn stop() -> io::Result<()> {
 
 /// In the background, a change of the terminal's modes would stop the console again, before it handles a SIGTERM.
 pub fn is_in_background() -> bool {
-    tcgetpgrp(io::stdout()).is_ok_and(|group| group != getpgrp())
+    tcgetpgrp(io::stdout()).is_ok()
+        && process_ids::of("self").is_some_and(|ids| ids.foreground != ids.group)
 }

@@ -9,12 +9,15 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
-use ringmaster_shared::{event::EventCode, id::NodeId, topology::Topology};
+use ringmaster_shared::{event::EventCode, id::NodeId, member::Lifecycle, topology::Topology};
 
 use crate::{Node, SharedNode, restart::orders::Order, stage::Running};
 
 /// For sending the new ring to each member; gossip reaches those that miss it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A readiness probe needs about this long to take a pod out of its service.
+const LINGER: Duration = Duration::from_secs(15);
 
 /// How a removed node joins again; neither way deletes anything.
 const REJOIN: &str = "to join again with its data, start it with --adopt and a seed; to join as a \
@@ -72,6 +75,13 @@ pub fn waits_after_removal(node: &Node) -> bool {
     node.config.wait_after_leave && departure.is_some_and(|departure| !departure.as_asked)
 }
 
+/// Whether the node is handing over its data, and will stop afterwards.
+pub fn is_leaving(node: &Node) -> bool {
+    let ring = node.topology.current();
+    let change = ring.as_ref().and_then(|ring| ring.transition.as_ref());
+    change.is_some_and(|change| change.leaving.contains(&node.facts.id))
+}
+
 /// Stops the node once it is out of the ring.
 pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
     let mut rings = node.topology.watch();
@@ -93,6 +103,11 @@ async fn end(node: &Node, departure: &Departure) {
     let order = if departure.as_asked {
         let why = reason.clone();
         node.events.info(EventCode::MemberLeft, Some(id), reason);
+        if node.config.wait_after_leave {
+            let waits = "load balancers to notice that it has left".to_owned();
+            node.lifecycle.set(Lifecycle::Draining, Some(waits));
+            tokio::time::sleep(LINGER).await;
+        }
         Order::Stop { why }
     } else {
         node.events

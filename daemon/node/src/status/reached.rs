@@ -4,7 +4,7 @@
 //! but they cannot use it. If it were ready, the next node would be stopped, and the last one left without a quorum.
 //! So `/readyz` waits for the members, once after each start. An advertised IP address needs no wait: gossip carries it.
 
-use std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use ringd_base::list;
 use ringd_gossip::view_diff;
@@ -12,14 +12,17 @@ use ringd_rpc::{
     frames::{Request, Response},
     peers::Class,
 };
-use ringmaster_shared::{id::NodeId, member::MemberStatus};
+use ringmaster_shared::{
+    address::{DNS_CACHE_MAX, is_dns_name},
+    id::NodeId,
+    member::MemberStatus,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::{Node, SharedNode, stage::Running, survey};
 
-/// Longer than DNS caches of Kubernetes keep an address. Without a limit, one member with a broken resolver would keep
-/// every node that restarts from being ready.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+/// Without a limit, one member with a broken resolver would keep every node that restarts from being ready.
+const WAIT_MAX: Duration = DNS_CACHE_MAX;
 const SURVEY_PAUSE: Duration = Duration::from_millis(200);
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
@@ -31,10 +34,10 @@ pub(crate) enum Reached {
 
 impl Reached {
     pub fn at_start(advertised: &str) -> Self {
-        if advertised.parse::<SocketAddr>().is_ok() || advertised.starts_with("localhost:") {
-            Self::Done
-        } else {
+        if is_dns_name(advertised) {
             Self::Awaited(HashSet::new())
+        } else {
+            Self::Done
         }
     }
 

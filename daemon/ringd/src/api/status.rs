@@ -50,6 +50,10 @@ pub async fn readyz(State(node): State<SharedNode>, _: NoQuery) -> ApiResult<&'s
             let message = "this node reaches no quorum for any key; ask another node";
             return Err(ApiError::new(ErrorCode::QuorumNotMet, message).retry_after(1));
         }
+        if ringd_node::membership::departure::is_leaving(&node) {
+            let message = "this node is leaving the ring; ask another node";
+            return Err(ApiError::new(ErrorCode::NotServing, message).retry_after(1));
+        }
         if node.awaits_replicas() {
             let message = "the cluster is forming, and not all replicas are in the ring yet";
             return Err(ApiError::new(ErrorCode::NotServing, message).retry_after(1));

@@ -45,8 +45,27 @@ fn a_dead_node_gets_the_commands_of_its_engine() {
             }
             let may_be_paused = hangs && engine != Engine::Kubernetes;
             assert_eq!(text.contains("unpause"), may_be_paused, "{text}");
+            assert_eq!(
+                text.contains("delete pod"),
+                hangs && !may_be_paused,
+                "{text}"
+            );
         }
     }
+}
+
+#[test]
+fn pods_that_were_scaled_away_are_scaled_up_again() {
+    let mut scene = fixture::one_dead();
+    run_in(&mut scene, Engine::Kubernetes, Some("node-3"));
+    let members = &mut scene.cluster.members.as_mut().expect("members").value;
+    let last = members.cluster_members.get_mut(&id("node-3"));
+    last.expect("a member").status = MemberStatus::Stopped;
+    let stopped = findings(&scene).remove(0);
+    assert_eq!(
+        stopped.commands(),
+        ["kubectl -n shop scale statefulset node --replicas=4"]
+    );
 }
 
 #[test]

@@ -1,0 +1,51 @@
+{{- if .Values.backup.claim }}
+{{- $name := .Release.Name }}
+{{- range $task := list "backup" "restore" }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: {{ $name }}-{{ $task }}}
+spec:
+  schedule: {{ $.Values.backup.schedule | quote }}
+  concurrencyPolicy: Forbid
+  {{- if eq $task "restore" }}
+  # Only a template for `kubectl create job --from`.
+  suspend: true
+  {{- end }}
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          {{- include "ringd.pod" $ | nindent 10 }}
+          containers:
+            - name: {{ $task }}
+              {{- include "ringd.container" $ | nindent 14 }}
+              {{- if eq $task "backup" }}
+              command: [ringmaster, backup, /backups/{{ $name }}, --keep={{ int $.Values.backup.keep }}]
+              {{- else }}
+              command: [ringmaster, restore, /backups/{{ $name }}, --yes]
+              {{- end }}
+              workingDir: /backups
+              env:
+                - {name: RINGMASTER_ENDPOINTS, value: "{{ $name }}:8081"}
+                - {name: RINGMASTER_CA_FILE, value: /etc/ringd/ca.crt}
+                - {name: RINGMASTER_TOKEN_FILE, value: /etc/ringd/token}
+              resources: {requests: {cpu: 100m, memory: 128Mi}}
+              volumeMounts:
+                - {name: backups, mountPath: /backups}
+                - {name: secrets, mountPath: /etc/ringd, readOnly: true}
+          volumes:
+            - name: backups
+              persistentVolumeClaim: {claimName: {{ $.Values.backup.claim }}}
+            - name: secrets
+              secret:
+                secretName: {{ include "ringd.secret" $ }}
+                defaultMode: 0440
+                items:
+                  - {key: ca.crt, path: ca.crt}
+                  - {key: {{ eq $task "backup" | ternary "backup" "admin" }}.token, path: token}
+{{- end }}
+{{- end }}
