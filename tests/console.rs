@@ -17,6 +17,7 @@ mod import;
 mod incidents;
 mod jobs;
 mod keys;
+mod limits;
 mod lock;
 mod lock_signals;
 mod lock_ttl;

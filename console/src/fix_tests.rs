@@ -37,6 +37,7 @@ fn every_operation() -> Vec<Operation> {
         Operation::ReadSiblings,
         Operation::ShowLoad,
         Operation::ShowSizes,
+        Operation::ListLocks,
         Operation::EnableDatabases,
         Operation::SaveRing,
         Operation::Repair,
@@ -131,12 +132,24 @@ fn assert_understood(fix: &Fix) {
     let line = line.replace("HOST:PORT", "localhost:8081");
     let cli = Cli::try_parse_from(line.split(' ')).unwrap_or_else(|why| panic!("{line}: {why}"));
     let proposal = Proposal::of(operation);
-    assert!(proposal.as_ref().is_none_or(|p| !p.label.is_empty()));
-    assert_eq!(
-        proposal.map(|p| p.command),
-        dashboard_command(cli),
-        "{line}"
-    );
+    assert!(!proposal.label.is_empty());
+    match (dashboard_command(cli), proposal.command) {
+        (Some(expected), command) => assert_eq!(command, expected, "{line}"),
+        (None, Command::Subcommand(run)) => {
+            let words = ["ringmaster".to_owned()].into_iter().chain(run.arguments);
+            assert!(
+                line.starts_with(&words.collect::<Vec<_>>().join(" ")),
+                "{line}"
+            );
+        }
+        (None, command) => assert!(
+            matches!(
+                command,
+                Command::Open(_) | Command::Locks | Command::Siblings
+            ),
+            "{line}"
+        ),
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ pub mod figures;
 pub mod health;
 pub mod history;
 pub mod keys;
+pub mod limits;
 pub mod log;
 pub mod membership;
 pub mod observations;

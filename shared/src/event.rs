@@ -68,6 +68,7 @@ pub enum EventCode {
     OrderReceived,
     ClockSkew,
     Overloaded,
+    LoadBurst,
     RecordTooLarge,
     TableDamaged,
     DiskNearlyFull,

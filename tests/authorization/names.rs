@@ -54,3 +54,28 @@ async fn reports_name_only_the_keys_that_the_token_may_read() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_limit_spares_the_operator_and_hides_its_prefix() {
+    let files = AccessFiles::create(1);
+    files.add_token("reader", &["--read", "ours:"]);
+    let cluster = Cluster::start_secure(1, &files).await;
+    let admin = cluster.api(0);
+    let reader = Api::secure(files.client(Some("reader")), cluster.nodes[0].port);
+    for prefix in ["", "secret:"] {
+        let order = json!({"selector": {"prefix": prefix}, "rate": 0, "seconds": 600});
+        let set = admin
+            .send(Method::POST, "/api/v1/limits", Some(&order))
+            .await;
+        assert_eq!(set.expect("a response").status, 200);
+    }
+    assert_eq!(reader.read("ours:1").await.expect("a response").status, 429);
+    assert_eq!(admin.read("ours:1").await.expect("a response").status, 404);
+    for route in ["limits", "top", "status", "events", "log"] {
+        let own: Value = reader
+            .get(&format!("/api/v1/{route}"))
+            .await
+            .expect("a response");
+        assert!(!own.to_string().contains("secret:"), "{own}");
+    }
+}

@@ -207,6 +207,7 @@ pub enum Report {
     Top(Box<TopResponse>),
     /// The sizes of the top-level folders, which may explain a finding.
     Sizes(Box<SizesResponse>),
+    Locks(Vec<crate::lock::Held>),
     Events(Vec<Event>),
     /// The load of a node before this console knew it.
     History(Box<HistoryResponse>),
@@ -251,9 +252,10 @@ pub struct Cluster {
     pub observations: Option<Known<ObservationsResponse>>,
     /// What the connected node has heard from the members; read it through [`Self::figures`].
     pub relayed_figures: Option<Known<FiguresResponse>>,
-    /// Requested only for [some findings](crate::doctor::culprits::Inquiry). Both contain the names of keys.
+    /// Requested only for [some findings](crate::doctor::culprits::Inquiry). They contain the names of keys.
     pub top: Option<Known<TopResponse>>,
     pub sizes: Option<Known<SizesResponse>>,
+    pub locks: Option<Known<Vec<crate::lock::Held>>>,
     /// Derived from `ring` whenever that changes.
     pub topology: Option<Topology>,
     /// The members, and configured endpoints that are not members; each is queried directly.

@@ -28,6 +28,7 @@ mod ring_rules;
 mod storage_rules;
 mod trouble_rules;
 mod uniform_rules;
+mod usage_rules;
 pub mod verdict;
 mod way_out;
 
@@ -75,6 +76,7 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     gossip_rules::check(&case, &mut found);
     access_rules::check(&case, &mut found);
     uniform_rules::check(&case, &mut found);
+    usage_rules::check(&case, &mut found);
     problem_rules::check(&case, &mut found);
     procedure_rules::check(&case, &mut found);
     // the sort is stable: within one severity, rules run in order of urgency, and a notice comes last

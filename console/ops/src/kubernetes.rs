@@ -7,6 +7,7 @@
 mod api;
 pub mod secret;
 mod step;
+mod trust;
 
 use std::{collections::BTreeSet, path::Path, time::Duration};
 

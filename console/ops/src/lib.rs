@@ -29,6 +29,7 @@ pub mod key_lines;
 pub mod keyring;
 pub mod kubernetes;
 pub mod lifetime;
+pub mod limits;
 pub mod link;
 pub mod lock;
 pub mod logs;

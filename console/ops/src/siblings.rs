@@ -40,6 +40,22 @@ pub async fn list(
     Ok(found)
 }
 
+/// As [`list`], for a task: it reports no progress.
+pub async fn first(client: &Client, limit: usize) -> anyhow::Result<Vec<String>> {
+    let mut found = Vec::new();
+    let each = |page| {
+        found.extend(keys_with_siblings(page));
+        if found.len() < limit {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    };
+    scan(client, "", |_| {}, each).await?;
+    found.sort();
+    Ok(found)
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Count {
     pub keys: usize,

@@ -86,6 +86,7 @@ fn refusal(request: &LoggedRequest) -> String {
         Some(E::NotAuthenticated) => "no valid token",
         Some(E::NotAllowed) if request.operation.is_write() => "no write access",
         Some(E::NotAllowed) => "no read access",
+        Some(E::TooBusy) if request.limited => "limited",
         Some(E::TooBusy) => "overloaded",
         Some(E::ReadOnly) => "disk full",
         Some(E::StorageUnavailable) => "storage failed",
@@ -113,6 +114,7 @@ pub fn missing_note(missing: &BTreeMap<NodeId, Absence>) -> Option<String> {
     let groups = [
         group(Absence::Unreachable, "unreachable"),
         group(Absence::TooOld, "too old"),
+        group(Absence::Restarted, "restarted since"),
     ];
     let groups: Vec<_> = groups.into_iter().flatten().collect();
     (!groups.is_empty()).then(|| format!("without {}", groups.join(" and ")))

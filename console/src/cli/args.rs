@@ -9,6 +9,7 @@ pub mod completion;
 mod data;
 mod groups;
 mod kubernetes;
+mod limit;
 mod operate;
 mod paths;
 #[cfg(test)]
@@ -38,6 +39,7 @@ pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
 pub use kubernetes::{KubernetesVerb, UpdateArgs};
+pub use limit::{LimitVerb, seconds as limit_seconds};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
@@ -299,6 +301,9 @@ pub enum BatchVerb {
     Doctor(OutputArgs),
     Top(TopArgs),
     Du(DuArgs),
+    /// Slow or block a client or a prefix in the whole cluster, for a set time
+    #[command(subcommand)]
+    Limit(LimitVerb),
     /// Events of all nodes, the latest last
     Events(EventsArgs),
     /// The latest log lines of some or all nodes

@@ -23,6 +23,7 @@ pub mod install;
 mod jobs;
 mod keyring;
 pub mod kubernetes;
+mod limit;
 mod list;
 mod lock;
 mod logs;
@@ -141,6 +142,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Check(args) => reads(check::run(client, args)),
         V::Doctor(args) => reads(doctor::run(client, args)),
         V::Top(args) => reads(top::run(client, args)).warns_of_split(),
+        V::Limit(verb) => changes_if(verb.order().is_some(), limit::run(client, verb)),
         V::Du(args) => reads(du::run(client, args)).warns_of_split(),
         V::Events(args) => reads(events::run(client, args)),
         V::Logs(args) => reads(logs::run(client, args)),

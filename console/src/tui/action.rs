@@ -145,6 +145,13 @@ pub enum Action {
     LargestKeys,
     /// Asks first.
     ReleaseLock,
+    /// Limits the selected client or prefix; asks first.
+    Limit,
+    /// Writes the displayed sibling; asks first.
+    KeepSibling,
+    NextKeyWithSiblings,
+    /// Toggles between the log of one node and those of all.
+    AllNodes,
 }
 
 /// What the operator wants from the selected node.

@@ -5,6 +5,7 @@
 
 mod act;
 mod input;
+mod menu;
 mod merging;
 mod mouse;
 mod orders;

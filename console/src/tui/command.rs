@@ -1,5 +1,7 @@
 //! Commands of the `:` prompt: parsing, completion and help from one table.
 
+pub mod table;
+
 use ringmaster_ops::value::value_of;
 use ringmaster_ops::{
     change::ChangeVerb,
@@ -10,12 +12,13 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
+use self::table::{Follow, SPECS};
 use crate::{
     config::clusters::Clusters,
     tui::{
         action::{Action, ScreenId},
         chord::Hint,
-        message::DataOp,
+        message::{DataOp, Subcommand},
     },
 };
 
@@ -52,66 +55,17 @@ pub enum Command {
     Order(NodeOrder, Vec<NodeId>),
     /// Shows another cluster of the config file.
     Switch(String),
+    /// Opens a panel of the top screen.
+    Clients,
+    Locks,
+    /// Asks whether to remove the limit with this number on the top screen.
+    Unlimit(usize),
+    /// Finds the keys with siblings, and opens the first.
+    Siblings,
+    Subcommand(Subcommand),
     RetryNow,
     Freeze,
 }
-
-struct Spec {
-    names: &'static [&'static str],
-    usage: &'static str,
-    what: &'static str,
-    /// Words that may follow, for completion.
-    follow: Follow,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Follow {
-    Nothing,
-    Text,
-    Nodes,
-    Restarts,
-    Clusters,
-}
-
-const fn spec(
-    names: &'static [&'static str],
-    usage: &'static str,
-    what: &'static str,
-    follow: Follow,
-) -> Spec {
-    Spec {
-        names,
-        usage,
-        what,
-        follow,
-    }
-}
-
-#[rustfmt::skip]
-static SPECS: &[Spec] = &[
-    spec(&["get"], ":get KEY", "read a key", Follow::Text),
-    spec(&["put"], ":put KEY [VALUE]", "write JSON or text; without a value: edit it", Follow::Text),
-    spec(&["del", "delete"], ":del KEY", "delete a key; asks first", Follow::Text),
-    spec(&["locate"], ":locate KEY", "find a key on the ring", Follow::Text),
-    spec(&["node"], ":node ID", "details of a node", Follow::Nodes),
-    spec(&["filter"], ":filter WORDS", "filter the table; alone: show all", Follow::Text),
-    spec(&["restart"], ":restart rolling|clean|NODE", "restart all nodes or one; finish|abort: another console's", Follow::Restarts),
-    spec(&["drain"], ":drain NODE...", "have nodes forward client requests", Follow::Nodes),
-    spec(&["resume"], ":resume NODE...", "have drained nodes serve clients again", Follow::Nodes),
-    spec(&["standby"], ":standby NODE...", "restart nodes into standby", Follow::Nodes),
-    spec(&["start"], ":start [NODE...]", "end the standby of nodes; alone: of all", Follow::Nodes),
-    spec(&["repair"], ":repair [NODE...]", "start anti-entropy on nodes; alone: on all", Follow::Nodes),
-    spec(&["join"], ":join NODE...", "plan to add candidates", Follow::Nodes),
-    spec(&["leave"], ":leave NODE", "plan to decommission a live node", Follow::Nodes),
-    spec(&["remove"], ":remove NODE", "plan to remove a dead node", Follow::Nodes),
-    spec(&["replace"], ":replace DEAD WITH", "plan to replace a dead node", Follow::Nodes),
-    spec(&["rebalance"], ":rebalance", "plan to rebalance the members", Follow::Nothing),
-    spec(&["cancel"], ":cancel", "plan to cancel the current ring change", Follow::Nothing),
-    spec(&["cluster"], ":cluster NAME", "show another cluster of the config file", Follow::Clusters),
-    spec(&["retry"], ":retry", "retry the connection now", Follow::Nothing),
-    spec(&["freeze"], ":freeze", "freeze or unfreeze the display", Follow::Nothing),
-    spec(&["q", "quit"], ":q", "quit", Follow::Nothing),
-];
 
 const RESTARTS: [(&str, Command); 5] = [
     (
@@ -144,8 +98,8 @@ pub fn parse(line: &str) -> Result<Command, String> {
         Some(_) => return Err(format!(":{name} takes no arguments")),
         None => {}
     }
-    let Some(spec) = SPECS.iter().find(|s| s.names.contains(&name)) else {
-        return Err(format!("no command {name:?}; Tab completes, ? lists them"));
+    let Some(spec) = table::find(name) else {
+        return Err(format!("no command {name:?}; the menu lists them"));
     };
     if spec.follow == Follow::Nothing && !rest.is_empty() {
         return Err(format!("{} takes no arguments", spec.usage));
@@ -200,6 +154,13 @@ pub fn parse(line: &str) -> Result<Command, String> {
         "join" | "leave" | "remove" | "replace" | "rebalance" | "cancel" => {
             ring_change(spec.names[0], rest).ok_or_else(|| format!("usage: {}", spec.usage))?
         }
+        "siblings" => Command::Siblings,
+        "limit" => Command::Clients,
+        "locks" => Command::Locks,
+        "unlimit" => Command::Unlimit(rest.parse().map_err(|_| format!("usage: {}", spec.usage))?),
+        "backup" => Command::Subcommand(Subcommand::of(["backup", "--", &needed(rest)?])),
+        "bundle" if rest.is_empty() => Command::Subcommand(Subcommand::of(["bundle"])),
+        "bundle" => Command::Subcommand(Subcommand::of(["bundle", "--", rest])),
         "cluster" => Command::Switch(needed(rest)?),
         "retry" => Command::RetryNow,
         "freeze" => Command::Freeze,
@@ -296,7 +257,7 @@ pub fn completions(line: &str, nodes: &[NodeId], clusters: &Clusters) -> Vec<Str
             ("", screens.into_iter().chain(others).collect())
         }
         Some((name, typed)) => {
-            let spec = SPECS.iter().find(|s| s.names.contains(&name));
+            let spec = table::find(name);
             let words = match spec.map(|s| s.follow) {
                 Some(Follow::Nodes) => {
                     let named: Vec<&str> = typed.split(' ').collect();
@@ -403,8 +364,8 @@ mod tests {
             ("restart", "rolling keeps serving, clean refuses writes"),
             ("restart n/3", "node id"),
             ("drain", "usage: :drain NODE..."),
-            ("replace n3", "usage: :replace DEAD WITH"),
-            ("leave n3 n4", "usage: :leave NODE"),
+            ("replace n3", "usage: :replace [DEAD WITH]"),
+            ("leave n3 n4", "usage: :leave [NODE]"),
             ("rebalance now", "takes no arguments"),
             ("node a/b", "node id"),
             (long.as_str(), "bytes"),

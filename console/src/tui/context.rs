@@ -12,6 +12,8 @@ use std::collections::VecDeque;
 use jiff::Timestamp;
 use ringmaster_ops::{
     cluster::Cluster,
+    doctor::fix::connection_flags,
+    format::shell_word,
     link::{IS_FILE, LinkState, LinkView},
     progress::Progress,
 };
@@ -24,7 +26,7 @@ use crate::{
     },
     tui::{action::ScreenId, message::Effect, target::Targets},
 };
-pub use dialog::{Confirm, ConfirmAction, LINE_MAX, Prompt, PromptKind};
+pub use dialog::{Choice, Confirm, ConfirmAction, LINE_MAX, MenuEntry, Prompt, PromptKind};
 pub use notification::{Cause, Toast, Tone};
 pub use ringmaster_ops::timeline::LinkChange;
 use rows::{MemberRow, TableState};
@@ -158,6 +160,15 @@ impl Context {
 
     pub fn ask(&mut self, kind: PromptKind, text: &str) {
         self.prompt = Some(Prompt::new(kind, text));
+    }
+
+    /// What leads a subcommand to this cluster, with a space before each flag.
+    pub fn connection_flags(&self) -> String {
+        let flags = match &self.name {
+            Some((name, _)) => vec!["--cluster".to_owned(), shell_word(name)],
+            None => connection_flags(self.link.endpoint.as_deref(), &self.link.access),
+        };
+        flags.iter().flat_map(|flag| [" ", flag]).collect()
     }
 
     /// A new ID, which identifies late answers.

@@ -4,6 +4,7 @@
 
 mod footer;
 mod headline;
+mod menu;
 mod tabs;
 mod waiting;
 
@@ -65,7 +66,10 @@ pub fn draw_view(
     let mut cursor = None;
     // the data screen draws the value that is edited
     match ctx.prompt.as_ref().filter(|p| p.kind != PromptKind::Value) {
-        Some(prompt) => cursor = draw_prompt(view, prompt, buf, foot),
+        Some(prompt) => {
+            menu::draw(view, prompt, buf, body);
+            cursor = draw_prompt(view, prompt, buf, foot);
+        }
         None => footer::draw(live, buf, foot, size),
     }
     if let Some(toast) = ctx.toast.as_ref().filter(|t| t.until_ms > ctx.now_ms) {
@@ -99,6 +103,7 @@ fn draw_prompt(
         PromptKind::Value => "",
         PromptKind::Ttl => "time to live ",
         PromptKind::NewKey => "new key ",
+        PromptKind::Limit => "limit to ",
     };
     let (cancel, clear) = (("Esc", "cancel"), ("Esc", "clear"));
     let (syntax, keys): (&str, &[(&str, &str)]) = match prompt.kind {
@@ -107,6 +112,10 @@ fn draw_prompt(
         }
         PromptKind::Ttl => (ttl::SYNTAX, &[("Enter", "set"), cancel]),
         PromptKind::Command => ("", &[("Tab", "complete"), ("Enter", "run"), cancel]),
+        PromptKind::Limit => (
+            "requests a second, then for how long; 0 blocks, off removes",
+            &[cancel],
+        ),
         PromptKind::Value => ("", &[]),
         PromptKind::NewKey => ("", &[("Enter", "edit its value"), cancel]),
         PromptKind::Filter if view.ctx.screen == ScreenId::Data => {

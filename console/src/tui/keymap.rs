@@ -51,12 +51,12 @@ pub type Footer = &'static [(Action, &'static str, &'static str)];
 
 pub const MOVE: (Action, &str, &str) = (Action::Step(1), "↑↓", "scroll");
 pub const SELECT: (Action, &str, &str) = (Action::Step(1), "↑↓", "select");
-pub const COMMAND: (Action, &str, &str) = (Action::Palette, ":", "command");
+pub const COMMAND: (Action, &str, &str) = (Action::Palette, ":", "actions");
 pub const BACK: (Action, &str, &str) = (Action::Back, "Esc", "back");
 
 #[rustfmt::skip]
 static EVERYWHERE: &[Binding] = &[
-    on(&[Char(':')], Action::Palette, (":", "command")),
+    on(&[Char(':')], Action::Palette, (":", "menu of all actions")),
     on(&[Char('k'), Code(KeyCode::Up)], Action::Step(-1), ("k ↑", "up")),
     on(&[Char('j'), Code(KeyCode::Down)], Action::Step(1), ("j ↓", "down")),
     on(&[Ctrl('u')], Action::HalfPage(-1), ("Ctrl-U", "half a page up")),
@@ -65,7 +65,7 @@ static EVERYWHERE: &[Binding] = &[
     on(&[Code(KeyCode::PageDown)], Action::Page(1), ("PgDn", "page down")),
     on(&[Twice('g'), Code(KeyCode::Home)], Action::Edge(isize::MIN / 2), ("gg Home", "first")),
     on(&[Char('G'), Code(KeyCode::End)], Action::Edge(isize::MAX / 2), ("G End", "last")),
-    on(&[Char(',')], Action::InTime(-1), (",", "graphs, events, log: 5 seconds earlier")),
+    on(&[Char(',')], Action::InTime(-1), (",", "graphs, events, log, top: 5 seconds earlier")),
     on(&[Char('.')], Action::InTime(1), (".", "5 seconds later")),
     on(&[Char('<')], Action::InTime(-12), ("<", "a minute earlier")),
     on(&[Char('>')], Action::InTime(12), (">", "a minute later")),
@@ -117,6 +117,22 @@ pub fn meaning(keymap: Keymap, key: &KeyEvent, half: Option<char>, screen: Scree
         (None, KeyCode::Char(c)) if find(Some(c)).is_some() => Meaning::Half(c),
         (None, _) => Meaning::Nothing,
     }
+}
+
+/// The screen's own keys that do more than move.
+pub fn actions(keymap: Keymap, screen: ScreenId) -> Vec<(Action, Hint)> {
+    use Action::{Enter, NextNode, NextPanel, ScrollValue, Sideways};
+    let own = keymap.iter().filter(|keys| keys.screens.contains(&screen));
+    let own = own
+        .flat_map(|keys| keys.bindings)
+        .map(|b| (b.action, b.hint));
+    own.filter(|(action, _)| {
+        !matches!(
+            action,
+            Enter | NextNode | NextPanel | ScrollValue(_) | Sideways(_)
+        )
+    })
+    .collect()
 }
 
 /// All keys by topic.

@@ -24,6 +24,7 @@ use ringmaster_ops::{
 use ringmaster_shared::{
     api::{
         data::{ListResponse, ReadResponse, ReplicasResponse, WriteResponse},
+        limits::{LimitOrder, LimitsResponse},
         ring::{ApplyResponse, Change, PlanResponse},
     },
     folder::DELIMITERS,
@@ -57,6 +58,10 @@ pub enum Msg {
     Watched(u64, Batch),
     /// The answer to [`Effect::Top`], with its id.
     Top(u64, Box<top::Answer>),
+    /// The answer to [`Effect::Limit`].
+    Limited(Result<LimitsResponse, String>),
+    /// The answer to [`Effect::Siblings`].
+    Siblings(Result<Vec<String>, String>),
     /// The answer to a [`ChangeRequest`].
     ChangeAnswered(Box<ChangeAnswer>),
     Progress(Box<Progress>),
@@ -115,6 +120,15 @@ pub enum Effect {
         id: u64,
         order: ChangeRequest,
     },
+    Limit {
+        endpoint: String,
+        order: LimitOrder,
+    },
+    /// Find the keys with siblings.
+    Siblings {
+        endpoint: String,
+    },
+    Subcommand(Subcommand),
     Procedure(ProcedureCommand),
     Order(NodeOrder, Vec<Target>),
     PlanMerge(Sides),
@@ -127,6 +141,27 @@ pub enum Effect {
     Editor(String),
     /// Copy text to the terminal's clipboard.
     Yank(String),
+}
+
+/// A subcommand of the console that runs in the dashboard's terminal.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Subcommand {
+    pub arguments: Vec<String>,
+    /// Instead of the connected node.
+    pub endpoints: Option<Vec<String>>,
+    /// A new file for its output.
+    pub output: Option<&'static str>,
+    /// It shows a plan, and runs again with `--yes` if the operator then types this.
+    pub applies_after: Option<String>,
+}
+
+impl Subcommand {
+    pub fn of<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
+        Self {
+            arguments: arguments.into_iter().map(str::to_owned).collect(),
+            ..Self::default()
+        }
+    }
 }
 
 /// A data operation; `id` identifies late answers.
@@ -375,6 +410,8 @@ pub struct DataFailure {
     pub details: Value,
     /// Relevant only for changes.
     pub left: Outcome,
+    /// After a read without a quorum: the value of one replica.
+    pub one_copy: Option<Content>,
 }
 
 /// A request to plan or apply a ring change.
@@ -413,6 +450,7 @@ impl From<ClientError> for DataFailure {
             message: error.why().to_owned(),
             details: error.details().clone(),
             left: error.outcome(),
+            one_copy: None,
         }
     }
 }

@@ -9,7 +9,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::api::ring::Change;
 
-use crate::tui::command::Command;
+use crate::tui::{action::ScreenId, command::Command, message::Subcommand};
 
 pub struct Proposal {
     pub command: Command,
@@ -17,14 +17,33 @@ pub struct Proposal {
     pub label: String,
 }
 
-/// The suggested operations that the dashboard can carry out, in order.
+/// The suggested operations: first those with a plan or a dialog of the dashboard, and otherwise in order.
 pub fn proposals(finding: &Finding) -> Vec<Proposal> {
-    finding.operations().filter_map(Proposal::of).collect()
+    let mut all: Vec<_> = finding.operations().map(Proposal::of).collect();
+    all.sort_by_key(|p| {
+        matches!(
+            p.command,
+            Command::Subcommand(_) | Command::Open(_) | Command::Siblings
+        )
+    });
+    all
 }
 
 impl Proposal {
-    /// `None` for an operation that only the command line has.
-    pub fn of(operation: &Operation) -> Option<Self> {
+    pub fn of(operation: &Operation) -> Self {
+        let run = |endpoints, applies_after| {
+            Command::Subcommand(Subcommand {
+                endpoints,
+                output: operation.output_file(),
+                applies_after,
+                ..Subcommand::of(
+                    operation
+                        .arguments("")
+                        .unwrap_or_default()
+                        .split_whitespace(),
+                )
+            })
+        };
         let order = |order: NodeOrder, nodes: Vec<_>| {
             let label = format!("{} {}", order.verb(), names(&nodes));
             (label, Command::Order(order, nodes))
@@ -77,17 +96,30 @@ impl Proposal {
                 format!("plan to merge {}", losing.join(", ")),
                 Command::Merge(Sides { losing, into }),
             ),
-            Operation::OpenDashboard(_)
-            | Operation::Diagnose(_)
-            | Operation::ReadCanary(_)
-            | Operation::ListSiblings
-            | Operation::ReadSiblings
-            | Operation::ShowLoad
-            | Operation::ShowSizes
-            | Operation::SaveRing
-            | Operation::EnableDatabases
-            | Operation::AcceptLoss(_) => return None,
+            Operation::ListSiblings | Operation::ReadSiblings => {
+                ("resolve the siblings".to_owned(), Command::Siblings)
+            }
+            Operation::ShowLoad | Operation::ShowSizes => {
+                ("open Top".to_owned(), Command::Open(ScreenId::Top))
+            }
+            Operation::ListLocks => ("show the locks".to_owned(), Command::Locks),
+            Operation::OpenDashboard(at) => {
+                ("open a dashboard there".to_owned(), run(Some(at), None))
+            }
+            Operation::Diagnose(at) => ("run the doctor there".to_owned(), run(Some(at), None)),
+            Operation::ReadCanary(at) => {
+                ("read the test key".to_owned(), run(Some(vec![at]), None))
+            }
+            Operation::SaveRing => ("save the ring".to_owned(), run(None, None)),
+            Operation::EnableDatabases => (
+                "plan to enable databases".to_owned(),
+                run(None, Some("databases".to_owned())),
+            ),
+            Operation::AcceptLoss(node) => (
+                "plan to accept the loss".to_owned(),
+                run(None, Some(node.to_string())),
+            ),
         };
-        Some(Self { command, label })
+        Self { command, label }
     }
 }

@@ -5,6 +5,7 @@
 
 mod data;
 mod folder;
+mod subcommand;
 
 use std::{
     io,
@@ -363,6 +364,23 @@ impl Loop {
             } => {
                 self.tasks
                     .spawn(change(client, endpoint, id, order, sender));
+            }
+            Effect::Limit { endpoint, order } => {
+                self.tasks.spawn(async move {
+                    let answer = client.node(&endpoint).change_limit(&order).await;
+                    let answer = answer.map_err(|error| error.why().to_owned());
+                    let _ = sender.send(Msg::Limited(answer)).await;
+                });
+            }
+            Effect::Siblings { endpoint } => {
+                self.tasks
+                    .spawn(data::siblings(client.with_endpoints(&[endpoint]), sender));
+            }
+            Effect::Subcommand(wanted) => {
+                let ended = screen.lend(|| subcommand::run(&wanted, &self.app.ctx.link))?;
+                self.app
+                    .ctx
+                    .warn_on(ended.map_err(|why| format!("{why:#}")));
             }
             Effect::Procedure(command) => self.command(command),
             Effect::Order(order, targets) => {

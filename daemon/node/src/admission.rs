@@ -5,9 +5,11 @@
 //! minute, with counts), a problem while it lasts, and metrics.
 
 mod controller;
+mod fairness;
 mod pacing;
 
 use std::{
+    cell::Cell,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -23,10 +25,28 @@ use tokio::sync::Notify;
 
 use self::{
     controller::{AdmissionRefusal, Controller, Cost},
+    fairness::Fairness,
     pacing::Pacing,
 };
 
-pub use self::controller::{Bounds, Load};
+pub use self::{
+    controller::{Bounds, Load},
+    fairness::Caller,
+};
+
+tokio::task_local! {
+    /// Of the request that this connection's task works on.
+    pub static CALLER: Cell<Caller>;
+}
+
+/// Names the caller of the operations that this task begins from now on.
+pub fn set_caller(caller: Caller) {
+    let _ = CALLER.try_with(|current| current.set(caller));
+}
+
+pub fn caller() -> Caller {
+    CALLER.try_with(Cell::get).unwrap_or_default()
+}
 
 /// An event is written at most this often.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
@@ -35,7 +55,7 @@ const RECENT: Duration = Duration::from_secs(10);
 
 /// Shared by all requests.
 pub struct Admission {
-    controller: Mutex<Controller>,
+    slots: Mutex<Slots>,
     refusals: Mutex<Refusals>,
     /// As the controller has it.
     distance_us: AtomicU64,
@@ -44,6 +64,18 @@ pub struct Admission {
     events: Events,
     /// `admission` in `RINGD_BREAK` (debug builds): nothing is refused.
     open: bool,
+}
+
+struct Slots {
+    controller: Controller,
+    fairness: Fairness,
+}
+
+impl Slots {
+    fn room(&self, bytes: usize) -> Result<(), AdmissionRefusal> {
+        let priority = self.fairness.priority(caller());
+        self.controller.room(Cost::of_bytes(bytes).with(priority))
+    }
 }
 
 #[derive(Default)]
@@ -74,6 +106,7 @@ pub struct Pressure {
 pub struct AdmissionSlot {
     admission: Arc<Admission>,
     cost: Cost,
+    caller: Caller,
     took: Option<Duration>,
 }
 
@@ -87,9 +120,10 @@ impl AdmissionSlot {
 impl Drop for AdmissionSlot {
     fn drop(&mut self) {
         let now = self.admission.started.elapsed();
-        let mut controller = self.admission.controller.lock();
-        controller.leave(self.cost, self.took, now);
-        drop(controller);
+        let mut slots = self.admission.slots.lock();
+        slots.controller.leave(self.cost, self.took, now);
+        slots.fairness.leave(self.caller);
+        drop(slots);
         self.admission.slot_freed.notify_one();
     }
 }
@@ -97,7 +131,10 @@ impl Drop for AdmissionSlot {
 impl Admission {
     pub fn new(bounds: Bounds, events: Events) -> Arc<Self> {
         Arc::new(Self {
-            controller: Mutex::new(Controller::new(bounds)),
+            slots: Mutex::new(Slots {
+                controller: Controller::new(bounds),
+                fairness: Fairness::default(),
+            }),
             refusals: Mutex::default(),
             distance_us: AtomicU64::new(0),
             slot_freed: Notify::new(),
@@ -112,25 +149,25 @@ impl Admission {
         let us = distance.as_micros() as u64;
         if self.distance_us.load(Relaxed) != us {
             self.distance_us.store(us, Relaxed);
-            self.controller.lock().set_distance(distance);
+            self.slots.lock().controller.set_distance(distance);
         }
     }
 
     /// How many more commands may begin in a pipeline that has started so many, which may not have their slots yet.
     pub fn spare_slots(&self, started: usize) -> usize {
-        self.controller.lock().spare_slots(started)
+        self.slots.lock().controller.spare_slots(started)
     }
 
     /// Returns when an operation with a value of so many bytes would be admitted.
     pub async fn wait_for_slot(&self, bytes: usize) {
-        while self.controller.lock().room(Cost::of_bytes(bytes)).is_err() {
+        while self.slots.lock().room(bytes).is_err() {
             self.slot_freed.notified().await;
         }
     }
 
     /// Refuses what would not be admitted now. Takes no slot: that is [`enter`](Self::enter).
     pub fn check(&self, bytes: usize) -> Result<(), Overloaded> {
-        let room = self.controller.lock().room(Cost::of_bytes(bytes));
+        let room = self.slots.lock().room(bytes);
         room.or_else(|refusal| self.refuse(refusal))
     }
 
@@ -149,11 +186,18 @@ impl Admission {
     }
 
     fn enter_at(self: &Arc<Self>, cost: Cost) -> Result<AdmissionSlot, Overloaded> {
-        let entered = self.controller.lock().enter(cost);
-        entered.or_else(|refusal| self.refuse(refusal))?;
+        let (caller, mut slots) = (caller(), self.slots.lock());
+        let priority = slots.fairness.priority(caller);
+        if let Err(refusal) = slots.controller.enter(cost.with(priority)) {
+            drop(slots);
+            self.refuse(refusal)?;
+            slots = self.slots.lock();
+        }
+        slots.fairness.enter(caller);
         Ok(AdmissionSlot {
             admission: self.clone(),
             cost,
+            caller,
             took: None,
         })
     }
@@ -165,7 +209,7 @@ impl Admission {
     }
 
     pub fn pressure(&self) -> Pressure {
-        let load = self.controller.lock().load();
+        let load = self.slots.lock().controller.load();
         let refusals = self.refusals.lock();
         Pressure {
             load,
@@ -200,7 +244,7 @@ impl Admission {
     }
 
     fn report(&self, count: u64, full: &str) {
-        let load = self.controller.lock().load();
+        let load = self.slots.lock().controller.load();
         let message = format!(
             "overloaded: {full}; requests refused since the last such message: {count}. Clients can retry them shortly; they stored nothing"
         );
@@ -234,6 +278,45 @@ mod tests {
     use test_base::ids::id;
 
     use super::*;
+
+    #[test]
+    fn overload_refuses_the_heaviest_first() {
+        let bounds = Bounds {
+            requests: 512,
+            bytes: 1 << 20,
+            value_bytes: 1 << 20,
+            timeout: Duration::from_secs(5),
+        };
+        let admission = Admission::new(bounds, Events::new(id("a")));
+        let of = |agent, may_keep_lock, pause_ms| {
+            let client = crate::usage::Client {
+                token: "",
+                address: [10, 0, 0, 1].into(),
+                agent,
+            };
+            let mut caller = Caller::of(client, may_keep_lock);
+            caller.pause = Some(Duration::from_millis(pause_ms));
+            caller
+        };
+        let take_all = |caller| {
+            let slots = std::iter::from_fn(|| admission.enter(0).ok());
+            CALLER.sync_scope(Cell::new(caller), || slots.collect::<Vec<_>>())
+        };
+        let flood = take_all(of("flood", false, 0));
+        assert_eq!(flood.len(), 128);
+        for (caller, expected) in [
+            (of("flood", false, 0), 0),
+            (of("flood", false, 50), 32),
+            (of("flood", true, 0), 43),
+            (of("shop", false, 0), 43),
+        ] {
+            let taken = take_all(caller).len();
+            assert!(
+                taken >= expected && taken <= expected * 3 / 2,
+                "{caller:?}: {taken}"
+            );
+        }
+    }
 
     #[test]
     fn refusals_are_counted_and_reported_once() {

@@ -347,6 +347,11 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     );
     node.spawn_worker("path_probes", prober::run(node.clone(), running.clone()));
     node.spawn_worker("formation", formed::wait(node.clone(), running.clone()));
+    node.spawn_worker(
+        "limits",
+        crate::usage::limits::exchange::run(node.clone(), running.clone()),
+    );
+    node.spawn_worker("past_load", crate::usage::past::run(node.clone()));
     node.spawn_worker("reachability", reached::wait(node.clone(), running.clone()));
     node.spawn_worker(
         "cluster_merge",

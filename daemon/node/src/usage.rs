@@ -3,9 +3,11 @@
 //! Each node keeps a bounded record of the requests that it coordinates. The node that a client asks collects the
 //! reports of all members, and merges them. Names that the client may not read stay on the member that knows them.
 
+pub mod limits;
 mod load;
 pub mod locks;
 pub(crate) mod members;
+pub(crate) mod past;
 mod request_log;
 mod request_sample;
 mod size_sample;
@@ -15,9 +17,13 @@ mod watchers;
 
 use std::{net::IpAddr, sync::Arc};
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use ringmaster_shared::{
-    api::top::{ClientId, LoggedRequest, WatchKind},
+    api::{
+        limits::Limit,
+        top::{ClientId, LoggedRequest, WatchKind},
+    },
     folder::{DELIMITERS, folder_of},
 };
 use serde::{Deserialize, Serialize};
@@ -49,6 +55,8 @@ impl Client<'_> {
 /// The record of one node.
 pub struct Recorder {
     sample: Mutex<RequestSample>,
+    past: Mutex<past::Past>,
+    pub limits: limits::Limits,
     log: Mutex<RequestLog>,
     watchers: watchers::Registry,
     /// One report of each kind is computed at a time, which bounds the CPU time and memory of reports.
@@ -59,6 +67,8 @@ impl Default for Recorder {
     fn default() -> Self {
         Self {
             sample: Mutex::new(RequestSample::new(rand::random())),
+            past: Mutex::default(),
+            limits: limits::Limits::default(),
             log: Mutex::default(),
             watchers: watchers::Registry::default(),
             turns: std::array::from_fn(|_| Arc::new(Semaphore::new(1))),
@@ -109,14 +119,28 @@ enum Disclosure<'a> {
 }
 
 impl Scope {
+    fn is_readable(&self, key: &str) -> bool {
+        let readable = self.readable.as_deref();
+        readable.is_none_or(|prefixes| prefixes.iter().any(|p| key.starts_with(p)))
+    }
+
+    /// The limits in force that name no prefix which the client may not read.
+    pub fn limits(&self, recorder: &Recorder) -> Vec<Limit> {
+        let mut limits = recorder.limits.in_force(Timestamp::now());
+        limits.retain(|limit| {
+            limit
+                .selector
+                .prefix
+                .as_ref()
+                .is_none_or(|p| self.is_readable(p))
+        });
+        limits
+    }
+
     /// `None` stands for an unknown key.
     fn disclosure<'a>(&self, key: Option<&'a str>) -> Disclosure<'a> {
-        let is_readable = |key: &str| {
-            let readable = self.readable.as_deref();
-            readable.is_none_or(|prefixes| prefixes.iter().any(|p| key.starts_with(p)))
-        };
         match key {
-            Some(key) if key.starts_with(&self.prefix) && is_readable(key) => {
+            Some(key) if key.starts_with(&self.prefix) && self.is_readable(key) => {
                 Disclosure::Named(key)
             }
             // with a prefix, the figures alone would let a client guess a name letter by letter

@@ -22,6 +22,7 @@ mod feed;
 mod forwarding;
 mod framing;
 mod keys;
+mod limits;
 mod log;
 mod login;
 mod membership;
@@ -120,6 +121,7 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(status::figures))
         .routes(routes!(usage::top))
         .routes(routes!(usage::sizes))
+        .routes(routes!(limits::list_limits, limits::change_limit))
         .routes(routes!(document))
         .routes(routes!(events::events))
         .routes(routes!(log::log))

@@ -42,6 +42,9 @@ features! {
     PATHS: "post /api/v1/admin/paths", "test its connections";
     BACKGROUND: "post /api/v1/admin/background", "pace its background jobs";
     TOP: "get /api/v1/top", "count requests by key and client";
+    PAST_TOP: "get /api/v1/top ?at", "report the keys and clients of the last hour";
+    LIMITS: "get /api/v1/limits", "limit clients";
+    SET_LIMIT: "post /api/v1/limits", "limit clients";
     SIZES: "get /api/v1/sizes", "report the sizes of prefixes";
     LOCKS: "get /api/v1/locks", "list locks";
     RECORDS: "get /api/v1/records", "read whole partitions";

@@ -38,6 +38,9 @@ pub struct StatusResponse {
     /// Absent unless the commands of a Redis connection have queued, which `redis_overlap` prevents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis_queues: Option<RedisQueues>,
+    /// Absent while no limit of an operator is in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<super::limits::ActiveLimits>,
     /// Unix seconds.
     pub timestamp: i64,
 }

@@ -10,6 +10,8 @@ use crate::{error::ErrorCode, id::NodeId};
 
 /// Rates cover this many whole seconds.
 pub const WINDOW_SECONDS: usize = 10;
+/// A report can be about so many seconds ago.
+pub const PAST_SECONDS: u64 = 3600;
 /// A request that takes longer is slow.
 pub const SLOW_MS: u64 = 100;
 /// The `User-Agent` of the dashboard. What it reads to draw its screens counts as no load.
@@ -29,6 +31,9 @@ pub struct TopQuery {
     pub address: Option<String>,
     pub agent: Option<String>,
     pub limit: Option<usize>,
+    /// The ten seconds around this time of the last hour, instead of the latest.
+    #[serde(default, deserialize_with = "crate::time::optional_timestamp_field")]
+    pub at: Option<Timestamp>,
 }
 
 impl TopQuery {
@@ -63,14 +68,19 @@ pub struct TopResponse {
     pub watches: Vec<Watchers>,
     /// Slow and refused requests, the newest first. They may be older than the rates.
     pub requests: Vec<LoggedRequest>,
+    /// The limits in force, except those for prefixes that the token may not read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<super::limits::Limit>,
 }
 
 /// Why a member has not reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Absence {
-    /// It runs 0.3.0 or earlier.
+    /// Its release lacks this report.
     TooOld,
+    /// It has started since the requested time.
+    Restarted,
     #[serde(other)]
     Unreachable,
 }
@@ -222,6 +232,9 @@ pub struct LoggedRequest {
     /// What a refused command needs, and the Redis port does not support.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks: Option<String>,
+    /// An operator's limit has refused it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limited: bool,
     /// The keys of a batch or a listing; otherwise 1.
     pub keys: u64,
     /// Of the bodies of request and response.

@@ -97,6 +97,7 @@ pub enum AdminCommand {
     Refill,
     Repair,
     SetBackgroundShare,
+    ChangeLimit,
     ExchangeMembers,
     ChangeRing,
     ChangeKeys,

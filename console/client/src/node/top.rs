@@ -3,6 +3,7 @@
 use ringmaster_shared::api::{
     contents::{LocksResponse, SizesResponse},
     feature::Feature,
+    limits::{LimitOrder, LimitsResponse},
     top::{TopQuery, TopResponse},
 };
 
@@ -13,7 +14,9 @@ impl Node<'_> {
     /// The load of the whole cluster.
     pub async fn top(self, query: &TopQuery) -> Result<TopResponse> {
         let limit = query.limit.map(|limit| limit.to_string());
+        let at = query.at.map(|at| at.to_string());
         let parameters = [
+            ("at", at.as_ref()),
             ("prefix", Some(&query.prefix)),
             ("token", query.token.as_ref()),
             ("address", query.address.as_ref()),
@@ -21,7 +24,20 @@ impl Node<'_> {
             ("limit", limit.as_ref()),
         ];
         let response = self.call(get(path("/api/v1/top", &parameters))).await;
-        self.using(Feature::TOP, response).await
+        let feature = at.map_or(Feature::TOP, |_| Feature::PAST_TOP);
+        self.using(feature, response).await
+    }
+
+    /// The limits that are in force.
+    pub async fn limits(self) -> Result<LimitsResponse> {
+        let response = self.call(get("/api/v1/limits")).await;
+        self.using(Feature::LIMITS, response).await
+    }
+
+    /// Sets or removes a limit in the whole cluster.
+    pub async fn change_limit(self, order: &LimitOrder) -> Result<LimitsResponse> {
+        let response = self.post("/api/v1/limits", order).await;
+        self.using(Feature::SET_LIMIT, response).await
     }
 
     /// The sizes of up to `limit` folders below `prefix`. The nodes read a sample of their data for it.

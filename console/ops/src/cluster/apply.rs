@@ -71,6 +71,7 @@ impl Cluster {
             }
             Report::Top(top) => self.top = Some(Stamp::new(at, TOP_INTERVAL_MS).of(*top)),
             Report::Sizes(sizes) => self.sizes = Some(Stamp::new(at, SIZES_INTERVAL_MS).of(*sizes)),
+            Report::Locks(locks) => self.locks = Some(Stamp::new(at, SIZES_INTERVAL_MS).of(locks)),
             Report::Events(events) => self.add_events(events),
             Report::History(history) => self.add_history(&history, at),
             Report::Log(node, answer) => {

@@ -1,10 +1,10 @@
 //! The log lines of a node that this console has read.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use ringmaster_shared::{
     api::log::{LogLine, LogResponse},
-    id::Generation,
+    id::{Generation, NodeId},
 };
 
 use super::Known;
@@ -25,6 +25,27 @@ pub struct NodeLog {
 }
 
 impl NodeLog {
+    /// The latest lines of all, by time. Each begins with its node.
+    pub fn merged(logs: &BTreeMap<NodeId, Self>) -> Self {
+        let mut all: Vec<_> = logs
+            .iter()
+            .flat_map(|(id, log)| log.lines.iter().map(move |line| (id, line)))
+            .collect();
+        all.sort_by_key(|(_, line)| line.timestamp);
+        let latest = all.iter().skip(all.len().saturating_sub(LINES_MAX));
+        let named = |(id, line): &(&NodeId, &LogLine)| LogLine {
+            text: format!("{id}  {}", line.text),
+            ..(*line).clone()
+        };
+        Self {
+            lines: latest.map(named).collect(),
+            problem: logs
+                .iter()
+                .find_map(|(id, log)| Some(format!("{id}: {}", log.problem.as_ref()?))),
+            ..Self::default()
+        }
+    }
+
     /// Adds the new lines of an answer, which may be late or repeat some. The lines of an earlier process stay
     /// above them.
     pub fn add(&mut self, answer: LogResponse, process: Known<Generation>) {

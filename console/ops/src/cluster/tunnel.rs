@@ -7,16 +7,12 @@ use super::{Cluster, NodeRecord};
 impl Cluster {
     /// The live members that do not answer, if no advertised address works from here. That says nothing about them.
     pub fn beyond_tunnel(&self) -> Vec<&NodeId> {
-        let is_forwarded = |node: &NodeRecord| {
-            let own = node.status.as_ref();
-            own.is_some_and(|own| own.value.node.address != node.address)
-        };
         let mut answering = self
             .nodes
             .values()
-            .filter(|node| node.error.is_none() && node.status.is_some())
+            .filter(|node| !node.answers_at.is_empty())
             .peekable();
-        if answering.peek().is_none() || !answering.all(is_forwarded) {
+        if answering.peek().is_none() || !answering.all(|node| node.stand_in().is_some()) {
             return Vec::new();
         }
         let is_beyond = |(id, node): &(&NodeId, &NodeRecord)| {

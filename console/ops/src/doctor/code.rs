@@ -28,7 +28,9 @@ pub enum Code {
     HintsPilingUp,
     InconsistentViews,
     LargeMessagesLost,
+    LimitActive,
     LocalHealth,
+    LockHeldLong,
     MemberDead,
     MemberReturning,
     MemberStopped,
@@ -154,6 +156,8 @@ impl Code {
             | Self::ConsoleTunnelled
             | Self::DiskFilling
             | Self::FewCopies
+            | Self::LimitActive
+            | Self::LockHeldLong
             | Self::NoRoomToRemove
             | Self::NodeWontJoin
             | Self::RedisCommandsQueue

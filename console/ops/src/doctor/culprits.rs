@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::{
     api::{
@@ -23,12 +23,15 @@ use crate::{
     cluster::Report,
     format::{bytes, count, plural, whole},
     key_lines::line,
+    lock,
     top::{cause, client_name, is_costly, missing_note, operation_name, rate, share_of},
 };
 
 /// How often the dashboard asks.
 pub const TOP_INTERVAL_MS: u64 = 5_000;
 pub const SIZES_INTERVAL_MS: u64 = 30_000;
+/// Each costs a quorum read.
+const LOCKS_MAX: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Slow requests count for as long as a node reports its failures.
 const RECENT_MS: u64 = 30_000;
@@ -36,11 +39,12 @@ const SLOW_REQUESTS_MIN: u64 = 3;
 /// Less data does not fill a disk; another program does.
 const FILLS_BYTES_MIN: f64 = 50e6;
 
-/// The reports that may explain some findings.
+/// The reports that may explain some findings, and the locks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Inquiry {
     pub top: bool,
     pub sizes: bool,
+    pub locks: bool,
 }
 
 impl Inquiry {
@@ -49,6 +53,8 @@ impl Inquiry {
         Self {
             top: has(&[Code::Overloaded, Code::NodeSlow, Code::RequestsRefused]),
             sizes: has(&[Code::StorageReadOnly, Code::DiskNearlyFull]),
+            // an unavailable cluster has graver problems
+            locks: !has(&[Code::QuorumLost]),
         }
     }
 
@@ -67,8 +73,14 @@ impl Inquiry {
         let (node, all) = (client.node(endpoint), TopQuery::default());
         let top = optional(self.top, node.top(&all));
         let sizes = optional(self.sizes, node.sizes("", ROWS_DEFAULT));
-        let (top, sizes) = Box::pin(join(top, sizes)).await;
-        let reports = [top.map(Report::Top), sizes.map(Report::Sizes)];
+        let one_node = client.with_endpoints(&[endpoint.to_owned()]);
+        let locks = optional(self.locks, lock::held(&one_node, "", LOCKS_MAX));
+        let (top, sizes, locks) = Box::pin(join3(top, sizes, locks)).await;
+        let reports = [
+            top.map(Report::Top),
+            sizes.map(Report::Sizes),
+            locks.map(|locks| Report::Locks(locks.0)),
+        ];
         reports.into_iter().flatten().collect()
     }
 }
@@ -98,6 +110,7 @@ pub(super) fn of_overload(case: &Case, nodes: &[&NodeId]) -> Vec<String> {
     };
     let refusals = top.requests.iter().filter(|request| {
         request.error == Some(ErrorCode::TooBusy)
+            && !request.limited
             && nodes.contains(&&request.node)
             && case.ms_since(request.at) <= WINDOW_SECONDS as u64 * 1000
     });

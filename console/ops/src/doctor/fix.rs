@@ -95,6 +95,7 @@ pub enum Operation {
     ReadSiblings,
     ShowLoad,
     ShowSizes,
+    ListLocks,
     SaveRing,
     EnableDatabases,
     Repair,
@@ -136,14 +137,16 @@ impl Operation {
             _ => endpoint.clone(),
         };
         words.extend(connection_flags(endpoints.as_deref(), access));
-        if *self == Self::SaveRing {
-            words.push("> ring.json".to_owned());
-        }
+        words.extend(self.output_file().map(|file| format!("> {file}")));
         words.join(" ")
     }
 
+    pub fn output_file(&self) -> Option<&'static str> {
+        (*self == Self::SaveRing).then_some("ring.json")
+    }
+
     /// The verb with its own arguments; the dashboard has none.
-    fn arguments(&self, scheme: &str) -> Option<String> {
+    pub fn arguments(&self, scheme: &str) -> Option<String> {
         let list = |ids: &[NodeId]| ids.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" ");
         Some(match self {
             Self::OpenDashboard(_) => return None,
@@ -151,6 +154,7 @@ impl Operation {
             Self::ReadCanary(_) => "get ringmaster:canary".to_owned(),
             Self::ShowLoad => "top".to_owned(),
             Self::ShowSizes => "du".to_owned(),
+            Self::ListLocks => "list --locks".to_owned(),
             Self::ListSiblings => "list --siblings".to_owned(),
             Self::ReadSiblings => "get KEY --output json".to_owned(),
             Self::SaveRing => "ring --output json".to_owned(),

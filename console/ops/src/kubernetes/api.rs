@@ -1,15 +1,11 @@
 //! The few requests to the Kubernetes API server, with the service account of this pod.
 
-use std::{collections::BTreeMap, env, fs, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, env, fs, time::Duration};
 
 use anyhow::{Context, bail};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 use serde_json::{Value, json};
-use tokio_rustls::rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
 
 use super::{
     set_and_ordinal,
@@ -42,14 +38,7 @@ impl Api {
         } else {
             host
         };
-        let mut roots = RootCertStore::empty();
-        for ca in CertificateDer::pem_slice_iter(read("ca.crt")?.as_bytes()) {
-            roots.add(ca?)?;
-        }
-        let tls = ClientConfig::builder_with_provider(Arc::clone(&ringmaster_pki::provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = super::trust::config(&read("ca.crt")?)?;
         let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT);
         Ok(Self {
             http: http.tls_backend_preconfigured(tls).build()?,

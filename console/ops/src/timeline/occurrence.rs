@@ -153,6 +153,7 @@ impl Kind {
             | A::Refill
             | A::Repair
             | A::SetBackgroundShare
+            | A::ChangeLimit
             | A::ExchangeMembers
             | A::Unknown => Self::Plain,
         }

@@ -33,7 +33,7 @@ impl Report {
     pub async fn take(client: &Client, query: &TopQuery) -> Result<Self, ClientError> {
         let limit = query.limit.unwrap_or(ROWS_DEFAULT);
         let of_client = [&query.token, &query.address, &query.agent];
-        let has_locks = of_client.iter().all(|field| field.is_none());
+        let has_locks = query.at.is_none() && of_client.iter().all(|field| field.is_none());
         // the limit must not cut off the waiters
         let whole = TopQuery {
             limit: Some(if has_locks { ROWS_MAX } else { limit }),

@@ -7,7 +7,7 @@ use clap::Command;
 #[rustfmt::skip]
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Inspect the cluster", &["status", "members", "ring", "quorum", "jobs", "events", "logs", "wait"]),
-    ("Find problems", &["doctor", "check", "top", "du", "bundle", "open"]),
+    ("Find problems", &["doctor", "check", "top", "limit", "du", "bundle", "open"]),
     ("Read and write keys", &["get", "list", "put", "renew", "del", "watch", "lock"]),
     ("Back up and restore", &["backup", "verify", "restore", "export", "import"]),
     ("Restart and drain nodes", &["restart", "drain", "resume", "standby", "start"]),

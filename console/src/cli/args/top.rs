@@ -3,7 +3,11 @@
 use std::io::IsTerminal;
 
 use clap::{Args, builder::RangedU64ValueParser};
-use ringmaster_shared::api::top::{ROWS_DEFAULT, ROWS_MAX, TopQuery};
+use jiff::Timestamp;
+use ringmaster_shared::{
+    api::top::{ROWS_DEFAULT, ROWS_MAX, TopQuery},
+    time,
+};
 
 use super::values::OutputArgs;
 use crate::output::Output;
@@ -28,6 +32,9 @@ pub struct TopArgs {
     /// Only clients with this User-Agent, without its version
     #[arg(long, value_name = "NAME")]
     agent: Option<String>,
+    /// The load of so long ago, such as 10m, or at this time; the nodes keep an hour
+    #[arg(long, value_name = "AGE|TIME", value_parser = moment)]
+    at: Option<Timestamp>,
     /// Rows of each list [default: 10]
     #[arg(long, value_name = "NUMBER", value_parser = rows())]
     limit: Option<usize>,
@@ -46,6 +53,7 @@ impl TopArgs {
             address: self.address.clone(),
             agent: self.agent.clone(),
             limit: Some(self.limit.unwrap_or(TOP_ROWS)),
+            at: self.at,
         }
     }
 
@@ -54,6 +62,7 @@ impl TopArgs {
         let wants_report = self.once
             || self.output.output == Output::Json
             || self.limit.is_some()
+            || self.at.is_some()
             || of_client.iter().any(|field| field.is_some());
         !wants_report && std::io::stdout().is_terminal() && std::io::stdin().is_terminal()
     }
@@ -75,6 +84,16 @@ pub struct DuArgs {
     pub limit: usize,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+fn moment(text: &str) -> Result<Timestamp, String> {
+    let ago = time::duration(text)
+        .ok()
+        .and_then(|age| Timestamp::now().checked_sub(age).ok());
+    let at = ago.or_else(|| time::timestamp(text).ok());
+    at.ok_or_else(|| {
+        "expected an age such as 10m, or a time such as 2027-01-31T03:00:00Z".to_owned()
+    })
 }
 
 fn rows() -> RangedU64ValueParser<usize> {

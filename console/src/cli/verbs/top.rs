@@ -65,7 +65,10 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
             document["locks"] = with_waiters.collect();
         }
     }
-    let text = lines(&top, &held, &args.prefix, Timestamp::now());
+    let mut text = lines(&top, &held, &args.prefix, Timestamp::now());
+    if let Some(at) = args.query().at {
+        text[0] = format!("{WINDOW_SECONDS} s around {at:.0}: {}", totals(&top));
+    }
     args.output.output.print(&document, text)?;
     Ok(exit::OK)
 }
@@ -79,11 +82,18 @@ pub(super) fn folder_name(folder: &str, requested: &str) -> String {
     }
 }
 
-fn lines(top: &TopResponse, locks: &[(Held, u64)], prefix: &str, now: Timestamp) -> Vec<String> {
+fn totals(top: &TopResponse) -> String {
     let [requests, _, _, refused, traffic, _] = figures(top, top.total);
-    let mut lines = vec![format!(
-        "last {WINDOW_SECONDS} s: {requests} requests/s, {refused} refused/s, {traffic}"
-    )];
+    format!("{requests} requests/s, {refused} refused/s, {traffic}")
+}
+
+fn lines(top: &TopResponse, locks: &[(Held, u64)], prefix: &str, now: Timestamp) -> Vec<String> {
+    let mut lines = vec![format!("last {WINDOW_SECONDS} s: {}", totals(top))];
+    lines.extend(
+        top.limits
+            .iter()
+            .map(|limit| ringmaster_ops::limits::sentence(limit, now)),
+    );
     let tables = [
         prefixes(top, prefix),
         keys(top),

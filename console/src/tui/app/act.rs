@@ -3,7 +3,7 @@
 use ringmaster_ops::progress::{Job, ProcedureCommand};
 use ringmaster_shared::id::NodeId;
 
-use super::{App, merging, orders};
+use super::{App, menu, merging, orders};
 use crate::{
     config::clusters,
     tui::{
@@ -13,9 +13,9 @@ use crate::{
         message::Effect,
         screen::{
             Screen,
-            data::{edit, guard, operation, undo},
+            data::{edit, guard, operation, siblings, undo},
             procedures::{restart, ring_change, takeover},
-            top::release,
+            top::{limit, release},
         },
     },
 };
@@ -37,14 +37,20 @@ pub(super) fn act(app: &mut App, on: ScreenId, action: Action) {
         Action::RetryNow => command = Some(Command::RetryNow),
         Action::Quit => command = Some(Command::Quit),
         Action::Back => back(ctx, screen),
-        Action::Palette => ctx.ask(PromptKind::Command, ""),
+        Action::Palette => {
+            ctx.ask(PromptKind::Command, "");
+            menu::update(app);
+        }
         Action::Freeze => ctx.toggle_freeze(),
         // A suspended process could not renew the leases of a restart.
         Action::Suspend => match ctx.check_idle() {
             Ok(()) => ctx.effects.push(Effect::Suspend),
             Err(why) => ctx.notify(Tone::Warning, why),
         },
-        Action::Yank => yank(ctx, screen),
+        Action::Yank => {
+            let text = screen.selection(ctx);
+            copy(ctx, text);
+        }
         Action::InTime(steps) if screen.shows_moment() => ctx.move_in_time(steps),
         Action::HalfPage(by) => command = screen.act(ctx, Action::Step(by * (page / 2).max(1))),
         Action::Page(by) => command = screen.act(ctx, Action::Step(by * page)),
@@ -119,6 +125,21 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             }
             ctx.effects.push(Effect::Switch(name));
         }
+        Command::Clients | Command::Locks => {
+            ctx.open(ScreenId::Top);
+            screens.top.show_panel(command == Command::Locks);
+        }
+        Command::Unlimit(number) => limit::ask_to_remove(&screens.top, ctx, number)?,
+        Command::Siblings => siblings::search(ctx)?,
+        Command::Subcommand(subcommand) => {
+            // the dashboard stands still meanwhile, and could not renew the leases of a restart
+            ctx.check_idle()?;
+            ctx.link.target()?;
+            if subcommand.applies_after.is_some() {
+                ctx.may_operate()?;
+            }
+            ctx.effects.push(Effect::Subcommand(subcommand));
+        }
         Command::RetryNow => {
             for screen in ScreenId::ALL {
                 screens.get_mut(screen).reload();
@@ -140,6 +161,11 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
         ConfirmAction::Write(op) => guard::confirmed(&mut app.screens.data, ctx, op)?,
         ConfirmAction::Undo(op) => undo::confirmed(&mut app.screens.data, ctx, op)?,
         ConfirmAction::Release(op) => release::confirmed(&mut app.screens.top, ctx, op)?,
+        ConfirmAction::Limit(order) => {
+            ctx.may_operate()?;
+            let endpoint = ctx.link.target()?;
+            ctx.effects.push(Effect::Limit { endpoint, order });
+        }
         ConfirmAction::DeleteFolder(folder) => app.screens.data.deletion.confirmed(ctx, folder)?,
         ConfirmAction::Order { order, targets } => {
             ctx.may_operate()?;
@@ -204,8 +230,8 @@ fn quit(ctx: &mut Context) {
     ctx.effects.push(Effect::Quit);
 }
 
-fn yank(ctx: &mut Context, screen: &dyn Screen) {
-    match screen.selection(ctx) {
+pub(super) fn copy(ctx: &mut Context, text: Option<String>) {
+    match text {
         Some(text) if text.len() <= YANK_MAX_BYTES => {
             // Terminals do not report whether they accept the text.
             ctx.notify(Tone::Info, "sent to the terminal's clipboard");

@@ -5,13 +5,16 @@ use ringmaster_ops::format::is_unsafe_for_terminal;
 use ringmaster_shared::{id::NodeId, member::MemberStatus};
 use tui_input::{Input, InputRequest};
 
-use super::{App, act};
+use super::{App, act, menu};
 use crate::tui::{
     action::{Action, ScreenId},
     chord::Chord,
     command,
-    context::{LINE_MAX, Prompt, PromptKind, Tone, rows},
-    screen::data::{caret, edit, text::Form, ttl},
+    context::{Choice, LINE_MAX, Prompt, PromptKind, Tone, rows},
+    screen::{
+        data::{caret, edit, text::Form, ttl},
+        top::limit,
+    },
 };
 
 /// Typed commands kept in the history.
@@ -34,6 +37,7 @@ pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
     }
     match key.code {
         _ if is_cancel(key) => cancel(app),
+        _ if menu_key(app, key) => {}
         KeyCode::Enter => enter(app),
         KeyCode::Tab => complete(app),
         KeyCode::Up => recall(app, true),
@@ -45,6 +49,40 @@ pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
             changed(app);
         }
     }
+}
+
+/// False for the keys that the menu leaves to the prompt. The arrows recall commands once they have left the menu.
+fn menu_key(app: &mut App, key: &KeyEvent) -> bool {
+    let Some(prompt) = app.ctx.prompt.as_mut().filter(|p| !p.menu.is_empty()) else {
+        return false;
+    };
+    let entry = prompt.selected.and_then(|at| prompt.menu.get(at)).cloned();
+    match (key.code, entry) {
+        (KeyCode::Down, _) if prompt.recalled.is_none() => {
+            let next = prompt.selected.map_or(0, |at| at + 1);
+            prompt.selected = Some(next.min(prompt.menu.len() - 1));
+        }
+        (KeyCode::Up, Some(_)) => {
+            prompt.selected = prompt.selected.and_then(|at| at.checked_sub(1))
+        }
+        (_, Some(entry)) if Chord::Ctrl('y').matches(key, None) => {
+            act::copy(&mut app.ctx, entry.shell)
+        }
+        (KeyCode::Enter, Some(entry)) => match (entry.why_not, entry.choice) {
+            (Some(why), _) => prompt.error = Some(why),
+            (None, Choice::Type(start)) => app.ctx.ask(PromptKind::Command, &start),
+            (None, Choice::Run(line)) => {
+                app.ctx.ask(PromptKind::Command, &line);
+                enter(app);
+            }
+            (None, Choice::Press(action)) => {
+                app.ctx.prompt = None;
+                act::act(app, app.ctx.screen, action);
+            }
+        },
+        _ => return false,
+    }
+    true
 }
 
 /// The keys that move through the results while a filter is typed.
@@ -79,7 +117,7 @@ fn cancel(app: &mut App) {
         return;
     };
     match prompt.kind {
-        PromptKind::Command | PromptKind::Ttl | PromptKind::NewKey => {}
+        PromptKind::Command | PromptKind::Ttl | PromptKind::NewKey | PromptKind::Limit => {}
         PromptKind::Value => app.screens.data.edit = None,
         PromptKind::Filter => set_filter(app, ""),
         PromptKind::Locate => forget_key(app),
@@ -121,6 +159,7 @@ fn enter(app: &mut App) {
         PromptKind::NewKey => {
             command::key(line.trim()).and_then(|key| act::run(app, command::Command::Edit(key)))
         }
+        PromptKind::Limit => limit::ask_to_confirm(&app.screens.top, &mut app.ctx, &line),
         PromptKind::Ttl => ttl::set(&mut app.screens.data, &mut app.ctx, &line),
         PromptKind::Command => {
             remember(app, &line);
@@ -193,6 +232,7 @@ fn complete(app: &mut App) {
     }
     prompt.error = None;
     prompt.choices = choices;
+    menu::update(app);
 }
 
 /// Updates the completion, and applies filters and searches while the operator types.
@@ -211,7 +251,8 @@ fn changed(app: &mut App) {
         _ => Vec::new(),
     };
     match prompt.kind {
-        PromptKind::Command | PromptKind::Value | PromptKind::Ttl | PromptKind::NewKey => {}
+        PromptKind::Command => menu::update(app),
+        PromptKind::Value | PromptKind::Ttl | PromptKind::NewKey | PromptKind::Limit => {}
         PromptKind::Filter => set_filter(app, &line),
         PromptKind::Locate => {
             if let Err(why) = locate(app, &line) {

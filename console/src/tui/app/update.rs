@@ -16,9 +16,9 @@ use crate::tui::{
     message::{Effect, Msg},
     screen::{
         KEYMAP,
-        data::{deletion, edit, live, operation},
+        data::{deletion, edit, live, operation, siblings},
         procedures::ring_change,
-        top::release,
+        top::{limit, release},
     },
 };
 
@@ -31,7 +31,12 @@ const LINK_LOG_MAX: usize = 100;
 
 /// Handles one message. The caller has set the clocks of the context.
 pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
-    if let Msg::Answer(_) | Msg::ChangeAnswered(_) | Msg::Ordered(_) = msg {
+    if let Msg::Answer(_)
+    | Msg::ChangeAnswered(_)
+    | Msg::Ordered(_)
+    | Msg::Limited(_)
+    | Msg::Siblings(_) = msg
+    {
         app.unanswered = app.unanswered.saturating_sub(1);
     }
     let is_second = matches!(msg, Msg::Second);
@@ -45,7 +50,11 @@ pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
     let is_awaited = |e: &&Effect| {
         matches!(
             e,
-            Effect::Data { .. } | Effect::Change { .. } | Effect::Order(..)
+            Effect::Data { .. }
+                | Effect::Change { .. }
+                | Effect::Order(..)
+                | Effect::Limit { .. }
+                | Effect::Siblings { .. }
         )
     };
     app.unanswered += effects.iter().filter(is_awaited).count();
@@ -79,6 +88,8 @@ fn handle(app: &mut App, msg: Msg) {
             operation::answered(data, ctx, *answer);
         }
         Msg::Top(id, answer) => app.screens.top.reports.answered(ctx, id, *answer),
+        Msg::Limited(result) => limit::answered(&mut app.screens.top, ctx, result),
+        Msg::Siblings(keys) => siblings::found(data, ctx, keys),
         Msg::Edited(result) => edit::edited(data, ctx, result),
         Msg::Replicas(id, replicas) => operation::compared(data, id, *replicas),
         Msg::Keys(id, page) => data.browser.answered(ctx, id, page),

@@ -1,10 +1,13 @@
 //! What lies over a screen: the prompt and a confirmation.
 
 use ringmaster_ops::{merge::Plan, order::NodeOrder, progress::Job, snapshot::Target};
-use ringmaster_shared::{api::ring::Change, id::Epoch};
+use ringmaster_shared::{
+    api::{limits::LimitOrder, ring::Change},
+    id::Epoch,
+};
 use tui_input::Input;
 
-use crate::tui::message::DataOp;
+use crate::tui::{action::Action, message::DataOp};
 
 /// Longest line that can be typed or pasted, characters.
 pub const LINE_MAX: usize = 8 * 1024;
@@ -25,6 +28,28 @@ pub enum PromptKind {
     Ttl,
     /// The name of a key to create.
     NewKey,
+    /// The rate and the time of a limit.
+    Limit,
+}
+
+/// A row of the menu above the `:` prompt.
+#[derive(Debug, Clone)]
+pub struct MenuEntry {
+    /// That does the same on this screen; empty without one.
+    pub key: &'static str,
+    pub title: String,
+    pub choice: Choice,
+    pub shell: Option<String>,
+    pub why_not: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Choice {
+    /// A whole command.
+    Run(String),
+    /// The start of one.
+    Type(String),
+    Press(Action),
 }
 
 /// The input line at the bottom.
@@ -38,6 +63,9 @@ pub struct Prompt {
     pub typed: Option<String>,
     /// The index of the command that was recalled from the history.
     pub recalled: Option<usize>,
+    pub menu: Vec<MenuEntry>,
+    /// The entry that Enter runs instead of the line.
+    pub selected: Option<usize>,
     /// Why the input is invalid.
     pub error: Option<String>,
 }
@@ -83,6 +111,7 @@ pub enum ConfirmAction {
     /// The delete of a lock on the top screen.
     Release(DataOp),
     DeleteFolder(String),
+    Limit(LimitOrder),
     /// Applies the displayed plan.
     Change {
         change: Change,

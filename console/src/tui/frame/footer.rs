@@ -26,7 +26,7 @@ const KEYS: Footer = &[
     COMMAND,
     (Action::Quit, "Q", "quit"),
 ];
-const KEYS_WIDTH: usize = "? help  : command  Q quit".len();
+const KEYS_WIDTH: usize = "? help  : actions  Q quit".len();
 /// The details of the connection leave this much for the finding.
 const PROBLEM_MIN: usize = 20;
 const NAME_MAX: usize = 12;
@@ -181,6 +181,19 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
         return widget::draw_right(buf, area, &Line::styled("no problems ", theme.quiet()), 0);
     };
     let (glyph, tone) = steps::mark(view, finding);
+    // the headline has the gravest problem
+    if view.problems().next() == Some(finding)
+        && !view.standing.is_restart
+        && !view.standing.level.is_outdated()
+    {
+        let count = format::plural(view.problems().count(), "problem");
+        return widget::draw_right(
+            buf,
+            area,
+            &Line::styled(format!("{glyph} {count} "), theme.strong(tone)),
+            0,
+        );
+    }
     let why = Line::from(vec![
         Span::styled(format!("  {}", ScreenId::Doctor.key()), theme.key()),
         Span::styled(" why ", theme.quiet()),

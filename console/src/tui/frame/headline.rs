@@ -86,8 +86,20 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     }
 }
 
-/// `48,210 keys on 5 nodes`, and `48,210 keys`.
+/// `48,210 keys on 5 nodes`, and `48,210 keys`; or that limits are in force.
 fn keys(view: &View) -> (String, String) {
+    if let Some(limits) = view
+        .cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.value.limits)
+    {
+        let count = format::plural(limits.count, "limit");
+        return (
+            format!("{count} in force; press {} ", ScreenId::Top.key()),
+            format!("{count} "),
+        );
+    }
     let count = view
         .cluster
         .key_count()

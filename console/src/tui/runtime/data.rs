@@ -5,8 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringmaster_client::{Client, Outcome};
+use ringmaster_client::{Client, ErrorCode, Outcome};
 use ringmaster_ops::{link::ClusterIds, watch::batches};
+use ringmaster_shared::api::data::Consistency;
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinSet},
@@ -24,6 +25,9 @@ const COMPARE_WAIT: Duration = Duration::from_millis(150);
 /// Comparisons of replicas that differ after an operation.
 const COMPARISONS_MAX: usize = 10;
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
+
+/// Keys with siblings that one search finds.
+const SIBLINGS_MAX: usize = 1000;
 
 /// A task that the next one of its kind aborts.
 #[derive(Default)]
@@ -132,6 +136,13 @@ pub async fn run(
     operate(client, endpoint, request, sender, Msg::Answer).await;
 }
 
+pub async fn siblings(client: Client, sender: mpsc::Sender<Msg>) {
+    let keys = ringmaster_ops::siblings::first(&client, SIBLINGS_MAX).await;
+    let _ = sender
+        .send(Msg::Siblings(keys.map_err(|why| format!("{why:#}"))))
+        .await;
+}
+
 pub async fn check_cluster(
     client: &Client,
     endpoint: &str,
@@ -141,6 +152,7 @@ pub async fn check_cluster(
     let status = status.map_err(|error| error.why().to_owned());
     let checked = status.and_then(|status| ids.check(&status.cluster.cluster_id));
     checked.map_err(|message| DataFailure {
+        one_copy: None,
         status: None,
         code: None,
         message,
@@ -163,6 +175,15 @@ async fn operate(
     let took_ms = asked.elapsed().as_millis() as u64;
     let DataRequest { id, op } = request;
     let key = op.key().to_owned();
+    let mut result = result.map_err(DataFailure::from);
+    if let Err(failure) = &mut result
+        && failure.code == Some(ErrorCode::QuorumNotMet)
+        && !op.is_write()
+    {
+        let one = client.with_consistency(Consistency::One);
+        let read = one.node(&endpoint).content(&key).await;
+        failure.one_copy = read.ok().map(|(content, ..)| content);
+    }
     let compare = async || client.node(&endpoint).replicas(&key).await.ok();
     let mut first = pin!(compare());
     let in_time = timeout(COMPARE_WAIT, &mut first).await.ok();
@@ -174,7 +195,7 @@ async fn operate(
         op,
         endpoint: endpoint.clone(),
         took_ms,
-        result: result.map_err(Into::into),
+        result,
         replicas,
     };
     let _ = sender.send(message(Box::new(answer))).await;

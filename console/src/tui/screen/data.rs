@@ -13,6 +13,7 @@ mod listing;
 pub mod live;
 pub mod operation;
 mod search;
+pub mod siblings;
 mod sizes;
 mod sort;
 #[cfg(test)]
@@ -56,6 +57,8 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Char('J')], Action::ScrollValue(1), ("J", "scroll the value down")),
     on(&[Char('K')], Action::ScrollValue(-1), ("K", "scroll the value up")),
     on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
+    on(&[Char('w')], Action::KeepSibling, ("w", "keep the displayed sibling; asks first")),
+    on(&[Char('n')], Action::NextKeyWithSiblings, ("n", "next key with siblings")),
     on(&[Char('o')], Action::GetKey, ("o", "read another key")),
     on(&[Char('p')], Action::PutKey, ("p", "create a key")),
     on(&[Char('H')], Action::ToggleLog, ("H", "history of reads and writes")),
@@ -88,6 +91,8 @@ pub struct Data {
     pub answer: Option<Answered>,
     /// The displayed one of several siblings.
     pub sibling: usize,
+    /// The keys that the last search for siblings has found, the next one first.
+    with_siblings: VecDeque<String>,
     /// The last write of some keys, where it failed. `e` opens its value again.
     pub failed: VecDeque<FailedWrite>,
     /// The last known version of each key that a write may replace.
@@ -194,6 +199,8 @@ impl Screen for Data {
             Action::EditFile => result = edit::edit(self, ctx, EditIn::Editor),
             Action::EditTtl if !key.is_empty() => result = edit::edit(self, ctx, EditIn::TtlPrompt),
             Action::NextSibling => operation::next_sibling(self, ctx),
+            Action::KeepSibling => result = siblings::keep(self, ctx),
+            Action::NextKeyWithSiblings => result = siblings::open_next(self, ctx),
             Action::ToggleLog => self.shows_log = !self.shows_log,
             Action::Open(ScreenId::Ring) if !key.is_empty() && ctx.shown().topology.is_some() => {
                 return Some(Command::Locate(key));

@@ -40,7 +40,7 @@ const INDENT: usize = 4;
 pub const KEYS: Keys = Keys { topic: "Doctor", screens: &[ScreenId::Doctor], bindings: &[
     on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "do what the finding proposes")),
     on(&[Char('t')], Action::Alternative, ("t", "use the alternative")),
-    on(&[Code(KeyCode::Tab)], Action::NextNode, ("Tab", "select the next command, for y")),
+    on(&[Code(KeyCode::Tab)], Action::NextNode, ("Tab", "select the next command, for Enter and y")),
 ]};
 
 impl Screen for Doctor {
@@ -55,7 +55,7 @@ impl Screen for Doctor {
             Action::Step(by) => self.details.get_mut().by(by),
             Action::Edge(by) => self.details.get_mut().edge(by),
             Action::NextNode => self.next_command(finding),
-            Action::Enter => return state::proposal(finding, ctx, 0),
+            Action::Enter => return self.run_selected(finding, ctx),
             Action::Alternative => return state::proposal(finding, ctx, 1),
             _ => {}
         }
@@ -97,11 +97,9 @@ impl Screen for Doctor {
             widget::beside(area, LIST_WIDTH)
         };
         let wanted = cells(items.iter().map(Vec::len).sum::<usize>() + 2);
-        if !is_compact
-            && checks::are_known(view)
-            && wanted.saturating_add(checks::HEIGHT) <= list.height
-        {
-            let [upper, lower] = widget::above(list, list.height - checks::HEIGHT);
+        let height = checks::height(view);
+        if !is_compact && checks::are_known(view) && wanted.saturating_add(height) <= list.height {
+            let [upper, lower] = widget::above(list, list.height - height);
             checks::draw(view, buf, lower);
             list = upper;
         }

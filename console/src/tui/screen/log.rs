@@ -1,4 +1,4 @@
-//! The log of one node, newest at the bottom; it follows new lines until the operator scrolls back.
+//! The log of one node or of all, newest at the bottom; it follows new lines until the operator scrolls back.
 
 use ratatui::{
     buffer::Buffer,
@@ -40,6 +40,7 @@ const NODES: &str = "nodes";
 
 const HINTS: Footer = &[
     (Action::NextNode, "Tab", "next node"),
+    (Action::AllNodes, "a", "all nodes"),
     (Action::Search, "/", "filter"),
     (Action::Sort, "s", "level"),
     BACK,
@@ -50,6 +51,7 @@ pub const KEYS: Keys = Keys { topic: "Log", screens: &[ScreenId::Log], bindings:
     on(&[Char('/')], Action::Search, ("/", "filter")),
     on(&[Char('s')], Action::Sort, ("s", "all lines, warnings, or errors")),
     on(&[Code(KeyCode::Tab), Char('n')], Action::NextNode, ("Tab n", "next node")),
+    on(&[Char('a')], Action::AllNodes, ("a", "merge the logs of all nodes")),
 ]};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,6 +65,7 @@ pub struct Log {
     node: Option<NodeId>,
     /// The node whose log was open after the last message.
     followed: Option<NodeId>,
+    is_merged: bool,
 }
 
 impl Screen for Log {
@@ -70,8 +73,12 @@ impl Screen for Log {
         let node = self.node(ctx);
         match action {
             Action::Step(by) | Action::Edge(by) => {
-                let log = node.and_then(|id| ctx.shown().logs.get(&id));
-                let most = log.map_or(0, |log| log.lines.len().saturating_sub(1));
+                let logs = ctx.shown().logs.iter();
+                let logs = logs.filter(|(id, _)| self.is_merged || Some(*id) == node.as_ref());
+                let most = logs
+                    .map(|(_, log)| log.lines.len())
+                    .sum::<usize>()
+                    .saturating_sub(1);
                 self.back = self.back.saturating_add_signed(-by).min(most);
             }
             Action::Search => ctx.ask(PromptKind::Filter, &self.filter),
@@ -82,6 +89,9 @@ impl Screen for Log {
                     Some(_) => None,
                 };
                 self.back = 0;
+            }
+            Action::AllNodes => {
+                (self.is_merged, self.back, self.followed) = (!self.is_merged, 0, None)
             }
             Action::NextNode => {
                 let rows = all_members(ctx.shown());
@@ -130,7 +140,11 @@ impl Screen for Log {
         let [nodes, area] = widget::beside(area, widget::cells(width));
         draw_nodes(view, buf, nodes, &node);
         let unread = NodeLog::default();
-        let log = view.cluster.logs.get(&node).unwrap_or(&unread);
+        let merged = self.is_merged.then(|| NodeLog::merged(&view.cluster.logs));
+        let log = merged
+            .as_ref()
+            .or(view.cluster.logs.get(&node))
+            .unwrap_or(&unread);
         let shown = filtered(view, self, log);
         // stops at the oldest page
         let room = usize::from(area.height).saturating_sub(2 + usize::from(log.problem.is_some()));
@@ -139,13 +153,20 @@ impl Screen for Log {
             0 => "following".to_owned(),
             _ => format!("{back} newer below"),
         });
-        let inside = Panel::new(format!("Log of {node}"))
-            .figure(figure(self, log, shown.len()))
-            .keys(HINTS)
-            .note(place)
-            .focused(true)
-            .scrolls(LINES)
-            .draw(view, buf, area);
+        let inside = Panel::new(format!(
+            "Log of {}",
+            if self.is_merged {
+                "all nodes"
+            } else {
+                node.as_str()
+            }
+        ))
+        .figure(figure(self, log, shown.len()))
+        .keys(HINTS)
+        .note(place)
+        .focused(true)
+        .scrolls(LINES)
+        .draw(view, buf, area);
         let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
         if let Some(problem) = &log.problem {
             let (glyph, problem) = (view.theme.glyphs.warn, format::printable(problem));
@@ -182,8 +203,10 @@ impl Screen for Log {
         let node = self.node(ctx);
         self.node.clone_from(&node);
         if is_second || node != self.followed {
-            let request = node.clone().and_then(|node| read(ctx, node));
-            ctx.effects.extend(request);
+            let all = all_members(&ctx.cluster).into_iter().map(|row| row.id);
+            let shown = all.filter(|id| self.is_merged || Some(id) == node.as_ref());
+            let requests: Vec<_> = shown.filter_map(|id| read(ctx, id)).collect();
+            ctx.effects.extend(requests);
         }
         self.followed = node;
     }
@@ -200,7 +223,7 @@ impl Screen for Log {
 impl Log {
     fn show(&mut self, ctx: &mut Context, node: Option<NodeId>) {
         ctx.table.selected.clone_from(&node);
-        (self.node, self.back) = (node, 0);
+        (self.node, self.back, self.is_merged) = (node, 0, false);
     }
 
     /// The node whose log is open; at first the one under the cursor, or else the connected one.

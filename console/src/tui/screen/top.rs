@@ -3,6 +3,7 @@
 
 mod cursor;
 mod draw;
+pub mod limit;
 pub mod release;
 mod reports;
 mod rows;
@@ -28,6 +29,7 @@ pub const KEYS: Keys = Keys { topic: "Top", screens: &[ScreenId::Top], bindings:
     on(&[Char('d')], Action::OpenInData, ("d", "open the prefix or key in Data")),
     on(&[Char('s')], Action::Sort, ("s", "sort prefixes by load, size or keys")),
     on(&[Char('b')], Action::LargestKeys, ("b", "largest keys, or hot keys")),
+    on(&[Char('L')], Action::Limit, ("L", "limit or block the client or prefix; asks first")),
     on(&[Char('x')], Action::ReleaseLock, ("x", "release the lock; asks first")),
 ]};
 
@@ -43,6 +45,7 @@ pub struct Top {
     scroll: Scroll,
     /// The ID of the release that awaits its answer.
     releasing: Option<u64>,
+    limiting: Option<limit::Subject>,
 }
 
 /// What lies over the panels.
@@ -80,6 +83,16 @@ impl Top {
 
     fn show(&mut self, details: Details) {
         (self.details, self.scroll) = (Some(details), Scroll::default());
+    }
+
+    /// Selects the locks, or else the clients.
+    pub fn show_panel(&mut self, has_locks: bool) {
+        self.details = None;
+        self.focus(if has_locks {
+            Pane::Locks
+        } else {
+            Pane::Clients
+        });
     }
 
     pub fn narrow_to(&mut self, prefix: String) {
@@ -139,6 +152,10 @@ impl Screen for Top {
             (Action::LargestKeys, _) => {
                 self.shows_largest = !self.shows_largest;
                 self.cursor = Cursor::on(Pane::Keys);
+            }
+            (Action::Limit, _) => {
+                let asked = limit::ask_for_rate(self, ctx);
+                ctx.warn_on(asked);
             }
             (Action::ReleaseLock, _) if self.cursor.pane == Pane::Locks => {
                 let asked = release::ask(self, ctx);
@@ -208,6 +225,10 @@ impl Screen for Top {
 
     fn reload(&mut self) {
         self.reports.reload();
+    }
+
+    fn shows_moment(&self) -> bool {
+        true
     }
 
     /// The sizes are too expensive to read on every visit.

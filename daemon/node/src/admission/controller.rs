@@ -13,12 +13,16 @@
 //! would be refused: large operations are what slows small ones down. What exceeds a limit is refused at
 //! once, because a queue would delay everything.
 //!
+//! An operation with [`Priority`] may exceed the limit by a part of it, and gets the last sixteenth of the maximum.
+//!
 //! Guarantees: each lane admits at least one operation when none is in flight, whatever the limits, and
 //! never more than the maximum. Batches never take the last quarter of the limit from single operations.
 
 use std::{collections::VecDeque, time::Duration};
 
 use ringd_base::large::LARGE_BYTES;
+
+use super::fairness::Priority;
 
 const MIB: usize = 1024 * 1024;
 /// The limits are adjusted after this long, once there are enough samples.
@@ -73,6 +77,7 @@ pub struct Cost {
     lane: Lane,
     units: usize,
     is_batch: bool,
+    priority: Priority,
 }
 
 impl Cost {
@@ -87,6 +92,7 @@ impl Cost {
             lane,
             units,
             is_batch: false,
+            priority: Priority::Ordinary,
         }
     }
 
@@ -97,7 +103,12 @@ impl Cost {
             lane: Lane::Small,
             units: units.max(bytes.div_ceil(LARGE_BYTES)).max(1),
             is_batch: true,
+            priority: Priority::Ordinary,
         }
+    }
+
+    pub fn with(self, priority: Priority) -> Self {
+        Self { priority, ..self }
     }
 
     fn batch_units(self) -> usize {
@@ -161,7 +172,8 @@ impl ControllerState {
         if !cost.is_batch {
             used -= self.in_batches.saturating_sub(self.limit * 3 / 4);
         }
-        used == 0 || used + cost.units <= self.limit
+        let limit = (self.limit + cost.priority.reserve(self.limit)).min(self.maximum);
+        used == 0 || used + cost.units <= limit
     }
 
     fn sample(&mut self, took: Duration) {
@@ -284,15 +296,14 @@ impl Controller {
     /// The small operations that may begin now, and still leave a quarter of the limit free.
     pub fn spare_slots(&self, least_in_use: usize) -> usize {
         let spare = (self.small.limit * 3 / 4).saturating_sub(self.small.in_use.max(least_in_use));
-        spare.min(self.maximum.saturating_sub(self.in_flight))
+        spare.min((self.maximum - self.maximum / 16).saturating_sub(self.in_flight))
     }
 
     /// Whether there is room, without taking it.
     pub fn room(&self, cost: Cost) -> Result<(), AdmissionRefusal> {
-        if self.in_flight >= self.maximum {
-            return Err(AdmissionRefusal::Requests {
-                limit: self.maximum,
-            });
+        let limit = self.maximum - self.maximum / 16 + cost.priority.reserve(self.maximum / 8);
+        if self.in_flight >= limit {
+            return Err(AdmissionRefusal::Requests { limit });
         }
         if self.lane(cost.lane).fits(cost) {
             return Ok(());

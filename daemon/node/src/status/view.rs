@@ -114,6 +114,7 @@ pub struct NodeSnapshot {
     pub background: BackgroundStatus,
     pub redis_refusals: Vec<RedisRefusal>,
     pub redis_queues: Option<RedisQueues>,
+    pub limits: Option<ringmaster_shared::api::limits::ActiveLimits>,
     /// `None` while gossip does not run.
     pub gossip: Option<GossipHealth>,
     /// Why lost data cannot be recovered before an operator decides, if so.
@@ -303,6 +304,7 @@ fn status(
         background: Some(look.background.clone()),
         redis_refusals: look.redis_refusals.clone(),
         redis_queues: look.redis_queues.clone(),
+        limits: look.limits,
         timestamp: look.now.as_second(),
     }
 }

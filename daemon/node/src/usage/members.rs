@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use jiff::Timestamp;
 use ringd_rpc::{
     frames::{Request, Response},
     peers::{Class, PeerError},
@@ -14,7 +15,7 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{Scope, load::ClientFilter, locks, size_sample, top};
+use super::{Scope, limits, load::ClientFilter, locks, size_sample, top};
 use crate::{Node, SharedNode, stage::Running, survey};
 
 /// A member does not begin a report that it could not start within this time.
@@ -29,6 +30,14 @@ pub(super) enum Question {
         clients: ClientFilter,
         rows: usize,
     },
+    /// A question of its own, because earlier releases would ignore a further field.
+    PastTop {
+        scope: Scope,
+        clients: ClientFilter,
+        rows: usize,
+        at: Timestamp,
+    },
+    Limits(Vec<limits::Entry>),
     Sizes {
         scope: Scope,
         partitions: Vec<PartitionId>,
@@ -97,9 +106,19 @@ async fn ask_one(
     }
     let json = serde_json::to_string(&question).or(Err(Absence::Unreachable))?;
     let request = Request::Usage { json };
-    match running.peers.call(id, Class::Bulk, 0, request, time).await {
+    let class = match question {
+        Question::Limits(_) => Class::Control,
+        _ => Class::Bulk,
+    };
+    match running.peers.call(id, class, 0, request, time).await {
         Ok(Response::Usage { json }) => Ok(json),
         Err(PeerError::Unsupported { .. }) => Err(Absence::TooOld),
+        // how 0.4.0 answers a question that it does not know
+        Ok(Response::NotReady { .. })
+            if matches!(question, Question::PastTop { .. } | Question::Limits(_)) =>
+        {
+            Err(Absence::TooOld)
+        }
         _ => Err(Absence::Unreachable),
     }
 }
@@ -120,7 +139,10 @@ pub(crate) async fn respond(node: SharedNode, json: &str) -> Option<Response> {
 async fn report(node: SharedNode, question: Question) -> Option<String> {
     let [top, sizes, locks] = &node.recorder.turns;
     let turns = match question {
-        Question::Top { .. } => top,
+        Question::Limits(ref theirs) => {
+            return serde_json::to_string(&limits::exchange::answer(&node, theirs)).ok();
+        }
+        Question::Top { .. } | Question::PastTop { .. } => top,
         Question::Sizes { .. } => sizes,
         Question::Locks { .. } => locks,
     };
@@ -143,6 +165,13 @@ fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Opti
             clients,
             rows,
         } => serde_json::to_string(&top::of_member(&node.recorder, scope, clients, *rows)),
+        Question::PastTop {
+            scope,
+            clients,
+            rows,
+            at,
+        } => serde_json::to_string(&top::of_past(node, (scope, clients), *rows, *at)),
+        Question::Limits(_) => return None,
         Question::Sizes {
             scope,
             partitions,

@@ -72,6 +72,7 @@ mod tests {
             status: 200,
             error,
             lacks: None,
+            limited: false,
             keys: 1,
             bytes: 0,
             waited_for: Vec::new(),

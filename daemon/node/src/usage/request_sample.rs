@@ -6,7 +6,11 @@
 //! This is threshold sampling: an access is kept with the probability `weight / threshold`, and then stands for the
 //! inverse of that. So sums are unbiased, and rare but heavy requests are all kept. At a threshold of 1 nothing is lost.
 
-use std::{collections::VecDeque, net::IpAddr, sync::Arc};
+use std::{
+    collections::{HashMap, VecDeque},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use ringmaster_shared::api::top::{Load, Operation, WINDOW_SECONDS};
@@ -17,6 +21,9 @@ use super::Client;
 const ENTRIES_MAX: usize = 8192;
 /// The keys and client names of one second.
 const TEXT_BYTES_MAX: usize = 320 * 1024;
+/// The same for a summary.
+const SUMMARY_ENTRIES: usize = 128;
+const SUMMARY_TEXT_BYTES: usize = 8 * 1024;
 /// A second begins with the threshold that would have filled this share of the last one.
 const FILL_GOAL: f32 = 0.85;
 /// A full second raises its threshold by this factor.
@@ -133,6 +140,51 @@ impl Second {
             entries: Vec::new(),
             text: String::new(),
         }
+    }
+
+    /// A much smaller sample of these seconds. Equal accesses are added up first, so a hot key keeps its exact rate.
+    pub fn summary(unix_s: u64, seconds: &[Arc<Self>]) -> Self {
+        let mut sums = HashMap::new();
+        for second in seconds {
+            for (index, entry) in second.entries.iter().enumerate() {
+                let Sampled {
+                    key, client, load, ..
+                } = second.get(index);
+                let kind = (entry.is_listing, entry.is_write, entry.is_refused);
+                let empty = Entry {
+                    requests: 0.0,
+                    keys: 0.0,
+                    bytes: 0.0,
+                    ..*entry
+                };
+                let sum = sums.entry((key, client, kind)).or_insert(empty);
+                sum.requests += load.requests as f32;
+                sum.keys += load.keys() as f32;
+                sum.bytes += load.bytes as f32;
+            }
+        }
+        let mut sums: Vec<_> = sums.into_iter().collect();
+        for (_, sum) in &mut sums {
+            sum.priority = sum.load().weight() as f32 / (1.0 - rand::random::<f32>());
+        }
+        sums.sort_unstable_by(|a, b| b.1.priority.total_cmp(&a.1.priority));
+        let is_thinned = seconds.iter().any(|second| second.is_thinned());
+        let mut summary = Self::new(unix_s, if is_thinned { 1.0_f32.next_up() } else { 1.0 });
+        for ((key, client, _), sum) in sums {
+            if summary.len() == SUMMARY_ENTRIES || summary.text.len() >= SUMMARY_TEXT_BYTES {
+                summary.threshold = sum.priority.max(summary.threshold);
+                break;
+            }
+            summary.push(sum, [key.unwrap_or_default(), client.token, client.agent]);
+        }
+        summary.entries.shrink_to_fit();
+        summary.text.shrink_to_fit();
+        summary
+    }
+
+    #[cfg(test)]
+    pub fn memory_bytes(&self) -> usize {
+        self.entries.capacity() * size_of::<Entry>() + self.text.capacity()
     }
 
     pub fn len(&self) -> usize {
@@ -274,7 +326,6 @@ impl RequestSample {
     #[cfg(test)]
     pub fn memory_bytes(&self) -> usize {
         let seconds = self.past.iter().map(Arc::as_ref).chain([&self.current]);
-        let bytes = |s: &Second| s.entries.capacity() * size_of::<Entry>() + s.text.capacity();
-        seconds.map(bytes).sum()
+        seconds.map(Second::memory_bytes).sum()
     }
 }

@@ -2,10 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
+use jiff::Timestamp;
 use ringd_base::time::unix_ms;
 use ringmaster_shared::api::top::{
-    ClientId, ClientLoad, KeyLoad, Load, LoggedRequest, PrefixLoad, TopResponse, WINDOW_SECONDS,
-    WatchKind, Watchers,
+    Absence, ClientId, ClientLoad, KeyLoad, Load, LoggedRequest, PrefixLoad, TopResponse,
+    WINDOW_SECONDS, WatchKind, Watchers,
 };
 
 pub use super::load::ClientFilter;
@@ -13,7 +14,7 @@ use super::{
     Disclosure, Recorder, Scope, load,
     members::{self, Question},
 };
-use crate::{SharedNode, stage::Running};
+use crate::{Node, SharedNode, stage::Running};
 
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
@@ -22,17 +23,60 @@ pub async fn of_cluster(
     running: &Running,
     (scope, clients): (Scope, ClientFilter),
     rows: usize,
+    at: Option<Timestamp>,
 ) -> TopResponse {
-    let question = Question::Top {
-        scope,
-        clients,
-        // a row near the end of the sum may be further down on each member
-        rows: 2 * rows,
+    let limits = scope.limits(&node.recorder);
+    // a row near the end of the sum may be further down on each member
+    let asked = 2 * rows;
+    let question = match at {
+        Some(at) => Question::PastTop {
+            scope,
+            clients,
+            rows: asked,
+            at,
+        },
+        None => Question::Top {
+            scope,
+            clients,
+            rows: asked,
+        },
     };
     let answers = members::ask_all(node, running, &question, ANSWER_TIME).await;
+    let mut report = merged(answers.reports.into_values(), rows);
+    report.missing.extend(answers.missing);
+    TopResponse { limits, ..report }
+}
+
+pub(super) fn of_past(
+    node: &Node,
+    (scope, clients): (&Scope, &ClientFilter),
+    rows: usize,
+    at: Timestamp,
+) -> TopResponse {
+    let period = node.recorder.past.lock().at(at.as_second().cast_unsigned());
+    if at < node.facts.start_time {
+        let missing = [(node.facts.id.clone(), Absence::Restarted)].into();
+        return TopResponse {
+            missing,
+            ..TopResponse::default()
+        };
+    }
+    let mut report = of_member(&node.recorder, scope, clients, rows);
+    let Some(period) = period else {
+        return report;
+    };
+    let end_s = period.unix_s + 1;
+    let within = end_s.saturating_sub(WINDOW_SECONDS as u64)..end_s;
+    report
+        .requests
+        .retain(|request| within.contains(&request.at.as_second().cast_unsigned()));
+    let mut rates = load::rates(&[period], end_s, (scope, clients), rows);
+    for row in &mut rates.clients {
+        row.history.fill(row.load.requests);
+    }
     TopResponse {
-        missing: answers.missing,
-        ..merged(answers.reports.into_values(), rows)
+        requests: report.requests,
+        ..rates
     }
 }
 
@@ -94,6 +138,7 @@ fn merged(reports: impl IntoIterator<Item = TopResponse>, rows: usize) -> TopRes
     let mut clients: BTreeMap<ClientId, ClientLoad> = BTreeMap::new();
     let mut watches: BTreeMap<(Option<String>, WatchKind, ClientId), u64> = BTreeMap::new();
     for report in reports {
+        sum.missing.extend(report.missing);
         sum.estimated |= report.estimated;
         sum.total += report.total;
         sum.other += report.other;

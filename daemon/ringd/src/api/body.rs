@@ -380,6 +380,12 @@ fn announced(headers: &HeaderMap) -> Option<u64> {
         .ok()
 }
 
+/// Keeps the connection usable if the body is not too long.
+pub async fn refuse_unread(request: axum::extract::Request, refusal: ApiError) -> ApiError {
+    let length = announced(request.headers()).unwrap_or(0);
+    refused(request.into_body(), length, refusal).await
+}
+
 /// After a refusal the connection can be reused only if the body was read to its end.
 async fn refused(body: Body, length: u64, refusal: ApiError) -> ApiError {
     if discard(body, length).await {

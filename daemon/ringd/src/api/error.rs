@@ -40,6 +40,8 @@ struct Inner {
     close: bool,
     /// Admission control refused the request.
     overloaded: bool,
+    /// An operator's limit refused it, which is no failure of the node.
+    limited: bool,
     for_forwarder: bool,
 }
 
@@ -54,6 +56,7 @@ impl ApiError {
             headers: Vec::new(),
             close: false,
             overloaded: false,
+            limited: false,
             for_forwarder: false,
         }))
     }
@@ -93,6 +96,17 @@ impl ApiError {
     pub fn overloaded(mut self) -> Self {
         self.0.overloaded = true;
         self
+    }
+
+    /// Its response is delayed like that of an overload.
+    #[must_use]
+    pub fn limited(mut self) -> Self {
+        self.0.limited = true;
+        self.overloaded()
+    }
+
+    pub fn is_limited(&self) -> bool {
+        self.0.limited
     }
 
     pub fn is_overloaded(&self) -> bool {

@@ -25,6 +25,7 @@ use ringmaster_shared::{
 };
 
 use super::{
+    body,
     browser_guard::BrowserGuard,
     client_connection::ARRIVED,
     data::wait,
@@ -104,9 +105,15 @@ pub async fn around<F: Future<Output = Response>>(
     let login = login.map(|login| (login, login.token(&request)));
     let token = login.as_ref().and_then(|(_, token)| token.as_ref());
     let arrival = Arrival::of(&request, route, token);
-    let answer = AssertUnwindSafe(if_allowed(frame, login, route, request, handler))
-        .catch_unwind()
-        .await;
+    let answer = AssertUnwindSafe(if_allowed(
+        frame,
+        login,
+        (route, arrival.as_ref()),
+        request,
+        handler,
+    ))
+    .catch_unwind()
+    .await;
     let response = answer.unwrap_or_else(|_| {
         tracing::error!("a bug: {method} {route} panicked (request {request_id})");
         ApiError::new(
@@ -128,7 +135,7 @@ pub async fn around<F: Future<Output = Response>>(
     let error = response.extensions().get::<ApiError>();
     let overloaded = error.is_some_and(ApiError::is_overloaded);
     // a response that this node only passes on has no `ApiError`: its coordinator has counted it
-    if let Some(error) = error.filter(|error| error.reaches_client())
+    if let Some(error) = error.filter(|error| error.reaches_client() && !error.is_limited())
         && frame
             .forwarder
             .as_ref()
@@ -168,7 +175,7 @@ pub async fn around<F: Future<Output = Response>>(
 async fn if_allowed<F: Future<Output = Response>>(
     frame: &Frame,
     login: Option<(&Login, Option<Arc<Token>>)>,
-    route: &str,
+    (route, arrival): (&str, Option<&Arrival>),
     mut request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> Response {
@@ -180,6 +187,14 @@ async fn if_allowed<F: Future<Output = Response>>(
         Ok(permit) => permit,
         Err(refusal) => return refusal.close().into_response(),
     };
+    if let Some(arrival) = arrival
+        && let Err(refusal) = arrival.admit(&frame.recording.recorder, request.headers())
+    {
+        // rare, so boxed: its state would enlarge the future of every request
+        return Box::pin(body::refuse_unread(request, refusal))
+            .await
+            .into_response();
+    }
     if let Some(permit) = &permit {
         request.extensions_mut().insert(permit.clone());
     }

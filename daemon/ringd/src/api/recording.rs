@@ -20,7 +20,8 @@ use percent_encoding::percent_decode_str;
 use ringd_base::time::unix_ms;
 use ringd_node::{
     access::tokens::Token,
-    usage::{Access, Client, Recorder},
+    admission::{Caller, set_caller},
+    usage::{Access, Client, Recorder, limits::Kind},
 };
 use ringmaster_shared::{
     api::{
@@ -32,7 +33,13 @@ use ringmaster_shared::{
 };
 use serde::Deserialize;
 
-use super::{client_connection::CONNECTED_FROM, data::key, error::ApiError, login::Permit};
+use super::{
+    client_connection::CONNECTED_FROM,
+    data::key,
+    error::{ApiError, ApiResult},
+    limits,
+    login::Permit,
+};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
@@ -88,6 +95,35 @@ pub fn client_of(request: &Parts) -> ClientId {
         agent: agent(request.headers.get(header::USER_AGENT)),
     };
     client.id()
+}
+
+/// Counts a batch against the limits of prefixes, once its keys are known.
+pub fn admit_batch<'k>(
+    recorder: &Recorder,
+    (headers, permit): (&HeaderMap, Option<&Permit>),
+    keys: impl Iterator<Item = &'k String>,
+    may_keep_lock: bool,
+) -> ApiResult<()> {
+    if !recorder.limits.has_any() {
+        return Ok(());
+    }
+    let token = permit.and_then(Permit::token).map(Arc::as_ref);
+    let client = Client {
+        token: token.map_or("", |token| &token.name),
+        address: address(headers),
+        agent: agent(headers.get(header::USER_AGENT)),
+    };
+    let keys: Vec<&str> = keys.map(String::as_str).collect();
+    limits::admit(
+        recorder,
+        token,
+        client,
+        &keys,
+        Kind {
+            may_keep_lock,
+            only_prefixes: true,
+        },
+    )
 }
 
 /// Names the client in the headers of a request that this node forwards.
@@ -173,6 +209,42 @@ impl Arrival {
         })
     }
 
+    fn client(&self) -> Client<'_> {
+        Client {
+            token: self.token.as_ref().map_or("", |token| &token.name),
+            address: self.address,
+            agent: agent(self.agent.as_ref()),
+        }
+    }
+
+    /// Names its caller for admission control, and counts it against the operators' limits.
+    pub fn admit(&self, recorder: &Recorder, headers: &HeaderMap) -> ApiResult<()> {
+        let may_keep_lock = match self.operation {
+            Operation::Renew | Operation::BatchRenew => true,
+            Operation::Delete => headers.contains_key(header::IF_MATCH),
+            _ => false,
+        };
+        let client = self.client();
+        set_caller(Caller::of(client, may_keep_lock));
+        if !recorder.limits.has_any() {
+            return Ok(());
+        }
+        let (key, kind) = (
+            self.key(),
+            Kind {
+                may_keep_lock,
+                only_prefixes: false,
+            },
+        );
+        limits::admit(
+            recorder,
+            self.token.as_deref(),
+            client,
+            key.as_deref().as_slice(),
+            kind,
+        )
+    }
+
     /// The key or prefix in the URI.
     fn key(&self) -> Option<Cow<'_, str>> {
         #[derive(Deserialize)]
@@ -199,11 +271,7 @@ impl Recording {
         if is_passed_on || error.is_some_and(|error| !error.reaches_client()) {
             return;
         }
-        let client = Client {
-            token: request.token.as_ref().map_or("", |token| &token.name),
-            address: request.address,
-            agent: agent(request.agent.as_ref()),
-        };
+        let client = request.client();
         let mut refusal = error.map(ApiError::code).filter(|code| is_refusal(*code));
         // a body that no handler has read may have been announced, and never sent
         let has_read_body =
@@ -249,6 +317,7 @@ impl Recording {
                 status: refusal.map_or(response.status().as_u16(), ErrorCode::http_status),
                 error: refusal,
                 lacks: None,
+                limited: error.is_some_and(ApiError::is_limited),
                 keys,
                 bytes: request.body_bytes.saturating_add(sent),
                 waited_for: delay.replica.into_iter().chain(missing).collect(),

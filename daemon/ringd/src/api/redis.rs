@@ -1,6 +1,7 @@
 //! The I/O of the Redis port. Crate `ringd-redis` decides what each request means; this runs it through the same
 //! admission control, coordinator, tokens and memory limits as a REST request.
 
+mod admission;
 mod backlog;
 mod connection;
 mod credentials;

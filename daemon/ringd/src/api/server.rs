@@ -27,6 +27,7 @@ use axum::{
 };
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
+use ringd_node::admission::CALLER;
 use ringd_node::status::metrics::Metrics;
 use ringd_rpc::{
     accept::PEER_PATH,
@@ -170,6 +171,7 @@ impl Acceptor {
                     };
                     let Some(place) = place else { return };
                     let serving = serve(self.clone(), stream, from, place);
+                    let serving = CALLER.scope(std::cell::Cell::default(), serving);
                     self.connections
                         .spawn(CONNECTED_FROM.scope(from.ip(), serving));
                 }

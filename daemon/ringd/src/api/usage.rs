@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use axum::{Extension, Json, extract::State};
 use futures_util::{StreamExt, stream};
+use jiff::Timestamp;
 use ringd_node::{
     Node, SharedNode,
     access::tokens::Need,
@@ -16,7 +17,7 @@ use ringmaster_shared::{
     api::{
         contents::{LocksResponse, SizesResponse},
         data::{Consistency, ReadResponse},
-        top::{ROWS_DEFAULT, TopQuery, TopResponse},
+        top::{PAST_SECONDS, ROWS_DEFAULT, TopQuery, TopResponse},
     },
     error::ErrorCode,
     key::{KEY_MAX_BYTES, Key},
@@ -90,6 +91,7 @@ fn rows(limit: Option<usize>) -> ApiResult<usize> {
            ("token" = Option<String>, Query, description = "Only clients with the token of this name; empty for those without"),
            ("address" = Option<String>, Query, description = "Only clients at this IP address"),
            ("agent" = Option<String>, Query, description = "Only clients whose User-Agent begins with this product"),
+           ("at" = Option<String>, Query, description = "The ten seconds around this time of the last hour, from a smaller sample"),
            ("limit" = Option<usize>, Query, description = "Rows of each list: 1 to 1000, 50 by default")),
     responses((status = 200, body = TopResponse)))]
 pub async fn top(
@@ -100,9 +102,15 @@ pub async fn top(
 ) -> ApiResult<Json<TopResponse>> {
     let clients = ClientFilter::of(&query)
         .map_err(|_| ApiError::bad_request("query string: address must be an IP address"))?;
+    let oldest = Timestamp::now() - Duration::from_secs(PAST_SECONDS + 10);
+    if query.at.is_some_and(|at| at < oldest) {
+        return Err(ApiError::bad_request(
+            "query string: at: the nodes keep only the last hour",
+        ));
+    }
     let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
     let (running, _slot) = (running(&node)?, slot(&api)?);
-    let report = usage::top::of_cluster(&node, &running, (scope, clients), rows);
+    let report = usage::top::of_cluster(&node, &running, (scope, clients), rows, query.at);
     Ok(Json(report.await))
 }
 

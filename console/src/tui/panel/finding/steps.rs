@@ -4,7 +4,7 @@ use ratatui::text::{Line, Span};
 use ringmaster_ops::{
     doctor::{
         Finding,
-        fix::{Fix, Machine},
+        fix::{Fix, Machine, Operation},
     },
     format,
 };
@@ -35,6 +35,8 @@ pub struct Command {
     /// `10.0.0.3 $ `
     prompt: String,
     pub line: String,
+    /// `None` for a command of another program.
+    pub operation: Option<Operation>,
     /// It is one of the first commands, or the first on a further machine.
     pub is_main: bool,
 }
@@ -91,6 +93,7 @@ impl Steps {
                         Step::Run(Command {
                             prompt,
                             line,
+                            operation: fix.operation().cloned(),
                             is_main,
                         })
                     },

@@ -117,6 +117,25 @@ pub fn parent(folder: &str) -> Option<&str> {
     path(folder).take_while(|p| *p != folder).last()
 }
 
+/// The subfolders that lead to the token's prefixes. They stand for a folder that it may not list.
+fn readable_folders(ctx: &Context, folder: &str) -> ListResponse {
+    let rights = ctx.cluster.limited_rights().into_iter();
+    let prefixes = rights.flat_map(|rights| rights.read.iter().chain(&rights.write));
+    let below: BTreeSet<&str> = prefixes
+        .filter(|prefix| prefix.starts_with(folder))
+        .filter_map(|prefix| folder_of(prefix, folder, &DELIMITERS))
+        .collect();
+    let row = |prefix: &str| Folder {
+        prefix: prefix.to_owned(),
+        count: None,
+        at_least: false,
+    };
+    ListResponse {
+        folders: below.into_iter().map(row).collect(),
+        ..ListResponse::default()
+    }
+}
+
 pub fn count_of(folder: &Folder) -> Option<Count> {
     folder.count.map(|count| (count, folder.at_least))
 }
@@ -532,6 +551,7 @@ impl Browser {
         let Some((_, request)) = self.awaited.take_if(|(awaited, _)| *awaited == id) else {
             return;
         };
+        let readable = readable_folders(ctx, &request.prefix);
         let page = match page {
             Ok(page) => Ok(page),
             Err(KeysFailure::NoFolders { endpoint }) => {
@@ -539,6 +559,9 @@ impl Browser {
                 self.older_node = Some(endpoint);
                 return;
             }
+            Err(KeysFailure::Other {
+                is_denied: true, ..
+            }) if request.kind != Listed::Search && !readable.folders.is_empty() => Ok(readable),
             Err(KeysFailure::Other { why, is_denied }) => Err(Failure {
                 why,
                 is_denied,

@@ -19,14 +19,15 @@ use ringmaster_shared::api::contents;
 use super::{Answered, Data, browser::Count};
 use crate::tui::{
     context::{Context, PromptKind},
-    panel::ring::SMALL,
     view::{FRAME_ROWS, Size, View},
     widget::{self, above, beside},
 };
 pub use answer::Lines;
 
-/// The width that the ring and the names of the replicas need.
+/// The size of the panel of the replicas, with room for five.
 const REPLICAS_WIDTH: u16 = 56;
+const REPLICAS_HEIGHT: u16 = 8;
+const HISTORY_HEIGHT: u16 = 15;
 /// With this much beside the replicas, the history is always shown.
 const HISTORY_WIDTH: u16 = 52;
 /// So long the last value stays while the next one is read. An empty panel between two values would flicker.
@@ -67,7 +68,8 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
     );
 
     let below = match (has_tree, data.shows_log) {
-        (true, _) => SMALL.1 + 2,
+        (true, true) => HISTORY_HEIGHT,
+        (true, false) => REPLICAS_HEIGHT,
         (false, true) => right.height / 3,
         (false, false) => 0,
     };

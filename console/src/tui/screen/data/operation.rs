@@ -338,6 +338,9 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
         }
         Some(Then::Edit(place)) if is_free && data.can_edit() => edit::open_value(data, ctx, place),
         Some(Then::AskUndo) if is_free => undo::ask(data, ctx, &answered),
+        None if answer.op.is_write() && answer.result.is_ok() => {
+            super::siblings::resolved(data, ctx, answer.op.key(), is_free)
+        }
         _ => Ok(()),
     };
     ctx.warn_on(result);

@@ -14,8 +14,6 @@ use crate::tui::{
     widget::{self, Rows, cells, digits},
 };
 
-/// Rows of the panel: one for each check, and its border.
-pub(super) const HEIGHT: u16 = 18;
 /// Columns of one list of checks.
 const WIDTH: u16 = 32;
 /// From this height on, the large figure doubles.
@@ -72,12 +70,19 @@ fn figure(checks: &[(Check, bool)]) -> String {
     format!("{passed} of {} checks pass", checks.len())
 }
 
+/// Rows of the panel: one for each failed check, and its border.
+pub(super) fn height(view: &View) -> u16 {
+    let checks = check::outcomes(view.cluster, &view.findings);
+    cells(checks.iter().filter(|(_, is_ok)| !is_ok).count() + 2)
+}
+
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let checks = check::outcomes(view.cluster, &view.findings);
     let inside = Panel::new("Checks")
         .figure(figure(&checks))
         .draw(view, buf, area);
-    for (check, row) in checks.into_iter().zip(inside.text.rows()) {
+    let failed = checks.into_iter().filter(|(_, is_ok)| !is_ok);
+    for (check, row) in failed.zip(inside.text.rows()) {
         draw_check(view, buf, widget::beside(row, 1)[1], check);
     }
 }

@@ -11,7 +11,7 @@ use crate::tui::{
         finding::steps::{Step, Steps, mark},
         sheet::Sheet,
     },
-    proposal::proposals,
+    proposal::{Proposal, proposals},
     view::View,
     widget,
 };
@@ -27,7 +27,14 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, state: &Doctor, fi
     let steps = Steps::of(finding);
     let selected = state.command_in(&steps);
     let sheet = sheet(view, area, finding, &steps);
-    let labels: Vec<String> = proposals(finding).into_iter().map(|p| p.label).collect();
+    let labels: Vec<String> = match selected.and_then(|n| steps.commands().nth(n)) {
+        Some(command) => command
+            .operation
+            .iter()
+            .map(|op| Proposal::of(op).label)
+            .collect(),
+        None => proposals(finding).into_iter().map(|p| p.label).collect(),
+    };
     let proposed = [(Action::Enter, "Enter"), (Action::Alternative, "t")].into_iter();
     let proposed = proposed
         .zip(&labels)

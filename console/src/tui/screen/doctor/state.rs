@@ -13,7 +13,7 @@ use crate::tui::{
     context::{Context, Tone},
     message::Effect,
     panel::finding::{self, steps::Steps},
-    proposal::proposals,
+    proposal::{Proposal, proposals},
     scroll::Scroll,
     view::View,
 };
@@ -28,8 +28,8 @@ pub struct Doctor {
     pub(super) details: RefCell<Scroll>,
     /// Set until a frame has scrolled to the selected command.
     pub(super) seeks_command: Cell<bool>,
-    /// When the load and the sizes may be requested again, on the console's clock.
-    due_ms: [u64; 2],
+    /// When the load, the sizes and the locks may be requested again, on the console's clock.
+    due_ms: [u64; 3],
 }
 
 impl Doctor {
@@ -39,10 +39,11 @@ impl Doctor {
             return;
         };
         let mut inquiry = Inquiry::of(&View::live(ctx).findings);
-        let [top_due, sizes_due] = &mut self.due_ms;
+        let [top_due, sizes_due, locks_due] = &mut self.due_ms;
         for (is_wanted, due_ms, interval_ms) in [
             (&mut inquiry.top, top_due, TOP_INTERVAL_MS),
             (&mut inquiry.sizes, sizes_due, SIZES_INTERVAL_MS),
+            (&mut inquiry.locks, locks_due, SIZES_INTERVAL_MS),
         ] {
             *is_wanted &= ctx.now_ms >= *due_ms;
             if *is_wanted {
@@ -98,6 +99,21 @@ impl Doctor {
         self.seeks_command.set(true);
     }
 
+    /// The selected command, or else the first proposal.
+    pub(super) fn run_selected(&self, finding: &Finding, ctx: &mut Context) -> Option<Command> {
+        let steps = Steps::of(finding);
+        let Some(selected) = self
+            .command_in(&steps)
+            .and_then(|n| steps.commands().nth(n))
+        else {
+            return proposal(finding, ctx, 0);
+        };
+        if selected.operation.is_none() {
+            ctx.notify(Tone::Info, "this is a command for a shell; y copies it");
+        }
+        Some(Proposal::of(selected.operation.as_ref()?).command)
+    }
+
     /// The selected command, or else the first ones of the finding.
     pub(super) fn to_copy(&self, finding: &Finding) -> Option<String> {
         let is_selected = self.command_in(&Steps::of(finding)).is_some();
@@ -115,7 +131,7 @@ pub(super) fn proposal(finding: &Finding, ctx: &mut Context, which: usize) -> Op
         let text = if finding.commands().is_empty() {
             "nothing to do from here"
         } else {
-            "this has to be run elsewhere; y copies the command"
+            "y copies this command for a shell; Tab selects another, and Enter runs those of ringmaster"
         };
         ctx.notify(Tone::Info, text);
     }

@@ -1,4 +1,4 @@
-//! The layout of all layers: the procedure on top; below it the ring, and beside that a text and a graph.
+//! The layout of all layers: the procedure on top; below it a text and a graph.
 
 mod change;
 mod clients;
@@ -16,15 +16,11 @@ use ratatui::{
     buffer::Buffer,
     layout::{Margin, Rect},
 };
-use ringmaster_shared::id::NodeId;
 
 use super::{Layer, Procedures};
 use crate::tui::{
     action::Action,
-    panel::{
-        Inside, KeyHint, Panel, keys,
-        ring::{self, Selection},
-    },
+    panel::{Inside, KeyHint},
     view::{Size, View},
     widget::{above, beside},
 };
@@ -33,14 +29,15 @@ const ANSWERS: KeyHint = (Action::ToggleLog, "l", "answers of each node");
 const CANCEL: KeyHint = (Action::Cancel, "c", "cancel");
 const CLOSE: KeyHint = (Action::Back, "Esc", "close");
 
-/// The least rows below the top panel: for the ring, and on a small screen for a text.
-const RING_ROWS: u16 = 14;
+/// The least rows below the top panel, and on a small screen.
+const LOWER_ROWS: u16 = 14;
 const TEXT_ROWS: u16 = 7;
 /// The least rows of the top panel, and of a graph's.
 const TOP_MIN: u16 = 7;
 const GRAPH_MIN: u16 = 5;
 /// Columns of the menu beside a result on a small screen.
 const MENU_NARROW: u16 = 30;
+const MENU_WIDE: u16 = 48;
 
 pub fn draw(view: &View, state: &Procedures, buf: &mut Buffer, area: Rect) {
     let size = Size::of(area);
@@ -80,7 +77,7 @@ impl Page<'_> {
         let lower = if self.is_compact() {
             TEXT_ROWS
         } else {
-            RING_ROWS
+            LOWER_ROWS
         };
         self.area.height.saturating_sub(lower).max(TOP_MIN)
     }
@@ -104,43 +101,16 @@ impl Page<'_> {
             .saturating_sub(if self.is_compact() { 4 } else { 6 })
     }
 
-    fn left_width(self, lower: Rect) -> u16 {
-        ring::width_for(lower.height).min(self.area.width / 20 * 9)
+    fn left_width(self) -> u16 {
+        MENU_WIDE.min(self.area.width / 20 * 9)
     }
 
-    /// Draws the ring at the left of `lower`, unless the screen is small; returns the area beside it.
-    fn ring(self, buf: &mut Buffer, lower: Rect, node: Option<&NodeId>) -> Rect {
-        if self.is_compact() {
-            return lower;
-        }
-        let view = self.view;
-        let [left, right] = beside(lower, self.left_width(lower));
-        if ring::fits(view, left) {
-            let topology = view.cluster.topology.as_ref();
-            let epoch = topology.map(|t| format!("epoch {}", t.epoch));
-            let panel = Panel::new("Ring").figure(epoch.unwrap_or_default());
-            ring::draw(
-                view,
-                buf,
-                left,
-                panel,
-                Selection {
-                    node,
-                    partition: None,
-                },
-            );
-        } else {
-            keys::draw(view, buf, left, Panel::new("Keys"));
-        }
-        right
-    }
-
-    /// Below a result, the menu takes the place of the ring; returns the area beside it.
+    /// Draws the menu below a result; returns the area beside it.
     fn menu(self, buf: &mut Buffer, lower: Rect) -> Rect {
         let width = if self.is_compact() {
             MENU_NARROW
         } else {
-            self.left_width(lower)
+            self.left_width()
         };
         let [left, right] = beside(lower, width);
         menu::draw_narrow(self, buf, left);

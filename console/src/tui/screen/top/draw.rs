@@ -22,6 +22,7 @@ pub use prefixes::order_of;
 
 const DETAILS_WIDTH: u16 = 76;
 const COPY_ID: KeyHint = (Action::Yank, "y", "copy the request ID");
+const LIMIT: KeyHint = (Action::Limit, "L", "limit");
 const OPEN_IN_DATA: KeyHint = (Action::OpenInData, "d", "open in Data");
 
 pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {

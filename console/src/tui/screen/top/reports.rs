@@ -1,5 +1,6 @@
 //! The three reports of the screen, and when each is requested. One request of each is on its way at a time.
 
+use jiff::Timestamp;
 use ringmaster_ops::link::LinkState;
 use ringmaster_shared::api::{
     contents::SizesResponse,
@@ -7,7 +8,7 @@ use ringmaster_shared::api::{
 };
 
 use crate::tui::{
-    context::Context,
+    context::{Context, moment::time_of},
     message::{
         Effect,
         top::{Answer, Failure, Locks, ROWS, Request},
@@ -34,6 +35,8 @@ pub struct Scope {
 #[derive(Debug, Clone, Default)]
 pub struct Reports {
     scope: Scope,
+    /// The time of `load`, unless that is the present.
+    pub at: Option<Timestamp>,
     pub load: Polled<TopResponse, LOAD_EVERY_MS>,
     pub sizes: Polled<SizesResponse, SIZES_EVERY_MS>,
     pub locks: Polled<Locks, LOCKS_EVERY_MS>,
@@ -139,11 +142,16 @@ impl Reports {
         let Some(endpoint) = ctx.link.target().ok().filter(|_| is_connected) else {
             return;
         };
+        let at = ctx.moment.map(time_of);
+        if std::mem::replace(&mut self.at, at) != at {
+            self.load = Polled::default();
+        }
         let Scope { prefix, client } = &self.scope;
         self.load.poll(ctx, &endpoint, || {
             let query = TopQuery {
                 prefix: prefix.clone(),
                 limit: Some(ROWS),
+                at,
                 ..TopQuery::default()
             };
             Request::Load(client.iter().fold(query, TopQuery::of_client))

@@ -140,6 +140,7 @@ struct Batch<'a> {
     node: &'a Node,
     level: Consistency,
     request_id: &'a str,
+    headers: &'a HeaderMap,
     permit: Option<&'a Permit>,
 }
 
@@ -164,6 +165,7 @@ pub async fn get(
     );
     let wanted: BatchGetRequest = parsed(&headers, &held)?;
     bounded(wanted.keys.len())?;
+    batch.admit(wanted.keys.iter(), false)?;
     let together = batch.read_together(&wanted.keys).await;
     let reads = wanted.keys.into_iter().zip(together);
     let reads = reads.map(|(text, read)| batch.finish_read(text, read));
@@ -264,6 +266,7 @@ pub async fn renew(
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchRenewRequest = parsed(&headers, &held)?;
     bounded(wanted.entries.len())?;
+    batch.admit(wanted.entries.iter().map(|entry| &entry.key), true)?;
     let results = stream::iter(wanted.entries)
         .map(|entry| batch.renew(entry))
         .buffered(SINGLES_AT_ONCE)
@@ -326,12 +329,22 @@ impl<'a> Batch<'a> {
             node: service.node(),
             service,
             level,
+            headers,
             permit,
             request_id: request_id.and_then(|v| v.to_str().ok()).unwrap_or_default(),
         }
     }
 
     /// For each text: its key and what was read, unless the key has to be read alone.
+    fn admit<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k String>,
+        may_keep_lock: bool,
+    ) -> ApiResult<()> {
+        let request = (self.headers, self.permit);
+        crate::api::recording::admit_batch(&self.node.recorder, request, keys, may_keep_lock)
+    }
+
     async fn read_together(&self, texts: &[String]) -> Vec<ApiResult<Read>> {
         let allowed = |text: &String| {
             let key = key::parse(text)?;
@@ -379,6 +392,7 @@ impl<'a> Batch<'a> {
         condition: Condition,
     ) -> ApiResult<Response> {
         bounded(changes.len())?;
+        self.admit(changes.iter().map(|change| &change.key), false)?;
         let request = |change| self.request(change, &condition);
         let requests = changes.iter().map(request).collect();
         let answers = self.write_all(requests).await;

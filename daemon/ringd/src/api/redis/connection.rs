@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     RedisApi, Transport, UNCOUNTED_BYTES,
+    admission::{Pauses, Sender},
     backlog::Backlog,
     credentials::Credentials,
     ended::{self, Ended},
@@ -49,6 +50,7 @@ pub struct Connection<'a> {
     /// For the input, the running command and the open transaction.
     memory: Option<OwnedSemaphorePermit>,
     backlog: Backlog,
+    pauses: Pauses,
 }
 
 /// The connection closes, after this reply if there is one.
@@ -84,6 +86,7 @@ impl<'a> Connection<'a> {
             closing,
             memory: None,
             backlog: Backlog::default(),
+            pauses: Pauses::default(),
         }
     }
 
@@ -105,6 +108,7 @@ impl<'a> Connection<'a> {
     async fn exchange(&mut self) -> Result<(), End> {
         let (words, node) = (self.next_request().await?, self.api.node());
         let (began, in_flight) = (Instant::now(), node.metrics.request_guard());
+        self.pauses.note_command(began);
         self.check_connection()?;
         let missing = node.redis.scripts.missing(&words);
         if !missing.is_empty() && self.credentials.is_logged_in() {
@@ -148,7 +152,11 @@ impl<'a> Connection<'a> {
             work => work,
         };
         let permit = self.credentials.permit.as_ref();
-        let result = execute::run(&work, node, permit, began).await;
+        let admitted = self.sender().admit(node, name, work.keys());
+        let result = match admitted {
+            Ok(()) => execute::run(&work, node, permit, began).await,
+            Err(refusal) => Err(refusal),
+        };
         drop(in_flight);
         let took = began.elapsed();
         self.note_step(took);
@@ -160,6 +168,14 @@ impl<'a> Connection<'a> {
             UNCOUNTED_BYTES,
         );
         self.answer(name, work, ended).await
+    }
+
+    fn sender(&self) -> Sender<'_> {
+        Sender {
+            client: recording::client(&self.credentials, &self.session),
+            permit: self.credentials.permit.as_ref(),
+            pauses: &self.pauses,
+        }
     }
 
     /// Fails if the connection may begin no further command. Also takes over a change of its token.
@@ -252,8 +268,8 @@ impl<'a> Connection<'a> {
             .admission
             .spare_slots(window.running())
             .max(usize::from(is_idle));
-        let (permit, may_refuse) = (self.credentials.permit.as_ref(), Instant::now() >= until);
-        window.start(&self.api.state, permit, width, may_refuse, began);
+        let may_refuse = Instant::now() >= until;
+        window.start(&self.api.state, &self.sender(), width, may_refuse, began);
         Ok(())
     }
 
@@ -282,6 +298,7 @@ impl<'a> Connection<'a> {
         if result.as_ref().is_err_and(ApiError::is_overloaded) {
             sleep(node.admission.refusal_wait()).await;
         }
+        self.pauses.note_reply();
         self.send(result.map_or_else(|error| error_reply(&error), |answer| answer.reply))
             .await
     }

@@ -4,12 +4,17 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use ringd_node::{Node, access::tokens::Need};
+use ringd_node::{
+    Node,
+    access::tokens::Need,
+    admission::{CALLER, caller},
+};
 use ringd_redis::{Following, Job, PIPELINE_BYTES_MAX, PIPELINE_COMMANDS_MAX, Pipeline, next_runs};
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{
     UNCOUNTED_BYTES,
+    admission::Sender,
     ended::Ended,
     execute::{self, Answer, AsUpdate, failed_write},
 };
@@ -119,7 +124,7 @@ impl Window {
     pub fn start(
         &mut self,
         api: &ApiState,
-        permit: Option<&Permit>,
+        sender: &Sender<'_>,
         width: usize,
         may_refuse: bool,
         began: Instant,
@@ -138,20 +143,33 @@ impl Window {
             if self.is_serial && !is_first {
                 break;
             }
-            let mut jobs = Vec::with_capacity(numbers.len());
+            let (mut jobs, mut admitted) = (Vec::with_capacity(numbers.len()), Ok(()));
             for number in &numbers {
                 let (request, state) = &mut self.commands[number - self.answered];
                 *state = State::Running;
-                jobs.push(request.job.clone());
+                if admitted.is_ok() {
+                    admitted = sender.admit(&api.node, request.name, request.job.keys.iter());
+                }
+                // those from the first refused one on run again
+                if admitted.is_ok() {
+                    jobs.push(request.job.clone());
+                }
+            }
+            if let (Err(refusal), true) = (admitted, jobs.is_empty()) {
+                let ended = Ended::new(api, Err(refusal), false, began.elapsed(), UNCOUNTED_BYTES);
+                self.runs
+                    .spawn(async { (numbers, Outcome::Ended(vec![ended])) });
+                continue;
             }
             let running = run(
                 api.clone(),
-                permit.cloned(),
+                sender.permit.cloned(),
                 jobs,
                 is_first,
                 is_first && may_refuse,
                 began,
             );
+            let running = CALLER.scope(caller().into(), running);
             self.runs.spawn(async { (numbers, running.await) });
         }
     }

@@ -13,7 +13,10 @@ use ringmaster_shared::{
 };
 
 use super::{credentials::Credentials, execute::Answer};
-use crate::api::{error::ApiResult, recording::Delay};
+use crate::api::{
+    error::{ApiError, ApiResult},
+    recording::Delay,
+};
 
 /// In the metrics, whose `method` is the command.
 const ROUTE: &str = "redis";
@@ -86,7 +89,9 @@ pub fn record(
     let (status, error) = match result {
         Ok(answer) => (status(&answer.reply), lacks.map(|_| ErrorCode::BadRequest)),
         Err(error) => {
-            node.metrics.rates.record_error(unix_ms(), error.code());
+            if !error.is_limited() {
+                node.metrics.rates.record_error(unix_ms(), error.code());
+            }
             (error.code().http_status(), Some(error.code()))
         }
     };
@@ -113,6 +118,7 @@ pub fn record(
     let request = LoggedRequest {
         status,
         error,
+        limited: result.as_ref().is_err_and(ApiError::is_limited),
         keys: listed.max(keys.len()) as u64,
         bytes,
         waited_for,
@@ -183,6 +189,7 @@ impl<'a> Command<'a> {
             status: 200,
             error: None,
             lacks: None,
+            limited: false,
             keys: 1,
             bytes: 0,
             waited_for: Vec::new(),

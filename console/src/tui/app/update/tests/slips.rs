@@ -38,6 +38,7 @@ const PHRASES: &[&str] = &[
     "pnew", "7\n", "\t30\n", ":get lock\n", ":get db\n", ":get lease\n", ":put db 7\n", ":put lock 7\n", ":put new 7",
     ":del lock\n", ":del notes\n", "1D", "2R", ":standby node-2\n", ":restart rolling\n\n", "5ggx", "5\tGx", "5s",
     "9", "9\n", "9d", "9b", "9xx", "9xjx", "9\t\t\n",
+    "9L", "9L\n", ":limit\nL0\n", "9Loff\n", ":res\n", ":remo\n", ":disc\n", ":\x0e\n", ":\x0e\x0e\x0e\n", "5w", "5n",
 ];
 #[rustfmt::skip]
 const CODES: &[KeyCode] = &[
@@ -144,6 +145,7 @@ impl World {
             self.input(Msg::Key(match letter {
                 '\n' => KeyCode::Enter.into(),
                 '\t' => KeyCode::Tab.into(),
+                '\x0e' => KeyCode::Down.into(),
                 '\x15' => KeyEvent::new(KeyCode::Char('u'), KeyModifiers::CONTROL),
                 letter => KeyCode::Char(letter).into(),
             }));
@@ -232,6 +234,7 @@ impl World {
             | Effect::Follow { endpoint, .. }
             | Effect::Keys { endpoint, .. }
             | Effect::Top { endpoint, .. }
+            | Effect::Limit { endpoint, .. }
             | Effect::Folder(FolderRequest { endpoint, .. })
             | Effect::Change { endpoint, .. } = &effect
             {
@@ -257,6 +260,9 @@ impl World {
                         .choose(&mut self.rng)
                         .map(|s| (*s).to_owned());
                     self.input(Msg::Edited(Ok(saved)));
+                }
+                Effect::Limit { order, .. } => {
+                    self.require_dialog("limit", consent, &[&order.selector.describe(true)]);
                 }
                 Effect::Order(_, targets) => {
                     let names: Vec<&str> = targets.iter().map(|t| t.id.as_str()).collect();
@@ -388,7 +394,7 @@ fn random_input_changes_only_what_the_operator_saves_or_confirms() {
     }
     for kind in [
         "save", "delete", "deadline", "lock", "release", "undo", "order", "restart", "switch",
-        "folder",
+        "folder", "limit",
     ] {
         assert!(checked.contains(kind), "no {kind} among {checked:?}");
     }

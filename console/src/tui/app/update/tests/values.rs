@@ -53,6 +53,7 @@ fn a_read_goes_to_the_current_endpoint_and_late_answers_are_dropped() {
             endpoint: endpoint.clone(),
             took_ms: 3,
             result: Err(DataFailure {
+                one_copy: None,
                 status: Some(404),
                 code: None,
                 message: "key not found".into(),
@@ -110,6 +111,7 @@ fn read(value: serde_json::Value, context: &str) -> DataOutcome {
 
 fn failure(code: ErrorCode) -> DataFailure {
     DataFailure {
+        one_copy: None,
         status: Some(code.http_status()),
         code: Some(code),
         message: "no".into(),
@@ -406,6 +408,7 @@ fn a_write_with_unknown_outcome_is_not_reported_as_failed() {
         let mut app = app();
         typed(&mut app, line);
         let failure = DataFailure {
+            one_copy: None,
             status: None,
             code: None,
             message: "no answer".into(),

@@ -154,7 +154,7 @@ impl Text<'_> {
     /// All siblings, the selected one first.
     fn siblings(&mut self, shown: &Answered, siblings: &[SiblingInfo], first: usize) -> String {
         let count = siblings.len();
-        let text = format!("▲ {count} siblings; writing with e resolves them");
+        let text = format!("▲ {count} siblings; w keeps the first one here, e edits it");
         self.add(self.view.theme.style(Tone::Warn), &text);
         for index in (0..count).map(|i| (first + i) % count) {
             let sibling = &siblings[index];
@@ -173,6 +173,14 @@ impl Text<'_> {
 
     fn failure(&mut self, answer: &DataAnswer, failure: &DataFailure) {
         let theme = &self.view.theme;
+        if let Some(value) = &failure.one_copy {
+            self.add(
+                theme.strong(Tone::Warn),
+                "▲ read from a single copy: it may be stale",
+            );
+            self.value(value);
+            return self.quiet(&failure.message);
+        }
         if failure.code == Some(ErrorCode::KeyNotFound) {
             let asked = &failure.details["read_result"]["nodes_responded"];
             let asked: Vec<NodeId> = serde_json::from_value(asked.clone()).unwrap_or_default();

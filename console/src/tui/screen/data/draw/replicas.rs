@@ -1,4 +1,4 @@
-//! The replicas of the selected key: where they are on the ring, and whether they have the same record.
+//! The replicas of the selected key: whether they have the same record.
 
 use ratatui::{
     buffer::Buffer,
@@ -13,21 +13,15 @@ use ringmaster_shared::{
 
 use crate::tui::{
     action::{Action, ScreenId},
-    panel::{
-        Panel,
-        ring::{self, Selection},
-    },
+    panel::Panel,
     screen::data::{Answered, Data},
     theme::Tone,
     view::View,
-    widget::{self, Rows, cells},
+    widget::{self, Rows},
 };
 
 /// Digits of a fingerprint that are shown.
 const PRINT: usize = 6;
-/// The width of the text beside the ring, and of the ring without names.
-const TEXT_MIN: u16 = 15;
-const RING_MIN: u16 = 25;
 
 pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
@@ -52,42 +46,29 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
         .figure(figure.unwrap_or_default())
         .draw(view, buf, area);
 
-    // by all members, so that the ring stays in its place from key to key
-    let longest = view
-        .ring
-        .members
-        .iter()
-        .map(|member| member.id.as_str().len())
-        .max();
-    let wanted = cells(longest.unwrap_or(0) + PRINT + 3).max(TEXT_MIN);
-    let ring_width = inside
-        .full
-        .width
-        .saturating_sub(wanted)
-        .clamp(RING_MIN, ring::SMALL.0 + 6);
-    let [picture, text] =
-        widget::beside(inside.full, if theme.is_ascii() { 0 } else { ring_width });
-    ring::draw_small(
-        view,
-        buf,
-        picture,
-        Selection {
-            node: None,
-            partition,
-        },
-    );
-
     let Some((answer, replicas)) = answer.zip(replicas) else {
         return;
     };
-    let text = widget::beside(text, 1)[1].intersection(inside.text);
+    let text = inside.text;
     let width = usize::from(text.width);
     let (tone, word) = verdict(replicas);
-    let mut lines = vec![Line::styled(word, theme.strong(tone)), Line::default()];
+    let verb = if answer.op.is_write() {
+        "took"
+    } else {
+        "read in"
+    };
+    let took = Span::styled(
+        format!("  {verb} {} ms", answer.took_ms.max(1)),
+        theme.quiet(),
+    );
+    let mut lines = vec![Line::from(vec![
+        Span::styled(word, theme.strong(tone)),
+        took,
+    ])];
     for replica in &replicas.replicas {
         let name = view.name(&replica.node_id);
         let print = format::printable(replica.fingerprint.as_deref().unwrap_or("–"));
-        lines.push(Line::from(vec![
+        let mut line = Line::from(vec![
             Span::styled(
                 widget::name_end(&name.content, width.saturating_sub(PRINT + 1)),
                 name.style,
@@ -96,22 +77,12 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
                 format!(" {}", format::truncate(&print, PRINT, "")),
                 theme.quiet(),
             ),
-        ]));
-        if let Some((tone, what)) = flaw(view, replicas, replica) {
-            let wrapped = format::wrap(&what, width, 2, 2).into_iter();
-            lines.extend(wrapped.map(|line| Line::styled(line, theme.style(tone))));
-        }
+        ]);
+        let flaw = flaw(view, replicas, replica);
+        line.extend(flaw.map(|(tone, what)| Span::styled(format!("  {what}"), theme.style(tone))));
+        lines.push(widget::fit(line, width));
     }
-    let verb = if answer.op.is_write() {
-        "took"
-    } else {
-        "read in"
-    };
-    let took = format!("{verb} {} ms", answer.took_ms.max(1));
-    lines.extend([Line::default(), Line::styled(took, theme.quiet())]);
-    let mut rows = Rows::new(text);
-    rows.skip(text.height.saturating_sub(cells(lines.len())).min(2));
-    rows.lines(buf, lines);
+    Rows::new(text).lines(buf, lines);
 }
 
 /// For the compact layout: one line if all is well, else one more for each replica that is not.

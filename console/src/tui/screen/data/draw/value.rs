@@ -32,6 +32,8 @@ const TTL: KeyHint = (Action::EditTtl, "t", "time to live");
 const COPY: KeyHint = (Action::Yank, "y", "copy");
 const READ: KeyHint = (Action::Enter, "Enter", "read again");
 const SIBLING: KeyHint = (Action::NextSibling, "v", "next sibling");
+const KEEP: KeyHint = (Action::KeepSibling, "w", "keep it");
+const NEXT_KEY: KeyHint = (Action::NextKeyWithSiblings, "n", "next key");
 
 /// The bar of the time left: its greatest width, and the least at which it is drawn.
 const BAR_MAX: usize = 40;
@@ -70,7 +72,7 @@ pub fn draw(
     let has_siblings = data.read().is_some_and(|read| read.siblings.is_some());
     let keys: &[KeyHint] = match (view.ctx.read_only, has_siblings) {
         (false, false) => &[EDIT, EDITOR, TTL, COPY, READ],
-        (false, true) => &[SIBLING, EDIT, EDITOR, COPY],
+        (false, true) => &[SIBLING, KEEP, NEXT_KEY, EDIT, EDITOR, COPY],
         (true, false) => &[COPY, READ],
         (true, true) => &[SIBLING, COPY, READ],
     };

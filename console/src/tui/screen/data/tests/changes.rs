@@ -210,6 +210,7 @@ fn a_write_with_an_unknown_outcome_is_undone_only_if_the_key_shows_it() {
         let mut msg = console.store.operate(&console.app, endpoint, request);
         if let Msg::Answer(answer) = &mut msg {
             answer.result = Err(DataFailure {
+                one_copy: None,
                 status: None,
                 code: None,
                 message: "timed out".to_owned(),

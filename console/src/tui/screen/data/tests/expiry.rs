@@ -52,6 +52,7 @@ impl Console {
             endpoint: String::new(),
             took_ms: 1,
             result: Err(DataFailure {
+                one_copy: None,
                 status: Some(code.http_status()),
                 code: Some(code),
                 message: String::new(),

@@ -34,7 +34,7 @@ pub fn draw(page: Page, buf: &mut Buffer, run: &Run) {
         panel = text::result_panel(theme, outcome);
         lines = text::wrapped(words, text::width_in(area), theme.plain());
     } else {
-        area = page.ring(buf, lower, None);
+        area = lower;
         panel = Panel::new(format!("{} Waiting", theme.glyphs.warn)).tone(Tone::Warn);
         lines = obstacle(view, run.change(), text::width_in(area));
     }

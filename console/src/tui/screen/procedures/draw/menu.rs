@@ -55,10 +55,9 @@ pub fn draw(page: Page, buf: &mut Buffer) {
         .draw(view, buf, top);
     draw_list(page, buf, inside, (MENU, page.state.selected), rows);
 
-    let area = page.ring(buf, lower, None);
-    let lines = about_lines(page, text::width_in(area));
+    let lines = about_lines(page, text::width_in(lower));
     let panel = Panel::new(page.state.entry().title());
-    let below = text::draw_above(view, buf, area, panel, lines);
+    let below = text::draw_above(view, buf, lower, panel, lines);
     let below = draw_last(page, buf, below);
     graphs::draw(view, buf, below, Chart::Requests, None);
 }
@@ -229,10 +228,8 @@ pub fn draw_choosing(page: Page, buf: &mut Buffer, choosing: &Choosing) {
     let inside = panel.focused(true).scrolls(CHOICES).draw(view, buf, top);
     draw_list(page, buf, inside, (CHOICES, choosing.selected), rows);
 
-    let node = selected.and_then(|change| nodes_of(change).first().copied());
-    let area = page.ring(buf, lower, node);
-    let lines = text::wrapped(verb.about(), text::width_in(area), theme.plain());
-    let below = text::draw_above(view, buf, area, Panel::new("What it does"), lines);
+    let lines = text::wrapped(verb.about(), text::width_in(lower), theme.plain());
+    let below = text::draw_above(view, buf, lower, Panel::new("What it does"), lines);
     nodes::draw(view, buf, below, Panel::new("Nodes"));
 }
 

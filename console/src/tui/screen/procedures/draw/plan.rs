@@ -72,11 +72,10 @@ pub fn draw(page: Page, buf: &mut Buffer, planned: &ShownPlan) {
     } else {
         Rows::new(page.padded(inside)).lines(buf, lines);
     }
-    let area = page.ring(buf, lower, None);
     // an impossible change has no target table to compare
     match plan.filter(|plan| plan.partitions_moved > 0 || plan.obstacles.is_empty()) {
-        Some(plan) => draw_shares(page, buf, area, plan, !words_scroll),
-        None => events::draw(view, buf, area),
+        Some(plan) => draw_shares(page, buf, lower, plan, !words_scroll),
+        None => events::draw(view, buf, lower),
     }
 }
 

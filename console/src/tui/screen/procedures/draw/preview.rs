@@ -92,6 +92,5 @@ fn draw_blocked(page: Page, buf: &mut Buffer, preview: &Preview) {
         .keys(&[(Action::Enter, "Enter", "check again"), MOVE, BACK]);
     let inside = panel.focused(true).scrolls(TEXT).draw(view, buf, top);
     text::draw_scrolled(page, buf, inside, page.padded(inside), lines);
-    let beside = page.ring(buf, lower, None);
-    events::draw(view, buf, beside);
+    events::draw(view, buf, lower);
 }

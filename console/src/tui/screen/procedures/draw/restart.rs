@@ -40,8 +40,7 @@ pub fn draw_own(page: Page, buf: &mut Buffer, progress: &Progress) {
         let panel = text::result_panel(&view.theme, outcome);
         text::draw_above(view, buf, area, panel, lines)
     } else {
-        let area = page.ring(buf, lower, None);
-        now::draw_own(view, buf, area, progress)
+        now::draw_own(view, buf, lower, progress)
     };
     clients::draw(page, buf, below, &Period::of(progress));
 }
@@ -179,8 +178,7 @@ pub fn draw_remote(page: Page, buf: &mut Buffer, running: &ProcedureStatus) {
     ];
     lanes::draw(page, buf, inside, summary, &lanes, "waits");
 
-    let area = page.ring(buf, lower, None);
-    let width = text::width_in(area);
+    let width = text::width_in(lower);
     let about = format!(
         "Another console runs this restart. If that console dies, the restart ends within \
          {LEASE_SECONDS} s and all nodes serve again. Press f to take over and finish it, or c to \
@@ -190,7 +188,7 @@ pub fn draw_remote(page: Page, buf: &mut Buffer, running: &ProcedureStatus) {
     words.resize(words.len().max(1), Line::default());
     words.extend(text::wrapped(&about, width, view.theme.quiet()));
     let panel = now::panel(view, Some(&lanes), &procedure.title);
-    let below = text::draw_above(view, buf, area, panel, words);
+    let below = text::draw_above(view, buf, lower, panel, words);
     let period = Period {
         what: "restart",
         started: running.since,

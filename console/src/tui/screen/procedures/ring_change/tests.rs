@@ -77,6 +77,7 @@ fn planned_now(app: &mut App, effects: &[Effect]) {
 
 fn refusal(code: ErrorCode, message: &str) -> DataFailure {
     DataFailure {
+        one_copy: None,
         status: Some(code.http_status()),
         code: Some(code),
         message: message.to_owned(),

@@ -2,7 +2,7 @@
 
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::format;
-use ringmaster_shared::api::top::{ClientLoad, WINDOW_SECONDS, WatchKind, Watchers};
+use ringmaster_shared::api::top::{ClientId, ClientLoad, WINDOW_SECONDS, WatchKind, Watchers};
 
 use super::{
     figures::{self, counted, is_bulk, marked, rate},
@@ -30,6 +30,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let has_tokens = clients.iter().any(|row| !row.client.token.is_empty());
     let mut section = Section::new(view, top, Pane::Clients, "Clients");
     section.shows_load();
+    section.shows_limits(false);
     if let Some(client) = &top.reports.scope().client {
         section.title = format!("Client {}", format::printable(client.name()));
     }
@@ -39,18 +40,29 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         ("AGENT", "by agent and address")
     };
     section.figure = figure.into();
-    section.keys = vec![if is_narrowed {
-        BACK
-    } else {
-        (Action::Enter, "Enter", "narrow")
-    }];
+    section.keys = vec![
+        if is_narrowed {
+            BACK
+        } else {
+            (Action::Enter, "Enter", "narrow")
+        },
+        super::LIMIT,
+    ];
     // the keys of a bulk client stand in place of its sparkline, so the column stays
     let has_bulk = clients.iter().any(|row| is_bulk(&row.load));
     let list = List {
         columns: vec![
             Column::left(title, 7, 0),
             Column::left("ADDRESS", 9, 0).at_most(24),
-            Column::left("", WINDOW_SECONDS, if has_bulk { 0 } else { 3 }),
+            Column::left(
+                "",
+                WINDOW_SECONDS,
+                if has_bulk || !top.limits().is_empty() {
+                    0
+                } else {
+                    3
+                },
+            ),
             Column::right("REQ/s", 5, 0),
             Column::right("REFUSED", 7, 1),
             Column::right("WATCHES", 7, 2),
@@ -105,7 +117,18 @@ fn client(view: &View, top: &Top, row: &ClientLoad) -> Vec<Cell> {
         .as_ref()
         .is_some_and(|report| report.estimated);
     let figure = |text: String| marked(&text, is_sampled);
-    let history = if is_bulk(load) {
+    let ClientId {
+        token,
+        address,
+        agent,
+    } = &row.client;
+    let is_limited = top.limits().iter().any(|limit| {
+        let matches = |address| limit.selector.matches_client(token, address, agent);
+        limit.selector.prefix.is_none() && address.parse().is_ok_and(matches)
+    });
+    let history = if is_limited {
+        Cell::new("limited", theme.strong(Tone::Warn))
+    } else if is_bulk(load) {
         let keys = match format::whole(load.keys()) {
             keys @ ..10_000 => format::count(keys),
             keys @ ..1_000_000 => format!("{}k", keys / 1_000),

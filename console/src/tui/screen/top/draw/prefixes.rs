@@ -43,16 +43,16 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
     let mut section = Section::new(view, top, Pane::Prefixes, "Prefixes");
     section.shows_load();
     section.also_shows(&reports.sizes, "sizes");
+    section.shows_limits(true);
     if let Some(report) = &reports.load.value {
         let total = marked(&rate(report.total.requests), report.estimated);
-        let window = format!(" requests/s · last {WINDOW_SECONDS} s");
+        let window = format!(
+            " requests/s · {} {WINDOW_SECONDS} s",
+            reports.at.map_or("last", |_| "over")
+        );
         section.figure = vec![Span::styled(total, theme.bold()), window.into()].into();
     }
-    section.keys = vec![
-        (Action::Enter, "Enter", "narrow"),
-        OPEN_IN_DATA,
-        (Action::Sort, "s", "sort"),
-    ];
+    section.keys = vec![(Action::Enter, "Enter", "narrow"), OPEN_IN_DATA];
     section.keys.extend((!top.wider.is_empty()).then_some(BACK));
     section.keys.push((
         Action::NextPanel,
@@ -63,6 +63,11 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
             "next panel"
         },
     ));
+    section.keys.extend([
+        (Action::InTime(-12), "<", "earlier"),
+        super::LIMIT,
+        (Action::Sort, "s", "sort"),
+    ]);
     let rows = top.prefixes();
     let sorted = COLUMNS
         .iter()
@@ -96,7 +101,12 @@ fn cells(view: &View, top: &Top, row: &PrefixRow) -> Vec<Cell> {
     let (theme, reports) = (&view.theme, &top.reports);
     let name = match &row.name {
         Name::Prefix(prefix) if *prefix != reports.scope().prefix => {
-            Cell::new(figures::key(prefix), theme.bold())
+            let is_limited = top
+                .limits()
+                .iter()
+                .any(|limit| limit.selector.prefix.as_ref() == Some(prefix));
+            let mark = if is_limited { " (limited)" } else { "" };
+            Cell::new(format!("{}{mark}", figures::key(prefix)), theme.bold())
         }
         Name::Prefix(_) => "(no folder)".into(),
         _ => Cell::new("other", theme.quiet()),

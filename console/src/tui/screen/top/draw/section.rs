@@ -7,7 +7,7 @@ use ratatui::{
     layout::{Margin, Rect},
     text::{Line, Span},
 };
-use ringmaster_ops::{format, link::LinkState, top::missing_note};
+use ringmaster_ops::{format, limits, link::LinkState, top::missing_note};
 use ringmaster_shared::{api::top::Absence, id::NodeId};
 
 use super::{figures, list::List};
@@ -87,7 +87,17 @@ impl<'a> Section<'a> {
     pub fn shows_load(&mut self) {
         let load = &self.top.reports.load;
         self.name_scope();
-        self.shows(load, "load");
+        if let Some(at) = self.top.reports.at {
+            self.title = format!("{} at {}", self.title, format::clock(at));
+        }
+        self.shows(
+            load,
+            if self.top.reports.at.is_some() {
+                "past load"
+            } else {
+                "load"
+            },
+        );
         if let Some(report) = &load.value {
             self.lacks(&report.missing);
         }
@@ -124,6 +134,14 @@ impl<'a> Section<'a> {
                 _ => text,
             });
         }
+    }
+
+    /// Names the limits with a prefix, or those without one.
+    pub fn shows_limits(&mut self, of_prefixes: bool) {
+        let all = self.top.limits().iter();
+        let own = all.filter(|limit| limit.selector.prefix.is_some() == of_prefixes);
+        self.warnings
+            .extend(own.map(|limit| limits::sentence(limit, self.view.utc)));
     }
 
     pub fn lacks(&mut self, missing: &BTreeMap<NodeId, Absence>) {

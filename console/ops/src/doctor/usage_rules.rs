@@ -1,0 +1,66 @@
+//! What someone may have forgotten: a limit, or a lock. Either may be intended, so they fail no check.
+
+use std::time::Duration;
+
+use super::{case::Case, code::Code, finding::Finding, fix::Operation};
+use crate::{format, key_lines::line};
+
+/// A lock without a TTL is held this long before it is named.
+const LOCK_AGE: Duration = Duration::from_secs(600);
+
+pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    found.extend(limits(case));
+    found.extend(old_locks(case));
+}
+
+fn limits(case: &Case) -> Option<Finding> {
+    let all = case.answering().filter_map(|(_, status)| status.limits);
+    let limits = all.max_by_key(|limits| limits.until)?;
+    let (count, left) = (
+        format::plural(limits.count, "limit"),
+        format::between(case.utc, limits.until),
+    );
+    let finding = Finding::info(Code::LimitActive, format!("{count} in force for another {}", format::age(left)))
+        .explain("An operator has limited a client or a prefix. Requests beyond its rate get 429 or TRYAGAIN.")
+        .advise("Top shows it, and `ringmaster limit remove` ends it early:");
+    Some(finding.step(case.run(Operation::ShowLoad)))
+}
+
+fn old_locks(case: &Case) -> Option<Finding> {
+    let locks = case
+        .cluster
+        .locks
+        .as_ref()
+        .filter(|locks| !locks.is_stale(case.now_ms))?;
+    let mut old: Vec<_> = locks
+        .value
+        .iter()
+        .filter(|lock| {
+            lock.ttl.is_none() && format::between(lock.claim.since, case.utc) >= LOCK_AGE
+        })
+        .collect();
+    old.sort_by_key(|lock| lock.claim.since);
+    let since = old.first()?.claim.since;
+    let count = format::plural_of(
+        old.len(),
+        "lock without a TTL has",
+        "locks without a TTL have",
+    );
+    let finding = Finding::info(
+        Code::LockHeldLong,
+        format!("{count} been held for up to {}", case.age_of(since)),
+    )
+    .explain("Such a lock stays if its holder is killed, and other processes then wait for ever.")
+    .evidence(old.iter().map(|lock| {
+        let claim = &lock.claim;
+        format::printable(&format!(
+            "{}: {} (pid {}), for {}",
+            line(&lock.key),
+            claim.holder,
+            claim.pid,
+            case.age_of(claim.since)
+        ))
+    }))
+    .advise("If that process has ended, release the lock: x on Top, or `ringmaster del`.");
+    Some(finding.step(case.run(Operation::ListLocks)).since(since))
+}

@@ -1,0 +1,38 @@
+//! `ringmaster limit`: slows or blocks a client or a prefix in the whole cluster.
+
+use jiff::Timestamp;
+use ringmaster_client::{Client, admin::Node};
+use ringmaster_ops::limits::{sentence, warnings};
+
+use crate::{
+    cli::{
+        args::LimitVerb,
+        error::{CliError, Result},
+    },
+    exit::{self, Exit},
+    output::report,
+};
+
+pub async fn run(client: &Client, verb: &LimitVerb) -> Result<Exit> {
+    let (LimitVerb::Add { output, .. }
+    | LimitVerb::Remove { output, .. }
+    | LimitVerb::List(output)) = verb;
+    let response = match verb.order() {
+        Some(order) => {
+            let changed = client.write(|node| node.change_limit(&order)).await;
+            changed.map_err(CliError::Order)?
+        }
+        None => client.read(Node::limits).await?,
+    };
+    if response.limits.is_empty() {
+        report!("no limit is in force");
+    } else {
+        warnings(&response).iter().for_each(|why| report!("{why}"));
+    }
+    let lines = response
+        .limits
+        .iter()
+        .map(|limit| sentence(limit, Timestamp::now()));
+    output.output.print(&response, lines)?;
+    Ok(exit::OK)
+}

@@ -1,0 +1,80 @@
+//! Every command of the dashboard. The prompt, its menu, the completion and the help all read this table.
+
+pub struct Spec {
+    pub names: &'static [&'static str],
+    pub usage: &'static str,
+    pub what: &'static str,
+    /// Words that may follow, for completion.
+    pub follow: Follow,
+    pub needs: Needs,
+    /// The subcommand that does the same with the same arguments; empty without one.
+    pub subcommand: &'static str,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Follow {
+    Nothing,
+    Text,
+    Nodes,
+    Restarts,
+    Clusters,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Needs {
+    Nothing,
+    Write,
+    Operate,
+}
+
+const fn spec(
+    names: &'static [&'static str],
+    [usage, what, subcommand]: [&'static str; 3],
+    follow: Follow,
+    needs: Needs,
+) -> Spec {
+    Spec {
+        names,
+        usage,
+        what,
+        follow,
+        needs,
+        subcommand,
+    }
+}
+
+#[rustfmt::skip]
+pub static SPECS: &[Spec] = &[
+    spec(&["get"], [":get KEY", "read a key", "get"], Follow::Text, Needs::Nothing),
+    spec(&["put"], [":put KEY [VALUE]", "write JSON or text; without a value: edit it", "put"], Follow::Text, Needs::Write),
+    spec(&["del", "delete"], [":del KEY", "delete a key; asks first", "del"], Follow::Text, Needs::Write),
+    spec(&["siblings"], [":siblings", "resolve the keys with conflicting values", "list --siblings"], Follow::Nothing, Needs::Nothing),
+    spec(&["locate"], [":locate KEY", "find a key on the ring", ""], Follow::Text, Needs::Nothing),
+    spec(&["node", "status"], [":node ID", "details of a node", ""], Follow::Nodes, Needs::Nothing),
+    spec(&["filter"], [":filter [WORDS]", "filter the table; alone: show all", ""], Follow::Text, Needs::Nothing),
+    spec(&["limit"], [":limit", "slow or block a client that floods the cluster", "limit add"], Follow::Nothing, Needs::Operate),
+    spec(&["unlimit"], [":unlimit NUMBER", "remove a limit that Top shows", ""], Follow::Text, Needs::Operate),
+    spec(&["locks", "unlock"], [":locks", "show or release locks", "list --locks"], Follow::Nothing, Needs::Nothing),
+    spec(&["backup"], [":backup DIR", "back up all keys into a directory", "backup"], Follow::Text, Needs::Nothing),
+    spec(&["bundle"], [":bundle [FILE]", "save a bundle of the incident for a colleague", "bundle"], Follow::Text, Needs::Nothing),
+    spec(&["restart"], [":restart rolling|clean|NODE", "restart all nodes or one; finish|abort: another console's", "restart"], Follow::Restarts, Needs::Operate),
+    spec(&["drain"], [":drain NODE...", "have nodes forward client requests", "drain"], Follow::Nodes, Needs::Operate),
+    spec(&["resume"], [":resume NODE...", "have drained nodes serve clients again", "resume"], Follow::Nodes, Needs::Operate),
+    spec(&["standby"], [":standby NODE...", "stop nodes in standby, where they serve nothing", "standby"], Follow::Nodes, Needs::Operate),
+    spec(&["start"], [":start [NODE...]", "end the standby of nodes; alone: of all", "start"], Follow::Nodes, Needs::Operate),
+    spec(&["repair"], [":repair [NODE...]", "start anti-entropy on nodes; alone: on all", "repair"], Follow::Nodes, Needs::Operate),
+    spec(&["join"], [":join [NODE...]", "plan to add candidates", "join"], Follow::Nodes, Needs::Operate),
+    spec(&["leave"], [":leave [NODE]", "plan to decommission a live node", "leave"], Follow::Nodes, Needs::Operate),
+    spec(&["remove"], [":remove [NODE]", "plan to remove a dead node", "remove"], Follow::Nodes, Needs::Operate),
+    spec(&["replace"], [":replace [DEAD WITH]", "plan to replace a dead node", "replace"], Follow::Nodes, Needs::Operate),
+    spec(&["rebalance"], [":rebalance", "plan to rebalance the members", "rebalance"], Follow::Nothing, Needs::Operate),
+    spec(&["cancel"], [":cancel", "plan to cancel the current ring change", "ring plan cancel"], Follow::Nothing, Needs::Operate),
+    spec(&["cluster"], [":cluster NAME", "show another cluster of the config file", ""], Follow::Clusters, Needs::Nothing),
+    spec(&["retry"], [":retry", "retry the connection now", ""], Follow::Nothing, Needs::Nothing),
+    spec(&["freeze"], [":freeze", "freeze or unfreeze the display", ""], Follow::Nothing, Needs::Nothing),
+    spec(&["q", "quit"], [":q", "quit", ""], Follow::Nothing, Needs::Nothing),
+];
+
+pub fn find(name: &str) -> Option<&'static Spec> {
+    SPECS.iter().find(|spec| spec.names.contains(&name))
+}

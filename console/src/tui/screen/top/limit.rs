@@ -1,0 +1,185 @@
+//! Limits the selected client or prefix: a prompt for the rate and the time, and then a confirmation.
+
+use std::time::Duration;
+
+use ringmaster_ops::{format, limits, top::rate};
+use ringmaster_shared::api::{
+    limits::{LOCK_ALLOWANCE, Limit, LimitOrder, LimitsResponse, Selector},
+    top::{Absence, Load},
+};
+
+use super::{Top, rows::Name};
+use crate::{
+    cli::args::limit_seconds,
+    tui::context::{Confirm, ConfirmAction, Context, PromptKind, Tone},
+};
+
+const OFF: &str = "off";
+const USUAL_TIME: &str = "30m";
+
+/// What the prompt is about. The rows may reorder while the operator types.
+#[derive(Debug, Clone)]
+pub struct Subject {
+    selector: Selector,
+    requests: f64,
+}
+
+impl Top {
+    pub fn limits(&self) -> &[Limit] {
+        self.reports
+            .load
+            .value
+            .as_ref()
+            .map_or(&[], |report| &report.limits)
+    }
+
+    fn subject(&self) -> Option<Subject> {
+        let report = self.reports.load.value.as_ref()?;
+        let scope = self.reports.scope();
+        let (client, prefix, load) = match self.selected()? {
+            Name::Client(client) => {
+                let row = report.clients.iter().find(|row| row.client == client);
+                (Some(client), scope.prefix.clone(), row.map(|row| row.load))
+            }
+            Name::Prefix(prefix) if prefix != scope.prefix => {
+                let row = report.prefixes.iter().find(|row| row.prefix == prefix);
+                (scope.client.clone(), prefix, row.map(|row| row.load))
+            }
+            _ => return None,
+        };
+        let selector = Selector {
+            prefix: Some(prefix).filter(|prefix| !prefix.is_empty()),
+            ..client.as_ref().map(Selector::of_client).unwrap_or_default()
+        };
+        let Load { requests, .. } = load.unwrap_or_default();
+        Some(Subject { selector, requests })
+    }
+}
+
+pub(super) fn ask_for_rate(top: &mut Top, ctx: &mut Context) -> Result<(), String> {
+    ctx.may_operate()?;
+    let subject = top
+        .subject()
+        .ok_or("select a client or a prefix; Tab changes the panel")?;
+    let proposal = if top
+        .limits()
+        .iter()
+        .any(|limit| limit.selector == subject.selector)
+    {
+        OFF.to_owned()
+    } else {
+        // a round number near a tenth
+        let digits = format::whole(subject.requests / 10.0).max(10).ilog10();
+        format!("{} {USUAL_TIME}", 10_u64.pow(digits))
+    };
+    ctx.ask(PromptKind::Limit, &proposal);
+    top.limiting = Some(subject);
+    Ok(())
+}
+
+pub fn ask_to_confirm(top: &Top, ctx: &mut Context, line: &str) -> Result<(), String> {
+    let Subject { selector, requests } = top.limiting.clone().ok_or("nothing is selected")?;
+    let (rate_text, time) = line
+        .trim()
+        .split_once(' ')
+        .unwrap_or((line.trim(), USUAL_TIME));
+    if rate_text == OFF {
+        confirm_removal(ctx, selector);
+        return Ok(());
+    }
+    let order = LimitOrder {
+        selector,
+        rate: rate_text
+            .parse()
+            .map_err(|_| "expected a number and a time, such as 500 30m")?,
+        seconds: limit_seconds(time.trim())?,
+    };
+    let (what, time) = (
+        order.selector.describe(true),
+        format::age(Duration::from_secs(order.seconds)),
+    );
+    let mut effects = vec![
+        format!("{what}: now {} requests a second", rate(requests)),
+        format!(
+            "for {time}, the cluster refuses all beyond {} a second, except those of operators' tokens",
+            order.rate
+        ),
+        format!(
+            "renewals and releases of locks still pass, at least {LOCK_ALLOWANCE} a second at each node"
+        ),
+    ];
+    if ctx.cluster.serves_redis() {
+        effects.push("a Redis client may lose a lock that it renews with WATCH, or among a flood of scripts, EXPIRE or DEL".to_owned());
+    }
+    let missing = top
+        .reports
+        .load
+        .value
+        .iter()
+        .flat_map(|report| &report.missing);
+    effects.extend(
+        missing
+            .filter(|(_, why)| **why == Absence::TooOld)
+            .map(|(id, _)| format!("{id} is too old to limit anything")),
+    );
+    let verb = if order.rate == 0 { "Block" } else { "Limit" };
+    confirm(ctx, format!("{verb} {what}"), effects, order);
+    Ok(())
+}
+
+pub fn ask_to_remove(top: &Top, ctx: &mut Context, number: usize) -> Result<(), String> {
+    ctx.may_operate()?;
+    let limit = top.limits().get(number.wrapping_sub(1));
+    confirm_removal(
+        ctx,
+        limit.ok_or("Top shows no such limit")?.selector.clone(),
+    );
+    Ok(())
+}
+
+fn confirm_removal(ctx: &mut Context, selector: Selector) {
+    let what = selector.describe(true);
+    let order = LimitOrder {
+        selector,
+        rate: 0,
+        seconds: 0,
+    };
+    confirm(
+        ctx,
+        format!("Remove the limit of {what}"),
+        vec![format!("{what}: any rate is admitted again")],
+        order,
+    );
+}
+
+fn confirm(ctx: &mut Context, title: String, mut effects: Vec<String>, order: LimitOrder) {
+    effects.push(format!(
+        "$ {}{}",
+        limits::command_line(&order),
+        ctx.connection_flags()
+    ));
+    ctx.confirm = Some(Confirm::new(
+        ConfirmAction::Limit(order),
+        title,
+        effects,
+        "y".to_owned(),
+    ));
+}
+
+pub fn answered(top: &mut Top, ctx: &mut Context, result: Result<LimitsResponse, String>) {
+    top.reports.load.reload();
+    match result.map(|response| (limits::warnings(&response), response.limits.len())) {
+        Err(why) => ctx.notify(
+            Tone::Error,
+            format::printable(&format!("cannot change the limit: {why}")),
+        ),
+        Ok((_, 0)) => ctx.notify(Tone::Info, "no limit is in force"),
+        Ok((warnings, count)) if warnings.is_empty() => {
+            ctx.notify(
+                Tone::Info,
+                format!("{} in force on all nodes", format::plural(count, "limit")),
+            );
+        }
+        Ok((warnings, _)) => ctx.notify(Tone::Warning, warnings.join("; ")),
+    }
+}

@@ -1,0 +1,60 @@
+//! Sends the limits to all members, and learns theirs. So a limit reaches a node that starts later or was cut off.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use jiff::Timestamp;
+use ringmaster_shared::{
+    api::{
+        limits::{Limit, LimitOrder},
+        top::Absence,
+    },
+    id::NodeId,
+};
+
+use super::Entry;
+use crate::{
+    SharedNode,
+    stage::Running,
+    usage::members::{Question, ask_all},
+};
+
+const EVERY: Duration = Duration::from_secs(1);
+const ANSWER_TIME: Duration = Duration::from_secs(1);
+
+pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
+    let limits = &node.recorder.limits;
+    loop {
+        once(&node, &running).await;
+        if !limits.has_any() {
+            limits.added.notified().await;
+        }
+        tokio::time::sleep(EVERY).await;
+        limits.measure(Timestamp::now());
+    }
+}
+
+/// Returns the members that have not answered.
+pub async fn once(node: &SharedNode, running: &Running) -> BTreeMap<NodeId, Absence> {
+    let limits = &node.recorder.limits;
+    let question = Question::Limits(limits.entries());
+    let mut answers = ask_all::<Vec<Entry>>(node, running, &question, ANSWER_TIME).await;
+    answers.reports.remove(&node.facts.id);
+    let others: Vec<_> = answers.reports.into_values().collect();
+    limits.merge(&others.concat(), Timestamp::now());
+    limits.divide(&others);
+    answers.missing
+}
+
+pub(in crate::usage) fn answer(node: &SharedNode, theirs: &[Entry]) -> Vec<Entry> {
+    node.recorder.limits.merge(theirs, Timestamp::now());
+    node.recorder.limits.entries()
+}
+
+/// Sets or removes a limit on this node. [`once`] spreads it.
+pub fn change(
+    node: &SharedNode,
+    order: LimitOrder,
+    set_by: Option<String>,
+) -> Result<Limit, String> {
+    node.recorder.limits.change(order, set_by, Timestamp::now())
+}

@@ -1,0 +1,122 @@
+//! `/api/v1/limits`, and the refusal of what exceeds a limit.
+
+use axum::{Extension, Json, extract::State};
+use jiff::Timestamp;
+use ringd_node::{
+    SharedNode,
+    access::tokens::Token,
+    usage::{
+        Client, Recorder, Scope,
+        limits::{Kind, exchange},
+    },
+};
+use ringmaster_shared::{
+    api::limits::{LimitOrder, LimitsResponse, SECONDS_MAX, Selector},
+    error::ErrorCode,
+    event::AdminCommand,
+    key::KEY_MAX_BYTES,
+};
+
+use super::{
+    admin_body::AdminBody,
+    audit::log_request,
+    error::{ApiError, ApiResult, running},
+    login::{self, Permit},
+    query::{NoParameters, Query},
+};
+
+/// Counts a request against the limits. None applies to an operator's token.
+pub fn admit(
+    recorder: &Recorder,
+    token: Option<&Token>,
+    client: Client<'_>,
+    keys: &[&str],
+    kind: Kind,
+) -> ApiResult<()> {
+    if token.is_some_and(|token| token.rights.operate) {
+        return Ok(());
+    }
+    let admitted = recorder.limits.admit(client, keys, kind, Timestamp::now());
+    admitted.map_err(|limit| {
+        let (what, rate) = (limit.selector.describe(true), limit.rate_in_words());
+        let why = format!(
+            "an operator has limited {what} to {rate}, until {:.0}",
+            limit.until
+        );
+        let error = ApiError::new(ErrorCode::TooBusy, why).retry_after(1);
+        error.details(serde_json::json!({"limit": limit})).limited()
+    })
+}
+
+/// The limits in force.
+#[utoipa::path(get, path = "/api/v1/limits", tag = "usage", security(("token" = ["observe"])),
+    responses((status = 200, body = LimitsResponse)))]
+pub async fn list_limits(
+    State(node): State<SharedNode>,
+    permit: Option<Extension<Permit>>,
+    _: Query<NoParameters>,
+) -> ApiResult<Json<LimitsResponse>> {
+    exchanged(&node, permit.as_deref()).await
+}
+
+/// Sets, replaces or removes a limit in the whole cluster.
+#[utoipa::path(post, path = "/api/v1/limits", tag = "usage", security(("token" = ["operate"])), request_body = LimitOrder,
+    responses((status = 200, body = LimitsResponse), (status = 409, description = "No such limit, or too many")))]
+pub async fn change_limit(
+    State(node): State<SharedNode>,
+    AdminBody(order): AdminBody<LimitOrder>,
+) -> ApiResult<Json<LimitsResponse>> {
+    check(&order)?;
+    // this node may not know the limit yet
+    exchange::once(&node, &*running(&node)?).await;
+    apply(&node, order)?;
+    exchanged(&node, None).await
+}
+
+fn check(order: &LimitOrder) -> ApiResult<()> {
+    let Selector {
+        token,
+        agent,
+        prefix,
+        ..
+    } = &order.selector;
+    let mut names = [token, agent, prefix].into_iter().flatten();
+    let why = if order.selector == Selector::default() {
+        "selector: name a token, an address, an agent or a prefix".to_owned()
+    } else if names.any(|name| name.len() > KEY_MAX_BYTES) {
+        format!("selector: a name may have {KEY_MAX_BYTES} bytes")
+    } else if order.seconds > SECONDS_MAX {
+        "seconds: a limit lasts at most a day".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::bad_request(why))
+}
+
+fn apply(node: &SharedNode, order: LimitOrder) -> ApiResult<()> {
+    let is_removal = order.seconds == 0;
+    let limit = exchange::change(node, order, login::token_name());
+    let limit = limit.map_err(|why| ApiError::new(ErrorCode::Conflict, why))?;
+    let what = limit.selector.describe(false);
+    let summary = if is_removal {
+        format!("remove the limit of {what}")
+    } else {
+        format!(
+            "limit {what} to {}, until {:.0}",
+            limit.rate_in_words(),
+            limit.until
+        )
+    };
+    log_request(node, AdminCommand::ChangeLimit, &summary);
+    Ok(())
+}
+
+async fn exchanged(node: &SharedNode, permit: Option<&Permit>) -> ApiResult<Json<LimitsResponse>> {
+    let missing = exchange::once(node, &*running(node)?).await;
+    let scope = Scope {
+        readable: permit.and_then(Permit::readable_prefixes),
+        ..Scope::default()
+    };
+    let limits = scope.limits(&node.recorder);
+    Ok(Json(LimitsResponse { limits, missing }))
+}
