@@ -485,8 +485,8 @@ fn a_candidate_can_replace_a_dead_node() {
     let found = findings(&fixture::candidate());
     let waiting = found.iter().find(|f| f.code == Code::CandidateWaiting);
     let fix = &waiting.expect("a finding").fix;
-    assert_eq!(fix[1], "$ ringmaster join node-4");
-    assert_eq!(fix[3], "$ ringmaster replace node-3 node-4");
+    assert_eq!(fix[1], "$ ringmaster replace node-3 node-4");
+    assert_eq!(fix[3], "$ ringmaster join node-4");
 }
 
 #[test]

@@ -13,10 +13,11 @@
 //! would be refused: large operations are what slows small ones down. What exceeds a limit is refused at
 //! once, because a queue would delay everything.
 //!
-//! An operation with [`Priority`] may exceed the limit by a part of it, and gets the last sixteenth of the maximum.
+//! An operation with [`Priority`] may exceed a limit by a part of it.
 //!
-//! Guarantees: each lane admits at least one operation when none is in flight, whatever the limits, and
-//! never more than the maximum. Batches never take the last quarter of the limit from single operations.
+//! Guarantees: each lane admits at least one operation when none is in flight, whatever the limits. Only
+//! operations with priority exceed the maximum number, by a sixteenth, and none exceeds the maximum of bytes.
+//! Batches never take the last quarter of the limit from single operations.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -172,7 +173,10 @@ impl ControllerState {
         if !cost.is_batch {
             used -= self.in_batches.saturating_sub(self.limit * 3 / 4);
         }
-        let limit = (self.limit + cost.priority.reserve(self.limit)).min(self.maximum);
+        let mut limit = self.limit + cost.priority.reserve(self.limit);
+        if cost.lane == Lane::Large {
+            limit = limit.min(self.maximum);
+        }
         used == 0 || used + cost.units <= limit
     }
 
@@ -296,14 +300,15 @@ impl Controller {
     /// The small operations that may begin now, and still leave a quarter of the limit free.
     pub fn spare_slots(&self, least_in_use: usize) -> usize {
         let spare = (self.small.limit * 3 / 4).saturating_sub(self.small.in_use.max(least_in_use));
-        spare.min((self.maximum - self.maximum / 16).saturating_sub(self.in_flight))
+        spare.min(self.maximum.saturating_sub(self.in_flight))
     }
 
     /// Whether there is room, without taking it.
     pub fn room(&self, cost: Cost) -> Result<(), AdmissionRefusal> {
-        let limit = self.maximum - self.maximum / 16 + cost.priority.reserve(self.maximum / 8);
-        if self.in_flight >= limit {
-            return Err(AdmissionRefusal::Requests { limit });
+        if self.in_flight >= self.maximum + cost.priority.reserve(self.maximum / 8) {
+            return Err(AdmissionRefusal::Requests {
+                limit: self.maximum,
+            });
         }
         if self.lane(cost.lane).fits(cost) {
             return Ok(());

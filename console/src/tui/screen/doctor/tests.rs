@@ -85,7 +85,8 @@ fn only_a_current_view_passes_checks() {
         operator
     };
     doctor(fixture::healthy()).sees(&["No problems found", "16 of 16 checks pass"]);
-    doctor(fixture::one_dead()).sees(&["▲ Members answer", "✓ Keys have a quorum"]);
+    doctor(fixture::one_dead()).sees(&["▲ Members answer"]);
+    doctor(fixture::one_dead()).sees_no("Keys have a quorum");
     doctor(fixture::disconnected()).sees_no("checks pass");
     doctor(fixture::connected_to_standby()).sees_no("checks pass");
 }
