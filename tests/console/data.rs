@@ -9,7 +9,7 @@ use test_support::{
     binaries::binaries,
     cluster::Cluster,
     command::{endpoints, flags, ringmaster, ringmaster_with},
-    dashboard::{COLUMNS, ROWS, connected_to, is_well, open, quits},
+    dashboard::{COLUMNS, ROWS, connected_to, is_well, open, quits, types_what_is_asked},
     pty::Terminal,
     wait::{GENEROUS, eventually, same},
 };
@@ -73,13 +73,12 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
     cluster.reads(1, "user:1", &json!(11)).await;
 
     console.press(":del screen:key\r");
-    console.wait_for("the question", GENEROUS, |s| s.contains("Type delete"));
+    console.wait_for("the question", GENEROUS, |s| s.contains(" and press Enter"));
     console.press("no\r");
-    console.wait_for("no deletion yet", GENEROUS, |s| {
-        s.contains("type exactly: delete")
-    });
+    console.wait_for("no deletion yet", GENEROUS, |s| s.contains("type exactly"));
     cluster.reads(0, "screen:key", &elsewhere).await;
-    console.press("\x15delete\r");
+    console.press("\x15");
+    types_what_is_asked(&mut console);
     console.wait_for("the confirmation", GENEROUS, |s| {
         s.contains("deleted, on disk at")
     });
@@ -137,7 +136,7 @@ async fn a_folder_has_a_size_and_is_deleted_except_for_its_held_lock() {
         s.contains(r#"deletes 2 keys with the prefix "old:""#)
             && s.contains(r#"keeps 1 held lock: "old:lock" of keeper"#)
     });
-    console.press("delete 2 keys\rH");
+    console.press("old:\rH");
     console.wait_for("the outcome in the history", GENEROUS, |s| {
         s.contains("del old:*") && s.contains("deleted 2 keys; kept 1")
     });
@@ -244,7 +243,7 @@ async fn changes_are_undone_while_no_other_client_has_written() {
     };
     write(&mut console, "eb: 2\r", "put k");
     write(&mut console, "t5h\r", "ttl k");
-    write(&mut console, "xdelete\r", "del k");
+    write(&mut console, "xy\r", "del k");
     for verb in ["del", "ttl", "put"] {
         step(&mut console, "u", &format!("Undo {verb} k"));
         write(&mut console, "\r", "undo k");

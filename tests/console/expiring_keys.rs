@@ -60,9 +60,9 @@ async fn a_deadline_is_set_kept_renewed_and_removed() {
     client.put_bytes("raw", [0, 255]).await.expect("written");
     console.press(":get raw\r");
     sees(&mut console, &["00 ff"]);
-    console.press("t3h\rexpire\r");
+    console.press("t3h\ry\r");
     sees(&mut console, &["in 2h 59m"]);
     assert_eq!(read("raw").await.value, [0, 255]);
-    console.press("t1s\rexpire\r");
+    console.press("t1s\ry\r");
     sees(&mut console, &["no such key"]);
 }

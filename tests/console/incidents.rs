@@ -10,7 +10,7 @@ use test_support::{
     command::{LONG, endpoints},
     dashboard::{
         COLUMNS, ROWS, accept_proposal, both_are_well, both_show, connected_to, footer, is_well,
-        open, quits,
+        open, quits, types_what_is_asked,
     },
     network::Traffic,
     pty::Terminal,
@@ -104,7 +104,7 @@ async fn a_node_that_is_paused_again_and_again_is_named() {
 async fn a_restart_without_its_console_is_taken_over() {
     let cluster = Cluster::start(3).await;
     let mut console = open(&endpoints(&cluster));
-    let words = "finish clean restart";
+    let words = "clean restart";
     // on a slow machine the nodes may start automatically before the operator has confirmed
     loop {
         console.press("1");
@@ -160,9 +160,9 @@ async fn a_split_cluster_is_merged_whole() {
         s.contains("belong to 2 clusters") && s.contains("Enter plan to merge")
     });
     console.press("\r");
-    let seen = console.wait_for("the plan", GENEROUS, |s| s.contains("Type merge 2 nodes"));
+    let seen = console.wait_for("the plan", GENEROUS, |s| s.contains("Merge into cluster"));
     assert!(seen.contains("node-4") && seen.contains("node-5"), "{seen}");
-    console.press("merge 2 nodes\r");
+    types_what_is_asked(&mut console);
     console.wait_for("its end", LONG, |s| s.contains("2 nodes merged in"));
     console.press("1");
     console.wait_for("a healthy cluster", GENEROUS, |s| is_well(s, 5));
@@ -187,8 +187,8 @@ async fn one_merge_unites_three_clusters() {
         s.contains("belong to 3 clusters") && s.contains("Enter plan to merge")
     });
     console.press("\r");
-    console.wait_for("the plan", GENEROUS, |s| s.contains("Type merge 2 nodes"));
-    console.press("merge 2 nodes\r");
+    console.wait_for("the plan", GENEROUS, |s| s.contains("Merge into cluster"));
+    types_what_is_asked(&mut console);
     console.wait_for("its end", LONG, |s| s.contains("2 nodes merged in"));
     cluster.agree().await;
     for i in 0..3 {

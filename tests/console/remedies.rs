@@ -235,7 +235,7 @@ async fn an_interrupted_upgrade_is_continued() {
         s.contains("Ready to start")
     });
     later.press("\r");
-    let words = "rolling restart 2 nodes";
+    let words = "rolling restart";
     later.wait_for("the question", GENEROUS, |s| {
         s.contains(&format!("Type {words}"))
     });

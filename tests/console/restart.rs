@@ -40,16 +40,16 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
     ];
     open_preview(&mut console, "clean", &steps);
     console.press("\r");
-    let question = "Type clean restart 3 nodes";
+    let question = "Type clean restart";
     console.wait_for("the question", GENEROUS, |s| s.contains(question));
     console.press("yes\r");
-    let refused = "type exactly: clean restart 3 nodes";
+    let refused = "type exactly: clean restart";
     console.wait_for("the refusal", GENEROUS, |s| s.contains(refused));
     for (old, new) in before.iter().zip(cluster.statuses().await) {
         let (old, new) = (old.node.generation, new.node.generation);
         assert_eq!(old, new, "restarted without confirmation");
     }
-    console.press("\x15clean restart 3 nodes\r");
+    console.press("\x15clean restart\r");
     let running = |s: &str| s.contains("stop all") && s.contains("clear gossip");
     console.wait_for("its progress", GENEROUS, running);
     let seen = console.wait_for("its end", LONG, |s| s.contains("clean restart done in"));

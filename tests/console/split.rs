@@ -4,7 +4,7 @@ use ringmaster_shared::member::Lifecycle;
 use test_support::{
     cluster::Cluster,
     command::{Ended, endpoints, ringmaster},
-    dashboard::{connected_to, is_well, open, quits},
+    dashboard::{connected_to, is_well, open, quits, types_what_is_asked},
     port::free_port,
     wait::{GENEROUS, eventually, same},
 };
@@ -99,10 +99,12 @@ async fn the_dashboard_moves_to_another_cluster_only_when_the_operator_agrees() 
     console.wait_for("the editor", GENEROUS, |s| s.contains("Edit k"));
     console.press("1");
     cluster.nodes[own].kill9();
-    console.wait_for("the question", GENEROUS, |s| s.contains("Type switch"));
+    console.wait_for("the question", GENEROUS, |s| {
+        s.contains("Switch to another cluster")
+    });
     console.press("\r");
     console.wait_for("the refusal", GENEROUS, |s| s.contains("type exactly"));
-    console.press("switch\r");
+    types_what_is_asked(&mut console);
     console.wait_for("the other cluster", GENEROUS, |s| {
         connected_to(s).as_ref() == Some(&all[1 - own])
     });

@@ -33,7 +33,7 @@ async fn the_screen_finds_a_hot_key_and_releases_a_forgotten_lock() {
         console.wait_for("the question", GENEROUS, |s| {
             s.contains(r#""lock:migrate" is a lock held by deploy@ci"#)
         });
-        console.press("break lock\r");
+        console.press("lock:migrate\r");
         console.wait_for("the release", GENEROUS, |s| s.contains("No lock is held."));
         quits(&mut console);
     });

@@ -127,9 +127,9 @@ async fn a_second_operator_can_abort_the_restart() {
         s.contains("Clean restart by ") && s.contains("abort it")
     });
     console.press("c");
-    let question = "Type abort clean restart";
+    let question = "Type clean restart";
     console.wait_for("the question", GENEROUS, |s| s.contains(question));
-    console.press("abort clean restart\r");
+    console.press("clean restart\r");
     console.wait_for("the end", GENEROUS, |s| s.contains("aborted"));
     all_serve_again(&cluster, "the abort").await;
     cluster.agree().await;

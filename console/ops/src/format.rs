@@ -322,6 +322,11 @@ pub fn hex(bytes: &[u8]) -> String {
     digits.filter_map(digit).collect()
 }
 
+/// The part of a cluster's ID that screens show.
+pub fn cluster_id(id: &str) -> &str {
+    id.get(..8).unwrap_or(id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

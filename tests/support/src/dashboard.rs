@@ -78,10 +78,19 @@ pub fn open_preview(console: &mut Terminal, kind: &str, steps: &[&str]) {
 
 pub fn confirm(console: &mut Terminal, kind: &str) {
     console.press("\r");
-    let words = format!("{kind} restart 3 nodes");
+    let words = format!("{kind} restart");
     let question = format!("Type {words}");
     console.wait_for("the question", GENEROUS, |s| s.contains(&question));
     console.press(&format!("{words}\r"));
+}
+
+/// Confirms the open dialog with the name that it asks for.
+pub fn types_what_is_asked(console: &mut Terminal) {
+    const END: &str = " and press Enter.";
+    let seen = console.wait_for("the question", GENEROUS, |s| s.contains(END));
+    let (before, _) = seen.split_once(END).expect("the question");
+    let (_, name) = before.rsplit_once("Type ").expect("the question");
+    console.press(&format!("{name}\r"));
 }
 
 /// Carries out what the doctor's screen proposes, if that needs no typed confirmation.

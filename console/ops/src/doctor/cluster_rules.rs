@@ -357,5 +357,5 @@ fn short(id: &str) -> &str {
     if id.is_empty() {
         return "none";
     }
-    id.get(..8).unwrap_or(id)
+    crate::format::cluster_id(id)
 }

@@ -48,10 +48,11 @@ pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String
         left_out.map(|node| format!("{node} does not answer: data that only it has stays there")),
     );
     let title = format!(
-        "Merge into the cluster of {}",
+        "Merge into cluster {} of {}",
+        format::cluster_id(&plan.into_cluster),
         sides.into.first().map_or("", String::as_str)
     );
-    let expected = format!("merge {}", format::plural(nodes.len(), "node"));
+    let expected = Confirm::name(format::cluster_id(&plan.into_cluster));
     let action = ConfirmAction::Merge {
         plan,
         into: sides.into,

@@ -32,7 +32,7 @@ pub(super) fn ask(
     let effects = effects(ctx, &order, &nodes);
     // what interrupts a replica has to be typed
     let expected = if order.interrupts() {
-        format!("{} {}", order.verb(), words(&nodes))
+        Confirm::name(&words(&nodes))
     } else {
         String::new()
     };

@@ -61,7 +61,8 @@ fn dialog(ctx: &Context, id: &str) -> Confirm {
     ];
     let action = ConfirmAction::AcceptCluster(id.to_owned());
     let title = "Switch to another cluster".to_owned();
-    Confirm::new(action, title, effects, "switch".to_owned())
+    let name = Confirm::name(ringmaster_ops::format::cluster_id(id));
+    Confirm::new(action, title, effects, name)
 }
 
 /// Drops all that belongs to the previous cluster. A merge continues on its screen.

@@ -12,6 +12,9 @@ use crate::tui::{action::Action, message::DataOp};
 /// Longest line that can be typed or pasted, characters.
 pub const LINE_MAX: usize = 8 * 1024;
 
+/// Most characters of a name that a confirmation asks for.
+const NAME_MAX: usize = 32;
+
 /// The purpose of the input line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PromptKind {
@@ -138,7 +141,7 @@ pub struct Confirm {
     pub title: String,
     /// The effects of the action, one line each.
     pub effects: Vec<String>,
-    /// The text to type; if empty, Enter is enough.
+    /// The text to type: [`Confirm::UNDOABLE`], or the name of the object. If empty, Enter is enough.
     pub expected: String,
     pub input: Input,
     /// Why the last Enter was refused.
@@ -146,6 +149,19 @@ pub struct Confirm {
 }
 
 impl Confirm {
+    /// What confirms a harmful change that can be undone.
+    pub const UNDOABLE: &str = "y";
+
+    /// What confirms the other ones: the start of the object's name, without characters that a keyboard may lack.
+    pub fn name(object: &str) -> String {
+        let typable = object.chars().filter(|c| matches!(c, ' '..='~'));
+        let start: String = typable.take(NAME_MAX).collect();
+        match start.trim() {
+            "" => "yes".to_owned(),
+            name => name.to_owned(),
+        }
+    }
+
     pub fn new(
         action: ConfirmAction,
         title: String,

@@ -33,7 +33,7 @@ pub(super) fn cluster_name(view: &View) -> Option<Span<'static>> {
     let name = if id.is_empty() {
         "not joined"
     } else {
-        id.get(..8).unwrap_or(id)
+        ringmaster_ops::format::cluster_id(id)
     };
     Some(Span::styled(name.to_owned(), view.theme.bold()))
 }

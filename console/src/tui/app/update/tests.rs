@@ -414,10 +414,10 @@ fn an_order_that_interrupts_a_node_is_typed_and_shows_the_quorum() {
     let mut app = app();
     typed(&mut app, ":restart node-2\n");
     let confirm = app.confirm.as_ref().expect("it asks first");
-    assert_eq!(confirm.expected, "restart node-2");
+    assert_eq!(confirm.expected, "node-2");
     assert_eq!(confirm.effects[1], "every partition keeps its quorum");
     assert_eq!(typed(&mut app, "\n"), []);
-    assert_eq!(typed(&mut app, "restart node-2\n").len(), 1);
+    assert_eq!(typed(&mut app, "node-2\n").len(), 1);
     typed(&mut app, ":standby node-1 node-2\n");
     assert!(app.confirm.is_none(), "it is refused, as by the verb");
     let refusal = toast(&app);
@@ -448,11 +448,7 @@ fn a_standby_is_refused_if_another_node_fails_while_its_dialog_is_open() {
     let mut app = app();
     typed(&mut app, ":standby node-2\n");
     app.cluster = fixture::one_dead().ctx.cluster;
-    assert_eq!(
-        typed(&mut app, "standby node-2\n"),
-        [],
-        "the effect has changed"
-    );
+    assert_eq!(typed(&mut app, "node-2\n"), [], "the effect has changed");
     assert_eq!(typed(&mut app, "\n"), [], "and knowing it does not help");
     let why = app
         .confirm

@@ -197,9 +197,8 @@ fn ask(ctx: &mut Context, prefix: &str, tally: &Tally) -> Result<(), String> {
     }));
     effects.push("u cannot undo it".to_owned());
     let title = format!("Delete the folder {}", format::printable(prefix));
-    let word = format!("delete {}", keys.replace(',', ""));
     let action = ConfirmAction::DeleteFolder(prefix.to_owned());
-    ctx.confirm = Some(Confirm::new(action, title, effects, word));
+    ctx.confirm = Some(Confirm::new(action, title, effects, Confirm::name(prefix)));
     Ok(())
 }
 

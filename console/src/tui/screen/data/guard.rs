@@ -133,7 +133,7 @@ fn changes_nothing(op: &DataOp, replaced: &Answered) -> bool {
     keeps_value && keeps_deadline && replaced.siblings().is_empty()
 }
 
-/// The dialog, if the write can do harm. The gravest harm decides its title and the word to type.
+/// The dialog, if the write can do harm. The gravest harm decides its title.
 fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
     let (mut op, replaced) = (op.clone(), data.replaced_by(op));
     // in full, because a title may be cut
@@ -147,7 +147,7 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
              this can stop that process, or let a second one run beside it",
             lock.command
         );
-        harms.push(("Change the lock", "break lock", text));
+        harms.push(("Change the lock", text));
     }
     if matches!(op, DataOp::Delete { .. }) {
         let replicas = key_replicas(ctx, op.key());
@@ -156,7 +156,7 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
             op.set_expects(None);
             text += ", even if it changes again";
         }
-        harms.push(("Delete", "delete", text));
+        harms.push(("Delete", text));
     } else if let Some(replaced) = replaced {
         let left = replaced.deadline(0).map(|(_, left)| left.left(ctx));
         if let Lifetime::Chosen(Some(ttl)) = lifetime(&op)
@@ -165,29 +165,33 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
             let instead = left.map(|left| format!(" instead of {}", countdown::text(left)));
             let (ttl, instead) = (countdown::text(ttl), instead.unwrap_or_default());
             let text = format!("{key} will expire in {ttl}{instead}");
-            harms.push(("Expire", "expire", text));
+            harms.push(("Expire", text));
         }
         // no value shows whether a Redis client uses it as a lock or a limit
         if lifetime(&op) == Lifetime::Chosen(None) && left.is_some() && ctx.cluster.serves_redis() {
             let text = format!(
                 "{key} will never expire; a lock or a rate limit of a Redis client may then last forever"
             );
-            harms.push(("Keep", "keep", text));
+            harms.push(("Keep", text));
         }
         if let count @ 2.. = replaced.sibling_values().count() {
             let text = format!("replaces all {count} siblings of {key} with this value");
-            harms.push(("Resolve the siblings of", "resolve", text));
+            harms.push(("Resolve the siblings of", text));
         }
     }
-    let &(title, word, _) = harms.first()?;
-    let undo = match replaced.map(Answered::is_restorable) {
-        Some(false) => "cannot be undone",
+    let &(title, _) = harms.first()?;
+    let name = Confirm::name(op.key());
+    let (undo, word) = match replaced.map(Answered::is_restorable) {
+        Some(false) => ("cannot be undone", &*name),
         Some(true) if op.expects().is_some() || !matches!(op, DataOp::Delete { .. }) => {
-            "u undoes it while this console runs"
+            ("u undoes it while this console runs", Confirm::UNDOABLE)
         }
-        _ => "u undoes it while this console runs, unless the key has siblings",
+        _ => (
+            "u undoes it while this console runs, unless the key has siblings",
+            &*name,
+        ),
     };
-    let effects = harms.into_iter().map(|(.., text)| text);
+    let effects = harms.into_iter().map(|(_, text)| text);
     let effects = effects.chain([undo.to_owned()]).collect();
     let title = format!("{title} {}", format::printable(op.key()));
     let action = ConfirmAction::Write(op);

@@ -50,7 +50,7 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     );
     let title = format!("{} of {nodes}", kind.title());
     // names the restart, because a clean restart refuses writes and a rolling one does not
-    let expected = format!("{} {nodes}", kind.title().to_lowercase());
+    let expected = kind.title().to_lowercase();
     let action = ConfirmAction::Procedure {
         job: preview.job,
         targets: targets(ctx, &preview.nodes),

@@ -29,7 +29,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
     };
     let title = format!("{verb} the {}", running.procedure.kind);
     let effects = [vec![running.sentence()], steps, effects].concat();
-    let expected = format!("{} {}", verb.to_lowercase(), running.procedure.kind);
+    let expected = running.procedure.kind.to_string();
     let action = ConfirmAction::Procedure { job, targets };
     ctx.confirm = Some(Confirm::new(action, title, effects, expected));
 }

@@ -162,7 +162,7 @@ fn confirm(ctx: &mut Context, title: String, mut effects: Vec<String>, order: Li
         ConfirmAction::Limit(order),
         title,
         effects,
-        "y".to_owned(),
+        Confirm::UNDOABLE.to_owned(),
     ));
 }
 

@@ -42,7 +42,7 @@ pub(super) fn ask(top: &Top, ctx: &mut Context) -> Result<(), String> {
         action,
         title,
         effects,
-        "break lock".to_owned(),
+        Confirm::name(&lock.key),
     ));
     Ok(())
 }

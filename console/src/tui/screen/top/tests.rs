@@ -235,7 +235,7 @@ fn release(other_client: impl FnOnce(&mut Store)) -> (Operator, Store) {
     other_client(&mut store);
     session.node = Reporter::of(&store);
     session.waits(2);
-    let effects = session.types("break lock\n");
+    let effects = session.types("lock\n");
     let [Effect::Data { endpoint, request }] = &effects[..] else {
         panic!("{effects:?}");
     };
@@ -275,6 +275,7 @@ fn a_console_that_may_not_write_releases_nothing() {
     link.cluster_ids
         .others
         .insert(endpoint, "another".to_owned());
-    assert_eq!(session.types("break lock\n"), []);
+    let asked = session.operator.app.confirm.clone().expect("a question");
+    assert_eq!(session.types(&format!("{}\n", asked.expected)), []);
     session.operator.sees(&["another cluster"]);
 }

@@ -52,7 +52,7 @@ fn a_blocked_preview_is_refreshed_before_the_confirmation() {
     assert_eq!(shown.blocked, Vec::<String>::new());
     press(&mut app, KeyCode::Enter);
     let asked = app.confirm.as_ref().expect("a question");
-    assert_eq!(asked.expected, "clean restart 3 nodes");
+    assert_eq!(asked.expected, "clean restart");
 }
 
 /// A confirmation of a rolling restart, open and not answered.
@@ -76,7 +76,7 @@ fn a_confirmation_keeps_the_nodes_it_was_opened_for() {
     assert_eq!(names, ["node-1", "node-2", "node-3"]);
     let report = without_first(&app);
     update(&mut app, Msg::Report(report));
-    let effects = typed(&mut app, "rolling restart 3 nodes\n");
+    let effects = typed(&mut app, "rolling restart\n");
     assert_eq!(effects, [], "the cluster is not the one that was confirmed");
     assert!(app.confirm.as_ref().is_some_and(|c| c.error.is_some()));
 }
@@ -85,7 +85,7 @@ fn a_confirmation_keeps_the_nodes_it_was_opened_for() {
 fn a_stale_confirmation_starts_nothing() {
     let mut app = asked();
     later(&mut app, 60_000);
-    assert_eq!(typed(&mut app, "rolling restart 3 nodes\n"), []);
+    assert_eq!(typed(&mut app, "rolling restart\n"), []);
     let error = app.confirm.as_ref().and_then(|c| c.error.clone());
     assert!(error.is_some_and(|e| e.contains("old")));
 }
@@ -96,8 +96,9 @@ fn another_consoles_restart_is_taken_over_after_typing() {
         let mut app = fixture::restart_elsewhere();
         assert_eq!(typed(&mut app, key), []);
         let asked = app.confirm.as_ref().expect("a question");
-        assert_eq!(asked.expected, format!("{words} clean restart"));
-        let answer = format!("{words} clean restart\n");
+        assert_eq!(asked.expected, "clean restart");
+        assert!(asked.title.to_lowercase().starts_with(words));
+        let answer = "clean restart\n".to_owned();
         let ended = {
             let mut app = app.clone();
             for node in app.cluster.nodes.values_mut() {

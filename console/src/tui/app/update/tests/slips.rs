@@ -350,8 +350,9 @@ impl World {
         let began_here = self.opened_in == Some(self.cluster);
         self.require(began_here && !self.is_gone, "a delete for another cluster");
         self.require(!request.prefix.is_empty(), "a delete of all keys");
-        let is_typed = matches!(consent, Consent::Confirmed(c) if c.expected.contains(" key"));
-        self.require(is_typed, "a delete of a folder without a typed count");
+        let is_typed =
+            matches!(consent, Consent::Confirmed(c) if c.expected == request.prefix.trim());
+        self.require(is_typed, "a delete of a folder without its typed name");
         let prefix = format!("prefix {:?}", request.prefix);
         self.require_dialog("folder", consent, &[&prefix, "cannot undo"]);
         let answer = Box::new(self.store.folder(request));

@@ -279,7 +279,7 @@ fn a_version_seen_after_a_conflict_may_be_replaced_later() {
     answer(&mut app, Ok(read(json!(7), "second")));
     typed(&mut app, ":get other\n");
     answer(&mut app, Err(failure(ErrorCode::KeyNotFound)));
-    let sent = typed(&mut app, ":del k\ndelete\n");
+    let sent = typed(&mut app, ":del k\ny\n");
     assert_eq!(condition(&sent), Some(Condition::Match("second".into())));
 }
 
@@ -288,7 +288,7 @@ fn after_a_failed_delete_the_key_is_read_before_it_is_edited() {
     let mut app = app();
     typed(&mut app, ":get k\n");
     answer(&mut app, Ok(read(json!({"n": 1}), "first")));
-    let sent = typed(&mut app, "xdelete\n");
+    let sent = typed(&mut app, "xy\n");
     assert_eq!(condition(&sent), Some(Condition::Match("first".into())));
     answer(&mut app, Err(failure(ErrorCode::QuorumNotMet)));
     let reads = typed(&mut app, "e");
@@ -427,8 +427,8 @@ fn a_delete_is_confirmed_by_typing_and_keeps_its_target() {
     assert!(typed(&mut app, ":del user:42\n").is_empty());
     assert!(typed(&mut app, "yes\n").is_empty());
     let error = app.confirm.as_ref().and_then(|c| c.error.clone());
-    assert!(error.is_some_and(|e| e.contains("delete")));
-    update(&mut app, Msg::Paste("delete".into()));
+    assert!(error.is_some_and(|e| e.contains("user:42")));
+    update(&mut app, Msg::Paste("user:42".into()));
     assert!(
         press(&mut app, KeyCode::Enter).is_empty(),
         "pasting does not confirm"
@@ -438,7 +438,7 @@ fn a_delete_is_confirmed_by_typing_and_keeps_its_target() {
     for _ in 0.."yes".len() {
         press(&mut app, KeyCode::Backspace);
     }
-    let effects = typed(&mut app, "delete\n");
+    let effects = typed(&mut app, "user:42\n");
     let [Effect::Data { request, .. }] = &effects[..] else {
         panic!("{effects:?}");
     };
@@ -462,7 +462,7 @@ fn another_cluster_closes_an_edit_and_gets_nothing_of_the_previous_one() {
     press(&mut app, KeyCode::Esc);
     assert!(app.confirm.is_none());
     let accept = Effect::AcceptCluster("other".to_owned());
-    assert_eq!(typed(&mut app, "rswitch\n"), [Effect::RetryNow, accept]);
+    assert_eq!(typed(&mut app, "rother\n"), [Effect::RetryNow, accept]);
     assert!(!app.cluster.events.is_empty());
     view.cluster_ids.accept("other".to_owned());
     update(&mut app, Msg::Link(Box::new(view)));

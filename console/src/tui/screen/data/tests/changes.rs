@@ -73,7 +73,7 @@ fn every_change_of_a_held_lock_names_its_holder_and_has_no_undo() {
         "e\t1h\n",
         ":put k 1\n",
         "x",
-        "j:del k\ndelete\n",
+        "j:del k\nk\n",
         "j:put k 1\ne\n",
     ] {
         let mut console = open(LOCK, Some(30));
@@ -83,7 +83,7 @@ fn every_change_of_a_held_lock_names_its_holder_and_has_no_undo() {
             dialog.contains("held by backup@db-1") && dialog.contains("cannot be undone");
         assert!(is_clear, "{keys:?}: {dialog}");
         assert_eq!(console.stored("k"), Some(LOCK));
-        assert_eq!(console.run("break lock\n"), 1, "{keys:?}");
+        assert_eq!(console.run("k\n"), 1, "{keys:?}");
         console.run("u");
         console.sees(&["nothing to undo"]);
     }
@@ -127,7 +127,7 @@ fn discarding_siblings_asks() {
     console.handle(msg);
     assert_eq!(console.run("e\n"), 0);
     assert!(console.dialog().contains("replaces all 2 siblings"));
-    assert_eq!(console.run("resolve\n"), 1);
+    assert_eq!(console.run("k\n"), 1);
 }
 
 #[test]
@@ -157,10 +157,10 @@ fn changes_are_undone_one_by_one_with_their_deadlines() {
         "e2\n",
         "t1h\n",
         "e3\tnever\n",
-        "t5m\nexpire\n",
-        "xdelete\n",
+        "t5m\ny\n",
+        "xy\n",
         ":put k 4\n",
-        ":del z\ndelete\n",
+        ":del z\nz\n",
         "pnew\n5\n",
     ] {
         states.push(state(&console));
@@ -199,8 +199,8 @@ fn a_write_with_an_unknown_outcome_is_undone_only_if_the_key_shows_it() {
         ("e3\n", Some("123"), true),
         ("e3\n", Some("12"), false),
         ("e3\n", Some("7"), false),
-        ("xdelete\n", None, true),
-        ("xdelete\n", Some("12"), false),
+        ("xy\n", None, true),
+        ("xy\n", Some("12"), false),
     ] {
         let mut console = open("1", None);
         console.run("e2\n");
@@ -238,7 +238,7 @@ fn a_write_with_an_unknown_outcome_is_undone_only_if_the_key_shows_it() {
 #[test]
 fn a_value_that_has_expired_by_mistake_is_restored() {
     let mut console = open("1", None);
-    console.run("t2s\nexpire\n");
+    console.run("t2s\ny\n");
     console.store.values.remove("k");
     console.wait(2_000);
     console.run("u\n");
@@ -251,12 +251,12 @@ fn a_key_that_keeps_changing_is_deleted_at_the_second_attempt() {
     let mut console = open("1", None);
     console.run("x");
     console.write("k", "2");
-    console.run("delete\n");
+    console.run("y\n");
     console.sees(&["x deletes it anyway"]);
     console.run("x");
     assert!(console.dialog().contains("even if it changes again"));
     console.write("k", "3");
-    console.run("delete\n");
+    console.run("k\n");
     assert_eq!(console.stored("k"), None);
     console.run("u\n");
     assert_eq!(console.stored("k"), Some("3"));

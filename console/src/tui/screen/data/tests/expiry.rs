@@ -148,7 +148,7 @@ fn an_edit_keeps_the_deadline_unless_its_field_has_another() {
     for (keys, expected) in [
         ("e2\n", keep),
         (":put a 2\n", keep),
-        ("e\t90s\t2\nexpire\n", chosen(90)),
+        ("e\t90s\t2\ny\n", chosen(90)),
         ("e\tnever\n", Lifetime::Chosen(None)),
         ("je2\n", Lifetime::Unset),
         ("e\t1h\x1be2\n", keep),

@@ -74,13 +74,13 @@ fn a_node_without_sizes_is_asked_once() {
 }
 
 #[test]
-fn a_folder_is_deleted_after_its_number_of_keys_is_typed() {
+fn a_folder_is_deleted_after_its_name_is_typed() {
     for (size, keys) in [(WIDE, "←jx"), (COMPACT, "x")] {
         let mut console = Console::open(Store::of(["a:1", "a:b/2", "ab", "b:1"]), size);
         console.press(keys);
         console.sees(&[r#"deletes 2 keys with the prefix "a:""#, "u cannot undo it"]);
-        assert_eq!(console.press("delete\n"), []);
-        console.deletes(" 2 keys");
+        assert_eq!(console.press("a\n"), []);
+        console.deletes(":");
         console.sees(&[r#"deleted 2 keys in "a:""#]);
         assert_eq!(console.rows(), ["b:", "ab"]);
         console.press("u");
@@ -95,7 +95,7 @@ fn held_locks_stay() {
     let mut console = Console::open(store, WIDE);
     console.press("←x");
     console.sees(&[r#"keeps 1 held lock: "a:lock" of backup@db-1"#]);
-    console.deletes("delete 1 key");
+    console.deletes("a:");
     console.sees(&["kept 1 held lock"]);
     assert_eq!(console.rows(), ["a:lock"]);
     console.press("x");
@@ -109,7 +109,7 @@ fn neither_the_top_level_nor_a_folder_of_a_read_only_console_is_deleted() {
     console.sees(&["the top level cannot be deleted"]);
     console.press("jx");
     console.app.ctx.read_only = true;
-    assert_eq!(console.press("delete 1 key\n\x1bx"), []);
+    assert_eq!(console.press("a:\n\x1bx"), []);
     assert!(console.app.confirm.is_none());
     console.sees(&["read-only"]);
 }
@@ -119,7 +119,7 @@ fn a_delete_that_ends_early_is_reported_until_the_operator_closes_the_report() {
     for stop in ["\x1b", "Q"] {
         let mut console = Console::open(shop(), WIDE);
         console.press("←x");
-        let request = console.confirm("delete 39 keys");
+        let request = console.confirm("cart:");
         console.gets(&request, FolderAnswer::Progress(10));
         console.sees(&[r#"Deleting "cart:": 10 keys"#]);
         assert_eq!(console.press(stop), [Effect::StopFolder]);

@@ -98,15 +98,6 @@ fn lines(page: Page, planned: &ShownPlan) -> Lines {
         lines.extend(text::sentence(theme, Tone::Warn, note, width));
     }
     lines.extend(text::wrapped(&plan.summary, width, theme.bold()));
-    let copies: usize = plan.copies.values().sum();
-    let cost = format!(
-        "{} of {} move, {}, about {}",
-        format::count(plan.partitions_moved as u64),
-        format::plural(plan.table.len(), "partition"),
-        format::plural_of(copies, "replica copy", "replica copies"),
-        format::bytes(plan.bytes_moved)
-    );
-    lines.extend(text::wrapped(&cost, width, theme.plain()));
     for risk in &plan.risks {
         lines.extend(text::sentence(theme, Tone::Warn, risk, width));
     }
