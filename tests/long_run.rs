@@ -4,3 +4,4 @@ mod busy_machine;
 mod overload;
 mod restart_outage;
 mod slow;
+mod soak;

@@ -91,7 +91,7 @@ pub enum EventCode {
 /// An event reported by a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Event {
-    /// Sequence number on the reporting node since its start; the value for `since=`.
+    /// Sequence number on the reporting node; the value for `since=`.
     pub seq: u64,
     #[schema(value_type = String, format = DateTime)]
     pub time: Timestamp,

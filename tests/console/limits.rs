@@ -79,6 +79,8 @@ async fn a_block_holds_on_both_ports_of_every_node_spares_locks_and_ends() {
 
     cluster.nodes[2].kill9();
     cluster.run(2, &[]).await;
+    // until it serves, it forwards requests to the others
+    cluster.agree().await;
     flood_gets(&api, 429).await;
     succeeds(&all[2..], &["limit", "remove", "--agent", "flood"]).await;
     flood_gets(&cluster.api(0), 200).await;

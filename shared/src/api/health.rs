@@ -469,7 +469,7 @@ pub struct ReplicationStatus {
 /// The client requests of the last `seconds` that a node could not carry out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FailedRequests {
-    /// By error code, such as `TIMEOUT`.
+    /// By error code, such as `DEADLINE_EXCEEDED`.
     pub by_code: BTreeMap<String, u64>,
     /// Requests that it carried out in the same time.
     pub served: u64,

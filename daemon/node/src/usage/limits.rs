@@ -144,7 +144,7 @@ impl Limits {
             in_force.iter().any(|limit| limit.selector == selector),
             seconds,
         ) {
-            (false, 0) => return Err("no such limit is in force".to_owned()),
+            (false, 0) => return Err("no reachable node has such a limit".to_owned()),
             (false, _) if in_force.len() >= LIMITS_MAX => {
                 return Err(format!(
                     "{LIMITS_MAX} limits are in force; remove one first"
