@@ -288,27 +288,25 @@ mod tests {
             timeout: Duration::from_secs(5),
         };
         let admission = Admission::new(bounds, Events::new(id("a")));
-        let of = |agent, may_keep_lock, pause_ms| {
+        let of = |agent, may_keep_lock, key| {
             let client = crate::usage::Client {
                 token: "",
                 address: [10, 0, 0, 1].into(),
                 agent,
             };
-            let mut caller = Caller::of(client, may_keep_lock);
-            caller.pause = Some(Duration::from_millis(pause_ms));
-            caller
+            Caller::of(client, may_keep_lock).with_key(key)
         };
         let take_all = |caller| {
             let slots = std::iter::from_fn(|| admission.enter(0).ok());
             CALLER.sync_scope(Cell::new(caller), || slots.collect::<Vec<_>>())
         };
-        let flood = take_all(of("flood", false, 0));
+        let flood = take_all(of("flood", false, "redis-db:1:job:1"));
         assert_eq!(flood.len(), 128);
         for (caller, expected) in [
-            (of("flood", false, 0), 0),
-            (of("flood", false, 50), 32),
-            (of("flood", true, 0), 43),
-            (of("shop", false, 0), 43),
+            (of("flood", false, "redis-db:1:job:2"), 0),
+            (of("flood", false, "redis-db:1:cart:1"), 32),
+            (of("flood", true, "redis-db:1:job:1"), 43),
+            (of("shop", false, "redis-db:1:job:1"), 43),
         ] {
             let taken = take_all(caller).len();
             assert!(

@@ -2,21 +2,18 @@
 //!
 //! Clients are counted by their hash, which bounds the memory. Two with the same hash share one part.
 
-use std::time::Duration;
+use ringmaster_shared::database::RESERVED_PREFIX;
 
 use crate::usage::Client;
 
 const PARTS: usize = 4096;
-/// A connection is patient if it pauses this many times as long as the average one.
-const PATIENT_FACTOR: u32 = 2;
 
 /// On whose behalf an operation runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Caller {
-    part: u16,
-    /// How long its connection usually waits before its next request. It tells applications apart that share an
-    /// address behind a TCP balancer.
-    pub pause: Option<Duration>,
+    client: u16,
+    /// The client with the folder of its key. It tells applications apart that share an address behind a TCP balancer.
+    application: u16,
 }
 
 impl Caller {
@@ -26,31 +23,45 @@ impl Caller {
             std::net::IpAddr::V4(v4) => u64::from(v4.to_bits()),
             std::net::IpAddr::V6(v6) => v6.to_bits() as u64,
         };
-        // FNV-1a, because the default hasher would cost a read 1 % more
-        let names = client
-            .token
-            .bytes()
-            .chain(client.agent.bytes())
-            .map(u64::from);
-        let hash = names
-            .chain([address, may_keep_lock.into()])
-            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, word| {
-                (hash ^ word).wrapping_mul(0x0100_0000_01b3)
-            });
+        let names = client.token.bytes().chain(client.agent.bytes());
+        let client = part(names.map(u64::from).chain([address, may_keep_lock.into()]));
         Self {
-            part: ((hash ^ (hash >> 29)) % PARTS as u64) as u16,
-            pause: None,
+            client,
+            application: client,
         }
     }
+
+    /// For an operation on this key.
+    pub fn with_key(self, key: &str) -> Self {
+        // the name of a Redis database has two delimiters
+        let depth = if key.starts_with(RESERVED_PREFIX) {
+            3
+        } else {
+            1
+        };
+        let folder = key.split_inclusive([':', '/']).take(depth);
+        let folder = folder.flat_map(str::bytes).map(u64::from);
+        Self {
+            application: part(folder.chain([self.client.into()])),
+            ..self
+        }
+    }
+}
+
+/// FNV-1a, because the default hasher would cost a read 1 % more.
+fn part(words: impl Iterator<Item = u64>) -> u16 {
+    let hash = words.fold(0xcbf2_9ce4_8422_2325_u64, |hash, word| {
+        (hash ^ word).wrapping_mul(0x0100_0000_01b3)
+    });
+    ((hash ^ (hash >> 29)) % PARTS as u64) as u16
 }
 
 /// How far an operation may exceed the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
     Ordinary,
-    /// Its client is heavy, but its connection is not.
-    PatientConnection,
-    /// Its client has less than half of an equal share in flight.
+    /// Its client is heavy, but not in this folder.
+    LightApplication,
     LightClient,
 }
 
@@ -59,62 +70,76 @@ impl Priority {
     pub fn reserve(self, limit: usize) -> usize {
         match self {
             Self::Ordinary => 0,
-            Self::PatientConnection => limit / 4,
+            Self::LightApplication => limit / 4,
             Self::LightClient => limit / 2,
         }
     }
 }
 
+/// The operations in flight, by part.
 #[derive(Debug)]
-pub struct Fairness {
-    /// Operations in flight, of each part.
+struct Shares {
     held: Vec<u32>,
     /// The parts that have any.
     active: usize,
     total: usize,
-    mean_pause: Duration,
 }
 
-impl Default for Fairness {
+impl Default for Shares {
     fn default() -> Self {
         Self {
             held: vec![0; PARTS],
             active: 0,
             total: 0,
-            mean_pause: Duration::ZERO,
         }
     }
 }
 
+impl Shares {
+    /// Whether it has less than half of an equal share.
+    fn is_light(&self, part: u16) -> bool {
+        self.held[usize::from(part)] as usize * 2 * self.active < self.total
+    }
+
+    fn enter(&mut self, part: u16) {
+        let held = &mut self.held[usize::from(part)];
+        self.active += usize::from(*held == 0);
+        *held += 1;
+        self.total += 1;
+    }
+
+    fn leave(&mut self, part: u16) {
+        let held = &mut self.held[usize::from(part)];
+        *held -= 1;
+        self.active -= usize::from(*held == 0);
+        self.total -= 1;
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Fairness {
+    clients: Shares,
+    applications: Shares,
+}
+
 impl Fairness {
     pub fn priority(&self, caller: Caller) -> Priority {
-        let held = self.held[usize::from(caller.part)] as usize;
-        if held * 2 * self.active < self.total {
+        if self.clients.is_light(caller.client) {
             Priority::LightClient
-        } else if caller
-            .pause
-            .is_some_and(|pause| pause > self.mean_pause * PATIENT_FACTOR)
-        {
-            Priority::PatientConnection
+        } else if self.applications.is_light(caller.application) {
+            Priority::LightApplication
         } else {
             Priority::Ordinary
         }
     }
 
     pub fn enter(&mut self, caller: Caller) {
-        let held = &mut self.held[usize::from(caller.part)];
-        self.active += usize::from(*held == 0);
-        *held += 1;
-        self.total += 1;
-        if let Some(pause) = caller.pause {
-            self.mean_pause = (self.mean_pause * 255 + pause) / 256;
-        }
+        self.clients.enter(caller.client);
+        self.applications.enter(caller.application);
     }
 
     pub fn leave(&mut self, caller: Caller) {
-        let held = &mut self.held[usize::from(caller.part)];
-        *held -= 1;
-        self.active -= usize::from(*held == 0);
-        self.total -= 1;
+        self.clients.leave(caller.client);
+        self.applications.leave(caller.application);
     }
 }

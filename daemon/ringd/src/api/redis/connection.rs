@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     RedisApi, Transport, UNCOUNTED_BYTES,
-    admission::{Pauses, Sender},
+    admission::Sender,
     backlog::Backlog,
     credentials::Credentials,
     ended::{self, Ended},
@@ -50,7 +50,6 @@ pub struct Connection<'a> {
     /// For the input, the running command and the open transaction.
     memory: Option<OwnedSemaphorePermit>,
     backlog: Backlog,
-    pauses: Pauses,
 }
 
 /// The connection closes, after this reply if there is one.
@@ -86,7 +85,6 @@ impl<'a> Connection<'a> {
             closing,
             memory: None,
             backlog: Backlog::default(),
-            pauses: Pauses::default(),
         }
     }
 
@@ -108,7 +106,6 @@ impl<'a> Connection<'a> {
     async fn exchange(&mut self) -> Result<(), End> {
         let (words, node) = (self.next_request().await?, self.api.node());
         let (began, in_flight) = (Instant::now(), node.metrics.request_guard());
-        self.pauses.note_command(began);
         self.check_connection()?;
         let missing = node.redis.scripts.missing(&words);
         if !missing.is_empty() && self.credentials.is_logged_in() {
@@ -174,7 +171,6 @@ impl<'a> Connection<'a> {
         Sender {
             client: recording::client(&self.credentials, &self.session),
             permit: self.credentials.permit.as_ref(),
-            pauses: &self.pauses,
         }
     }
 
@@ -298,7 +294,6 @@ impl<'a> Connection<'a> {
         if result.as_ref().is_err_and(ApiError::is_overloaded) {
             sleep(node.admission.refusal_wait()).await;
         }
-        self.pauses.note_reply();
         self.send(result.map_or_else(|error| error_reply(&error), |answer| answer.reply))
             .await
     }
