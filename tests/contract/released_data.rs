@@ -22,6 +22,7 @@ use test_support::{
     node::Node,
     process,
     pty::Terminal,
+    redis::Resp,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -98,6 +99,20 @@ async fn check_sessions(api: &Api) {
     assert_eq!(api.value("session:short").await.expect("a quorum"), None);
 }
 
+/// Redis clients wrote these keys.
+async fn check_redis_keys(cluster: &Cluster) {
+    let mut redis = cluster.redis(2).await;
+    for (command, reply) in [
+        ("HGET cart tea", Resp::bulk("2")),
+        ("ZSCORE hits first", Resp::bulk("1.5")),
+        ("INCR visits", Resp::Integer(8)),
+        ("SELECT 1", Resp::ok()),
+        ("GET other", Resp::bulk("kept")),
+    ] {
+        assert_eq!(redis.call(command).await, reply, "{command}");
+    }
+}
+
 /// Looks at the replicas, because a read would repair them.
 async fn missed_writes_arrive(api: &Api) {
     for n in 0..40 {
@@ -113,7 +128,7 @@ async fn missed_writes_arrive(api: &Api) {
 
 /// Starts three nodes on the directories of an archive, and checks their data.
 async fn open(archive: &str) -> Cluster {
-    let mut cluster = Cluster::empty();
+    let mut cluster = Cluster::empty().with_redis();
     cluster.prepare(3);
     let archive = unpack(archive);
     let addresses: Vec<_> = cluster.nodes.iter().map(Node::address).collect();
@@ -165,6 +180,14 @@ async fn data_directories_of_format_5_are_complete() {
 }
 
 #[tokio::test]
+async fn data_directories_of_format_6_are_complete() {
+    let cluster = open("format-6.tar.xz").await;
+    check_counter(&cluster.api(2)).await;
+    check_sessions(&cluster.api(2)).await;
+    check_redis_keys(&cluster).await;
+}
+
+#[tokio::test]
 async fn the_backup_of_0_2_0_restores() {
     restore("files-0.2.0.tar.xz").await;
 }
@@ -181,10 +204,17 @@ async fn the_backup_of_0_4_0_restores() {
     check_sessions(&cluster.api(0)).await;
 }
 
+#[tokio::test]
+async fn the_backup_of_0_5_0_restores() {
+    let cluster = restore("files-0.5.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+    check_redis_keys(&cluster).await;
+}
+
 async fn restore(archive: &str) -> Cluster {
     let files = unpack(archive);
     let backups = files.path().join("backups").display().to_string();
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with_redis(3).await;
     for args in [&["verify", &backups][..], &["restore", &backups, "--yes"]] {
         let ended = ringmaster(&endpoints(&cluster), args).await;
         assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -199,6 +229,7 @@ fn the_released_bundles_open() {
     open_bundle("files-0.2.0.tar.xz");
     open_bundle("files-0.3.0.tar.xz");
     open_bundle("files-0.4.0.tar.xz");
+    open_bundle("files-0.5.0.tar.xz");
 }
 
 fn open_bundle(archive: &str) {

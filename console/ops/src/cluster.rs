@@ -207,7 +207,7 @@ pub enum Report {
     Top(Box<TopResponse>),
     /// The sizes of the top-level folders, which may explain a finding.
     Sizes(Box<SizesResponse>),
-    Locks(Vec<crate::lock::Held>),
+    Locks(crate::lock::waiters::Locks),
     Events(Vec<Event>),
     /// The load of a node before this console knew it.
     History(Box<HistoryResponse>),
@@ -255,7 +255,7 @@ pub struct Cluster {
     /// Requested only for [some findings](crate::doctor::culprits::Inquiry). They contain the names of keys.
     pub top: Option<Known<TopResponse>>,
     pub sizes: Option<Known<SizesResponse>>,
-    pub locks: Option<Known<Vec<crate::lock::Held>>>,
+    pub locks: Option<Known<crate::lock::waiters::Locks>>,
     /// Derived from `ring` whenever that changes.
     pub topology: Option<Topology>,
     /// The members, and configured endpoints that are not members; each is queried directly.

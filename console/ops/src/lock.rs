@@ -8,6 +8,7 @@
 
 pub mod expiring;
 mod holders;
+pub mod waiters;
 
 use std::time::Duration;
 

@@ -143,6 +143,8 @@ pub enum Action {
     OpenInData,
     /// Toggles between the hottest and the largest keys.
     LargestKeys,
+    /// Shows the busiest moment of the last hour.
+    Peak,
     /// Asks first.
     ReleaseLock,
     /// Limits the selected client or prefix; asks first.

@@ -58,6 +58,8 @@ pub enum Command {
     /// Opens a panel of the top screen.
     Clients,
     Locks,
+    /// Opens the top screen at the busiest moment of the last hour.
+    Peak,
     /// Asks whether to remove the limit with this number on the top screen.
     Unlimit(usize),
     /// Finds the keys with siblings, and opens the first.
@@ -157,6 +159,7 @@ pub fn parse(line: &str) -> Result<Command, String> {
         "siblings" => Command::Siblings,
         "limit" => Command::Clients,
         "locks" => Command::Locks,
+        "peak" => Command::Peak,
         "unlimit" => Command::Unlimit(rest.parse().map_err(|_| format!("usage: {}", spec.usage))?),
         "backup" => Command::Subcommand(Subcommand::of(["backup", "--", &needed(rest)?])),
         "bundle" if rest.is_empty() => Command::Subcommand(Subcommand::of(["bundle"])),

@@ -159,6 +159,7 @@ impl Context {
     }
 
     pub fn ask(&mut self, kind: PromptKind, text: &str) {
+        self.end_warning();
         self.prompt = Some(Prompt::new(kind, text));
     }
 

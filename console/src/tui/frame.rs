@@ -103,7 +103,7 @@ fn draw_prompt(
         PromptKind::Value => "",
         PromptKind::Ttl => "time to live ",
         PromptKind::NewKey => "new key ",
-        PromptKind::Limit => "limit to ",
+        PromptKind::Limit => "requests a second: ",
     };
     let (cancel, clear) = (("Esc", "cancel"), ("Esc", "clear"));
     let (syntax, keys): (&str, &[(&str, &str)]) = match prompt.kind {
@@ -112,10 +112,7 @@ fn draw_prompt(
         }
         PromptKind::Ttl => (ttl::SYNTAX, &[("Enter", "set"), cancel]),
         PromptKind::Command => ("", &[("Tab", "complete"), ("Enter", "run"), cancel]),
-        PromptKind::Limit => (
-            "requests a second, then for how long; 0 blocks, off removes",
-            &[cancel],
-        ),
+        PromptKind::Limit => ("500, or 500 2h; 0 blocks", &[cancel]),
         PromptKind::Value => ("", &[]),
         PromptKind::NewKey => ("", &[("Enter", "edit its value"), cancel]),
         PromptKind::Filter if view.ctx.screen == ScreenId::Data => {

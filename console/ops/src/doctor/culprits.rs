@@ -23,15 +23,13 @@ use crate::{
     cluster::Report,
     format::{bytes, count, plural, whole},
     key_lines::line,
-    lock,
+    lock::waiters::Locks,
     top::{cause, client_name, is_costly, missing_note, operation_name, rate, share_of},
 };
 
 /// How often the dashboard asks.
 pub const TOP_INTERVAL_MS: u64 = 5_000;
 pub const SIZES_INTERVAL_MS: u64 = 30_000;
-/// Each costs a quorum read.
-const LOCKS_MAX: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Slow requests count for as long as a node reports its failures.
 const RECENT_MS: u64 = 30_000;
@@ -73,13 +71,12 @@ impl Inquiry {
         let (node, all) = (client.node(endpoint), TopQuery::default());
         let top = optional(self.top, node.top(&all));
         let sizes = optional(self.sizes, node.sizes("", ROWS_DEFAULT));
-        let one_node = client.with_endpoints(&[endpoint.to_owned()]);
-        let locks = optional(self.locks, lock::held(&one_node, "", LOCKS_MAX));
+        let locks = optional(self.locks, Locks::read(&client, endpoint, ""));
         let (top, sizes, locks) = Box::pin(join3(top, sizes, locks)).await;
         let reports = [
             top.map(Report::Top),
             sizes.map(Report::Sizes),
-            locks.map(|locks| Report::Locks(locks.0)),
+            locks.map(|locks| Report::Locks(*locks)),
         ];
         reports.into_iter().flatten().collect()
     }

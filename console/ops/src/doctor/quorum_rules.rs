@@ -80,7 +80,8 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
     let finding = Finding::error(Code::QuorumLost, title)
         .explain(format!(
             "Requests to {lost} of {total} partitions are refused (503 QUORUM_NOT_MET) until enough \
-             replicas answer again.{others}{writes}"
+             replicas answer again.{others}{writes} In the dashboard, `:get KEY` shows a \
+             remaining copy, which may be stale."
         ))
         .brief(what_to_start(case, missing))
         .evidence(missing.iter().map(|id| describe_missing(case, id)))

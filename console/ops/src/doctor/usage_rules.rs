@@ -1,12 +1,7 @@
 //! What someone may have forgotten: a limit, or a lock. Either may be intended, so they fail no check.
 
-use std::time::Duration;
-
 use super::{case::Case, code::Code, finding::Finding, fix::Operation};
 use crate::{format, key_lines::line};
-
-/// A lock without a TTL is held this long before it is named.
-const LOCK_AGE: Duration = Duration::from_secs(600);
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(limits(case));
@@ -22,7 +17,7 @@ fn limits(case: &Case) -> Option<Finding> {
     );
     let finding = Finding::info(Code::LimitActive, format!("{count} in force for another {}", format::age(left)))
         .explain("An operator has limited a client or a prefix. Requests beyond its rate get 429 or TRYAGAIN.")
-        .advise("Top shows it, and `ringmaster limit remove` ends it early:");
+        .advise("To end it early, press L on its row in Top, or run `ringmaster limit remove`.");
     Some(finding.step(case.run(Operation::ShowLoad)))
 }
 
@@ -34,10 +29,9 @@ fn old_locks(case: &Case) -> Option<Finding> {
         .filter(|locks| !locks.is_stale(case.now_ms))?;
     let mut old: Vec<_> = locks
         .value
+        .held
         .iter()
-        .filter(|lock| {
-            lock.ttl.is_none() && format::between(lock.claim.since, case.utc) >= LOCK_AGE
-        })
+        .filter(|lock| locks.value.may_be_forgotten(lock, case.utc))
         .collect();
     old.sort_by_key(|lock| lock.claim.since);
     let since = old.first()?.claim.since;

@@ -128,6 +128,13 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         Command::Clients | Command::Locks => {
             ctx.open(ScreenId::Top);
             screens.top.show_panel(command == Command::Locks);
+            if command == Command::Clients {
+                ctx.notify(Tone::Info, "select a client or a prefix, and press L");
+            }
+        }
+        Command::Peak => {
+            ctx.move_to_peak()?;
+            ctx.open(ScreenId::Top);
         }
         Command::Unlimit(number) => limit::ask_to_remove(&screens.top, ctx, number)?,
         Command::Siblings => siblings::search(ctx)?,

@@ -141,6 +141,7 @@ fn enter(app: &mut App) {
     let Some(prompt) = app.ctx.prompt.take() else {
         return;
     };
+    app.ctx.end_warning();
     let line = prompt.input.value().to_owned();
     let result = match prompt.kind {
         PromptKind::Filter => {

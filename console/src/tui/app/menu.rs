@@ -25,7 +25,11 @@ pub(super) fn update(app: &mut App) {
     };
     let mut entries = all(app);
     let searched = |entry: &MenuEntry| match &entry.choice {
-        Choice::Run(line) | Choice::Type(line) => format!("{line} {}", entry.title).to_lowercase(),
+        Choice::Run(line) | Choice::Type(line) => {
+            let spec = line.split(' ').next().and_then(table::find);
+            let aliases = spec.map(|spec| spec.names.join(" ")).unwrap_or_default();
+            format!("{line} {aliases} {}", entry.title).to_lowercase()
+        }
         Choice::Press(_) => entry.title.to_lowercase(),
     };
     let has_word = |text: &str, typed: &str| {

@@ -19,6 +19,23 @@ impl Context {
         latest.unwrap_or_else(|| u64::try_from(self.utc.as_second()).unwrap_or_default() / STEP_S)
     }
 
+    /// Moves the cursor to the step of the last hour with the most requests.
+    pub fn move_to_peak(&mut self) -> Result<(), String> {
+        let latest = self.latest_step();
+        let requests = |step| -> u64 {
+            let nodes = self.shown().nodes.values();
+            let samples = nodes.filter_map(|node| node.load_history.at(step));
+            let rates = samples.flat_map(|s| [s.puts_per_s, s.gets_per_s, s.refused_per_s]);
+            rates.map(u64::from).sum()
+        };
+        let steps = latest.saturating_sub(SAMPLES_MAX as u64 - 1)..=latest;
+        let peak = steps.max_by_key(|step| requests(*step));
+        let peak = peak.filter(|step| requests(*step) > 0);
+        let peak = peak.ok_or("the last hour had no requests")?;
+        self.moment = (peak < latest).then_some(peak);
+        Ok(())
+    }
+
     /// Moves the cursor by so many steps. After the latest one it is live again.
     pub fn move_in_time(&mut self, steps: i64) {
         let latest = self.latest_step();

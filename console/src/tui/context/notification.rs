@@ -80,6 +80,12 @@ impl Context {
         self.toast.take_if(|toast| toast.cause == Some(cause));
     }
 
+    /// The operator has moved on from the input that was refused.
+    pub fn end_warning(&mut self) {
+        self.toast
+            .take_if(|toast| toast.tone == Tone::Warning && toast.cause.is_none());
+    }
+
     pub fn drop_outdated_notification(&mut self) {
         let Some(toast) = &self.toast else {
             return;

@@ -95,10 +95,7 @@ fn keys(view: &View) -> (String, String) {
         .and_then(|status| status.value.limits)
     {
         let count = format::plural(limits.count, "limit");
-        return (
-            format!("{count} in force; press {} ", ScreenId::Top.key()),
-            format!("{count} "),
-        );
+        return (format!("{count} in force, see Top "), format!("{count} "));
     }
     let count = view
         .cluster

@@ -32,9 +32,10 @@ pub(super) fn draw(view: &View, prompt: &Prompt, buf: &mut Buffer, body: Rect) {
     let [_, lower] = widget::above(body, body.height.saturating_sub(cells(count + 4)));
     let [place, _] = widget::beside(lower, WIDTH_MAX);
     widget::clear(buf, place);
-    let panel = Panel::new("Actions")
-        .focused(true)
-        .figure(format!("type to search {}", prompt.menu.len()));
+    let panel = Panel::new("Actions").focused(true).figure(format!(
+        "{}; type to search",
+        format::plural(prompt.menu.len(), "action")
+    ));
     let inside = panel
         .note("↓ ↑ select  Ctrl-Y copy the command")
         .draw(view, buf, place);

@@ -1,18 +1,14 @@
 //! The requests of the top screen, and their answers.
 
-use std::collections::BTreeMap;
-
 use ringmaster_client::{Client, Error as ClientError};
-use ringmaster_ops::lock::{self, Held};
+pub use ringmaster_ops::lock::waiters::{LOCKS_MAX, Locks};
 use ringmaster_shared::api::{
     contents::SizesResponse,
-    top::{ROWS_MAX, TopQuery, TopResponse, WatchKind, Watchers},
+    top::{TopQuery, TopResponse},
 };
 
 /// Rows of each list.
 pub const ROWS: usize = 100;
-/// Each lock costs a quorum read.
-pub const LOCKS_MAX: usize = 200;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
@@ -36,15 +32,6 @@ pub enum Failure {
     Other(String),
 }
 
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Locks {
-    pub held: Vec<Held>,
-    /// Too few replicas of some partition have reported.
-    pub is_partial: bool,
-    /// The blocking reads of each key; `None` if they could not be counted.
-    pub waiters: Option<BTreeMap<String, u64>>,
-}
-
 impl Request {
     pub const KINDS: usize = 3;
 
@@ -63,48 +50,13 @@ impl Request {
             Self::Sizes(prefix) => {
                 Answer::Sizes(node.sizes(prefix, ROWS).await.map_err(Into::into))
             }
-            Self::Locks(prefix) => Answer::Locks(locks(client, endpoint, prefix).await),
+            Self::Locks(prefix) => Answer::Locks(
+                Locks::read(client, endpoint, prefix)
+                    .await
+                    .map_err(Into::into),
+            ),
         }
     }
-}
-
-/// The waiters need a report of their own, because that of the screen may be cut, or narrowed to a client.
-async fn locks(client: &Client, endpoint: &str, prefix: &str) -> Result<Locks, Failure> {
-    let client = client.with_endpoints(&[endpoint.to_owned()]);
-    let (held, is_partial) = lock::held(&client, prefix, LOCKS_MAX).await?;
-    let mut report = None;
-    if let Some(shared) = held
-        .iter()
-        .map(|lock| lock.key.as_str())
-        .reduce(shared_start)
-    {
-        let query = TopQuery {
-            prefix: shared.to_owned(),
-            limit: Some(ROWS_MAX),
-            ..TopQuery::default()
-        };
-        report = client.node(endpoint).top(&query).await.ok();
-    }
-    Ok(Locks {
-        held,
-        is_partial,
-        waiters: report.map(|report| waiters(report.watches)),
-    })
-}
-
-fn shared_start<'a>(one: &'a str, other: &'a str) -> &'a str {
-    let same = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
-    &one[..same.map(|(letter, _)| letter.len_utf8()).sum()]
-}
-
-pub fn waiters(watches: Vec<Watchers>) -> BTreeMap<String, u64> {
-    let mut waiters = BTreeMap::new();
-    for watch in watches {
-        if let (WatchKind::Wait, Some(key)) = (watch.kind, watch.key) {
-            *waiters.entry(key).or_default() += watch.count;
-        }
-    }
-    waiters
 }
 
 impl From<ClientError> for Failure {

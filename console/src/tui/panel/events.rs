@@ -42,6 +42,14 @@ struct Input {
     present: Present,
 }
 
+/// For an empty list.
+pub fn none_yet(view: &View) -> &'static str {
+    match view.ctx.moment {
+        Some(_) => "No events before this moment; Esc returns to the present.",
+        None => "No events yet.",
+    }
+}
+
 /// Up to the moment that is shown, newest first.
 pub fn entries(view: &View) -> Rc<Vec<Entry>> {
     thread_local!(static FOLDED: Memo<Input, Vec<Entry>> = const { Memo::new() });
@@ -87,7 +95,7 @@ fn draw_list<'e>(
         .draw(view, buf, area);
     let rows: Vec<Row> = rows.take(usize::from(inside.text.height)).collect();
     if rows.is_empty() {
-        let none = Line::styled("No events yet.", view.theme.quiet());
+        let none = Line::styled(none_yet(view), view.theme.quiet());
         return Rows::new(inside.text).line(buf, &none);
     }
     let look = Look::of(view, &rows, inside.text.width >= WIDE);

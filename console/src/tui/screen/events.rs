@@ -283,7 +283,7 @@ impl Events {
             .draw(view, buf, area);
         if rows.is_empty() {
             let text = if all == 0 {
-                "No events yet."
+                crate::tui::panel::events::none_yet(view)
             } else {
                 "No event matches."
             };

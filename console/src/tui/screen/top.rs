@@ -29,6 +29,7 @@ pub const KEYS: Keys = Keys { topic: "Top", screens: &[ScreenId::Top], bindings:
     on(&[Char('d')], Action::OpenInData, ("d", "open the prefix or key in Data")),
     on(&[Char('s')], Action::Sort, ("s", "sort prefixes by load, size or keys")),
     on(&[Char('b')], Action::LargestKeys, ("b", "largest keys, or hot keys")),
+    on(&[Char('p')], Action::Peak, ("p", "the peak of the last hour")),
     on(&[Char('L')], Action::Limit, ("L", "limit or block the client or prefix; asks first")),
     on(&[Char('x')], Action::ReleaseLock, ("x", "release the lock; asks first")),
 ]};
@@ -153,6 +154,7 @@ impl Screen for Top {
                 self.shows_largest = !self.shows_largest;
                 self.cursor = Cursor::on(Pane::Keys);
             }
+            (Action::Peak, _) => return Some(Command::Peak),
             (Action::Limit, _) => {
                 let asked = limit::ask_for_rate(self, ctx);
                 ctx.warn_on(asked);

@@ -129,3 +129,37 @@ fn other_findings_need_no_report() {
     let inquiry = Inquiry::of(&found);
     assert!(!inquiry.top && !inquiry.sizes, "{inquiry:?}");
 }
+
+#[test]
+fn a_lock_without_a_ttl_is_named_sooner_if_a_process_waits() {
+    use crate::lock::{Held, waiters::Locks};
+
+    for (held_s, ttl, waiters, is_named) in [
+        (590, None, 0, false),
+        (600, None, 0, true),
+        (50, None, 1, false),
+        (60, None, 1, true),
+        (9_000, Some(20.0), 1, false),
+    ] {
+        let mut claim = ringmaster_client::Claim::new("deploy".to_owned(), "migrate".to_owned());
+        claim.since = before(held_s);
+        let (key, context) = ("nightly".to_owned(), String::new());
+        let locks = Locks {
+            waiters: Some([(key.clone(), waiters)].into()),
+            held: vec![Held {
+                key,
+                claim,
+                ttl,
+                context,
+            }],
+            is_partial: false,
+        };
+        let mut scene = fixture::healthy();
+        let (now_ms, utc) = (scene.now_ms, scene.utc);
+        scene
+            .cluster
+            .apply(Report::Locks(locks), Arrival { now_ms, utc });
+        let expected = Vec::from_iter(is_named.then_some(Code::LockHeldLong));
+        assert_eq!(codes(&scene), expected, "{held_s} s, {waiters} waiters");
+    }
+}

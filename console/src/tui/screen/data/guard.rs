@@ -175,7 +175,8 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
             harms.push(("Keep", text));
         }
         if let count @ 2.. = replaced.sibling_values().count() {
-            let text = format!("replaces all {count} siblings of {key} with this value");
+            let text =
+                format!("replaces the {count} siblings of {key} with the value on the screen");
             harms.push(("Resolve the siblings of", text));
         }
     }

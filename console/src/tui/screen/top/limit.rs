@@ -25,12 +25,12 @@ pub struct Subject {
 }
 
 impl Top {
+    /// None for a past moment, because reports have only those of the present.
     pub fn limits(&self) -> &[Limit] {
-        self.reports
-            .load
-            .value
-            .as_ref()
-            .map_or(&[], |report| &report.limits)
+        match (&self.reports.load.value, self.reports.at) {
+            (Some(report), None) => &report.limits,
+            _ => &[],
+        }
     }
 
     fn subject(&self) -> Option<Subject> {
@@ -61,18 +61,9 @@ pub(super) fn ask_for_rate(top: &mut Top, ctx: &mut Context) -> Result<(), Strin
     let subject = top
         .subject()
         .ok_or("select a client or a prefix; Tab changes the panel")?;
-    let proposal = if top
-        .limits()
-        .iter()
-        .any(|limit| limit.selector == subject.selector)
-    {
-        OFF.to_owned()
-    } else {
-        // a round number near a tenth
-        let digits = format::whole(subject.requests / 10.0).max(10).ilog10();
-        format!("{} {USUAL_TIME}", 10_u64.pow(digits))
-    };
-    ctx.ask(PromptKind::Limit, &proposal);
+    let mut limits = top.limits().iter();
+    let is_limited = limits.any(|limit| limit.selector == subject.selector);
+    ctx.ask(PromptKind::Limit, if is_limited { OFF } else { "" });
     top.limiting = Some(subject);
     Ok(())
 }
@@ -101,7 +92,7 @@ pub fn ask_to_confirm(top: &Top, ctx: &mut Context, line: &str) -> Result<(), St
     let mut effects = vec![
         format!("{what}: now {} requests a second", rate(requests)),
         format!(
-            "for {time}, the cluster refuses all beyond {} a second, except those of operators' tokens",
+            "for {time}, the cluster refuses requests above {} a second; tokens that may operate are exempt",
             order.rate
         ),
         format!(
@@ -147,7 +138,7 @@ fn confirm_removal(ctx: &mut Context, selector: Selector) {
     confirm(
         ctx,
         format!("Remove the limit of {what}"),
-        vec![format!("{what}: any rate is admitted again")],
+        vec![format!("{what}: its requests are no longer limited")],
         order,
     );
 }

@@ -160,8 +160,7 @@ impl Top {
     }
 
     pub(super) fn waiters(&self, lock: &Held) -> Option<u64> {
-        let waiters = self.reports.locks.value.as_ref()?.waiters.as_ref()?;
-        Some(waiters.get(&lock.key).copied().unwrap_or(0))
+        self.reports.locks.value.as_ref()?.waiters_of(lock)
     }
 
     pub(super) fn requests(&self) -> &[LoggedRequest] {

@@ -279,3 +279,25 @@ fn a_console_that_may_not_write_releases_nothing() {
     assert_eq!(session.types(&format!("{}\n", asked.expected)), []);
     session.operator.sees(&["another cluster"]);
 }
+
+#[test]
+fn the_peak_is_the_step_with_the_most_requests_of_all_nodes() {
+    use ringmaster_shared::load_history::{LoadHistory, LoadSample, STEP_S};
+
+    let mut session = Session::new();
+    let ctx = &mut session.operator.app.ctx;
+    let first = ctx.latest_step() - 3;
+    let rates = [[900, 500, 0, 0], [0, 500, 0, 0], [0, 0, 0, 0]];
+    for (node, rates) in ctx.cluster.nodes.values_mut().zip(rates) {
+        let sample = |gets_per_s| {
+            Some(LoadSample {
+                gets_per_s,
+                ..LoadSample::default()
+            })
+        };
+        node.load_history = LoadHistory::new(first * STEP_S, rates.map(sample));
+    }
+    session.types("p");
+    assert_eq!(session.operator.app.moment, Some(first + 1));
+    session.operator.sees(&["Esc now", "those of the present"]);
+}

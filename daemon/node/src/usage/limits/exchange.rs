@@ -23,6 +23,16 @@ const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
     let limits = &node.recorder.limits;
+    // a node that has started asks at once, because it serves a flood in full until it knows the limits
+    let mut members = running.gossip.watch();
+    let knows_a_peer = members.wait_for(|members| {
+        let mut states = members.iter().map(|member| &member.state);
+        states.any(|state| state.id != node.facts.id && state.status.is_reachable())
+    });
+    tokio::select! {
+        _ = knows_a_peer => {}
+        () = limits.added.notified() => {}
+    }
     loop {
         once(&node, &running).await;
         if !limits.has_any() {

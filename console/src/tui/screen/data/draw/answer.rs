@@ -154,7 +154,7 @@ impl Text<'_> {
     /// All siblings, the selected one first.
     fn siblings(&mut self, shown: &Answered, siblings: &[SiblingInfo], first: usize) -> String {
         let count = siblings.len();
-        let text = format!("▲ {count} siblings; w keeps the first one here, e edits it");
+        let text = format!("▲ {count} siblings; w keeps the top one, e edits it");
         self.add(self.view.theme.style(Tone::Warn), &text);
         for index in (0..count).map(|i| (first + i) % count) {
             let sibling = &siblings[index];

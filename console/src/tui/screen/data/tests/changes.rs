@@ -126,7 +126,7 @@ fn discarding_siblings_asks() {
     }
     console.handle(msg);
     assert_eq!(console.run("e\n"), 0);
-    assert!(console.dialog().contains("replaces all 2 siblings"));
+    assert!(console.dialog().contains("replaces the 2 siblings"));
     assert_eq!(console.run("k\n"), 1);
 }
 

@@ -46,7 +46,11 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         } else {
             (Action::Enter, "Enter", "narrow")
         },
-        super::LIMIT,
+        if top.limits().is_empty() {
+            super::LIMIT
+        } else {
+            (Action::Limit, "L", "limit, or lift a limit")
+        },
     ];
     // the keys of a bulk client stand in place of its sparkline, so the column stays
     let has_bulk = clients.iter().any(|row| is_bulk(&row.load));
@@ -127,7 +131,8 @@ fn client(view: &View, top: &Top, row: &ClientLoad) -> Vec<Cell> {
         limit.selector.prefix.is_none() && address.parse().is_ok_and(matches)
     });
     let history = if is_limited {
-        Cell::new("limited", theme.strong(Tone::Warn))
+        let admitted = figure(rate((load.requests - load.refused).max(0.0)));
+        Cell::new(format!("{admitted}/s pass"), theme.strong(Tone::Warn))
     } else if is_bulk(load) {
         let keys = match format::whole(load.keys()) {
             keys @ ..10_000 => format::count(keys),

@@ -1,7 +1,5 @@
 //! The locks that are held, with their holders and waiters.
 
-use std::time::Duration;
-
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{format, lock::Held, top::missing_note};
 
@@ -19,11 +17,6 @@ use crate::tui::{
     theme::Tone,
     widget::table::{Cell, Column},
 };
-
-/// A lock without a TTL may be forgotten once it is held this long,
-const LONG: Duration = Duration::from_secs(600);
-/// or this long while processes wait for it.
-const LONG_WITH_WAITERS: Duration = Duration::from_secs(60);
 
 pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let (report, locks) = (&top.reports.locks, top.locks());
@@ -85,12 +78,8 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
 fn cells(view: &View, top: &Top, lock: &Held) -> Vec<Cell> {
     let (theme, waiters) = (&view.theme, top.waiters(lock));
     let held = format::between(lock.claim.since, view.utc);
-    let long = if waiters > Some(0) {
-        LONG_WITH_WAITERS
-    } else {
-        LONG
-    };
-    let is_suspect = lock.ttl.is_none() && held >= long;
+    let report = top.reports.locks.value.as_ref();
+    let is_suspect = report.is_some_and(|locks| locks.may_be_forgotten(lock, view.utc));
     let style = if is_suspect {
         theme.style(Tone::Warn)
     } else {

@@ -63,9 +63,19 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
             "next panel"
         },
     ));
+    if reports.at.is_some() {
+        section.warn("keys, sizes and locks are those of the present".to_owned());
+        let (earlier, later) = (Action::InTime(-1), Action::InTime(1));
+        let now = (Action::Back, "Esc", "now");
+        section
+            .keys
+            .splice(..0, [(earlier, ",", "earlier"), (later, ".", "later"), now]);
+        section.keys.retain(|hint| *hint != BACK);
+    }
     section.keys.extend([
-        (Action::InTime(-12), "<", "earlier"),
+        (Action::Peak, "p", "peak"),
         super::LIMIT,
+        (Action::InTime(-12), "<", "earlier"),
         (Action::Sort, "s", "sort"),
     ]);
     let rows = top.prefixes();
