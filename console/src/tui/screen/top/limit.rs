@@ -64,7 +64,7 @@ pub(super) fn ask_for_rate(top: &mut Top, ctx: &mut Context) -> Result<(), Strin
     let mut limits = top.limits().iter();
     let is_limited = limits.any(|limit| limit.selector == subject.selector);
     ctx.ask(PromptKind::Limit, if is_limited { OFF } else { "" });
-    top.limiting = Some(subject);
+    (top.limiting, ctx.toast) = (Some(subject), None);
     Ok(())
 }
 
