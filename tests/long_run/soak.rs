@@ -11,14 +11,14 @@ const PERIODS: u32 = 10;
 /// Between two visits of a client. Faster nodes would otherwise get more keys.
 const PACE: Duration = Duration::from_millis(40);
 const CLIENTS: usize = 6;
-/// The peak of the last three periods to that of the three before. Steady growth would give 10 / 7.
-const GROWTH_MAX: f64 = 1.2;
+/// The ninth or tenth period to the fifth. Steady growth would give at least 9 / 5.
+const GROWTH_MAX: f64 = 1.5;
 const FIGURES: [&str; 4] = ["memory", "open files", "tombstones", "disk space"];
 
 /// Each visit uses keys that no other one uses.
 async fn visit(cluster: &Cluster, client: usize, end: Instant) {
     let mut redis = cluster.redis(client % 3).await;
-    let (mut pace, session) = (interval(PACE), "s".repeat(1_000));
+    let (mut pace, session) = (interval(PACE), "s".repeat(4_000));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for n in 0.. {
         if pace.tick().await.into_std() >= end {
@@ -87,8 +87,8 @@ async fn short_lived_keys_leave_nothing_behind() {
     let (_, periods) = join(join_all(clients), peaks(&cluster, start)).await;
 
     for (i, name) in FIGURES.iter().enumerate() {
-        let peak = |of: &[[f64; 4]]| of.iter().map(|period| period[i]).fold(0.0, f64::max);
-        let (before, last) = (peak(&periods[4..7]), peak(&periods[7..]));
+        // the lower one, because a compaction needs more for a moment
+        let (before, last) = (periods[4][i], periods[8][i].min(periods[9][i]));
         assert!(before > 0.0, "no {name}");
         assert!(last <= before * GROWTH_MAX, "{name}: {before}, then {last}");
     }
