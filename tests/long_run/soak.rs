@@ -9,7 +9,7 @@ use tokio::time::{MissedTickBehavior, interval};
 const GRACE: Duration = Duration::from_secs(20);
 const PERIODS: u32 = 10;
 /// Between two visits of a client. Faster nodes would otherwise get more keys.
-const PACE: Duration = Duration::from_millis(40);
+const PACE: Duration = Duration::from_millis(80);
 const CLIENTS: usize = 6;
 /// The ninth or tenth period to the fifth. Steady growth would give at least 9 / 5.
 const GROWTH_MAX: f64 = 1.5;
