@@ -142,8 +142,8 @@ mod tests {
         }
     }
 
-    fn step(pods: &str, nodes: Result<Nodes, String>, size: Option<u16>) -> String {
-        match next(&set(pods), &nodes, size) {
+    fn step(pods: &str, nodes: &Result<Nodes, String>, size: Option<u16>) -> String {
+        match next(&set(pods), nodes, size) {
             Step::Evict(pod) => format!("Evict({})", pod.ordinal),
             Step::Restart(pod) => format!("Restart({})", pod.ordinal),
             Step::Wait(_) => "Wait".to_owned(),
@@ -166,12 +166,12 @@ mod tests {
             ("uuu", 3, &[], "Done"),
         ] {
             assert_eq!(
-                step(pods, Ok(nodes(members, silent)), None),
+                step(pods, &Ok(nodes(members, silent)), None),
                 expected,
                 "{pods} {silent:?}"
             );
         }
-        assert_eq!(step("ooo", Err(String::new()), None), "Wait");
+        assert_eq!(step("ooo", &Err(String::new()), None), "Wait");
     }
 
     #[test]
@@ -187,7 +187,7 @@ mod tests {
             ("sssss", 0, Some(3), "Wait"),
         ] {
             assert_eq!(
-                step(pods, Ok(nodes(members, &[])), size),
+                step(pods, &Ok(nodes(members, &[])), size),
                 expected,
                 "{pods} {members}"
             );
@@ -196,6 +196,6 @@ mod tests {
             is_changing: true,
             ..nodes(5, &[])
         };
-        assert_eq!(step("uuuuo", Ok(changing), Some(3)), "Wait");
+        assert_eq!(step("uuuuo", &Ok(changing), Some(3)), "Wait");
     }
 }

@@ -27,7 +27,9 @@ pub async fn run(client: &Client, verb: &LimitVerb) -> Result<Exit> {
     if response.limits.is_empty() {
         report!("no limit is in force");
     } else {
-        warnings(&response).iter().for_each(|why| report!("{why}"));
+        for why in warnings(&response) {
+            report!("{why}");
+        }
     }
     let lines = response
         .limits

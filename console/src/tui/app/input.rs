@@ -63,10 +63,10 @@ fn menu_key(app: &mut App, key: &KeyEvent) -> bool {
             prompt.selected = Some(next.min(prompt.menu.len() - 1));
         }
         (KeyCode::Up, Some(_)) => {
-            prompt.selected = prompt.selected.and_then(|at| at.checked_sub(1))
+            prompt.selected = prompt.selected.and_then(|at| at.checked_sub(1));
         }
         (_, Some(entry)) if Chord::Ctrl('y').matches(key, None) => {
-            act::copy(&mut app.ctx, entry.shell)
+            act::copy(&mut app.ctx, entry.shell);
         }
         (KeyCode::Enter, Some(entry)) => match (entry.why_not, entry.choice) {
             (Some(why), _) => prompt.error = Some(why),

@@ -91,7 +91,7 @@ impl Screen for Log {
                 self.back = 0;
             }
             Action::AllNodes => {
-                (self.is_merged, self.back, self.followed) = (!self.is_merged, 0, None)
+                (self.is_merged, self.back, self.followed) = (!self.is_merged, 0, None);
             }
             Action::NextNode => {
                 let rows = all_members(ctx.shown());

@@ -32,6 +32,7 @@ impl Caller {
     }
 
     /// For an operation on this key.
+    #[must_use]
     pub fn with_key(self, key: &str) -> Self {
         // the name of a Redis database has two delimiters
         let depth = if key.starts_with(RESERVED_PREFIX) {
