@@ -44,7 +44,9 @@ async fn a_block_holds_on_both_ports_of_every_node_spares_locks_and_ends() {
         &["limit", "add", "--agent", "flood", "--rate", "0"],
     )
     .await;
-    flood_gets(&api, 429).await;
+    for node in cluster.apis() {
+        flood_gets(&node, 429).await;
+    }
     let put = of_flood(&api, Method::PUT, "data/hot", Some(json!({"value": 2}))).await;
     assert!(
         put.error().error.contains("limited agent flood"),
@@ -83,7 +85,9 @@ async fn a_block_holds_on_both_ports_of_every_node_spares_locks_and_ends() {
     cluster.agree().await;
     flood_gets(&api, 429).await;
     succeeds(&all[2..], &["limit", "remove", "--agent", "flood"]).await;
-    flood_gets(&cluster.api(0), 200).await;
+    for node in cluster.apis() {
+        flood_gets(&node, 200).await;
+    }
     let again = ringmaster(&all, &["limit", "remove", "--agent", "flood"]).await;
     assert_eq!(again.code, Some(4), "{again:?}");
 
