@@ -123,7 +123,7 @@ fn nothing_grows_beyond_its_bound() {
     assert_eq!(checks::within_bounds(fine, 20), Ok(()));
     for depths in [
         Depths { rumors: 11, ..fine },
-        Depths { probes: 7, ..fine },
+        Depths { probes: 14, ..fine },
         Depths {
             relays: 1025,
             ..fine

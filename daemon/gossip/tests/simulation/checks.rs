@@ -262,8 +262,8 @@ pub fn within_bounds(depths: Depths, out: usize) -> Result<(), Violation> {
     for (name, length, max) in [
         ("rumors", depths.rumors, all),
         ("rotation", depths.rotation, all),
-        // two of them for closed ports
-        ("probes", depths.probes, 6),
+        // closed ports and their silent helpers add at most one for each member to those of the rotation
+        ("probes", depths.probes, depths.members + 4),
         ("relays", depths.relays, 1024),
         // leave messages go to all members at once
         ("outputs of one step", out, 4 * all + 64),

@@ -203,8 +203,8 @@ impl World {
         panic!(
             "seed {seed}, {nodes} nodes, at {} ms: {what}\nReproduce with: \
              RINGD_SIMULATION_SEEDS={seed} RINGD_SIMULATION_NODES={nodes} \
-             RINGD_SIMULATION_CHAOS_MS={chaos_ms} cargo test -p ringd \
-             gossip::simulation::chaos -- --ignored --nocapture",
+             RINGD_SIMULATION_CHAOS_MS={chaos_ms} cargo test \
+             simulation::chaos -- --ignored --nocapture",
             self.now
         );
     }
