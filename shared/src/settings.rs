@@ -234,7 +234,7 @@ pub static SETTINGS: &[Setting] = &[
         "tokens_file",
         "FILE",
         None,
-        "With --tls-dir: the tokens of clients and their rights, as `ringmaster token create` writes them",
+        "With --tls-dir: the tokens of clients and their permissions, as `ringmaster token create` writes them",
     ),
     switch(setting(
         ACCESS,

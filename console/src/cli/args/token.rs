@@ -11,9 +11,9 @@ const NAME_MAX: usize = 64;
 /// Tokens files are local; no cluster is needed.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TokenVerb {
-    /// Print a new token, and add its hash and its rights to a tokens file.
+    /// Print a new token, and add its hash and its permissions to a tokens file.
     ///
-    /// The token is printed only once. Without rights it can read the status, members, ring, events, log and metrics.
+    /// The token is printed only once. Without permissions it can read the status, members, ring, events, log and metrics.
     Create(TokenArgs),
 }
 
