@@ -65,7 +65,9 @@ impl Client {
         if !self.subject.scope.contains(key) {
             return Err(format!("outside the scope: {key}"));
         }
-        let Some(winner) = record.winner() else {
+        // a `delete` event names no version, so an old tombstone may stand for a later one that was collected
+        let is_old_tombstone = record.is_deleted() && record.max_hlc().0 < self.seen(key);
+        let Some(winner) = record.winner().filter(|_| !is_old_tombstone) else {
             return self.absent(key, self.seen(key), history);
         };
         let number = winner.hlc.0;
