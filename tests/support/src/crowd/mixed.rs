@@ -61,6 +61,8 @@ struct Store {
     history: Mutex<History>,
     /// Successful requests by kind, and other cases that the run should contain.
     counts: Mutex<BTreeMap<String, usize>>,
+    /// After the faults: the kinds that have yet to succeed. On a slow machine, chance alone would take too long.
+    lacking: Mutex<Vec<Kind>>,
 }
 
 impl Mixed {
@@ -73,6 +75,7 @@ impl Mixed {
             pool: Mutex::new(Pool::new(&prefix)),
             history: Mutex::default(),
             counts: Mutex::default(),
+            lacking: Mutex::default(),
         });
         let mut seeds = StdRng::seed_from_u64(seed);
         let mut clients = JoinSet::new();
@@ -105,6 +108,9 @@ impl Mixed {
                 resume_unwind(error.into_panic());
             }
             needed.retain(|name| !locked(&self.store.counts).contains_key(name));
+            let mut lacking = self.store.kinds.clone();
+            lacking.retain(|kind| needed.contains(&format!("{kind:?}")));
+            *locked(&self.store.lacking) = lacking;
             if needed == [COLLECTED] {
                 // on a fast machine, only the keys that were replaced rest for longer than the grace period
                 self.store.read_all(&self.store.keys()).await;
@@ -181,6 +187,10 @@ impl Store {
     }
 
     fn any_kind(&self, random: &mut StdRng) -> Kind {
+        let lacking = locked(&self.lacking).choose(random).copied();
+        if let Some(kind) = lacking.filter(|_| random.random_bool(0.3)) {
+            return kind;
+        }
         *self
             .kinds
             .choose_weighted(random, |kind| kind.weight())
