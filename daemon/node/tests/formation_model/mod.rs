@@ -21,8 +21,6 @@ const NODES: usize = 4;
 /// Number of the address that leads to any node.
 const BALANCER: usize = NODES;
 const ADDRESSES: usize = NODES + 1;
-/// A search stops here, so that all long runs fit into an hour.
-const STEPS_MAX: usize = 50_000_000;
 
 /// One bit for each node or address.
 type Set = u8;
@@ -389,13 +387,9 @@ fn search(model: Formation) -> (usize, bool, bool) {
     let done = model
         .checker()
         .threads(2)
-        .target_state_count(STEPS_MAX)
         .finish_when(HasDiscoveries::AnyFailures)
         .spawn_dfs()
         .join();
-    if done.state_count() >= STEPS_MAX {
-        eprintln!("stopped at the bound: this search is incomplete");
-    }
     (
         done.unique_state_count(),
         [

@@ -35,8 +35,6 @@ use crate::{
     testing::fails,
 };
 
-/// A search stops here, so that all long runs fit into an hour.
-const STATES_MAX: usize = 10_000_000;
 /// In place of a client: no coordinator waits for the answer.
 const ABANDONED: u8 = u8::MAX;
 /// The least tombstone GC watermark. Operations are issued at it until the first check, and above the watermark from
@@ -536,7 +534,7 @@ pub struct Searched {
     pub counterexample: Option<String>,
 }
 
-/// Searches depth first, until a promise is broken or [`STATES_MAX`] is reached.
+/// Searches depth first, until a promise is broken.
 pub fn search(scenario: Scenario) -> Searched {
     let Scenario {
         promise,
@@ -580,10 +578,6 @@ pub fn search(scenario: Scenario) -> Searched {
     let mut path = Vec::new();
     let mut counterexample = None;
     while let Some((depth, event, state)) = stack.pop() {
-        if visited.len() >= STATES_MAX {
-            eprintln!("stopped at the bound: this search is incomplete");
-            break;
-        }
         path.truncate(depth);
         path.push(event);
         match search.successors(&state) {
