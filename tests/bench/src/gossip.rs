@@ -192,7 +192,11 @@ async fn start_trial(
         }
     };
     anyhow::ensure!(output.status.success(), "the trial failed");
-    let mut figures: Figures = serde_json::from_slice(&output.stdout)?;
+    // the trial prints the binary's version first
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let result = printed.lines().last().unwrap_or_default();
+    let mut figures: Figures =
+        serde_json::from_str(result).context("cannot read the trial's result")?;
     if !namespaces {
         figures.bytes_per_s = None;
     }
