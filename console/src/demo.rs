@@ -25,13 +25,14 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{
     backup::restore,
+    cluster::target::Target,
     connect,
     format::plural,
     procedure::{
         Gate,
         clean::gates::{agreed, seen_up},
     },
-    snapshot::{Target, ask_each},
+    snapshot::ask_each,
 };
 use ringmaster_shared::id::NodeId;
 use rustix::process::{Pid, Signal, kill_process};

@@ -9,7 +9,7 @@ mod retention;
 mod save;
 pub mod undo;
 
-pub(crate) use locks::is_lock;
+pub(crate) use locks::{CANARY_KEY, is_lock};
 pub use observer::Observer;
 pub use retention::{Created, Suspicion};
 pub use save::{Options, age_fault, create, export, prune, verify};

@@ -26,9 +26,8 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cluster::{Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report},
+    cluster::{Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, link::LinkView},
     doctor::{Finding, diagnose, verdict::Verdict},
-    link::LinkView,
 };
 
 /// Increased when consoles that know only the previous format could not read a file.

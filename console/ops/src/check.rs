@@ -11,7 +11,6 @@ use strum::IntoEnumIterator;
 
 use crate::{
     cluster::Cluster,
-    diagnosis::Diagnosis,
     doctor::{Finding, code::Check, fix::Fix},
     format,
 };
@@ -26,20 +25,6 @@ pub struct CheckResult {
     pub ok: bool,
     /// What was seen.
     pub message: String,
-}
-
-/// Every check in order, or a single failed one if no cluster serves.
-pub fn results(found: &Diagnosis) -> Vec<CheckResult> {
-    if found.verdict.is_none() {
-        return vec![CheckResult {
-            check: Check::MembersAnswer,
-            ok: false,
-            message: found.no_verdict_message(),
-        }];
-    }
-    Check::iter()
-        .map(|check| result(check, &found.cluster, &found.findings))
-        .collect()
 }
 
 /// Whether each check passes. Cheap enough for a screen.

@@ -6,9 +6,12 @@
 
 mod apply;
 mod badges;
+pub mod change;
 mod clocks;
 mod events;
 mod figures;
+pub mod link;
+pub mod locks;
 pub mod log;
 pub mod members;
 mod natural;
@@ -16,7 +19,11 @@ pub mod paths;
 pub mod restart;
 mod roster;
 mod series;
+pub mod split;
+pub mod state;
 mod state_age;
+pub mod target;
+pub mod top;
 mod trouble;
 mod tunnel;
 
@@ -57,7 +64,10 @@ use ringmaster_shared::{
     topology::Topology,
 };
 
-use crate::{failure::FailureCause, link::same_address, snapshot::Target};
+use crate::{
+    cluster::target::{Target, same_address},
+    failure::FailureCause,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::reach::Reach;
@@ -66,6 +76,9 @@ use crate::reach::Reach;
 pub const STALE_INTERVALS: u64 = 3;
 /// The interval of the answers that a subcommand collects: nothing gets stale while it runs.
 pub(crate) const ROUND_INTERVAL_MS: u64 = 60_000;
+/// How often the dashboard asks for the reports that may explain a finding.
+pub const TOP_INTERVAL_MS: u64 = 5_000;
+pub const SIZES_INTERVAL_MS: u64 = 30_000;
 /// Samples of a sparkline, one per second.
 pub const HISTORY_SAMPLES: usize = 60;
 /// Events kept.
@@ -207,7 +220,7 @@ pub enum Report {
     Top(Box<TopResponse>),
     /// The sizes of the top-level folders, which may explain a finding.
     Sizes(Box<SizesResponse>),
-    Locks(crate::lock::waiters::Locks),
+    Locks(crate::cluster::locks::Locks),
     Events(Vec<Event>),
     /// The load of a node before this console knew it.
     History(Box<HistoryResponse>),
@@ -255,7 +268,7 @@ pub struct Cluster {
     /// Requested only for [some findings](crate::doctor::culprits::Inquiry). They contain the names of keys.
     pub top: Option<Known<TopResponse>>,
     pub sizes: Option<Known<SizesResponse>>,
-    pub locks: Option<Known<crate::lock::waiters::Locks>>,
+    pub locks: Option<Known<crate::cluster::locks::Locks>>,
     /// Derived from `ring` whenever that changes.
     pub topology: Option<Topology>,
     /// The members, and configured endpoints that are not members; each is queried directly.

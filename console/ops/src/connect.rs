@@ -50,6 +50,16 @@ fn named(endpoints: &[String], access: &Access, names: Names) -> Result<Client, 
     Ok(client.checking_after(Duration::ZERO))
 }
 
+/// `user@host` of this process, shown to other operators.
+pub fn operator() -> String {
+    let variable = |name: &str| std::env::var(name).ok().filter(|user| !user.is_empty());
+    let user = variable("USER").or_else(|| variable("LOGNAME"));
+    let user = user.or_else(|| uzers::get_current_username()?.into_string().ok());
+    let user = user.unwrap_or_else(|| format!("uid {}", uzers::get_current_uid()));
+    let system = rustix::system::uname();
+    format!("{user}@{}", system.nodename().to_string_lossy())
+}
+
 #[cfg(test)]
 mod tests {
     use fake_node::{FakeNode, ok};

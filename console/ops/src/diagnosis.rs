@@ -13,13 +13,26 @@ use ringmaster_shared::{
     event::Event,
     member::Lifecycle,
 };
+use strum::IntoEnumIterator;
 use tokio::time::sleep;
 
 use crate::{
-    cluster::{Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, paths::add_failed_paths},
-    doctor::{Finding, code::Code, culprits::Inquiry, diagnose, verdict::Verdict},
-    link::{LinkView, same_address},
-    snapshot::{Snapshot, members_of, probe_paths, probes_for_any_token, state_at},
+    check::{self, CheckResult},
+    cluster::{
+        Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report,
+        link::LinkView,
+        paths::add_failed_paths,
+        state::state_at,
+        target::{members_of, same_address},
+    },
+    doctor::{
+        Finding,
+        code::{Check, Code},
+        culprits::Inquiry,
+        diagnose,
+        verdict::Verdict,
+    },
+    snapshot::{Snapshot, probe_paths, probes_for_any_token},
 };
 
 /// For one node to answer. A slower node has a problem.
@@ -29,16 +42,6 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 /// A node that pauses now and then looks fine at most moments, and the members need seconds to mark one dead.
 const EXTRA_ROUNDS_MAX: usize = 5;
 pub(crate) const ROUND_PAUSE: Duration = Duration::from_secs(1);
-
-/// The findings about the cluster itself, as of its member list, without those about a connection. Pure.
-pub fn findings(cluster: &Cluster) -> Vec<Finding> {
-    let Some(viewer) = &cluster.status else {
-        return Vec::new();
-    };
-    let addresses: Vec<String> = cluster.targets().into_iter().map(|t| t.address).collect();
-    let link = LinkView::without_feed(viewer.value.node.address.clone(), &addresses);
-    diagnose(cluster, &link, cluster.picture_ms(), viewer.stamped)
-}
 
 /// The findings in a snapshot, together with the events and response times of the nodes.
 pub struct Diagnosis {
@@ -151,6 +154,20 @@ impl Diagnosis {
     /// Whether nothing needs an operator.
     pub fn is_well(&self) -> bool {
         self.verdict.is_some_and(Verdict::is_well)
+    }
+
+    /// Every check in order, or a single failed one if no cluster serves.
+    pub fn checks(&self) -> Vec<CheckResult> {
+        if self.verdict.is_none() {
+            return vec![CheckResult {
+                check: Check::MembersAnswer,
+                ok: false,
+                message: self.no_verdict_message(),
+            }];
+        }
+        Check::iter()
+            .map(|check| check::result(check, &self.cluster, &self.findings))
+            .collect()
     }
 
     /// Why there is no verdict.

@@ -40,7 +40,7 @@ use ringmaster_shared::id::NodeId;
 
 pub use self::finding::Finding;
 use self::{case::Case, code::Code};
-use crate::{cluster::Cluster, link::LinkView};
+use crate::cluster::{Cluster, link::LinkView};
 
 /// The shell command that starts a member again; `None` if it is known to run.
 pub fn start_command(
@@ -87,4 +87,14 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
         )
     });
     found
+}
+
+/// The findings about the cluster itself, as of its member list, without those about a connection.
+pub fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let Some(viewer) = &cluster.status else {
+        return Vec::new();
+    };
+    let addresses: Vec<String> = cluster.targets().into_iter().map(|t| t.address).collect();
+    let link = LinkView::without_feed(viewer.value.node.address.clone(), &addresses);
+    diagnose(cluster, &link, cluster.picture_ms(), viewer.stamped)
 }

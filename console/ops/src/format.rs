@@ -2,12 +2,16 @@
 //!
 //! Every function accepts any input. Widths are in terminal cells, not bytes.
 
+pub(crate) mod keys;
+
 use std::{borrow::Borrow, fmt::Write, time::Duration};
 
 use jiff::{Timestamp, tz::TimeZone};
 pub use ringmaster_shared::plural::thousands as count;
 use ringmaster_shared::{id::NodeId, list};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+pub use self::keys::key_line;
 
 /// `0.2 s`, `14 s`, `3m 05s`, `2h 11m`, `9d 4h`.
 pub fn age(age: Duration) -> String {
@@ -26,7 +30,7 @@ pub fn age(age: Duration) -> String {
 
 /// A node's message, prefixed with the node's ID unless it starts with it.
 pub fn with_node_id(id: &NodeId, message: &str) -> String {
-    if crate::messages::after_name(message, id.as_str()).is_some() {
+    if after_name(message, id.as_str()).is_some() {
         message.to_owned()
     } else {
         format!("{id}: {message}")
@@ -325,6 +329,12 @@ pub fn hex(bytes: &[u8]) -> String {
 /// The part of a cluster's ID that screens show.
 pub fn cluster_id(id: &str) -> &str {
     id.get(..8).unwrap_or(id)
+}
+
+/// For display next to `name`, a node or an address: the rest of a message that begins with it.
+pub fn after_name<'m>(message: &'m str, name: &str) -> Option<&'m str> {
+    let rest = message.strip_prefix(name)?;
+    rest.strip_prefix(": ").or(rest.strip_prefix(' '))
 }
 
 #[cfg(test)]

@@ -4,37 +4,16 @@
 //! Then it is printed as a JSON string. Other programs print every key as it is, so such a line has two readings,
 //! and the keys that exist decide.
 
-use std::{borrow::Cow, collections::HashSet};
+use std::collections::HashSet;
 
 use anyhow::{Context, bail};
 use futures_util::{StreamExt, TryStreamExt};
 use ringmaster_client::{Client, Error as ClientError, admin::KeyAnswer};
 
-use crate::format::{is_unsafe_for_terminal, printable};
+use crate::format::keys::{BYTE_ORDER_MARK, EXPORTED, unquoted};
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
-const EXPORTED: &str = r#"{"key":"#;
 /// A writer that dies or fills its disk has written whole blocks.
 const BLOCK_BYTES: usize = 4096;
-
-/// The line of a key, without its end.
-pub fn line(key: &str) -> Cow<'_, str> {
-    let is_plain = key.trim() == key
-        && unquoted(key).is_none()
-        && !key.starts_with(BYTE_ORDER_MARK)
-        && !key.starts_with(EXPORTED)
-        && !key.contains(is_unsafe_for_terminal);
-    if is_plain {
-        return key.into();
-    }
-    let escaped = key.replace('\\', r"\\").replace('"', r#"\""#);
-    format!("\"{}\"", printable(&escaped)).into()
-}
-
-fn unquoted(line: &str) -> Option<String> {
-    let quoted = line.starts_with('"').then_some(line)?;
-    serde_json::from_str(quoted).ok()
-}
 
 /// What a line probably is, if no key has that name.
 fn other_output(line: &str) -> Option<&'static str> {
@@ -166,6 +145,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::format::key_line;
 
     /// Keys that are often prefixes of each other, with all that lines and shells treat specially.
     fn any_key() -> impl Strategy<Value = String> {
@@ -177,7 +157,7 @@ mod tests {
     }
 
     fn printed(keys: &[String]) -> String {
-        keys.iter().map(|key| line(key) + "\n").collect()
+        keys.iter().map(|key| key_line(key) + "\n").collect()
     }
 
     fn read(text: &str, existing: &[&str]) -> anyhow::Result<Vec<String>> {
@@ -220,9 +200,9 @@ mod tests {
             "{a}:é",
             r#""Dune" review"#,
         ] {
-            assert_eq!(line(key), key);
+            assert_eq!(key_line(key), key);
         }
-        assert_eq!(line("upload:b\nsettings"), r#""upload:b\nsettings""#);
+        assert_eq!(key_line("upload:b\nsettings"), r#""upload:b\nsettings""#);
     }
 
     #[test]

@@ -19,7 +19,9 @@ use tokio::time::sleep;
 pub use self::api::Api;
 use self::step::{Nodes, Step};
 use crate::{
-    change, connect,
+    change,
+    cluster::target::set_and_ordinal,
+    connect,
     snapshot::Snapshot,
     wait::readiness::{Goal, readiness},
 };
@@ -47,12 +49,6 @@ impl Names {
         let Self { set, namespace, .. } = self;
         format!("{set}-nodes.{namespace}.svc.{}", self.cluster_domain)
     }
-}
-
-/// The pod `ringd-4` is number 4 of `ringd`.
-pub fn set_and_ordinal(pod: &str) -> Option<(&str, u16)> {
-    let (set, ordinal) = pod.rsplit_once('-')?;
-    Some((set, ordinal.parse().ok()?))
 }
 
 pub struct Job<'a> {

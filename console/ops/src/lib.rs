@@ -24,6 +24,8 @@ pub mod failure;
 #[path = "../../../tests/fixtures/ops/mod.rs"]
 pub mod fixture;
 pub mod format;
+pub mod holders;
+mod inquiry;
 pub mod jobs;
 pub mod key_lines;
 pub mod keyring;

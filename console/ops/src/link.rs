@@ -11,10 +11,8 @@
 mod ask;
 pub mod driver;
 mod endpoints;
-mod identity;
 mod isolated_feed;
 mod seen;
-mod view;
 mod websocket;
 
 #[cfg(test)]
@@ -23,24 +21,20 @@ mod tests;
 use ringmaster_shared::feed::HEARTBEAT_MS;
 
 use endpoints::Endpoints;
-pub use endpoints::same_address;
-pub use identity::ClusterIds;
 use isolated_feed::IsolatedFeed;
-pub use view::{EndpointView, IS_FILE, LinkState, LinkView, Way};
 
 pub use ringmaster_client::admin::{HEDGE_MS, TryId};
 use ringmaster_client::admin::{Race, RaceStep};
 
-use crate::failure::FailureCause;
+use crate::{
+    cluster::link::{LinkState, LinkView, WS_TRY_TIMEOUT_MS},
+    failure::FailureCause,
+};
 
-/// The endpoints of the local cluster in the operations guide.
-pub const ENDPOINTS_DEFAULT: &str = "localhost:8081,localhost:8082,localhost:8083";
 /// Clusters of at least this size are asked only for their problems.
 pub const LARGE_FROM: usize = 100;
 /// Two heartbeats: a feed without a frame for this long is lost.
 pub const FRAME_DEADLINE_MS: u64 = 2 * HEARTBEAT_MS;
-/// Time limit for the first snapshot of a feed.
-pub const WS_TRY_TIMEOUT_MS: u64 = 2_000;
 /// Time limit of a REST poll.
 pub const POLL_TIMEOUT_MS: u64 = 2_000;
 /// Interval of REST polls in Fallback Mode.

@@ -1,4 +1,4 @@
-//! A lock that one process in the cluster holds: acquire it, withdraw an attempt, release it, and list the holders.
+//! A lock that one process in the cluster holds: acquire it, withdraw an attempt, and release it.
 //!
 //! The key is written only while it is free, so one process holds the lock, through any nodes. Without a time to
 //! live, the lock of a process that died stays, names its holder, and is released by deleting the key.
@@ -7,8 +7,6 @@
 //! The client's [`LockKey`] sends the requests. This file decides how long to try, and what the operator reads.
 
 pub mod expiring;
-mod holders;
-pub mod waiters;
 
 use std::time::Duration;
 
@@ -20,10 +18,9 @@ use ringmaster_client::{
 use ringmaster_shared::error::ErrorCode;
 
 use self::expiring::Expiring;
-pub use self::holders::{Held, held, list};
 use crate::{
+    connect::operator,
     format::{age, between, shell_word},
-    procedure::lease::operator,
 };
 
 /// Between two attempts to release the lock.

@@ -138,12 +138,6 @@ pub fn failure_cause(message: &str) -> FailureCause {
     }
 }
 
-/// For display next to `name`, a node or an address: the rest of a message that begins with it.
-pub fn after_name<'m>(message: &'m str, name: &str) -> Option<&'m str> {
-    let rest = message.strip_prefix(name)?;
-    rest.strip_prefix(": ").or(rest.strip_prefix(' '))
-}
-
 /// For display next to a node: its error without a leading `host:port`.
 pub fn without_address(error: &str) -> &str {
     match error.split_once(": ") {

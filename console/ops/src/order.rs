@@ -13,10 +13,9 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, state::can_spare},
     format,
     procedure::{Refusal, lease},
-    snapshot::can_spare,
 };
 
 /// How long a node stays in standby unless told otherwise, seconds.

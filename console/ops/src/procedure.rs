@@ -16,12 +16,10 @@ pub mod takeover;
 
 use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
 
-use crate::{
-    cluster::{
-        Cluster,
-        restart::{DrainCause, is_progressing},
-    },
-    snapshot::describe_state,
+use crate::cluster::{
+    Cluster,
+    restart::{DrainCause, is_progressing},
+    state::describe_state,
 };
 
 /// The state of a gate.

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 pub use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
 use ringmaster_shared::id::NodeId;
 
-use crate::{merge::Plan, snapshot::Target};
+use crate::{cluster::target::Target, merge::Plan};
 use lanes::Lanes;
 
 /// Default timeout of ring changes and of each step of `adopt`, seconds.

@@ -12,8 +12,9 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::{
+    cluster::target::Target,
     jobs::TOO_OLD,
-    snapshot::{Target, ask_each, find_targets},
+    snapshot::{ask_each, find_targets},
 };
 
 const POLL: Duration = Duration::from_millis(250);

@@ -15,11 +15,9 @@ use ringmaster_client::{Client, Error as ClientError, admin::Node};
 use ringmaster_shared::{
     api::{
         health::{StatusResponse, UnreachedMember},
-        membership::MembersResponse,
-        ring::{ClusterResponse, RingNode, RingResponse, topology_from_response},
+        ring::{ClusterResponse, topology_from_response},
     },
     id::{ClusterId, NodeId},
-    member::Lifecycle,
     topology::Topology,
 };
 
@@ -27,11 +25,10 @@ use self::visibility::newest_of;
 use crate::{
     cluster::{
         Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS,
-        members::RETURNS_S,
-        paths::{CutPath, add_failed_paths, takes_part, uptime_s},
+        paths::{CutPath, add_failed_paths, takes_part},
+        target::{Target, members_of},
     },
     failure::FailureCause,
-    messages,
 };
 
 #[derive(Debug, Clone, Default)]
@@ -42,27 +39,6 @@ pub struct Snapshot {
     pub answers: Vec<Answer>,
     /// The paths that failed in [`Self::take_with_paths`].
     pub failed_paths: Vec<CutPath>,
-}
-
-/// A member of the ring, and where to reach it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Target {
-    pub id: NodeId,
-    /// `host:port` at which this console reaches it.
-    pub address: String,
-    /// `host:port` at which the other nodes reach it. It differs behind forwarded ports and NAT.
-    pub advertised: String,
-}
-
-impl Target {
-    /// A member at its advertised address.
-    pub fn new(id: NodeId, address: String) -> Self {
-        Self {
-            id,
-            advertised: address.clone(),
-            address,
-        }
-    }
 }
 
 #[derive(Debug, Clone)]
@@ -344,57 +320,10 @@ where
     answers.collect()
 }
 
-/// The members of the ring, with their addresses from gossip, which learns a changed one before the ring does.
-pub fn members_of(ring: &RingResponse, gossip: &MembersResponse) -> Vec<Target> {
-    let target = |node: &RingNode| {
-        let listed = gossip.cluster_members.get(&node.id);
-        let address = listed.map_or(&node.address, |m| &m.address);
-        Target::new(node.id.clone(), address.clone())
-    };
-    let mut targets: Vec<Target> = ring.nodes.iter().map(target).collect();
-    targets.sort();
-    targets
-}
-
 /// `None` if the node belongs to no cluster.
 pub fn topology_of(view: &ClusterResponse) -> Option<Topology> {
     let cluster = ClusterId::new(&view.status.cluster.cluster_id).ok()?;
     topology_from_response(&view.ring, &cluster)
-}
-
-/// Whether another node of `cluster` serves clients while `nodes` do not.
-pub fn can_spare<'a>(
-    mut cluster: impl Iterator<Item = &'a StatusResponse>,
-    nodes: &[NodeId],
-) -> bool {
-    cluster.any(|other| {
-        other.node.lifecycle == Lifecycle::Serving
-            && other.replication.quorum_available
-            && !nodes.contains(&other.node.id)
-    })
-}
-
-/// `joining, waiting for the store to open`, `draining for a rolling restart`
-pub fn describe_state(status: &StatusResponse) -> String {
-    let lifecycle = status.node.lifecycle;
-    let name = lifecycle.as_str();
-    let Some(what) = &status.node.waiting_for else {
-        return name.to_owned();
-    };
-    // a new process has no quorum of its own for a moment, although the cluster has one
-    let reconnects = messages::awaited_for_quorum(what).filter(|_| uptime_s(status) < RETURNS_S);
-    match (reconnects, messages::purpose_of_stop(what)) {
-        (Some(others), _) => format!("reconnecting to {others}"),
-        (_, Some(purpose)) => format!("{name} {purpose}"),
-        _ if lifecycle == Lifecycle::Draining => format!("{name}: {what}"),
-        _ => format!("{name}, waiting for {what}"),
-    }
-}
-
-/// `localhost:8081 (node-1) is standby`
-pub(crate) fn state_at((address, status): (&str, &StatusResponse)) -> String {
-    let (id, state) = (&status.node.id, describe_state(status));
-    format!("{address} ({id}) is {state}")
 }
 
 #[cfg(test)]

@@ -1,153 +1,129 @@
-//! What applications do to the cluster: the reports of `top` and `sizes`, and the words for them.
+//! Asks for one report of the load with its locks, or of the sizes.
 
-mod report;
-#[cfg(test)]
-mod tests;
-
-use std::collections::BTreeMap;
-
-use ringmaster_shared::{
-    api::top::{Absence, ClientId, LoggedRequest, Operation},
-    error::ErrorCode,
-    id::NodeId,
+use futures_util::future::join;
+use ringmaster_client::{
+    Client, Error as ClientError,
+    admin::{Node, PATIENT_TIMEOUT},
+};
+use ringmaster_shared::api::{
+    contents::SizesResponse,
+    top::{ROWS_DEFAULT, ROWS_MAX, TopQuery, TopResponse, WatchKind, Watchers},
 };
 
-pub use self::report::{Locks, Report, sizes};
-use crate::format::{bytes, count, names, printable, share, whole};
+use crate::{cluster::locks::Held, holders};
 
-/// From this many keys or bytes, the size of a request explains its time.
-const MANY_KEYS: u64 = 100;
-const MANY_BYTES: u64 = 100_000;
-
-/// `BATCH GET`, or the command of a Redis client.
-pub fn operation_name(request: &LoggedRequest) -> String {
-    let command = request.request_id.strip_prefix("redis:");
-    printable(command.unwrap_or(match request.operation {
-        Operation::Get => "GET",
-        Operation::Put => "PUT",
-        Operation::Delete => "DELETE",
-        Operation::Renew => "RENEW",
-        Operation::List => "LIST",
-        Operation::BatchGet => "BATCH GET",
-        Operation::BatchPut => "BATCH PUT",
-        Operation::BatchDelete => "BATCH DELETE",
-        Operation::BatchRenew => "BATCH RENEW",
-        Operation::Records => "RECORDS",
-        Operation::Watch => "WATCH",
-        Operation::Unknown => "OTHER",
-    }))
+#[derive(Debug)]
+pub struct Report {
+    pub top: TopResponse,
+    /// `None` in a report of some clients, because a lock does not record its client.
+    pub locks: Option<Result<Locks, ClientError>>,
 }
 
-/// Why a request was slow or refused, in a few words: `waited for node-4`, `value too large`, `1,000 keys`.
-pub fn cause(request: &LoggedRequest) -> String {
-    if request.error.is_some() || request.status >= 400 {
-        return refusal(request);
+#[derive(Debug)]
+pub struct Locks {
+    /// Each with the number of processes that wait for it.
+    pub held: Vec<(Held, u64)>,
+    /// Too few replicas have responded, so some may be missing.
+    pub is_partial: bool,
+    /// Further locks are beyond the limit.
+    pub has_more: bool,
+}
+
+impl Report {
+    pub async fn take(client: &Client, query: &TopQuery) -> Result<Self, ClientError> {
+        let limit = query.limit.unwrap_or(ROWS_DEFAULT);
+        let of_client = [&query.token, &query.address, &query.agent];
+        let has_locks = query.at.is_none() && of_client.iter().all(|field| field.is_none());
+        // the limit must not cut off the waiters
+        let whole = TopQuery {
+            limit: Some(if has_locks { ROWS_MAX } else { limit }),
+            ..query.clone()
+        };
+        let held = async {
+            if !has_locks {
+                return None;
+            }
+            Some(holders::held(client, &query.prefix, limit + 1).await)
+        };
+        // at once, because each waits for a node that hangs
+        let (top, held) = join(client.read(|node| node.top(&whole)), held).await;
+        let mut top = top?;
+        let locks = held.map(|held| Ok(Locks::of(held?, &top.watches, limit)));
+        top.prefixes.truncate(limit);
+        top.keys.truncate(limit);
+        top.clients.truncate(limit);
+        top.watches.truncate(limit);
+        top.requests.truncate(limit);
+        Ok(Self { top, locks })
     }
-    if was_queued(request) {
-        "waited for other writes of the key".to_owned()
-    } else if !request.waited_for.is_empty() {
-        format!("waited for {}", names(&request.waited_for))
-    } else if request.keys >= MANY_KEYS {
-        format!("{} keys", count(request.keys))
-    } else if request.bytes >= MANY_BYTES {
-        format!("{} of data", bytes(request.bytes))
-    } else {
-        format!("slow on {}", request.node)
-    }
 }
 
-fn was_queued(request: &LoggedRequest) -> bool {
-    request.queued_ms > 0 && request.queued_ms >= request.took_ms / 2
-}
-
-/// Whether the client has caused the delay, by a large request or by many writes of one key, and not a replica.
-pub(crate) fn is_costly(request: &LoggedRequest) -> bool {
-    let is_large = request.keys >= MANY_KEYS || request.bytes >= MANY_BYTES;
-    was_queued(request) || (is_large && request.waited_for.is_empty())
-}
-
-fn refusal(request: &LoggedRequest) -> String {
-    use ErrorCode as E;
-    use Operation::{Put, Renew};
-    if let Some(lacks) = &request.lacks {
-        return format!("unsupported: {}", printable(lacks));
-    }
-    let words = match request.error {
-        Some(E::QuorumNotMet | E::DeadlineExceeded) if !request.waited_for.is_empty() => {
-            return format!("no response from {}", names(&request.waited_for));
+impl Locks {
+    fn of((mut held, is_partial): (Vec<Held>, bool), watches: &[Watchers], limit: usize) -> Self {
+        let has_more = held.len() > limit;
+        held.truncate(limit);
+        let with_waiters = |lock: Held| {
+            let waits =
+                |w: &&Watchers| w.kind == WatchKind::Wait && w.key.as_ref() == Some(&lock.key);
+            let waiters = watches.iter().filter(waits).map(|w| w.count).sum();
+            (lock, waiters)
+        };
+        Self {
+            held: held.into_iter().map(with_waiters).collect(),
+            is_partial,
+            has_more,
         }
-        Some(E::QuorumNotMet) => "no quorum",
-        Some(E::DeadlineExceeded) if was_queued(request) => {
-            "timed out behind other writes of the key"
-        }
-        Some(E::DeadlineExceeded) => "timed out",
-        Some(E::TooLarge) if matches!(request.operation, Put | Renew) => "value too large",
-        Some(E::TooLarge | E::UriTooLong | E::HeadTooLarge) => "request too large",
-        Some(E::NotAuthenticated) => "no valid token",
-        Some(E::NotAllowed) if request.operation.is_write() => "no write access",
-        Some(E::NotAllowed) => "no read access",
-        Some(E::TooBusy) if request.limited => "limited",
-        Some(E::TooBusy) => "overloaded",
-        Some(E::ReadOnly) => "disk full",
-        Some(E::StorageUnavailable) => "storage failed",
-        Some(E::NotServing) => "node not serving",
-        Some(E::Conflict) => "conflict with another write",
-        Some(E::RequestTimeout) => "client sent too slowly",
-        Some(E::BadKey) => "invalid key",
-        Some(E::BadBody | E::UnsupportedMediaType) => "invalid body",
-        Some(E::BadContext) => "invalid context",
-        Some(E::BadRequest) => "invalid request",
-        Some(E::WrongCluster) => "meant for another cluster",
-        Some(E::Internal) => "internal error",
-        _ => "refused",
-    };
-    words.to_owned()
-}
-
-/// `without node-3 (unreachable) and node-4 (too old)`; `None` if all members have reported.
-pub fn missing_note(missing: &BTreeMap<NodeId, Absence>) -> Option<String> {
-    let group = |absence, why| {
-        let ids = missing.iter().filter(|(_, a)| **a == absence);
-        let ids: Vec<_> = ids.map(|(id, _)| id).collect();
-        (!ids.is_empty()).then(|| format!("{} ({why})", names(&ids)))
-    };
-    let groups = [
-        group(Absence::Unreachable, "unreachable"),
-        group(Absence::TooOld, "too old"),
-        group(Absence::Restarted, "restarted since"),
-    ];
-    let groups: Vec<_> = groups.into_iter().flatten().collect();
-    (!groups.is_empty()).then(|| format!("without {}", groups.join(" and ")))
-}
-
-/// `web at 10.0.1.11`, or the address alone.
-pub fn client_name(client: &ClientId) -> String {
-    let (name, address) = (printable(client.name()), printable(&client.address));
-    if name == address {
-        name
-    } else {
-        format!("{name} at {address}")
     }
 }
 
-/// `1,204`, `0.3`, `0`.
-pub fn rate(per_second: f64) -> String {
-    if per_second <= 0.0 || per_second >= 9.95 {
-        count(whole(per_second))
-    } else {
-        format!("{:.1}", per_second.max(0.1))
-    }
+/// Not hedged, because each request makes all nodes read a sample of their data.
+pub async fn sizes(
+    client: &Client,
+    prefix: &str,
+    limit: usize,
+) -> Result<SizesResponse, ClientError> {
+    // the next read begins at the endpoint that responds, so a silent one does not take the long timeout
+    client.read(Node::health).await?;
+    let client = client.with_timeout(PATIENT_TIMEOUT).without_hedging();
+    client.read(|node| node.sizes(prefix, limit)).await
 }
 
-/// [`share`] of figures that are not whole, or `<1%`: many small rows must not add up to more than the total.
-pub fn share_of(part: f64, total: f64) -> String {
-    const PARTS: usize = 1_000_000;
-    if part > 0.0 && part < total / 100.0 {
-        return "<1%".to_owned();
+#[cfg(test)]
+mod tests {
+    use fake_node::{FakeNode, ok};
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture::{self, usage};
+
+    #[tokio::test]
+    async fn waiters_beyond_the_limit_are_counted() {
+        let node = FakeNode::start(|request, _| {
+            if request.contains("/locks?") {
+                return ok(&json!({"locks": [usage::lock("leader")]}));
+            }
+            let watchers = |kind, count| Watchers {
+                key: Some("leader".to_owned()),
+                kind,
+                client: usage::client("web"),
+                count,
+            };
+            let mut top = usage::top(&[]);
+            top.watches.push(watchers(WatchKind::Key, 9));
+            if request.ends_with(&format!("limit={ROWS_MAX}")) {
+                top.watches.push(watchers(WatchKind::Wait, 2));
+            }
+            ok(&top)
+        })
+        .await;
+        let query = TopQuery {
+            limit: Some(1),
+            ..TopQuery::default()
+        };
+        let client = fixture::client(std::slice::from_ref(&node.address));
+        let report = Report::take(&client, &query).await.expect("a report");
+        let locks = report.locks.expect("asked").expect("listed");
+        let (lock, waiters) = &locks.held[0];
+        assert_eq!((lock.ttl, *waiters), (Some(8.0), 2));
     }
-    let parts = whole(part / total * PARTS as f64);
-    share(
-        usize::try_from(parts).map_or(PARTS, |n| n.min(PARTS)),
-        PARTS,
-    )
 }

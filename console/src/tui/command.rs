@@ -4,7 +4,7 @@ pub mod table;
 
 use ringmaster_ops::value::value_of;
 use ringmaster_ops::{
-    change::ChangeVerb,
+    cluster::change::ChangeVerb,
     lifetime::Lifetime,
     merge::Sides,
     order::{HOLD_SECONDS, NodeOrder},

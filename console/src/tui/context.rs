@@ -11,10 +11,12 @@ use std::collections::VecDeque;
 
 use jiff::Timestamp;
 use ringmaster_ops::{
-    cluster::Cluster,
+    cluster::{
+        Cluster,
+        link::{IS_FILE, LinkState, LinkView},
+    },
     doctor::fix::connection_flags,
     format::shell_word,
-    link::{IS_FILE, LinkState, LinkView},
     progress::Progress,
 };
 use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId};

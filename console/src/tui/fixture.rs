@@ -13,7 +13,7 @@ use crate::ops_fixture as scenes;
 pub use crate::ops_fixture::*;
 pub use matrix::{matrix, matrix_large, with_dead};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
-use ringmaster_ops::link::LinkState;
+use ringmaster_ops::cluster::link::LinkState;
 
 use super::{
     app::App,

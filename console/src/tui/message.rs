@@ -11,14 +11,13 @@ use ringmaster_client::{
     admin::{Condition, Content, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
 };
 use ringmaster_ops::{
-    cluster::Report,
+    cluster::{Report, link::LinkView, target::Target},
     doctor::culprits::Inquiry,
     lifetime::{Lifetime, set_ttl},
-    link::{LinkView, driver::Update},
+    link::driver::Update,
     merge::{Plan, Sides},
     order::{NodeOrder, NodeResult},
     progress::{ProcedureCommand, Progress},
-    snapshot::Target,
     watch::batches::Batch,
 };
 use ringmaster_shared::{

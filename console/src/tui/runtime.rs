@@ -18,14 +18,14 @@ use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
     change,
-    cluster::Report,
+    cluster::{Report, target::Target},
     connect,
     link::driver::{self, LinkHandle},
     merge::{self, Sides},
     order::NodeOrder,
     procedure::{lease::LEASE_SECONDS, runner::Runner},
     progress::{ProcedureCommand, Progress},
-    snapshot::{self, Target},
+    snapshot,
 };
 use tokio::{
     sync::{mpsc, watch},

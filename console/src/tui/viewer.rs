@@ -3,7 +3,10 @@
 use std::{fs::File, path::Path, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
-use ringmaster_ops::{bundle::Bundle, cluster::log::NodeLog, link::IS_FILE};
+use ringmaster_ops::{
+    bundle::Bundle,
+    cluster::{link::IS_FILE, log::NodeLog},
+};
 use tokio::{
     task::block_in_place,
     time::{MissedTickBehavior, interval},

@@ -5,7 +5,10 @@
 
 use ringmaster_client::admin::{Content, is_lock_value};
 
-use crate::{archive::Value, procedure::runner::CANARY_KEY};
+use crate::archive::Value;
+
+/// The test key of a restart, which deletes it at its end.
+pub(crate) const CANARY_KEY: &str = "ringmaster:canary";
 
 pub fn is_lock(key: &str, values: &[Value]) -> bool {
     let is_of_lock =

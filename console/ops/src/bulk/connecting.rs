@@ -12,7 +12,7 @@ use ringmaster_shared::{api::health::StatusResponse, id::ClusterId};
 use tokio::time::{Instant, timeout_at};
 
 use super::Cluster;
-use crate::snapshot::clusters::{self, by_cluster};
+use crate::{cluster::split::by_cluster, snapshot::clusters};
 
 /// A cluster, with what one of its nodes has reported.
 #[derive(Debug)]

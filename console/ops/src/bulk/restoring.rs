@@ -35,8 +35,7 @@ use super::{Clock, Cluster, reading::Found};
 use crate::{
     archive::{Entry, Value},
     backup::is_lock,
-    diagnosis,
-    doctor::code::Code,
+    doctor::{self, code::Code},
     snapshot::{Snapshot, clusters},
 };
 
@@ -329,7 +328,7 @@ impl Cluster {
     pub async fn lost_write_quorum(&self) -> Option<String> {
         let quick = self.client.with_timeout(clusters::TIMEOUT);
         let mut findings =
-            diagnosis::findings(&Snapshot::take(&quick).await.ok()?.cluster()).into_iter();
+            doctor::findings(&Snapshot::take(&quick).await.ok()?.cluster()).into_iter();
         Some(findings.find(|f| f.code == Code::WriteQuorumLost)?.title)
     }
 

@@ -22,8 +22,8 @@ use tokio::time::sleep;
 
 use super::{Bundle, Look, NodeAnswers};
 use crate::{
+    cluster::target::same_address,
     diagnosis::{ANSWER_TIMEOUT, ROUND_PAUSE, addresses_to_probe, ask_endpoints, probe},
-    link::same_address,
     snapshot::Snapshot,
 };
 

@@ -13,10 +13,13 @@ use ringmaster_shared::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::watch::{ChangeProgress, Watch};
 use crate::{
+    cluster::{
+        change::watch::{ChangeProgress, Watch},
+        target::Target,
+    },
     procedure::single::SEEN_WITHIN,
-    snapshot::{Snapshot, Target},
+    snapshot::Snapshot,
 };
 
 const POLL: Duration = Duration::from_millis(200);

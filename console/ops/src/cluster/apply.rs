@@ -15,14 +15,14 @@ use ringmaster_shared::{
     member::MemberStatus,
 };
 
-use crate::{link::same_address, messages};
+use crate::{cluster::target::same_address, messages};
 
 use super::{
     Cluster, History, Known, NodeError, NodeRecord, NodeReport, ROUND_INTERVAL_MS, Report,
+    SIZES_INTERVAL_MS, TOP_INTERVAL_MS,
     state_age::date_own_stop,
     trouble::{median, push},
 };
-use crate::doctor::culprits::{SIZES_INTERVAL_MS, TOP_INTERVAL_MS};
 
 /// Maximum length of [`Cluster::unidentified`].
 const NAMELESS_MAX: usize = 64;

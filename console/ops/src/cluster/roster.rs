@@ -11,7 +11,11 @@ use super::{
     Cluster,
     paths::{refusal, takes_part},
 };
-use crate::snapshot::{Target, clusters::several_clusters, members_of, state_at};
+use crate::cluster::{
+    split::several_clusters,
+    state::state_at,
+    target::{Target, members_of},
+};
 
 impl Cluster {
     /// The members of the ring, sorted by ID, at the addresses where they answer this console.

@@ -14,9 +14,8 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::{Cluster, CutPath, NodeError, Trouble, members::is_unseen},
+    cluster::{Cluster, CutPath, NodeError, Trouble, link::LinkView, members::is_unseen},
     format,
-    link::LinkView,
 };
 
 /// How long membership views may differ after a change; the guide allows 30 to 60 seconds.

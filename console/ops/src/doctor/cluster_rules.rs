@@ -19,11 +19,11 @@ use super::{
     ring_rules::fork_finding,
 };
 use crate::{
-    cluster::{members::RETURNS_S, paths::uptime_s, restart::awaits_restart},
-    format,
-    link::same_address,
-    messages,
-    snapshot::clusters::by_cluster,
+    cluster::{
+        members::RETURNS_S, paths::uptime_s, restart::awaits_restart, split::by_cluster,
+        target::same_address,
+    },
+    format, messages,
 };
 
 /// Nodes of the remaining cluster in the command that merges the others into it.

@@ -7,7 +7,10 @@ use ringmaster_shared::{
 };
 
 use super::{case::Case, fix::Fix};
-use crate::{cluster::members::is_unseen, format::shell_word, kubernetes::set_and_ordinal};
+use crate::{
+    cluster::{members::is_unseen, target::set_and_ordinal},
+    format::shell_word,
+};
 
 #[derive(Clone, Copy)]
 pub enum Task {

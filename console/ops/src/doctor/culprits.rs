@@ -3,34 +3,22 @@
 //! The names are only evidence: no finding or verdict depends on them. A name must dominate the figures, and the
 //! figures must be from the time of the problem; otherwise the finding names none.
 
-use std::time::Duration;
-
-use futures_util::future::join3;
-use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::{
     api::{
         contents::SizesResponse,
         health::StorageStatus,
-        top::{Load, LoggedRequest, ROWS_DEFAULT, TopQuery, TopResponse, WINDOW_SECONDS},
+        top::{Load, LoggedRequest, TopResponse, WINDOW_SECONDS},
     },
     error::ErrorCode,
     id::NodeId,
 };
-use tokio::time::timeout;
 
 use super::{Finding, case::Case, code::Code};
 use crate::{
-    cluster::Report,
-    format::{bytes, count, plural, whole},
-    key_lines::line,
-    lock::waiters::Locks,
-    top::{cause, client_name, is_costly, missing_note, operation_name, rate, share_of},
+    cluster::top::{cause, client_name, is_costly, missing_note, operation_name, rate, share_of},
+    format::{bytes, count, key_line, plural, whole},
 };
 
-/// How often the dashboard asks.
-pub const TOP_INTERVAL_MS: u64 = 5_000;
-pub const SIZES_INTERVAL_MS: u64 = 30_000;
-const TIMEOUT: Duration = Duration::from_secs(3);
 /// Slow requests count for as long as a node reports its failures.
 const RECENT_MS: u64 = 30_000;
 const SLOW_REQUESTS_MIN: u64 = 3;
@@ -54,31 +42,6 @@ impl Inquiry {
             // an unavailable cluster has graver problems
             locks: !has(&[Code::QuorumLost]),
         }
-    }
-
-    /// The reports that the node sends within some seconds. Errors are dropped.
-    pub async fn ask(self, client: &Client, endpoint: &str) -> Vec<Report> {
-        async fn optional<T>(
-            is_wanted: bool,
-            request: impl Future<Output = Result<T, ClientError>>,
-        ) -> Option<Box<T>> {
-            if !is_wanted {
-                return None;
-            }
-            timeout(TIMEOUT, request).await.ok()?.ok().map(Box::new)
-        }
-        let client = client.with_timeout(TIMEOUT);
-        let (node, all) = (client.node(endpoint), TopQuery::default());
-        let top = optional(self.top, node.top(&all));
-        let sizes = optional(self.sizes, node.sizes("", ROWS_DEFAULT));
-        let locks = optional(self.locks, Locks::read(&client, endpoint, ""));
-        let (top, sizes, locks) = Box::pin(join3(top, sizes, locks)).await;
-        let reports = [
-            top.map(Report::Top),
-            sizes.map(Report::Sizes),
-            locks.map(|locks| Report::Locks(*locks)),
-        ];
-        reports.into_iter().flatten().collect()
     }
 }
 
@@ -123,14 +86,14 @@ pub(super) fn of_overload(case: &Case, nodes: &[&NodeId]) -> Vec<String> {
     let key = dominant(&top.keys, |row| row.load.weight(), other, total).map(|row| {
         let name = match (row.listing, row.key.as_str()) {
             (true, "") => "listing all keys".to_owned(),
-            (true, prefix) => format!("listing {}", line(prefix)),
-            (false, key) => format!("key {}", line(key)),
+            (true, prefix) => format!("listing {}", key_line(prefix)),
+            (false, key) => format!("key {}", key_line(key)),
         };
         (name, row.load)
     });
     let prefix = dominant(&top.prefixes, |row| row.load.weight(), other, total)
         .filter(|row| !row.prefix.is_empty())
-        .map(|row| (format!("prefix {}", line(&row.prefix)), row.load));
+        .map(|row| (format!("prefix {}", key_line(&row.prefix)), row.load));
     let keys = key.or(prefix).filter(|(_, load)| load.refused > 0.0);
     let missing = missing_note(&top.missing).map_or(String::new(), |note| format!(", {note}"));
     let mark = if top.estimated { "~" } else { "" };
@@ -162,7 +125,7 @@ pub(super) fn of_slow_requests(case: &Case, nodes: &[&NodeId]) -> Option<String>
         });
         let alike: u64 = alike.map(times).sum();
         let key = example.key.as_deref().filter(|key| !key.is_empty());
-        let key = key.map_or(String::new(), |key| format!(" {}", line(key)));
+        let key = key.map_or(String::new(), |key| format!(" {}", key_line(key)));
         (alike >= SLOW_REQUESTS_MIN && alike * 3 >= all * 2).then(|| {
             format!(
                 "client {} sent {} of the last {} slow requests, such as {}{key} ({} ms: {})",
@@ -192,7 +155,7 @@ pub(super) fn of_full_disk(case: &Case, storage: &StorageStatus) -> Option<Strin
     let mark = if size.estimated { "~" } else { "" };
     Some(format!(
         "prefix {} has {} of the data: {mark}{} in {mark}{}, {} with a TTL",
-        line(&row.prefix),
+        key_line(&row.prefix),
         share_of(size.bytes as f64, total),
         bytes(size.bytes),
         plural(usize::try_from(size.keys).unwrap_or(usize::MAX), "key"),

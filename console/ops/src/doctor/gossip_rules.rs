@@ -16,7 +16,10 @@ use super::{
     finding::Finding,
     trouble_rules::out_of_reach,
 };
-use crate::{cluster::CutPath, format, link::same_address};
+use crate::{
+    cluster::{CutPath, target::same_address},
+    format,
+};
 
 /// Health score that is worth a finding; one missed answer is not.
 const SCORE_BAD: u32 = 3;

@@ -15,9 +15,9 @@ use super::{
     fix::{Fix, Operation},
 };
 use crate::{
+    cluster::link::{EndpointView, LinkState, WS_TRY_TIMEOUT_MS, Way},
     failure::FailureCause,
     format,
-    link::{EndpointView, LinkState, WS_TRY_TIMEOUT_MS, Way},
 };
 
 /// Largest clock difference without a finding.

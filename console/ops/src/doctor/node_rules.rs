@@ -24,14 +24,13 @@ use super::{
 use crate::{
     cluster::{
         NodeRecord,
+        link::LinkState,
         members::{RETURNS_S, is_unseen, reason_for_status},
         paths::uptime_s,
         restart::is_progressing,
     },
     failure::FailureCause,
-    format,
-    link::LinkState,
-    messages,
+    format, messages,
 };
 
 /// A new node needs up to this long to found or join a cluster.

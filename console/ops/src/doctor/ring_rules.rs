@@ -19,7 +19,7 @@ use super::{
     fix::{Fix, Operation},
 };
 use crate::{
-    change::{self, candidates, seen, words},
+    cluster::change::{self, candidates, seen, words},
     format,
 };
 

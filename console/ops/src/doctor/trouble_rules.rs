@@ -18,9 +18,8 @@ use super::{
     storage_rules::slow_syncs,
 };
 use crate::{
-    cluster::{Answers, Latency, Trouble},
+    cluster::{Answers, Latency, Trouble, state::can_spare},
     format::shell_word,
-    snapshot::can_spare,
 };
 
 /// So many crashes within this time are reported.

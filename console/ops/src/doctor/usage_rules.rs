@@ -1,7 +1,7 @@
 //! What someone may have forgotten: a limit, or a lock. Either may be intended, so they fail no check.
 
 use super::{case::Case, code::Code, finding::Finding, fix::Operation};
-use crate::{format, key_lines::line};
+use crate::format::{self, key_line};
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(limits(case));
@@ -49,7 +49,7 @@ fn old_locks(case: &Case) -> Option<Finding> {
         let claim = &lock.claim;
         format::printable(&format!(
             "{}: {} (pid {}), for {}",
-            line(&lock.key),
+            key_line(&lock.key),
             claim.holder,
             claim.pid,
             case.age_of(claim.since)

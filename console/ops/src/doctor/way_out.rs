@@ -15,7 +15,7 @@ use super::{
     case::Case,
     fix::{Fix, Operation},
 };
-use crate::change::candidates;
+use crate::cluster::change::candidates;
 
 impl Case<'_> {
     /// The steps for those of `ids` that are down. They come last in a finding.

@@ -7,10 +7,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
-use super::{
-    set_and_ordinal,
-    step::{Pod, StatefulSet},
-};
+use super::step::{Pod, StatefulSet};
+use crate::cluster::target::set_and_ordinal;
 
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,11 +9,8 @@ use ringmaster_client::{
 use ringmaster_shared::id::Generation;
 use tokio::sync::mpsc;
 
-use super::{
-    ClusterIds,
-    seen::{NewEvents, TaskReport},
-};
-use crate::cluster::{NodeReport, Report};
+use super::seen::{NewEvents, TaskReport};
+use crate::cluster::{NodeReport, Report, link::ClusterIds};
 
 /// What to request with the status of a node.
 pub(super) struct Wanted {

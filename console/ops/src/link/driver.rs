@@ -29,11 +29,15 @@ use tokio::{
 
 use self::statuses::ASK_TICK_MS;
 use super::{
-    ClusterIds, FrameKind, Input, Link, LinkView, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId,
-    seen::TaskReport, websocket,
+    FrameKind, Input, Link, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId, seen::TaskReport,
+    websocket,
 };
 use crate::{
-    cluster::{Report, sees_only_itself},
+    cluster::{
+        Report,
+        link::{ClusterIds, LinkView},
+        sees_only_itself,
+    },
     failure::FailureCause,
 };
 

@@ -1,7 +1,12 @@
 //! The endpoints, configured or learned from the members, and their state.
 
-use super::{EndpointView, Way};
-use crate::failure::FailureCause;
+use crate::{
+    cluster::{
+        link::{EndpointView, Way},
+        target::same_address,
+    },
+    failure::FailureCause,
+};
 
 /// Maximum number of endpoints; enough to reach a larger cluster, too.
 const ENDPOINTS_MAX: usize = 64;
@@ -194,19 +199,6 @@ impl Endpoints {
             })
             .collect()
     }
-}
-
-/// Whether two addresses are the same; `localhost` has several names.
-pub fn same_address(a: &str, b: &str) -> bool {
-    let split = |s: &str| {
-        let (host, port) = s.rsplit_once(':').unwrap_or((s, ""));
-        let host = match host {
-            "127.0.0.1" | "[::1]" => "localhost",
-            other => other,
-        };
-        (host.to_ascii_lowercase(), port.to_owned())
-    };
-    split(a) == split(b)
 }
 
 #[cfg(test)]

@@ -23,7 +23,8 @@ use tokio_tungstenite::{
     tungstenite::{self, Message, client::IntoClientRequest, protocol::WebSocketConfig},
 };
 
-use super::{TryId, WS_TRY_TIMEOUT_MS, seen::TaskReport};
+use super::{TryId, seen::TaskReport};
+use crate::cluster::link::WS_TRY_TIMEOUT_MS;
 
 /// Largest frame accepted, bytes.
 const FRAME_MAX_BYTES: usize = 16 * 1024 * 1024;

@@ -15,7 +15,7 @@ use ringmaster_shared::{
 };
 
 use super::{Gate, Refusal, lease::LEASE_SECONDS, not_serving, preflight};
-use crate::{change::transition, cluster::Cluster, snapshot::Target};
+use crate::cluster::{Cluster, change::transition, target::Target};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {

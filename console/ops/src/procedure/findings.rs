@@ -3,10 +3,10 @@
 
 use crate::{
     cluster::Cluster,
-    diagnosis::findings,
     doctor::{
         Finding,
         code::{Check, Code},
+        findings,
     },
 };
 

@@ -21,7 +21,7 @@ use ringmaster_shared::{
 use tokio::time::sleep;
 
 pub use crate::cluster::restart::LEASE_SECONDS;
-use crate::snapshot::Target;
+use crate::{cluster::target::Target, connect::operator};
 
 /// Four renewals may be lost.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
@@ -288,14 +288,4 @@ pub async fn forget_last(node: Node<'_>) -> Result<(), ClientError> {
         replaces: None,
     };
     node.lease(&order).await.map(drop)
-}
-
-/// `user@host` of this process, shown to other operators.
-pub fn operator() -> String {
-    let variable = |name: &str| std::env::var(name).ok().filter(|user| !user.is_empty());
-    let user = variable("USER").or_else(|| variable("LOGNAME"));
-    let user = user.or_else(|| uzers::get_current_username()?.into_string().ok());
-    let user = user.unwrap_or_else(|| format!("uid {}", uzers::get_current_uid()));
-    let system = rustix::system::uname();
-    format!("{user}@{}", system.nodename().to_string_lossy())
 }

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use super::{Refusal, clean, lease::LEASE_SECONDS, rolling, takeover};
 use crate::{
-    cluster::Cluster,
+    cluster::{
+        Cluster,
+        link::EndpointView,
+        target::{Target, same_address},
+    },
     format,
-    link::{EndpointView, same_address},
     progress::{Job, Preview, ProcedureKind},
-    snapshot::Target,
 };
 
 const UPGRADE_TITLE: &str = "Rolling restart of the nodes that still run their old binary";

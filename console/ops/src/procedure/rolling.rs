@@ -15,14 +15,16 @@ use ringmaster_shared::{
 
 use super::{Gate, Refusal, findings::obstacle, not_serving, preflight};
 use crate::{
-    change::transition,
     cluster::{
         Cluster,
+        change::transition,
         restart::{awaits_restart, is_progressing},
+        state::describe_state,
+        target::Target,
     },
     format,
     progress::lanes::Stage,
-    snapshot::{Snapshot, Target, describe_state},
+    snapshot::Snapshot,
 };
 
 /// The default time from one node's return to the next one's stop.

@@ -23,20 +23,21 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::{
     Gate,
     gate_timeout::{GateTimeout, StandbyRenewal},
-    lease::{Lease, Lost, Renewals, operator},
+    lease::{Lease, Lost, Renewals},
     rolling::PAUSE,
 };
 use crate::{
+    cluster::target::Target,
+    connect::operator,
     format::with_node_id,
     progress::{
         Job, Procedure, ProcedureKind, Progress, StepState,
         lanes::{Move, Stage},
         record::Record,
     },
-    snapshot::{Snapshot, Target},
+    snapshot::Snapshot,
 };
 use canary::Canary;
-pub(crate) use canary::KEY as CANARY_KEY;
 
 /// Limits of the pause between two checks of a gate.
 const POLL_MIN: Duration = Duration::from_millis(5);

@@ -1,37 +1,17 @@
-//! Finds out whether nodes belong to several clusters. A node that has not joined one yet never counts.
+//! Finds out whether the endpoints belong to several clusters.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use ringmaster_client::Client;
+
+use crate::cluster::split::several_clusters;
 
 /// A slower endpoint is left out of [`of_endpoints`].
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 /// The advice of a verb that refuses endpoints of several clusters.
 pub const NAME_ONE: &str =
     "Name the nodes of one with --endpoint; `ringmaster doctor` proposes how to merge them";
-
-/// Groups nodes, each given with its cluster ID, and keeps their order.
-pub fn by_cluster<'a, T>(
-    nodes: impl IntoIterator<Item = (&'a str, T)>,
-) -> BTreeMap<&'a str, Vec<T>> {
-    let mut clusters: BTreeMap<&str, Vec<T>> = BTreeMap::new();
-    for (cluster, node) in nodes.into_iter().filter(|(id, _)| !id.is_empty()) {
-        clusters.entry(cluster).or_default().push(node);
-    }
-    clusters
-}
-
-/// The number of clusters and a list of them, if there are several. `describe` gets a cluster's ID and its nodes.
-pub(crate) fn several_clusters<'a>(
-    nodes: impl IntoIterator<Item = (&'a str, String)>,
-    describe: fn(&str, &str) -> String,
-) -> Option<(usize, String)> {
-    let clusters = by_cluster(nodes).into_iter();
-    let parts = clusters.map(|(id, nodes)| describe(id, &nodes.join(", ")));
-    let parts: Vec<String> = parts.collect();
-    (parts.len() > 1).then(|| (parts.len(), parts.join("; ")))
-}
 
 /// Names the clusters of the endpoints, if there are several. Cheap enough to run beside a request for a key.
 pub async fn of_endpoints(client: &Client) -> Option<String> {

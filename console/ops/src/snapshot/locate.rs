@@ -9,7 +9,8 @@ use futures_util::future::join_all;
 use ringmaster_client::Client;
 use ringmaster_shared::api::health::StatusResponse;
 
-use super::{Answer, Snapshot, Target, ask};
+use super::{Answer, Snapshot, ask};
+use crate::cluster::target::Target;
 
 /// For the advertised address of a member that has just answered at an endpoint. Behind NAT it is often silent.
 const ADVERTISED_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,3 +1,5 @@
+use ringmaster_shared::member::Lifecycle;
+
 use super::{
     visibility::{best_view, rank_endpoints},
     *,

@@ -17,7 +17,7 @@ use super::{
     procedure::downtime,
     threads::Topic,
 };
-use crate::{format, messages};
+use crate::format;
 
 /// What the occurrences of one step have in common.
 #[derive(PartialEq, Eq, Hash)]
@@ -152,6 +152,6 @@ fn phrase(same: &[Arc<Occurrence>], lasts: bool) -> String {
 
 fn without_subject(occurrence: &Occurrence) -> &str {
     let (message, node) = (occurrence.message(), occurrence.about.as_ref());
-    let rest = node.and_then(|node| messages::after_name(message, node.as_str()));
+    let rest = node.and_then(|node| format::after_name(message, node.as_str()));
     rest.unwrap_or(message)
 }

@@ -2,13 +2,12 @@
 
 use super::*;
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, link::LinkState},
     fixture::{
         self, NOW_MS, id,
         recorded::{self, CURRENT, RELEASED},
         utc,
     },
-    link::LinkState,
 };
 
 const RECORDINGS: [&str; 2] = [RELEASED, CURRENT];

@@ -16,11 +16,10 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::{
+    cluster::{split::several_clusters, state::describe_state, target::members_of},
     format::{names, plural},
     reach::reached_by,
-    snapshot::{
-        Answer, Snapshot, clusters::several_clusters, describe_state, members_of, topology_of,
-    },
+    snapshot::{Answer, Snapshot, topology_of},
 };
 
 /// Reasons listed in a message; further ones are only counted.

@@ -8,7 +8,7 @@ use clap::{
     parser::ValueSource,
 };
 use ringmaster_client::admin::Access;
-use ringmaster_ops::link::ENDPOINTS_DEFAULT;
+use ringmaster_ops::cluster::link::ENDPOINTS_DEFAULT;
 use ringmaster_shared::settings::{self, IN_IMAGE};
 
 use crate::config::background::ThemeChoice;

@@ -9,7 +9,7 @@ use ringmaster_client::{
     Client, Error as ClientError,
     admin::{Access, Node},
 };
-use ringmaster_ops::link::ENDPOINTS_DEFAULT;
+use ringmaster_ops::cluster::link::ENDPOINTS_DEFAULT;
 use ringmaster_shared::id::NodeId;
 
 use super::Cli;

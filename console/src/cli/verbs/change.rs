@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    change::{self, ChangeVerb, End, watch::Watch, words},
+    change::{self, End},
+    cluster::change::{ChangeVerb, watch::Watch, words},
     format,
 };
 use ringmaster_shared::{

@@ -1,7 +1,7 @@
 //! `ringmaster check`: the findings of the doctor by named check, one line each.
 
 use ringmaster_client::Client;
-use ringmaster_ops::{check::results, diagnosis::Diagnosis};
+use ringmaster_ops::diagnosis::Diagnosis;
 
 use crate::{
     cli::{args::OutputArgs, error::Result},
@@ -10,7 +10,7 @@ use crate::{
 
 pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
     let found = Diagnosis::take(client).await?;
-    let results = results(&found);
+    let results = found.checks();
     let ok = results.iter().all(|r| r.ok);
     let mark = |ok| if ok { "ok    " } else { "FAILED" };
     let lines = results.iter();
@@ -25,8 +25,8 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
 mod tests {
     use ringmaster_ops::{
         check::{CheckResult, result},
+        cluster::link::LinkState,
         doctor::{code::Check, diagnose, verdict::Verdict},
-        link::LinkState,
         procedure::rolling,
     };
     use strum::IntoEnumIterator;

@@ -6,8 +6,8 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{
     delete::{self, Prefix, Tally},
-    format,
-    key_lines::{KeyLines, line},
+    format::{self, key_line},
+    key_lines::KeyLines,
     lock::describe,
 };
 use ringmaster_shared::{api::data::WriteResponse, error::ErrorCode};
@@ -101,7 +101,12 @@ async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) 
         lines.push(format!("deleted {keys}"));
     } else {
         lines.push(format!("would delete {keys}"));
-        lines.extend(tally.examples.iter().map(|key| format!("  {}", line(key))));
+        lines.extend(
+            tally
+                .examples
+                .iter()
+                .map(|key| format!("  {}", key_line(key))),
+        );
         lines.extend(rest(tally.keys, tally.examples.len()));
     }
     if tally.locked > 0 {
@@ -109,8 +114,9 @@ async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) 
         let verb = if yes { "kept" } else { "would keep" };
         lines.push(format!("{verb} {locks} in use"));
         let held = tally.locks.iter();
-        lines
-            .extend(held.map(|(key, lock)| format!("  {}, held by {}", line(key), describe(lock))));
+        lines.extend(
+            held.map(|(key, lock)| format!("  {}, held by {}", key_line(key), describe(lock))),
+        );
         lines.extend(rest(tally.locked, tally.locks.len()));
     }
     let locks: Vec<_> = tally.locks.iter().map(lock_json).collect();

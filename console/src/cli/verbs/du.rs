@@ -2,9 +2,9 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    format::{bytes, count},
-    key_lines::line,
-    top::{self, missing_note, share_of},
+    cluster::top::{missing_note, share_of},
+    format::{bytes, count, key_line},
+    top,
 };
 use ringmaster_shared::api::contents::{Size, SizesResponse};
 
@@ -80,7 +80,7 @@ fn folders(sizes: &SizesResponse, prefix: &str) -> Table {
 fn keys(sizes: &SizesResponse) -> Table {
     let mut table = Table::new(&[("SIZE", Right), ("KEY", Left)]);
     for key in &sizes.largest {
-        table.row([bytes(key.bytes), line(&key.key).into_owned()]);
+        table.row([bytes(key.bytes), key_line(&key.key).into_owned()]);
     }
     table
 }

@@ -5,12 +5,7 @@ use ringmaster_client::{
     Claim, Client, ErrorCode,
     admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
-use ringmaster_ops::{
-    connect,
-    key_lines::line,
-    lock::{self, Held},
-    siblings,
-};
+use ringmaster_ops::{cluster::locks::Held, connect, format::key_line, holders, siblings};
 use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
@@ -97,7 +92,7 @@ fn print_lines(page: &ListResponse) {
     lines.sort();
     for (name, count) in lines {
         // one write for each line, so that a pipe gets no part of one
-        print_text(&format!("{}{count}\n", line(name)));
+        print_text(&format!("{}{count}\n", key_line(name)));
     }
 }
 
@@ -111,7 +106,7 @@ async fn with_siblings(client: &Client, args: &ListArgs) -> Result<Exit> {
     let output = args.output.output;
     if output == Output::Table {
         for key in &keys {
-            print_text(&format!("{}\n", line(key)));
+            print_text(&format!("{}\n", key_line(key)));
         }
     }
     output.json(&serde_json::json!({"keys": keys}))?;
@@ -119,7 +114,7 @@ async fn with_siblings(client: &Client, args: &ListArgs) -> Result<Exit> {
 }
 
 async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
-    let found = lock::list(client, &args.prefix, args.cursor.clone(), limit(args)).await?;
+    let found = holders::list(client, &args.prefix, args.cursor.clone(), limit(args)).await?;
     note_hidden_locks(client, &args.prefix).await;
     let locks = found.iter().map(held_json);
     let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
@@ -131,7 +126,7 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     {
         let (pid, since) = (lock.pid.to_string(), lock.since.to_string());
         table.row([
-            line(&key).into_owned(),
+            key_line(&key).into_owned(),
             lock.holder,
             pid,
             since,

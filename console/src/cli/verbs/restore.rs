@@ -84,7 +84,7 @@ fn print_key(difference: &str, key: &str, output: Output) {
     print_text(&match output {
         Output::Table => format!(
             "{difference:<7}  {}\n",
-            ringmaster_ops::key_lines::line(key)
+            ringmaster_ops::format::key_line(key)
         ),
         Output::Json => format!("{}\n", json!({"key": key, "difference": difference})),
     });

@@ -78,7 +78,7 @@ async fn owners(client: &Client, output: Output) -> Result<Exit> {
     if let Some(t) = &r.transition {
         lines.push(format!(
             "a ring change is under way: {}; {}, {}",
-            ringmaster_ops::change::words(&ringmaster_ops::change::seen(t)),
+            ringmaster_ops::cluster::change::words(&ringmaster_ops::cluster::change::seen(t)),
             format::plural_of(t.moving, "partition moves", "partitions move"),
             match t.step {
                 Step::Filling => "copying data to the new replicas",

@@ -5,10 +5,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    format::{age, between, bytes, count, event_time, whole},
-    key_lines::line,
-    lock::Held,
-    top::{Report, cause, client_name, missing_note, operation_name, rate, share_of},
+    cluster::{
+        locks::Held,
+        top::{cause, client_name, missing_note, operation_name, rate, share_of},
+    },
+    format::{age, between, bytes, count, event_time, key_line, whole},
+    top::Report,
 };
 use ringmaster_shared::api::top::{Load, TopResponse, WINDOW_SECONDS};
 
@@ -77,8 +79,8 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
 pub(super) fn folder_name(folder: &str, requested: &str) -> String {
     match folder {
         "" => "(no folder)".to_owned(),
-        _ if folder == requested => format!("{} (no subfolder)", line(folder)),
-        _ => line(folder).into_owned(),
+        _ if folder == requested => format!("{} (no subfolder)", key_line(folder)),
+        _ => key_line(folder).into_owned(),
     }
 }
 
@@ -148,8 +150,8 @@ fn keys(top: &TopResponse) -> Table {
     for row in &top.keys {
         let name = match (row.listing, row.key.as_str()) {
             (true, "") => "(listing of all keys)".to_owned(),
-            (true, prefix) => format!("{} (listing)", line(prefix)),
-            (false, key) => line(key).into_owned(),
+            (true, prefix) => format!("{} (listing)", key_line(prefix)),
+            (false, key) => key_line(key).into_owned(),
         };
         table.row([name].into_iter().chain(figures(top, row.load)));
     }
@@ -179,7 +181,7 @@ fn lock_table(locks: &[(Held, u64)], now: Timestamp) -> Table {
     for (lock, waiters) in locks {
         let left = |ttl| age(Duration::try_from_secs_f64(ttl).unwrap_or_default());
         table.row([
-            line(&lock.key).into_owned(),
+            key_line(&lock.key).into_owned(),
             lock.claim.holder.clone(),
             age(between(lock.claim.since, now)),
             lock.ttl.map_or("none".to_owned(), left),
@@ -201,7 +203,7 @@ fn logged_requests(top: &TopResponse, now: Timestamp) -> Table {
         ("CAUSE", Left),
     ]);
     for request in &top.requests {
-        let key = request.key.as_deref().map(line).unwrap_or_default();
+        let key = request.key.as_deref().map(key_line).unwrap_or_default();
         table.row([
             event_time(request.at, now),
             request.node.to_string(),

@@ -5,8 +5,7 @@ mod command;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use ringmaster_client::{Client, Error as ClientError, admin::ListQuery};
 use ringmaster_ops::{
-    format::{printable, shell_word},
-    key_lines,
+    format::{self, printable, shell_word},
     watch::news,
 };
 use ringmaster_shared::api::watch::WatchEvent;
@@ -127,6 +126,6 @@ fn table_line(event: &WatchEvent) -> Option<String> {
         _ => return None,
     };
     let value = value.map(|value| format!("\t{}", printable(value.as_str())));
-    let (key, value) = (key_lines::line(key), value.unwrap_or_default());
+    let (key, value) = (format::key_line(key), value.unwrap_or_default());
     Some(format!("{verb}\t{key}{value}\n"))
 }

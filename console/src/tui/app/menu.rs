@@ -1,6 +1,6 @@
 //! The menu above the `:` prompt: the actions for the selection, then all others, narrowed by what is typed.
 
-use ringmaster_ops::{change::candidates, format};
+use ringmaster_ops::{cluster::change::candidates, format};
 
 use super::{App, orders};
 use crate::tui::{

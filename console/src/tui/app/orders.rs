@@ -1,9 +1,9 @@
 //! Orders to single nodes: a confirmation that shows their effects, and the answers.
 
 use ringmaster_ops::{
+    cluster::target::Target,
     format,
     order::{NodeOrder, NodeResult, effect_on_clients},
-    snapshot::Target,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 

@@ -2,8 +2,10 @@
 
 use crossterm::event::{KeyEvent, KeyEventKind};
 use ringmaster_ops::{
-    cluster::{Arrival, Report},
-    link::{LinkState, LinkView},
+    cluster::{
+        Arrival, Report,
+        link::{LinkState, LinkView},
+    },
     progress::{ProcedureKind, Progress},
 };
 use ringmaster_shared::api::procedure::CANCELLED;

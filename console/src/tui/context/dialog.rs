@@ -1,6 +1,6 @@
 //! What lies over a screen: the prompt and a confirmation.
 
-use ringmaster_ops::{merge::Plan, order::NodeOrder, progress::Job, snapshot::Target};
+use ringmaster_ops::{cluster::target::Target, merge::Plan, order::NodeOrder, progress::Job};
 use ringmaster_shared::{
     api::{limits::LimitOrder, ring::Change},
     id::Epoch,

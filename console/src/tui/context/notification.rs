@@ -1,6 +1,6 @@
 //! The notification over a screen. It ends after some seconds, or earlier with its cause.
 
-use ringmaster_ops::link::LinkState;
+use ringmaster_ops::cluster::link::LinkState;
 
 use super::{Context, Restriction};
 

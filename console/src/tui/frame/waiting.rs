@@ -6,8 +6,8 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
+    cluster::link::{EndpointView, Way},
     format,
-    link::{EndpointView, Way},
 };
 
 use crate::tui::{

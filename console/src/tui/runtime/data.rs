@@ -6,7 +6,7 @@ use std::{
 };
 
 use ringmaster_client::{Client, ErrorCode, Outcome};
-use ringmaster_ops::{link::ClusterIds, watch::batches};
+use ringmaster_ops::{cluster::link::ClusterIds, watch::batches};
 use ringmaster_shared::api::data::Consistency;
 use tokio::{
     sync::mpsc,

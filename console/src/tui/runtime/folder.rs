@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::anyhow;
 use ringmaster_client::{Client, admin::Retry};
 use ringmaster_ops::{
+    cluster::link::ClusterIds,
     delete::{self, Prefix, Tally},
-    link::ClusterIds,
 };
 use tokio::{
     sync::{mpsc, oneshot},

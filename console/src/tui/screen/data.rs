@@ -27,7 +27,7 @@ use std::{cell::Cell, collections::VecDeque};
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition};
-use ringmaster_ops::{key_lines, lifetime::Lifetime, link::LinkState};
+use ringmaster_ops::{cluster::link::LinkState, format, lifetime::Lifetime};
 
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
@@ -150,7 +150,7 @@ impl Data {
         ctx.may_write()?;
         let folder = self.browser.folder.as_str();
         let is_shown = self.browser.search.is_none()
-            && key_lines::line(folder) == folder
+            && format::key_line(folder) == folder
             && !folder.starts_with('\'');
         ctx.ask(PromptKind::NewKey, if is_shown { folder } else { "" });
         Ok(())

@@ -10,7 +10,7 @@ pub mod takeover;
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{
-    change::ChangeVerb,
+    cluster::change::ChangeVerb,
     progress::{Job, Preview, ProcedureKind, Progress},
 };
 use ringmaster_shared::api::procedure::ProcedureStatus;

@@ -5,7 +5,7 @@ pub(super) mod nodes;
 mod replicas;
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
-use ringmaster_ops::{change::transition, format};
+use ringmaster_ops::{cluster::change::transition, format};
 use ringmaster_shared::{id::PartitionId, key::Key};
 
 use super::interface::{

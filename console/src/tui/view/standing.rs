@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use ringmaster_ops::{
     check,
+    cluster::link::LinkState,
     doctor::{
         Finding,
         code::{Check, Code},
         verdict::Verdict,
     },
     format,
-    link::LinkState,
     progress::ProcedureKind,
 };
 use ringmaster_shared::{event::Severity, id::NodeId, member::Lifecycle};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use ringmaster_ops::{
-    change::{list, seen, transition, words},
+    cluster::change::{list, seen, transition, words},
     format,
     progress::{MERGE_TITLE, ProcedureKind, StepState},
 };

@@ -132,7 +132,7 @@ fn other_findings_need_no_report() {
 
 #[test]
 fn a_lock_without_a_ttl_is_named_sooner_if_a_process_waits() {
-    use crate::lock::{Held, waiters::Locks};
+    use crate::cluster::locks::{Held, Locks};
 
     for (held_s, ttl, waiters, is_named) in [
         (590, None, 0, false),

@@ -5,9 +5,8 @@ use ringmaster_shared::api::{membership::MemberInfo, ring::ClusterResponse};
 use super::*;
 use crate::{
     check,
-    cluster::{Arrival, NodeReport, Report},
+    cluster::{Arrival, NodeReport, Report, link::LinkState},
     doctor::{code::Check, verdict::Verdict},
-    link::LinkState,
 };
 
 fn apply(scene: &mut Scene, report: Report) {

@@ -11,12 +11,11 @@ use tokio::time::sleep;
 
 use super::{Driver, Gone, Update};
 use crate::{
-    cluster::{NodeReport, Report},
+    cluster::{NodeReport, Report, target::same_address},
     failure::FailureCause,
     link::{
         Input, LARGE_FROM,
         ask::{Wanted, ask},
-        same_address,
         seen::NewEvents,
     },
 };

@@ -27,13 +27,12 @@ use tokio::{
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::{
-    cluster::Report,
-    fixture,
-    link::driver::Update,
-    link::{
-        LinkState, LinkView,
-        driver::{self, LinkHandle},
+    cluster::{
+        Report,
+        link::{LinkState, LinkView},
     },
+    fixture,
+    link::driver::{self, LinkHandle, Update},
 };
 
 /// Only ends a broken test.
@@ -506,7 +505,7 @@ async fn another_cluster_delivers_nothing_until_it_is_accepted() {
         let mut endpoints = t.view.endpoints.iter();
         t.view.state == LinkState::Disconnected
             && t.view.cluster_ids.others.contains_key(&other.address)
-            && endpoints.all(|endpoint| endpoint.ws == crate::link::Way::Down)
+            && endpoints.all(|endpoint| endpoint.ws == crate::cluster::link::Way::Down)
     };
     console.until("without its cluster", is_refused).await;
     let has_its_events = |t: &Console| t.events.iter().any(|e| e.ends_with("generation 2"));

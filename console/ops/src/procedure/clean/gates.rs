@@ -8,9 +8,9 @@ use ringmaster_shared::{
 
 use super::Plan;
 use crate::{
-    cluster::restart::is_progressing,
+    cluster::{restart::is_progressing, state::describe_state},
     procedure::{Gate, not_serving},
-    snapshot::{Snapshot, describe_state},
+    snapshot::Snapshot,
 };
 
 /// No node is stopping: it would accept no orders.

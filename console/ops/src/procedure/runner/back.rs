@@ -15,7 +15,11 @@ use ringmaster_shared::{
 
 use super::{Runner, Stop, poll_pause};
 use crate::{
-    cluster::restart::{DrainCause, is_progressing},
+    cluster::{
+        restart::{DrainCause, is_progressing},
+        state::describe_state,
+        target::Target,
+    },
     format::with_node_id,
     procedure::{
         Gate,
@@ -24,7 +28,7 @@ use crate::{
         lease::{LEASE_SECONDS, is_taken_over},
     },
     progress::{Procedure, StepState},
-    snapshot::{Snapshot, Target, ask_each, describe_state},
+    snapshot::{Snapshot, ask_each},
 };
 
 /// How long a node may be silent before it is left to itself.

@@ -9,10 +9,9 @@ use ringmaster_shared::{
     json_text::JsonText,
 };
 
-use crate::snapshot::Target;
+pub(super) use crate::backup::CANARY_KEY as KEY;
+use crate::cluster::target::Target;
 
-/// Deleted at the end of a run.
-pub(crate) const KEY: &str = "ringmaster:canary";
 /// How many nodes are asked to delete it.
 const ATTEMPTS: usize = 3;
 

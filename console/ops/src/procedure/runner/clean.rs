@@ -18,6 +18,7 @@ use ringmaster_shared::{
 
 use super::{HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop};
 use crate::{
+    cluster::target::Target,
     format::with_node_id,
     procedure::{
         clean::{self, gates},
@@ -28,7 +29,7 @@ use crate::{
         Job, StepState,
         lanes::{Move, Stage},
     },
-    snapshot::{Snapshot, Target, ask_each},
+    snapshot::{Snapshot, ask_each},
 };
 
 impl Runner {

@@ -9,13 +9,14 @@ use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
 
 use super::{Meanwhile, POLL_MAX, Runner, Stop};
 use crate::{
+    cluster::target::Target,
     format,
     procedure::{Gate, rolling},
     progress::{
         Job, StepState,
         lanes::{Move, Stage},
     },
-    snapshot::{Snapshot, Target},
+    snapshot::Snapshot,
 };
 
 impl Runner {

@@ -13,8 +13,10 @@ mod values;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ringmaster_client::{Outcome, admin::Condition};
 use ringmaster_ops::{
-    cluster::Report,
-    link::{LinkState, LinkView},
+    cluster::{
+        Report,
+        link::{LinkState, LinkView},
+    },
     order::NodeOrder,
     progress::{Job, ProcedureCommand, ProcedureKind, Progress},
 };

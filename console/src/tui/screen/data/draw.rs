@@ -13,7 +13,7 @@ mod value;
 use std::{cell::Cell, ops::Range};
 
 use ratatui::{buffer::Buffer, layout::Rect};
-use ringmaster_ops::{format, key_lines};
+use ringmaster_ops::format;
 use ringmaster_shared::api::contents;
 
 use super::{Answered, Data, browser::Count};
@@ -134,9 +134,9 @@ fn size_text(size: contents::Size) -> String {
 fn distinct(name: &str, neighbours: &[&str], width: usize) -> String {
     /// Characters before the first one that differs.
     const LEAD: usize = 4;
-    let name = key_lines::line(name);
+    let name = format::key_line(name);
     let cut = short(&name, width);
-    let lines = neighbours.iter().map(|other| key_lines::line(other));
+    let lines = neighbours.iter().map(|other| format::key_line(other));
     let shared = lines
         .filter(|other| *other != name && short(other, width) == cut)
         .map(|other| {

@@ -2,10 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringmaster_ops::doctor::{
-    Finding,
-    code::Code,
-    culprits::{Inquiry, SIZES_INTERVAL_MS, TOP_INTERVAL_MS},
+use ringmaster_ops::{
+    cluster::{SIZES_INTERVAL_MS, TOP_INTERVAL_MS},
+    doctor::{Finding, code::Code, culprits::Inquiry},
 };
 
 use crate::tui::{

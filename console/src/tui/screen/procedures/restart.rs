@@ -1,9 +1,9 @@
 //! Restarts: a preview, a typed confirmation, and a last check that the preview still holds.
 
 use ringmaster_ops::{
+    cluster::target::Target,
     format, procedure,
     progress::{Job, Preview, ProcedureCommand, ProcedureKind},
-    snapshot::Target,
 };
 use ringmaster_shared::id::NodeId;
 

@@ -7,12 +7,14 @@
 use jiff::Timestamp;
 use ringmaster_client::Outcome;
 use ringmaster_ops::{
-    change::{
-        self, ChangeVerb,
-        watch::{ChangeProgress, Watch},
+    cluster::{
+        change::{
+            self, ChangeVerb,
+            watch::{ChangeProgress, Watch},
+        },
+        link::LinkState,
     },
     format,
-    link::LinkState,
     progress::{StepState, StepView},
 };
 use ringmaster_shared::{

@@ -6,7 +6,7 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
-    change::{seen, words},
+    cluster::change::{seen, words},
     format,
 };
 use ringmaster_shared::{api::ring::TransitionInfo, topology::Step};

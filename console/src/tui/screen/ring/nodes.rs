@@ -5,7 +5,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{change::transition, format};
+use ringmaster_ops::{cluster::change::transition, format};
 
 use crate::tui::{
     context::rows::MemberRow,

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use ringmaster_ops::lock::Held;
+use ringmaster_ops::cluster::locks::Held;
 use ringmaster_shared::api::{
     contents::{KeySize, Size},
     top::{ClientId, ClientLoad, KeyLoad, Load, LoggedRequest, Operation, WatchKind, Watchers},

@@ -8,7 +8,7 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
-use ringmaster_ops::{format, key_lines, watch::batches::Liveness};
+use ringmaster_ops::{format, watch::batches::Liveness};
 
 use super::{count_text, distinct, short, size_text, track, window};
 use crate::tui::{
@@ -208,7 +208,7 @@ pub fn draw(
         let room = usize::from(place.width).saturating_sub(taken);
         let is_plain = |key: &str| {
             let neighbours = neighbours(rows, index, "");
-            key_lines::line(key) == key && distinct(key, &neighbours, room) == short(key, room)
+            format::key_line(key) == key && distinct(key, &neighbours, room) == short(key, room)
         };
         let name = match (&browser.search, row) {
             (Some(search), Row::Key(row)) if is_plain(&row.key) => {

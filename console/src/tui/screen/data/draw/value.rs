@@ -7,7 +7,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{format, key_lines, lifetime::Lifetime};
+use ringmaster_ops::{format, lifetime::Lifetime};
 use ringmaster_shared::json_text::JsonText;
 
 use super::{answer, code, count_text, list, replicas, short, size_text, track, window};
@@ -77,7 +77,7 @@ pub fn draw(
         (true, true) => &[SIBLING, COPY, READ],
     };
     let key = shown.map_or(data.key.as_str(), |shown| shown.answer.op.key());
-    let panel = Panel::new(title(&key_lines::line(key), &figure, area)).figure(figure);
+    let panel = Panel::new(title(&format::key_line(key), &figure, area)).figure(figure);
     let inside = panel.keys(keys).scrolls(VALUE).draw(view, buf, area);
 
     let mut facts = shown
@@ -315,7 +315,7 @@ pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, 
         None => Line::styled("✓ valid JSON", theme.style(Tone::Good)),
         Some(_) => Line::styled("▲ not valid JSON", theme.style(Tone::Warn)),
     };
-    let key = key_lines::line(data.edit.as_ref().map_or("", |edit| &edit.key));
+    let key = format::key_line(data.edit.as_ref().map_or("", |edit| &edit.key));
     let keys = [
         ("Enter", " write  "),
         ("Ctrl-J", " new line  "),

@@ -6,8 +6,10 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
-    change::{self, ChangeVerb, summary},
-    cluster::state_since,
+    cluster::{
+        change::{self, ChangeVerb, summary},
+        state_since,
+    },
     format,
     progress::ProcedureKind,
 };

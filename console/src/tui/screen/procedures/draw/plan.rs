@@ -7,7 +7,11 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{change::ChangeVerb, cluster::natural, format, progress::StepState};
+use ringmaster_ops::{
+    cluster::{change::ChangeVerb, natural},
+    format,
+    progress::StepState,
+};
 use ringmaster_shared::{
     api::ring::{PlanResponse, PlannedShare},
     id::NodeId,

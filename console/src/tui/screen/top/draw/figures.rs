@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmaster_ops::{format, key_lines};
+use ringmaster_ops::format;
 use ringmaster_shared::api::top::Load;
 
 use crate::tui::{theme::Theme, widget::table::Cell};
@@ -52,7 +52,7 @@ pub fn is_bulk(load: &Load) -> bool {
 }
 
 pub fn key(key: &str) -> String {
-    key_lines::line(key).into_owned()
+    format::key_line(key).into_owned()
 }
 
 /// Of a listing or a watch.

@@ -1,7 +1,10 @@
 //! The locks that are held, with their holders and waiters.
 
 use ratatui::{buffer::Buffer, layout::Rect};
-use ringmaster_ops::{format, lock::Held, top::missing_note};
+use ringmaster_ops::{
+    cluster::{locks::Held, top::missing_note},
+    format,
+};
 
 use super::{
     figures::{self, age, counted, unknown},

@@ -6,8 +6,8 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
+    cluster::top::{cause, operation_name},
     format,
-    top::{cause, operation_name},
 };
 use ringmaster_shared::api::top::{LoggedRequest, SLOW_MS};
 

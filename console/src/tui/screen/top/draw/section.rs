@@ -7,7 +7,10 @@ use ratatui::{
     layout::{Margin, Rect},
     text::{Line, Span},
 };
-use ringmaster_ops::{format, limits, link::LinkState, top::missing_note};
+use ringmaster_ops::{
+    cluster::{link::LinkState, top::missing_note},
+    format, limits,
+};
 use ringmaster_shared::{api::top::Absence, id::NodeId};
 
 use super::{figures, list::List};

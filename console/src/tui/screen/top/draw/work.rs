@@ -8,8 +8,8 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
+    cluster::top::missing_note,
     format, jobs,
-    top::missing_note,
     work::{Activity, Work, title},
 };
 use ringmaster_shared::api::{

@@ -1,9 +1,16 @@
 //! The state of the connection, as the screens show it.
+
+mod identity;
+
 use ringmaster_client::admin::Access;
 
-use super::ClusterIds;
+pub use self::identity::ClusterIds;
 use crate::failure::FailureCause;
 
+/// The endpoints of the local cluster in the operations guide.
+pub const ENDPOINTS_DEFAULT: &str = "localhost:8081,localhost:8082,localhost:8083";
+/// Time limit for the first snapshot of a feed.
+pub const WS_TRY_TIMEOUT_MS: u64 = 2_000;
 /// Why a console that shows a bundle sends no request.
 pub const IS_FILE: &str = "refused: this is a file, without a connection to the cluster";
 
@@ -94,7 +101,7 @@ impl LinkView {
         let named = self.endpoints.iter().filter(|e| !e.learned);
         named
             .map(|e| e.address.as_str())
-            .eq(super::ENDPOINTS_DEFAULT.split(','))
+            .eq(ENDPOINTS_DEFAULT.split(','))
     }
 }
 

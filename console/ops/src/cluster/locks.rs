@@ -3,18 +3,26 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
-use ringmaster_client::{Client, Error as ClientError};
-use ringmaster_shared::api::top::{ROWS_MAX, TopQuery, WatchKind, Watchers};
+use ringmaster_client::Claim;
+use ringmaster_shared::api::top::{WatchKind, Watchers};
 
-use super::{Held, held};
 use crate::format;
 
-/// Each lock costs a quorum read.
-pub const LOCKS_MAX: usize = 200;
 /// A lock without a TTL may be forgotten once it is held this long,
 const LONG: Duration = Duration::from_secs(600);
 /// or this long while processes wait for it.
 const LONG_WITH_WAITERS: Duration = Duration::from_secs(60);
+
+/// A lock with its holder.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Held {
+    pub key: String,
+    pub claim: Claim,
+    /// Seconds until it expires, unless its holder renews it.
+    pub ttl: Option<f64>,
+    /// A delete on this condition releases no later holder's lock.
+    pub context: String,
+}
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Locks {
@@ -26,30 +34,6 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// The waiters need a report of their own, because that of Top may be cut, or narrowed to a client.
-    pub async fn read(client: &Client, endpoint: &str, prefix: &str) -> Result<Self, ClientError> {
-        let client = client.with_endpoints(&[endpoint.to_owned()]);
-        let (held, is_partial) = held(&client, prefix, LOCKS_MAX).await?;
-        let mut report = None;
-        if let Some(shared) = held
-            .iter()
-            .map(|lock| lock.key.as_str())
-            .reduce(shared_start)
-        {
-            let query = TopQuery {
-                prefix: shared.to_owned(),
-                limit: Some(ROWS_MAX),
-                ..TopQuery::default()
-            };
-            report = client.node(endpoint).top(&query).await.ok();
-        }
-        Ok(Self {
-            held,
-            is_partial,
-            waiters: report.map(|report| waiters(report.watches)),
-        })
-    }
-
     pub fn waiters_of(&self, lock: &Held) -> Option<u64> {
         Some(self.waiters.as_ref()?.get(&lock.key).copied().unwrap_or(0))
     }
@@ -61,11 +45,6 @@ impl Locks {
         };
         lock.ttl.is_none() && format::between(lock.claim.since, now) >= long
     }
-}
-
-fn shared_start<'a>(one: &'a str, other: &'a str) -> &'a str {
-    let same = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
-    &one[..same.map(|(letter, _)| letter.len_utf8()).sum()]
 }
 
 pub fn waiters(watches: Vec<Watchers>) -> BTreeMap<String, u64> {

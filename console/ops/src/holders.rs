@@ -4,23 +4,17 @@ use std::pin::pin;
 
 use futures_util::TryStreamExt;
 use ringmaster_client::{
-    Claim, Client, Error as ClientError,
+    Client, Error as ClientError,
     admin::{KeyAnswer, LockState, PATIENT_TIMEOUT, Versions},
 };
+use ringmaster_shared::api::top::{ROWS_MAX, TopQuery};
+
+use crate::cluster::locks::{Held, Locks, waiters};
 
 /// Locks of one request.
 const PAGE: usize = 100;
-
-/// A lock with its holder.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Held {
-    pub key: String,
-    pub claim: Claim,
-    /// Seconds until it expires, unless its holder renews it.
-    pub ttl: Option<f64>,
-    /// A delete on this condition releases no later holder's lock.
-    pub context: String,
-}
+/// Each lock costs a quorum read.
+pub const LOCKS_MAX: usize = 200;
 
 impl Held {
     /// `None` if the response to a read shows no lock, or one that is released.
@@ -126,6 +120,37 @@ async fn scan(
     }
     found.truncate(limit);
     Ok(found)
+}
+
+impl Locks {
+    /// The waiters need a report of their own, because that of Top may be cut, or narrowed to a client.
+    pub async fn read(client: &Client, endpoint: &str, prefix: &str) -> Result<Self, ClientError> {
+        let client = client.with_endpoints(&[endpoint.to_owned()]);
+        let (held, is_partial) = held(&client, prefix, LOCKS_MAX).await?;
+        let mut report = None;
+        if let Some(shared) = held
+            .iter()
+            .map(|lock| lock.key.as_str())
+            .reduce(shared_start)
+        {
+            let query = TopQuery {
+                prefix: shared.to_owned(),
+                limit: Some(ROWS_MAX),
+                ..TopQuery::default()
+            };
+            report = client.node(endpoint).top(&query).await.ok();
+        }
+        Ok(Self {
+            held,
+            is_partial,
+            waiters: report.map(|report| waiters(report.watches)),
+        })
+    }
+}
+
+fn shared_start<'a>(one: &'a str, other: &'a str) -> &'a str {
+    let same = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
+    &one[..same.map(|(letter, _)| letter.len_utf8()).sum()]
 }
 
 #[cfg(test)]

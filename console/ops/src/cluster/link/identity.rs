@@ -25,7 +25,7 @@ impl ClusterIds {
     }
 
     /// Records the cluster ID of an endpoint; `None` if it does not answer.
-    pub(super) fn record(&mut self, address: &str, id: Option<&str>) {
+    pub(crate) fn record(&mut self, address: &str, id: Option<&str>) {
         match id.filter(|id| self.check(id).is_err()) {
             Some(id) => self.others.insert(address.to_owned(), id.to_owned()),
             None => self.others.remove(address),
