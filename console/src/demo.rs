@@ -24,15 +24,14 @@ use ringmaster_client::{
     admin::{Access, Node},
 };
 use ringmaster_ops::{
-    backup::restore,
     cluster::target::Target,
-    connect,
+    collect::{connect, snapshot::ask_each},
+    data::backup::restore,
     format::plural,
-    procedure::{
+    operations::procedure::{
         Gate,
         clean::gates::{agreed, seen_up},
     },
-    snapshot::ask_each,
 };
 use ringmaster_shared::id::NodeId;
 use rustix::process::{Pid, Signal, kill_process};

@@ -9,9 +9,11 @@ use ringmaster_ops::{
         diagnose,
         fix::{Connection, Fix, Operation},
     },
-    merge::Sides,
-    order::NodeOrder,
-    progress::{Job, ProcedureKind},
+    operations::{
+        merge::Sides,
+        order::NodeOrder,
+        progress::{Job, ProcedureKind},
+    },
 };
 use ringmaster_shared::api::ring::Change;
 use strum::EnumCount;

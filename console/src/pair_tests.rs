@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use ringmaster_ops::{
-    check,
     cluster::Cluster,
     doctor::{
-        Finding,
+        Finding, check,
         code::{Check, Code},
         diagnose,
         verdict::Verdict,
     },
-    progress::{MERGE_TITLE, Procedure, ProcedureKind, Progress},
+    operations::progress::{MERGE_TITLE, Procedure, ProcedureKind, Progress},
 };
 use ringmaster_shared::{
     api::{

@@ -3,8 +3,8 @@
 use std::{fs::OpenOptions, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
 
 use ringmaster_ops::{
-    messages,
-    timeline::{self, Present},
+    cluster::messages,
+    doctor::timeline::{self, Present},
 };
 use ringmaster_shared::event::{Details, Event, EventCode};
 use test_support::{

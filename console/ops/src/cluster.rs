@@ -9,13 +9,17 @@ mod badges;
 pub mod change;
 mod clocks;
 mod events;
+pub mod failure;
 mod figures;
 pub mod link;
 pub mod locks;
 pub mod log;
 pub mod members;
+pub mod messages;
 mod natural;
 pub mod paths;
+pub mod quorum;
+pub mod reach;
 pub mod restart;
 mod roster;
 mod series;
@@ -26,6 +30,7 @@ pub mod target;
 pub mod top;
 mod trouble;
 mod tunnel;
+pub mod work;
 
 pub use apply::Arrival;
 pub use badges::{Badge, Badges};
@@ -63,14 +68,13 @@ use ringmaster_shared::{
     quorum::PartitionCounts,
     topology::Topology,
 };
-
-use crate::{
-    cluster::target::{Target, same_address},
-    failure::FailureCause,
-};
 use serde::{Deserialize, Serialize};
 
-use crate::reach::Reach;
+use self::{
+    failure::FailureCause,
+    reach::Reach,
+    target::{Target, same_address},
+};
 
 /// A value is stale after this many intervals without a confirmation.
 pub const STALE_INTERVALS: u64 = 3;
@@ -220,7 +224,7 @@ pub enum Report {
     Top(Box<TopResponse>),
     /// The sizes of the top-level folders, which may explain a finding.
     Sizes(Box<SizesResponse>),
-    Locks(crate::cluster::locks::Locks),
+    Locks(locks::Locks),
     Events(Vec<Event>),
     /// The load of a node before this console knew it.
     History(Box<HistoryResponse>),
@@ -268,7 +272,7 @@ pub struct Cluster {
     /// Requested only for [some findings](crate::doctor::culprits::Inquiry). They contain the names of keys.
     pub top: Option<Known<TopResponse>>,
     pub sizes: Option<Known<SizesResponse>>,
-    pub locks: Option<Known<crate::cluster::locks::Locks>>,
+    pub locks: Option<Known<locks::Locks>>,
     /// Derived from `ring` whenever that changes.
     pub topology: Option<Topology>,
     /// The members, and configured endpoints that are not members; each is queried directly.

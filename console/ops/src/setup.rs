@@ -1,11 +1,13 @@
-//! The files with which nodes and consoles run: certificates, tokens, and the directories of `init` and `install`.
+//! What nodes and consoles run with: certificates, tokens, the directories of `init` and `install`, and Kubernetes pods.
 //!
-//! Nothing here asks a cluster. No command replaces a secret that exists, or a file that the operator has changed.
+//! Only [`kubernetes`] asks a cluster. No command replaces a secret that exists, or a file that the operator has changed.
 
+pub mod certificate;
 pub mod certificates;
 pub mod cluster_file;
 pub mod init;
 pub mod install;
+pub mod kubernetes;
 mod layout;
 mod settings;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::{fmt::Display, io, process::ExitCode};
 
 use ringmaster_client::{Error as ClientError, Outcome};
-use ringmaster_ops::{procedure::Refusal, setup};
+use ringmaster_ops::{operations::procedure::Refusal, setup};
 
 use crate::{
     exit::{self, Exit},

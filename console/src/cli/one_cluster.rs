@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use ringmaster_client::Client;
-use ringmaster_ops::snapshot::clusters;
+use ringmaster_ops::collect::snapshot::clusters;
 use tokio::{task::JoinHandle, time::timeout};
 
 use crate::output::report;

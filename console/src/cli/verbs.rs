@@ -51,7 +51,7 @@ use std::{pin::pin, process::ExitCode};
 
 use futures_util::{StreamExt, future::LocalBoxFuture};
 use ringmaster_client::{Client, admin::Access};
-use ringmaster_ops::{connect, delete::Prefix};
+use ringmaster_ops::{collect::connect, data::delete::Prefix};
 
 use crate::{
     cli::{

@@ -48,7 +48,7 @@ impl Clients {
                 &[],
                 &Access::default(),
                 names,
-                ringmaster_ops::connect::libraries(),
+                ringmaster_ops::collect::connect::libraries(),
                 TIMEOUT,
             )?;
             Ok(client.checking_after(Duration::MAX))

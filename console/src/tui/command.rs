@@ -2,13 +2,15 @@
 
 pub mod table;
 
-use ringmaster_ops::value::value_of;
+use ringmaster_ops::data::value::value_of;
 use ringmaster_ops::{
     cluster::change::ChangeVerb,
-    lifetime::Lifetime,
-    merge::Sides,
-    order::{HOLD_SECONDS, NodeOrder},
-    progress::{Job, ProcedureKind},
+    data::lifetime::Lifetime,
+    operations::{
+        merge::Sides,
+        order::{HOLD_SECONDS, NodeOrder},
+        progress::{Job, ProcedureKind},
+    },
 };
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 

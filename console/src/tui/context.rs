@@ -17,7 +17,7 @@ use ringmaster_ops::{
     },
     doctor::fix::connection_flags,
     format::shell_word,
-    progress::Progress,
+    operations::progress::Progress,
 };
 use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId};
 
@@ -30,7 +30,7 @@ use crate::{
 };
 pub use dialog::{Choice, Confirm, ConfirmAction, LINE_MAX, MenuEntry, Prompt, PromptKind};
 pub use notification::{Cause, Toast, Tone};
-pub use ringmaster_ops::timeline::LinkChange;
+pub use ringmaster_ops::doctor::timeline::LinkChange;
 use rows::{MemberRow, TableState};
 
 /// Length of the back history.

@@ -12,13 +12,17 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{
     cluster::{Report, link::LinkView, target::Target},
+    collect::link::driver::Update,
+    data::{
+        lifetime::{Lifetime, set_ttl},
+        watch::batches::Batch,
+    },
     doctor::culprits::Inquiry,
-    lifetime::{Lifetime, set_ttl},
-    link::driver::Update,
-    merge::{Plan, Sides},
-    order::{NodeOrder, NodeResult},
-    progress::{ProcedureCommand, Progress},
-    watch::batches::Batch,
+    operations::{
+        merge::{Plan, Sides},
+        order::{NodeOrder, NodeResult},
+        progress::{ProcedureCommand, Progress},
+    },
 };
 use ringmaster_shared::{
     api::{

@@ -3,9 +3,11 @@
 use ringmaster_ops::{
     doctor::{Finding, fix::Operation},
     format::names,
-    merge::Sides,
-    order::NodeOrder,
-    progress::{Job, ProcedureKind},
+    operations::{
+        merge::Sides,
+        order::NodeOrder,
+        progress::{Job, ProcedureKind},
+    },
 };
 use ringmaster_shared::api::ring::Change;
 

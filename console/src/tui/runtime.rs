@@ -17,15 +17,19 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    change,
     cluster::{Report, target::Target},
-    connect,
-    link::driver::{self, LinkHandle},
-    merge::{self, Sides},
-    order::NodeOrder,
-    procedure::{lease::LEASE_SECONDS, runner::Runner},
-    progress::{ProcedureCommand, Progress},
-    snapshot,
+    collect::{
+        connect,
+        link::driver::{self, LinkHandle},
+        snapshot,
+    },
+    operations::{
+        change,
+        merge::{self, Sides},
+        order::NodeOrder,
+        procedure::{lease::LEASE_SECONDS, runner::Runner},
+        progress::{ProcedureCommand, Progress},
+    },
 };
 use tokio::{
     sync::{mpsc, watch},

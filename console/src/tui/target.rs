@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use ratatui::layout::{Position, Rect};
-use ringmaster_ops::timeline::Anchor;
+use ringmaster_ops::doctor::timeline::Anchor;
 use ringmaster_shared::id::NodeId;
 
 use crate::tui::action::Action;

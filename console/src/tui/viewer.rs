@@ -4,8 +4,8 @@ use std::{fs::File, path::Path, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use ringmaster_ops::{
-    bundle::Bundle,
     cluster::{link::IS_FILE, log::NodeLog},
+    collect::bundle::Bundle,
 };
 use tokio::{
     task::block_in_place,

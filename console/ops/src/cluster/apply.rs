@@ -15,12 +15,11 @@ use ringmaster_shared::{
     member::MemberStatus,
 };
 
-use crate::{cluster::target::same_address, messages};
-
 use super::{
     Cluster, History, Known, NodeError, NodeRecord, NodeReport, ROUND_INTERVAL_MS, Report,
-    SIZES_INTERVAL_MS, TOP_INTERVAL_MS,
+    SIZES_INTERVAL_MS, TOP_INTERVAL_MS, messages,
     state_age::date_own_stop,
+    target::same_address,
     trouble::{median, push},
 };
 

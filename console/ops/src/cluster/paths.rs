@@ -40,7 +40,7 @@ impl CutPath {
             address: path.address.clone(),
             udp: path.udp,
             since: path.since,
-            error: crate::messages::without_address(&path.error).to_owned(),
+            error: crate::cluster::messages::without_address(&path.error).to_owned(),
             cause: path.cause,
             connected: path.connected,
         }

@@ -9,8 +9,8 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
 };
 
-use super::{Cluster, NodeError, members::is_unseen, paths::uptime_s};
-use crate::{format, messages};
+use super::{Cluster, NodeError, members::is_unseen, messages, paths::uptime_s};
+use crate::format;
 
 /// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
 /// end of this console.

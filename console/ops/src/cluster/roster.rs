@@ -10,8 +10,6 @@ use ringmaster_shared::{
 use super::{
     Cluster,
     paths::{refusal, takes_part},
-};
-use crate::cluster::{
     split::several_clusters,
     state::state_at,
     target::{Target, members_of},

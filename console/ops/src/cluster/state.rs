@@ -2,8 +2,7 @@
 
 use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
 
-use super::{members::RETURNS_S, paths::uptime_s};
-use crate::messages;
+use super::{members::RETURNS_S, messages, paths::uptime_s};
 
 /// Whether another node of `cluster` serves clients while `nodes` do not.
 pub fn can_spare<'a>(

@@ -19,7 +19,7 @@ use super::{
     finding::Finding,
     fix::{Fix, Operation},
 };
-use crate::{format, messages};
+use crate::{cluster::messages, format};
 
 /// Pending hints of all nodes together that are worth a finding.
 const HINTS_MANY: u64 = 1_000;

@@ -195,7 +195,7 @@ impl<'a> Case<'a> {
     /// a second one cannot start.
     pub fn hung_process(&self, id: &NodeId) -> Option<u32> {
         let is_dead = self.cluster.member(id)?.status == MemberStatus::Dead;
-        let hangs = self.error_of(id)?.cause == crate::failure::FailureCause::Timeout;
+        let hangs = self.error_of(id)?.cause == crate::cluster::failure::FailureCause::Timeout;
         let pid = self.process_of(id)?.pid;
         (is_dead && hangs && pid > 0).then_some(pid)
     }

@@ -20,10 +20,10 @@ use super::{
 };
 use crate::{
     cluster::{
-        members::RETURNS_S, paths::uptime_s, restart::awaits_restart, split::by_cluster,
+        members::RETURNS_S, messages, paths::uptime_s, restart::awaits_restart, split::by_cluster,
         target::same_address,
     },
-    format, messages,
+    format,
 };
 
 /// Nodes of the remaining cluster in the command that merges the others into it.

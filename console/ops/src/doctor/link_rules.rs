@@ -15,8 +15,10 @@ use super::{
     fix::{Fix, Operation},
 };
 use crate::{
-    cluster::link::{EndpointView, LinkState, WS_TRY_TIMEOUT_MS, Way},
-    failure::FailureCause,
+    cluster::{
+        failure::FailureCause,
+        link::{EndpointView, LinkState, WS_TRY_TIMEOUT_MS, Way},
+    },
     format,
 };
 

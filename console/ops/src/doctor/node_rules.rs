@@ -24,13 +24,14 @@ use super::{
 use crate::{
     cluster::{
         NodeRecord,
+        failure::FailureCause,
         link::LinkState,
         members::{RETURNS_S, is_unseen, reason_for_status},
+        messages,
         paths::uptime_s,
         restart::is_progressing,
     },
-    failure::FailureCause,
-    format, messages,
+    format,
 };
 
 /// A new node needs up to this long to found or join a cluster.

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use ringmaster_shared::api::health::RedisRefusal;
 
-use super::{case::Case, code::Code, finding::Finding, fix::Operation};
-use crate::{format, redis_refusals};
+use super::{case::Case, code::Code, finding::Finding, fix::Operation, redis_refusals};
+use crate::format;
 
 /// Fewer refusals are probably those of a person with `redis-cli`.
 const PERSISTENT: u64 = 10;

@@ -18,7 +18,7 @@ use super::{
     finding::Finding,
     fix::Operation,
 };
-use crate::{format, messages};
+use crate::{cluster::messages, format};
 
 /// The nodes learn at different moments that a cause has ended.
 const NOTICED_WITHIN: SignedDuration = SignedDuration::from_secs(2);

@@ -17,11 +17,11 @@ pub use ringmaster_pki::{CA, CERTIFICATE, KEY};
 use ringmaster_shared::id::NodeId;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::refuse;
-use crate::{
+use super::{
     certificate::{Authority, Issued},
-    staged::{Rights, cannot, copy_rights, parent, staged},
+    refuse,
 };
+use crate::staged::{Rights, cannot, copy_rights, parent, staged};
 
 pub const CA_KEY: &str = "ca.key";
 /// The files that a node needs.

@@ -8,11 +8,12 @@ use std::{
 use ringmaster_shared::id::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{certificates::ensure_distinct, refuse};
-use crate::{
+use super::{
     certificate::{Host, NodeHosts},
-    format::names,
+    certificates::ensure_distinct,
+    refuse,
 };
+use crate::format::names;
 
 const PORT_DEFAULT: u16 = 8081;
 const REPLICATION_FACTOR_DEFAULT: u8 = 3;

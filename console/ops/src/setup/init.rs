@@ -21,6 +21,7 @@ use serde::Serialize;
 
 use self::secrets::{ADMIN_TOKEN, Secrets};
 use super::{
+    certificate::Issued,
     certificates::{self, CA, CERTIFICATE, KEY, PRIVATE_DIR},
     cluster_file::{Change, ClusterFile, Machine},
     layout::{
@@ -33,10 +34,7 @@ use super::{
     unused_name,
     update::{self, Outcome, Update},
 };
-use crate::{
-    certificate::Issued,
-    staged::{self, cannot},
-};
+use crate::staged::{self, cannot};
 
 const CLUSTER: &str = "cluster.toml";
 const NODES: &str = "nodes";

@@ -18,7 +18,7 @@ use super::{
     settings::Settings,
 };
 use crate::{
-    messages,
+    cluster::messages,
     staged::{self, cannot},
 };
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use ringmaster_ops::certificate::{DAYS_DEFAULT, Host, NodeHosts};
+use ringmaster_ops::setup::certificate::{DAYS_DEFAULT, Host, NodeHosts};
 use tokio_rustls::rustls::pki_types::DnsName;
 
 use super::values::{OutputArgs, days, node_id};

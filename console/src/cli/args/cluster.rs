@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use ringmaster_client::admin::Access;
-use ringmaster_ops::progress::WAIT_SECONDS;
+use ringmaster_ops::operations::progress::WAIT_SECONDS;
 use ringmaster_shared::{id::NodeId, time};
 
 use super::values::{OutputArgs, Timeout, node_id};

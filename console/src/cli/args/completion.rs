@@ -119,7 +119,7 @@ fn ask<T>(question: impl AsyncFnOnce(&Client) -> Result<T, ClientError>) -> Opti
     let runtime = runtime.enable_all().build().ok()?;
     let words: Vec<String> = env::args().collect();
     let (endpoints, access) = target(&words, &named_clusters());
-    let client = ringmaster_ops::connect::client(&endpoints, &access)
+    let client = ringmaster_ops::collect::connect::client(&endpoints, &access)
         .ok()?
         .with_timeout(ANSWER_TIME);
     let answer = question(&client);

@@ -5,7 +5,7 @@ use std::{ffi::OsString, time::Duration};
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
-use ringmaster_ops::delete::Prefix;
+use ringmaster_ops::data::delete::Prefix;
 use ringmaster_shared::time;
 
 use super::values::{OutputArgs, Timeout, ttl};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
-use ringmaster_ops::kubernetes::SIZE_MIN;
+use ringmaster_ops::setup::kubernetes::SIZE_MIN;
 
 #[derive(Debug, Clone, Subcommand)]
 pub enum KubernetesVerb {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use ringmaster_ops::order::HOLD_SECONDS;
+use ringmaster_ops::operations::order::HOLD_SECONDS;
 use ringmaster_shared::{id::NodeId, time};
 
 use super::values::{OutputArgs, age, node_id};

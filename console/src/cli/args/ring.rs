@@ -1,7 +1,7 @@
 //! Verbs that show, plan and apply ring changes.
 
 use clap::{Args, Subcommand};
-use ringmaster_ops::progress::WAIT_SECONDS;
+use ringmaster_ops::operations::progress::WAIT_SECONDS;
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use super::values::{OutputArgs, Timeout, node_id};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
-use ringmaster_ops::{certificate::DAYS_DEFAULT, setup::cluster_file::NamedNode};
+use ringmaster_ops::setup::{certificate::DAYS_DEFAULT, cluster_file::NamedNode};
 use ringmaster_shared::id::NodeId;
 
 use super::{

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use ringmaster_client::{Client, admin::Access};
 use ringmaster_ops::{
-    connect,
+    collect::connect,
+    data::siblings,
     doctor::fix::connection_flags,
-    merge::{
+    operations::merge::{
         self, Clients, Plan, Sides,
         order::{Cause, Failure, MergeOrder, Note},
     },
-    siblings,
 };
 use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;

@@ -2,8 +2,10 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    archive::{Backup, Catalog},
-    backup::{self, Created, Options, Suspicion},
+    data::{
+        archive::{Backup, Catalog},
+        backup::{self, Created, Options, Suspicion},
+    },
     format,
 };
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::{
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    bundle::collect::{Collector, WATCH},
+    collect::bundle::collect::{Collector, WATCH},
     format,
 };
 use serde_json::json;

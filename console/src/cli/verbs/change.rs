@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    change::{self, End},
     cluster::change::{ChangeVerb, watch::Watch, words},
     format,
+    operations::change::{self, End},
 };
 use ringmaster_shared::{
     api::ring::{ApplyResponse, Change, PlanResponse},

@@ -1,7 +1,7 @@
 //! `ringmaster check`: the findings of the doctor by named check, one line each.
 
 use ringmaster_client::Client;
-use ringmaster_ops::diagnosis::Diagnosis;
+use ringmaster_ops::collect::diagnosis::Diagnosis;
 
 use crate::{
     cli::{args::OutputArgs, error::Result},
@@ -24,10 +24,14 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
 #[cfg(test)]
 mod tests {
     use ringmaster_ops::{
-        check::{CheckResult, result},
         cluster::link::LinkState,
-        doctor::{code::Check, diagnose, verdict::Verdict},
-        procedure::rolling,
+        doctor::{
+            check::{CheckResult, result},
+            code::Check,
+            diagnose,
+            verdict::Verdict,
+        },
+        operations::procedure::rolling,
     };
     use strum::IntoEnumIterator;
 

@@ -1,7 +1,7 @@
 //! `ringmaster enable-databases`: names the Redis clients that would leave database 0, and lets them.
 
 use ringmaster_client::{Client, admin::Node};
-use ringmaster_ops::{redis_refusals, snapshot::Snapshot};
+use ringmaster_ops::{collect::snapshot::Snapshot, doctor::redis_refusals};
 use serde_json::json;
 
 use crate::{

@@ -5,10 +5,12 @@ use ringmaster_client::{
     admin::{Condition, KeyAnswer, Mutation},
 };
 use ringmaster_ops::{
-    delete::{self, Prefix, Tally},
+    data::{
+        delete::{self, Prefix, Tally},
+        key_lines::KeyLines,
+        lock::describe,
+    },
     format::{self, key_line},
-    key_lines::KeyLines,
-    lock::describe,
 };
 use ringmaster_shared::{api::data::WriteResponse, error::ErrorCode};
 use serde_json::json;

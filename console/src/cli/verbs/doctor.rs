@@ -1,7 +1,7 @@
 //! `ringmaster doctor`: the findings of the console's doctor, for scripts.
 
 use ringmaster_client::Client;
-use ringmaster_ops::{diagnosis::Diagnosis, doctor::Finding, format};
+use ringmaster_ops::{collect::diagnosis::Diagnosis, doctor::Finding, format};
 
 use crate::{
     cli::{args::OutputArgs, error::Result},

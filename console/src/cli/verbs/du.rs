@@ -3,8 +3,8 @@
 use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::top::{missing_note, share_of},
+    collect::top,
     format::{bytes, count, key_line},
-    top,
 };
 use ringmaster_shared::api::contents::{Size, SizesResponse};
 

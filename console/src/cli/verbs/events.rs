@@ -5,9 +5,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    events::EventReader,
+    collect::events::EventReader,
+    doctor::reports::{Merged, first_of, merged},
     format,
-    reports::{Merged, first_of, merged},
 };
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringmaster_client::{Client, admin::time_left};
-use ringmaster_ops::{format::age, key_lines::KeyLines};
+use ringmaster_ops::{data::key_lines::KeyLines, format::age};
 use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
 
 use crate::{

@@ -4,9 +4,11 @@ use std::path::Path;
 
 use ringmaster_client::{Client, admin::Node};
 use ringmaster_ops::{
-    archive::{Input, Rules, Skipped, redis},
-    backup::restore::Plan,
-    bulk::{Cluster, value_limit},
+    data::{
+        archive::{Input, Rules, Skipped, redis},
+        backup::restore::Plan,
+        bulk::{Cluster, value_limit},
+    },
     format,
 };
 

@@ -1,7 +1,7 @@
 //! `ringmaster jobs`: the background jobs that run on each member, and their share of the time.
 
 use ringmaster_client::Client;
-use ringmaster_ops::jobs::{self, NodeJobs};
+use ringmaster_ops::operations::jobs::{self, NodeJobs};
 use ringmaster_shared::api::background::JobState;
 
 use crate::{

@@ -5,7 +5,7 @@
 
 use anyhow::Context;
 use ringmaster_client::Client;
-use ringmaster_ops::keyring;
+use ringmaster_ops::operations::keyring;
 use ringmaster_shared::{
     api::keys::{KeyOperation, KeysChanged, KeysOrder, KeysResponse},
     error::ErrorCode,

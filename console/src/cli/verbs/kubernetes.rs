@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::Context;
 use ringmaster_ops::{
-    kubernetes::{Api, Job, Names, secret},
+    setup::kubernetes::{Api, Job, Names, secret},
     staged::cannot,
 };
 

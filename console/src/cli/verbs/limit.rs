@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::Node};
-use ringmaster_ops::limits::{sentence, warnings};
+use ringmaster_ops::operations::limits::{sentence, warnings};
 
 use crate::{
     cli::{

@@ -5,7 +5,12 @@ use ringmaster_client::{
     Claim, Client, ErrorCode,
     admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
-use ringmaster_ops::{cluster::locks::Held, connect, format::key_line, holders, siblings};
+use ringmaster_ops::{
+    cluster::locks::Held,
+    collect::{connect, holders},
+    data::siblings,
+    format::key_line,
+};
 use ringmaster_shared::api::data::ListResponse;
 
 use crate::{

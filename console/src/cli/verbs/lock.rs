@@ -8,11 +8,11 @@ use futures_util::{
 };
 use ringmaster_client::{Client, Lock};
 use ringmaster_ops::{
-    format::shell_word,
-    lock::{
+    data::lock::{
         self, Missed,
         expiring::{self, Expiring},
     },
+    format::shell_word,
 };
 use ringmaster_shared::signals::is_new_request;
 use rustix::process::Signal;

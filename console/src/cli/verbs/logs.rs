@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
+    collect::logs::{self, NodeLine, Source},
     format,
-    logs::{self, NodeLine, Source},
 };
 
 use crate::{

@@ -1,7 +1,7 @@
 //! `ringmaster members`: the members as `check` and the dashboard see them.
 
 use ringmaster_client::Client;
-use ringmaster_ops::{cluster::members::is_unseen, diagnosis::Diagnosis};
+use ringmaster_ops::{cluster::members::is_unseen, collect::diagnosis::Diagnosis};
 
 use crate::{
     cli::{

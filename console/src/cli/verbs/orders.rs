@@ -5,10 +5,12 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
+    collect::snapshot::{Snapshot, find_targets},
     format,
-    order::{NodeOrder, effect_on_clients},
-    procedure::single::wait_for_effect,
-    snapshot::{Snapshot, find_targets},
+    operations::{
+        order::{NodeOrder, effect_on_clients},
+        procedure::single::wait_for_effect,
+    },
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 

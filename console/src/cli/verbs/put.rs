@@ -8,7 +8,7 @@ use ringmaster_client::{
     Client, Expiry,
     admin::{Condition, Content, Mutation},
 };
-use ringmaster_ops::value::value_of;
+use ringmaster_ops::data::value::value_of;
 use ringmaster_shared::{api::data::WriteResponse, id::NodeId};
 
 use crate::{

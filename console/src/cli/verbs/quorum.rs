@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringmaster_client::Client;
-use ringmaster_ops::{diagnosis::Diagnosis, format, quorum};
+use ringmaster_ops::{cluster::quorum, collect::diagnosis::Diagnosis, format};
 use ringmaster_shared::id::NodeId;
 
 use crate::{

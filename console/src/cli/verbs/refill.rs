@@ -5,7 +5,7 @@
 //! too few other voters are left to commit an epoch.
 
 use ringmaster_client::{Client, admin::Order};
-use ringmaster_ops::snapshot::Snapshot;
+use ringmaster_ops::collect::snapshot::Snapshot;
 use ringmaster_shared::{
     api::{
         admin::RefillOrder,

@@ -2,7 +2,7 @@
 //! round.
 
 use ringmaster_client::Client;
-use ringmaster_ops::{jobs, repair};
+use ringmaster_ops::operations::{jobs, repair};
 
 use crate::{
     cli::{

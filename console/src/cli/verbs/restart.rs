@@ -8,14 +8,16 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    procedure::{
-        lease::LEASE_SECONDS,
-        plan::{RestartAction, plan},
-        rolling::PAUSE,
-        runner::Runner,
+    collect::snapshot::Snapshot,
+    operations::{
+        procedure::{
+            lease::LEASE_SECONDS,
+            plan::{RestartAction, plan},
+            rolling::PAUSE,
+            runner::Runner,
+        },
+        progress::{Job, Preview, ProcedureKind, Progress, StepState, StepView},
     },
-    progress::{Job, Preview, ProcedureKind, Progress, StepState, StepView},
-    snapshot::Snapshot,
 };
 use ringmaster_shared::{api::procedure::CANCELLED, id::NodeId};
 use serde::Serialize;

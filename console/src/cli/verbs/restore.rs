@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    archive::{Backup, Choice, Input, is_in_future},
-    backup::{
-        restore::{DeadlinesRefused, Plan, Restore},
-        undo, verify,
+    data::{
+        archive::{Backup, Choice, Input, is_in_future},
+        backup::{
+            restore::{DeadlinesRefused, Plan, Restore},
+            undo, verify,
+        },
+        bulk::{Cluster, Connected, Tally},
     },
-    bulk::{Cluster, Connected, Tally},
     doctor::fix::connection_flags,
     format,
 };

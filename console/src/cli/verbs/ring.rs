@@ -2,8 +2,8 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
+    collect::snapshot::visibility::{best_view, rank_endpoints},
     format,
-    snapshot::visibility::{best_view, rank_endpoints},
 };
 use ringmaster_shared::{api::ring::LocateResponse, topology::Step};
 

@@ -1,7 +1,11 @@
 //! `ringmaster status`: the health of the cluster, and the node that knows most about it.
 
 use ringmaster_client::Client;
-use ringmaster_ops::{check, diagnosis::Diagnosis, doctor::verdict::Verdict, format::printable};
+use ringmaster_ops::{
+    collect::diagnosis::Diagnosis,
+    doctor::{check, verdict::Verdict},
+    format::printable,
+};
 use ringmaster_shared::event::Severity;
 
 use crate::{

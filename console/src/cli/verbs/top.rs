@@ -9,8 +9,8 @@ use ringmaster_ops::{
         locks::Held,
         top::{cause, client_name, missing_note, operation_name, rate, share_of},
     },
+    collect::top::Report,
     format::{age, between, bytes, count, event_time, key_line, whole},
-    top::Report,
 };
 use ringmaster_shared::api::top::{Load, TopResponse, WINDOW_SECONDS};
 
@@ -94,7 +94,7 @@ fn lines(top: &TopResponse, locks: &[(Held, u64)], prefix: &str, now: Timestamp)
     lines.extend(
         top.limits
             .iter()
-            .map(|limit| ringmaster_ops::limits::sentence(limit, now)),
+            .map(|limit| ringmaster_ops::operations::limits::sentence(limit, now)),
     );
     let tables = [
         prefixes(top, prefix),

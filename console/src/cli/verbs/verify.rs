@@ -1,7 +1,7 @@
 //! `ringmaster verify`: fails if a backup is damaged, incomplete or too old, or if the latest ones are suspect.
 
 use jiff::Timestamp;
-use ringmaster_ops::{
+use ringmaster_ops::data::{
     archive::Choice,
     backup::{age_fault, verify},
 };

@@ -3,7 +3,7 @@
 use ringmaster_client::Client;
 use ringmaster_ops::{
     format::plural,
-    wait::{
+    operations::wait::{
         State,
         readiness::{Goal, Readiness},
         wait,

@@ -1,6 +1,6 @@
 //! Runs keys, typed commands and confirmed actions. What concerns one screen is passed to it.
 
-use ringmaster_ops::progress::{Job, ProcedureCommand};
+use ringmaster_ops::operations::progress::{Job, ProcedureCommand};
 use ringmaster_shared::id::NodeId;
 
 use super::{App, menu, merging, orders};

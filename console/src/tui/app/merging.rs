@@ -2,7 +2,7 @@
 
 use ringmaster_ops::{
     format,
-    merge::{ON_BOTH_SIDES, Plan, Sides},
+    operations::merge::{ON_BOTH_SIDES, Plan, Sides},
 };
 use ringmaster_shared::id::NodeId;
 

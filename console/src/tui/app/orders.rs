@@ -3,7 +3,7 @@
 use ringmaster_ops::{
     cluster::target::Target,
     format,
-    order::{NodeOrder, NodeResult, effect_on_clients},
+    operations::order::{NodeOrder, NodeResult, effect_on_clients},
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 

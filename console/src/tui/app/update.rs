@@ -6,7 +6,7 @@ use ringmaster_ops::{
         Arrival, Report,
         link::{LinkState, LinkView},
     },
-    progress::{ProcedureKind, Progress},
+    operations::progress::{ProcedureKind, Progress},
 };
 use ringmaster_shared::api::procedure::CANCELLED;
 

@@ -1,6 +1,9 @@
 //! What lies over a screen: the prompt and a confirmation.
 
-use ringmaster_ops::{cluster::target::Target, merge::Plan, order::NodeOrder, progress::Job};
+use ringmaster_ops::{
+    cluster::target::Target,
+    operations::{merge::Plan, order::NodeOrder, progress::Job},
+};
 use ringmaster_shared::{
     api::{limits::LimitOrder, ring::Change},
     id::Epoch,

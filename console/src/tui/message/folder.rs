@@ -1,6 +1,6 @@
 //! The requests of the data screen that concern a whole folder, and their answers.
 
-use ringmaster_ops::delete::Tally;
+use ringmaster_ops::data::delete::Tally;
 use ringmaster_shared::api::contents::PrefixSize;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

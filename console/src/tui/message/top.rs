@@ -1,7 +1,7 @@
 //! The requests of the top screen, and their answers.
 
 use ringmaster_client::{Client, Error as ClientError};
-pub use ringmaster_ops::{cluster::locks::Locks, holders::LOCKS_MAX};
+pub use ringmaster_ops::{cluster::locks::Locks, collect::holders::LOCKS_MAX};
 use ringmaster_shared::api::{
     contents::SizesResponse,
     top::{TopQuery, TopResponse},

@@ -10,8 +10,8 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
+    doctor::timeline::{self, Entry, LinkChange, Present, State},
     format,
-    timeline::{self, Entry, LinkChange, Present, State},
 };
 use ringmaster_shared::{
     event::{Event, Severity},

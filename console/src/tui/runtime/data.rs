@@ -6,7 +6,7 @@ use std::{
 };
 
 use ringmaster_client::{Client, ErrorCode, Outcome};
-use ringmaster_ops::{cluster::link::ClusterIds, watch::batches};
+use ringmaster_ops::{cluster::link::ClusterIds, data::watch::batches};
 use ringmaster_shared::api::data::Consistency;
 use tokio::{
     sync::mpsc,
@@ -137,7 +137,7 @@ pub async fn run(
 }
 
 pub async fn siblings(client: Client, sender: mpsc::Sender<Msg>) {
-    let keys = ringmaster_ops::siblings::first(&client, SIBLINGS_MAX).await;
+    let keys = ringmaster_ops::data::siblings::first(&client, SIBLINGS_MAX).await;
     let _ = sender
         .send(Msg::Siblings(keys.map_err(|why| format!("{why:#}"))))
         .await;

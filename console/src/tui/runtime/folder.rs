@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use ringmaster_client::{Client, admin::Retry};
 use ringmaster_ops::{
     cluster::link::ClusterIds,
-    delete::{self, Prefix, Tally},
+    data::delete::{self, Prefix, Tally},
 };
 use tokio::{
     sync::{mpsc, oneshot},

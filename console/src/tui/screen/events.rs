@@ -14,8 +14,8 @@ use std::{
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_ops::{
+    doctor::timeline::{Anchor, Entry, LinkChange},
     format,
-    timeline::{Anchor, Entry, LinkChange},
 };
 use ringmaster_shared::event::Severity;
 

@@ -10,7 +10,7 @@ mod views;
 use std::cell::Cell;
 
 use ratatui::{buffer::Buffer, layout::Rect};
-use ringmaster_ops::order::NodeOrder;
+use ringmaster_ops::operations::order::NodeOrder;
 use ringmaster_shared::{
     api::ring::Change,
     member::{Lifecycle, MemberStatus},

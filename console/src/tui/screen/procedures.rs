@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{
     cluster::change::ChangeVerb,
-    progress::{Job, Preview, ProcedureKind, Progress},
+    operations::progress::{Job, Preview, ProcedureKind, Progress},
 };
 use ringmaster_shared::api::procedure::ProcedureStatus;
 

@@ -5,9 +5,11 @@
 use std::{ops::Range, rc::Rc};
 
 use ringmaster_ops::{
-    cluster::{Cluster, natural},
+    cluster::{
+        Cluster, natural,
+        reach::{Fingerprint, Reach, StopEffect},
+    },
     format,
-    reach::{Fingerprint, Reach, StopEffect},
 };
 use ringmaster_shared::{
     id::{NodeId, PartitionId},

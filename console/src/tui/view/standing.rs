@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use ringmaster_ops::{
-    check,
     cluster::link::LinkState,
     doctor::{
-        Finding,
+        Finding, check,
         code::{Check, Code},
         verdict::Verdict,
     },
     format,
-    progress::ProcedureKind,
+    operations::progress::ProcedureKind,
 };
 use ringmaster_shared::{event::Severity, id::NodeId, member::Lifecycle};
 

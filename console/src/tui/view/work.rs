@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use ringmaster_ops::{
     cluster::change::{list, seen, transition, words},
     format,
-    progress::{MERGE_TITLE, ProcedureKind, StepState},
+    operations::progress::{MERGE_TITLE, ProcedureKind, StepState},
 };
 use ringmaster_shared::{api::health::CopyProgress, id::NodeId, member::Lifecycle, topology::Step};
 

@@ -5,10 +5,7 @@ use ringmaster_shared::api::health::{
 };
 
 use super::*;
-use crate::{
-    check,
-    doctor::{code::Check, verdict::Verdict},
-};
+use crate::doctor::{check, code::Check, verdict::Verdict};
 
 fn verdict(scene: &Scene) -> Verdict {
     let found = diagnose(&scene.cluster, &scene.link, scene.now_ms, scene.utc);

@@ -4,9 +4,8 @@ use ringmaster_shared::api::{membership::MemberInfo, ring::ClusterResponse};
 
 use super::*;
 use crate::{
-    check,
     cluster::{Arrival, NodeReport, Report, link::LinkState},
-    doctor::{code::Check, verdict::Verdict},
+    doctor::{check, code::Check, verdict::Verdict},
 };
 
 fn apply(scene: &mut Scene, report: Report) {

@@ -1,7 +1,7 @@
 //! What to do if a member will not come back.
 
 use super::*;
-use crate::check::describe;
+use crate::doctor::check::describe;
 
 /// The steps from the last resort on.
 fn way_out(scene: &Scene, code: Code) -> Vec<String> {

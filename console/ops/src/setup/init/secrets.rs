@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use ringmaster_shared::text;
 
 use crate::{
-    keyring,
+    operations::keyring,
     setup::{
         Refused,
         certificates::{self, CA, CA_KEY},

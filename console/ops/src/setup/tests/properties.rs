@@ -5,7 +5,7 @@ use std::{fs::Permissions, os::unix::fs::PermissionsExt};
 use proptest::{prelude::*, sample::Index};
 
 use super::*;
-use crate::certificate::NodeHosts;
+use crate::setup::certificate::NodeHosts;
 use crate::setup::{
     certificates,
     tokens::{self, Grant},

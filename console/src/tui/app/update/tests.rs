@@ -17,8 +17,10 @@ use ringmaster_ops::{
         Report,
         link::{LinkState, LinkView},
     },
-    order::NodeOrder,
-    progress::{Job, ProcedureCommand, ProcedureKind, Progress},
+    operations::{
+        order::NodeOrder,
+        progress::{Job, ProcedureCommand, ProcedureKind, Progress},
+    },
 };
 use ringmaster_shared::{
     api::{
@@ -46,9 +48,9 @@ fn app() -> App {
     app
 }
 
-fn plan(app: &App) -> ringmaster_ops::progress::Preview {
+fn plan(app: &App) -> ringmaster_ops::operations::progress::Preview {
     let members = app.cluster.members.as_ref().expect("known");
-    ringmaster_ops::progress::Preview {
+    ringmaster_ops::operations::progress::Preview {
         job: Job::Begin(ProcedureKind::RollingRestart),
         nodes: members.value.cluster_members.keys().cloned().collect(),
         steps: vec![],
@@ -385,7 +387,7 @@ fn the_doctor_does_what_it_proposes() {
         panic!("{sent:?}");
     };
     assert_eq!(targets.len(), 3);
-    let answer = |name| ringmaster_ops::order::NodeResult {
+    let answer = |name| ringmaster_ops::operations::order::NodeResult {
         node_id: id(name),
         ok: true,
         message: format!("{name} starts"),

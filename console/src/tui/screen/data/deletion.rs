@@ -2,7 +2,7 @@
 //!
 //! The delete is no transaction. If it ends early, the report stays on the screen until the operator closes it.
 
-use ringmaster_ops::{delete::Tally, format};
+use ringmaster_ops::{data::delete::Tally, format};
 
 use super::{Data, DataLine, browser::parent, quoted};
 use crate::tui::{

@@ -8,7 +8,7 @@ use ringmaster_client::{
     Claim, Outcome,
     admin::{Condition, Content, LockState, is_lock_value},
 };
-use ringmaster_ops::{format, lifetime::Lifetime};
+use ringmaster_ops::{data::lifetime::Lifetime, format};
 use ringmaster_shared::{
     api::data::{ReadResponse, SiblingInfo},
     id::NodeId,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use ringmaster_client::admin::Condition;
-use ringmaster_ops::{format, lifetime::Lifetime};
+use ringmaster_ops::{data::lifetime::Lifetime, format};
 
 use super::{
     Answered, Data, Then, countdown,

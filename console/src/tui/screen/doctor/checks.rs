@@ -5,7 +5,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{check, doctor::code::Check};
+use ringmaster_ops::doctor::{check, code::Check};
 
 use crate::tui::{
     panel::Panel,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
+    doctor::timeline::{LinkChange, Occurrence, State},
     format,
-    timeline::{LinkChange, Occurrence, State},
 };
 use ringmaster_shared::event::{Event, Severity};
 

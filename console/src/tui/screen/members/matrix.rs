@@ -261,7 +261,7 @@ impl Columns {
                 .content(format::left(&name, self.name_width)),
         );
         if let Some(error) = &row.error {
-            let why = format::printable(ringmaster_ops::messages::without_address(error));
+            let why = format::printable(ringmaster_ops::cluster::messages::without_address(error));
             line.push_span(Span::styled(format!(" {why}"), theme.quiet()));
             return widget::fit(line, width);
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use ringmaster_ops::{cluster::natural, format, link::LARGE_FROM};
+use ringmaster_ops::{cluster::natural, collect::link::LARGE_FROM, format};
 use ringmaster_shared::{
     api::{
         membership::{ObservationsResponse, Observer, Sight},

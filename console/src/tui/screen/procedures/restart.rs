@@ -2,8 +2,11 @@
 
 use ringmaster_ops::{
     cluster::target::Target,
-    format, procedure,
-    progress::{Job, Preview, ProcedureCommand, ProcedureKind},
+    format,
+    operations::{
+        procedure,
+        progress::{Job, Preview, ProcedureCommand, ProcedureKind},
+    },
 };
 use ringmaster_shared::id::NodeId;
 

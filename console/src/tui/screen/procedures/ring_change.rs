@@ -15,7 +15,7 @@ use ringmaster_ops::{
         link::LinkState,
     },
     format,
-    progress::{StepState, StepView},
+    operations::progress::{StepState, StepView},
 };
 use ringmaster_shared::{
     api::ring::{Change, PlanResponse},

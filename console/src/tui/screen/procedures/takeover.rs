@@ -1,6 +1,6 @@
 //! Takes over a restart that another console started, after a typed confirmation.
 
-use ringmaster_ops::{
+use ringmaster_ops::operations::{
     procedure::takeover,
     progress::{Job, Procedure},
 };

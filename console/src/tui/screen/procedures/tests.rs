@@ -2,7 +2,7 @@
 
 use crossterm::event::{KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::buffer::Cell;
-use ringmaster_ops::progress::ProcedureCommand;
+use ringmaster_ops::operations::progress::ProcedureCommand;
 
 use super::*;
 use crate::tui::{

@@ -1,7 +1,7 @@
 //! In words: whether a node or a zone may stop, and the answer for the whole cluster.
 
 use ratatui::text::{Line, Span};
-use ringmaster_ops::{format, reach::StopEffect};
+use ringmaster_ops::{cluster::reach::StopEffect, format};
 
 use crate::tui::{
     theme::{Mark, Tone},

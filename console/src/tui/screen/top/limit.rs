@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmaster_ops::{cluster::top::rate, format, limits};
+use ringmaster_ops::{cluster::top::rate, format, operations::limits};
 use ringmaster_shared::api::{
     limits::{LOCK_ALLOWANCE, Limit, LimitOrder, LimitsResponse, Selector},
     top::{Absence, Load},

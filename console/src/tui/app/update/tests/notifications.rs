@@ -1,6 +1,6 @@
 //! A notification ends with its cause.
 
-use ringmaster_ops::merge::{self, Sides};
+use ringmaster_ops::operations::merge::{self, Sides};
 
 use super::*;
 

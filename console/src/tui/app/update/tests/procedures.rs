@@ -41,7 +41,7 @@ fn a_blocked_preview_is_refreshed_before_the_confirmation() {
     app.screen = ScreenId::Procedures;
     let blocked = vec!["node-3 must answer first".to_owned()];
     let kind = ProcedureKind::CleanRestart;
-    app.screens.procedures.preview = Some(ringmaster_ops::progress::Preview {
+    app.screens.procedures.preview = Some(ringmaster_ops::operations::progress::Preview {
         job: Job::Begin(kind),
         blocked,
         ..plan(&app)

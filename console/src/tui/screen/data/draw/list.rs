@@ -8,7 +8,7 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
-use ringmaster_ops::{format, watch::batches::Liveness};
+use ringmaster_ops::{data::watch::batches::Liveness, format};
 
 use super::{count_text, distinct, short, size_text, track, window};
 use crate::tui::{

@@ -5,7 +5,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{cluster::change, format, progress::StepState};
+use ringmaster_ops::{cluster::change, format, operations::progress::StepState};
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use super::{

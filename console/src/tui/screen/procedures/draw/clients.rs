@@ -11,7 +11,7 @@ use ratatui::{
 use ringmaster_ops::{
     cluster::Metric,
     format,
-    progress::{MERGE_TITLE, Progress},
+    operations::progress::{MERGE_TITLE, Progress},
 };
 
 use super::Page;

@@ -8,7 +8,7 @@ use ratatui::{
 };
 use ringmaster_ops::{
     format,
-    progress::{
+    operations::progress::{
         StepState,
         lanes::{Cell, Lane, Lanes, Stage},
     },

@@ -4,7 +4,7 @@ use ratatui::{
     buffer::Buffer,
     text::{Line, Span},
 };
-use ringmaster_ops::{format, progress::Progress};
+use ringmaster_ops::{format, operations::progress::Progress};
 
 use super::{CANCEL, Page, restart, step, text};
 use crate::tui::{

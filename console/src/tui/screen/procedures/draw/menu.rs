@@ -11,7 +11,7 @@ use ringmaster_ops::{
         state_since,
     },
     format,
-    progress::ProcedureKind,
+    operations::progress::ProcedureKind,
 };
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_ops::{
     format,
-    progress::{
+    operations::progress::{
         ProcedureKind::{CleanRestart, RollingRestart},
         Progress, StepState,
         lanes::{Lanes, Stage},

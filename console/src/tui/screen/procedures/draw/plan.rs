@@ -10,7 +10,7 @@ use ratatui::{
 use ringmaster_ops::{
     cluster::{change::ChangeVerb, natural},
     format,
-    progress::StepState,
+    operations::progress::StepState,
 };
 use ringmaster_shared::{
     api::ring::{PlanResponse, PlannedShare},

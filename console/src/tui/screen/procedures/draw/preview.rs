@@ -6,7 +6,7 @@ use ratatui::{
 };
 use ringmaster_ops::{
     format,
-    progress::{Preview, StepState, lanes::Lanes},
+    operations::progress::{Preview, StepState, lanes::Lanes},
 };
 
 use super::{

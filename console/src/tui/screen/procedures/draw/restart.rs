@@ -10,8 +10,10 @@ use ratatui::{
 };
 use ringmaster_ops::{
     format,
-    procedure::lease::LEASE_SECONDS,
-    progress::{ProcedureKind, Progress, StepState, lanes::Lanes},
+    operations::{
+        procedure::lease::LEASE_SECONDS,
+        progress::{ProcedureKind, Progress, StepState, lanes::Lanes},
+    },
 };
 use ringmaster_shared::api::procedure::ProcedureStatus;
 

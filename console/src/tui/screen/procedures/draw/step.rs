@@ -9,7 +9,7 @@ use ratatui::{
 };
 use ringmaster_ops::{
     format,
-    progress::{StepState, StepView},
+    operations::progress::{StepState, StepView},
 };
 
 use super::{Page, text};

@@ -8,7 +8,7 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
-use ringmaster_ops::{cluster::change, format, progress::StepState};
+use ringmaster_ops::{cluster::change, format, operations::progress::StepState};
 use ringmaster_shared::api::procedure::CANCELLED;
 use ringmaster_shared::id::NodeId;
 

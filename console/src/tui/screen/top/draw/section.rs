@@ -9,7 +9,8 @@ use ratatui::{
 };
 use ringmaster_ops::{
     cluster::{link::LinkState, top::missing_note},
-    format, limits,
+    format,
+    operations::limits,
 };
 use ringmaster_shared::{api::top::Absence, id::NodeId};
 

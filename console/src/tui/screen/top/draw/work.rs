@@ -8,9 +8,12 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
-    cluster::top::missing_note,
-    format, jobs,
-    work::{Activity, Work, title},
+    cluster::{
+        top::missing_note,
+        work::{Activity, Work, title},
+    },
+    format,
+    operations::jobs,
 };
 use ringmaster_shared::api::{
     background::{JobState, JobStatus},

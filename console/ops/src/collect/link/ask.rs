@@ -1,0 +1,100 @@
+//! One turn of direct requests to a node. Whatever fails, the driver gets the result of the status request.
+
+use std::time::Instant;
+
+use ringmaster_client::{
+    Client,
+    admin::{EventMark, ObservationScope},
+};
+use ringmaster_shared::id::Generation;
+use tokio::sync::mpsc;
+
+use super::seen::{NewEvents, TaskReport};
+use crate::cluster::{NodeReport, Report, link::ClusterIds};
+
+/// What to request with the status of a node.
+pub(super) struct Wanted {
+    /// A node of another cluster is asked only for its status, which shows a split brain.
+    pub cluster_ids: ClusterIds,
+    /// Events after this one.
+    pub mark: EventMark,
+    /// The membership views.
+    pub observe: Option<ObservationScope>,
+    /// Its load in the last hour.
+    pub history: bool,
+    /// A process that is known to lack the figures of all members. They are requested with the membership views.
+    pub without_figures: Option<Generation>,
+}
+
+/// Requests a node's status and what else is wanted.
+pub(super) async fn ask(
+    client: Client,
+    address: String,
+    wanted: Wanted,
+    interval_ms: u64,
+    seen: mpsc::Sender<TaskReport>,
+) {
+    let asked = Instant::now();
+    let result = client.node(&address).status().await;
+    let cause = result
+        .as_ref()
+        .err()
+        .map(crate::cluster::failure::FailureCause::of);
+    let result = result.map_err(|e| e.why().to_owned());
+    let rtt_ms = asked.elapsed().as_millis() as u64;
+    let mut events = None;
+    let own = result.as_ref().ok();
+    let own = own.filter(|status| wanted.cluster_ids.includes(&status.cluster.cluster_id));
+    if let Some(status) = own {
+        let new = client
+            .node(&address)
+            .events(status.node.generation, wanted.mark)
+            .await;
+        events = new.ok().map(|(events, mark)| NewEvents { events, mark });
+        if let Some(which) = wanted.observe
+            && let Ok(observations) = client.node(&address).observations(which).await
+        {
+            let report = Report::Observations {
+                observations: Box::new(observations),
+                interval_ms,
+            };
+            let _ = seen.send(TaskReport::Observed(report)).await;
+        }
+    }
+    let generation = own.map(|status| status.node.generation);
+    let report = Box::new(NodeReport {
+        address: address.clone(),
+        result,
+        cause,
+        rtt_ms,
+        interval_ms,
+    });
+    let _ = seen.send(TaskReport::Asked { report, events }).await;
+    // only now the console knows the node for sure
+    let Some(generation) = generation else {
+        return;
+    };
+    if wanted.observe.is_some() && wanted.without_figures != Some(generation) {
+        match client.node(&address).figures().await {
+            Ok(figures) => {
+                let report = Report::Figures {
+                    figures: Box::new(figures),
+                    interval_ms,
+                };
+                let _ = seen.send(TaskReport::Observed(report)).await;
+            }
+            Err(error) if error.is_unsupported() => {
+                let _ = seen.send(TaskReport::NoFigures(generation)).await;
+            }
+            Err(_) => {}
+        }
+    }
+    if wanted.history {
+        let history = match client.node(&address).history().await {
+            Ok(history) => Some(Box::new(history)),
+            Err(error) if error.is_unsupported() => None,
+            Err(_) => return,
+        };
+        let _ = seen.send(TaskReport::History { address, history }).await;
+    }
+}

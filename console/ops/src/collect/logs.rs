@@ -1,0 +1,89 @@
+//! Reads the logs of several nodes as one, also across their restarts. No line is returned twice.
+
+use futures_util::future::join_all;
+use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_shared::{
+    api::log::{LogLine, LogResponse},
+    id::{Generation, NodeId},
+};
+use serde::Serialize;
+
+use crate::collect::snapshot::Snapshot;
+
+#[derive(Debug, Serialize)]
+pub struct NodeLine {
+    pub node_id: NodeId,
+    #[serde(flatten)]
+    pub line: LogLine,
+}
+
+/// The log of one node, and how far it was read.
+pub struct Source {
+    id: NodeId,
+    address: String,
+    last: Option<(Generation, u64)>,
+    is_failing: bool,
+}
+
+impl Source {
+    /// Finds `nodes`, which may be candidates; without any, all members of the ring.
+    pub async fn find(client: &Client, nodes: &[NodeId]) -> anyhow::Result<Vec<Self>> {
+        let snapshot = Snapshot::locate_members(client).await?;
+        let known = &snapshot.newest()?.members.cluster_members;
+        let all: Vec<NodeId> = snapshot.targets.iter().map(|t| t.id.clone()).collect();
+        let source = |id: &NodeId| {
+            let found = snapshot.target(id).map(|target| &target.address);
+            let Some(address) = found.or(known.get(id).map(|member| &member.address)) else {
+                anyhow::bail!("{id} is not a member of the cluster");
+            };
+            Ok(Self {
+                id: id.clone(),
+                address: address.clone(),
+                last: None,
+                is_failing: false,
+            })
+        };
+        let ids = if nodes.is_empty() { &all } else { nodes };
+        ids.iter().map(source).collect()
+    }
+
+    async fn new_lines(&mut self, client: &Client) -> Result<Vec<NodeLine>, ClientError> {
+        let node = || client.node(&self.address);
+        let mut answer = node().log(self.last.map(|(_, number)| number)).await?;
+        if self.last.is_some_and(|(old, _)| old != answer.generation) {
+            // each process counts from 1
+            answer = node().log(Some(0)).await?;
+        }
+        let LogResponse {
+            node_id,
+            generation,
+            lines,
+        } = answer;
+        let last = lines.last().map(|line| (generation, line.number));
+        self.last = last.or(self.last);
+        let named = |line| NodeLine {
+            node_id: node_id.clone(),
+            line,
+        };
+        Ok(lines.into_iter().map(named).collect())
+    }
+}
+
+/// The lines since the last call, by time, and the errors of the nodes that have begun to fail.
+pub async fn read(
+    client: &Client,
+    sources: &mut [Source],
+) -> (Vec<NodeLine>, Vec<(NodeId, ClientError)>) {
+    let answers = join_all(sources.iter_mut().map(|source| source.new_lines(client))).await;
+    let (mut lines, mut errors) = (Vec::new(), Vec::new());
+    for (source, answer) in sources.iter_mut().zip(answers) {
+        let was_failing = std::mem::replace(&mut source.is_failing, answer.is_err());
+        match answer {
+            Ok(new) => lines.extend(new),
+            Err(_) if was_failing => {}
+            Err(error) => errors.push((source.id.clone(), error)),
+        }
+    }
+    lines.sort_by_key(|named| named.line.timestamp);
+    (lines, errors)
+}

@@ -1,0 +1,12 @@
+//! Work on the users' keys: backups, imports, deletes, locks and watches.
+
+pub mod archive;
+pub mod backup;
+pub mod bulk;
+pub mod delete;
+pub mod key_lines;
+pub mod lifetime;
+pub mod lock;
+pub mod siblings;
+pub mod value;
+pub mod watch;

@@ -1,0 +1,323 @@
+//! Writes the keys of a backup or an import into a cluster.
+//!
+//! Whatever is replaced or deleted is saved first, in an undo backup. Only the versions in it are replaced, so a
+//! write that a client makes later is left alone. So are locks, and the keys whose value in the input is due.
+
+mod compare;
+mod deadlines;
+mod redis_keys;
+
+use std::{collections::HashSet, path::Path, pin::pin};
+
+use anyhow::ensure;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use ringmaster_client::Client;
+use ringmaster_shared::{
+    api::{data::BATCH_MAX, health::StatusResponse},
+    id::ClusterId,
+    key::Key,
+};
+use tokio::task::spawn_blocking;
+
+pub use self::{compare::Difference, deadlines::DeadlinesRefused};
+use super::{
+    observer::Observer,
+    save::verify,
+    undo::{Recorder, Undo},
+};
+use crate::data::{
+    archive::{self, Backup, Choice, Entry, Input},
+    bulk::{AT_ONCE, Clock, Cluster, Connected, Saved, Tally},
+};
+
+/// Bytes of the entries of one request.
+const BATCH_BYTES: usize = 4 * 1024 * 1024;
+
+/// What to do with the keys.
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub prefix: String,
+    pub overwrite: bool,
+    /// Also count keys that only the cluster has.
+    pub compare_all: bool,
+    pub delete: bool,
+    /// Treat every value with a deadline as due.
+    pub skip_expiring: bool,
+}
+
+impl Plan {
+    /// Whether it may replace or delete values, and so needs an undo backup.
+    pub fn is_destructive(&self) -> bool {
+        self.overwrite || self.delete
+    }
+
+    /// Why this plan must not use the chosen backup, if so.
+    pub fn refusal(&self, choice: &Choice, cluster: &ClusterId) -> Option<String> {
+        let backup = &choice.backup;
+        let doubt = if self.delete && !backup.manifest.missing.is_empty() {
+            return Some("--delete would delete the keys that this backup could not read".into());
+        } else if self.delete && backup.is_undo() {
+            return Some(
+                "an undo backup has only the changed keys, and --delete would delete all others; \
+                 use --overwrite alone to undo"
+                    .into(),
+            );
+        } else if backup.manifest.origin.cluster_id != *cluster {
+            "the latest backup is of another cluster"
+        } else if choice.suspects.is_some() {
+            "newer backups were skipped"
+        } else {
+            return None;
+        };
+        let path = backup.path.display();
+        (self.is_destructive() && !choice.is_named)
+            .then(|| format!("{doubt}; to replace or delete keys, name the backup itself: {path}"))
+    }
+}
+
+/// Loads a backup into a cluster that has just been created. Returns the number of keys.
+pub async fn load(client: &Client, dir: &Path, observer: Observer) -> anyhow::Result<u64> {
+    let choice = Choice::of(dir, None, Timestamp::now())?;
+    if let Some(suspects) = &choice.suspects {
+        (observer.notice)(&format!("loading {}: {suspects}", choice.backup.name()));
+    }
+    verify(&choice, observer).await?;
+    let connected = Cluster::connect(client, observer.notice).await?;
+    let input = Input::Backup(choice.backup);
+    let restore = Restore::new(connected, input, Plan::default(), observer).await?;
+    let Tally { added, refused, .. } = restore.write(&Saved::default()).await?;
+    ensure!(refused.is_empty(), "refused: {}", refused.join("; "));
+    Ok(added)
+}
+
+pub struct Restore {
+    cluster: Cluster,
+    id: ClusterId,
+    status: StatusResponse,
+    clock: Clock,
+    input: Input,
+    /// The input, if it is an undo backup.
+    undone: Option<Backup>,
+    pub plan: Plan,
+    observer: Observer,
+}
+
+/// A restore whose undo backup is complete, and that has changed nothing yet.
+#[derive(Debug, Default)]
+pub struct Prepared {
+    pub undo: Undo,
+    left_alone: Tally,
+}
+
+impl Restore {
+    /// An error if no key of the input has the prefix of the plan, and [`DeadlinesRefused`].
+    pub async fn new(
+        connected: Connected,
+        input: Input,
+        plan: Plan,
+        observer: Observer,
+    ) -> anyhow::Result<Self> {
+        let undone = match &input {
+            Input::Backup(backup) if backup.is_undo() => Some(backup.clone()),
+            _ => None,
+        };
+        if !plan.prefix.is_empty() {
+            let added = undone.as_ref().map(archive::added).transpose()?;
+            let mut entries = input.entries()?.chain(added.into_iter().flatten());
+            let prefix = plan.prefix.clone();
+            let has = move || entries.any(|entry| entry.is_ok_and(|e| e.key.starts_with(&prefix)));
+            ensure!(
+                spawn_blocking(has).await?,
+                "the backup has no key that begins with {:?}",
+                plan.prefix
+            );
+        }
+        let ring = connected.cluster.ring().await?;
+        connected.cluster.note_ring(&ring);
+        redis_keys::check(&ring, &input, observer).await?;
+        Ok(Self {
+            clock: deadlines::clock_for(&connected.cluster, &ring, &input, &plan, observer).await?,
+            cluster: connected.cluster,
+            id: connected.id,
+            status: connected.status,
+            input,
+            undone,
+            plan,
+            observer,
+        })
+    }
+
+    /// Whether it deletes the new keys. Of an undo backup, those are the keys that its restore has added.
+    pub fn deletes(&self) -> bool {
+        self.plan.delete || (self.plan.overwrite && self.undone.is_some())
+    }
+
+    /// Changes nothing. `each` gets "missing", "differ", "new" or "lock", and the key.
+    pub async fn preview(&self, each: impl Fn(&str, &str)) -> anyhow::Result<Difference> {
+        let mut difference = self.compare(&each, None).await?;
+        let writes = difference.missing > 0 || (self.plan.overwrite && difference.differ > 0);
+        if writes && difference.obstacle.is_none() {
+            difference.obstacle = self.cluster.lost_write_quorum().await;
+        }
+        Ok(difference)
+    }
+
+    /// Writes the undo backup into `undo_dir`, which a destructive plan needs.
+    pub async fn prepare(&self, undo_dir: Option<&Path>) -> anyhow::Result<Prepared> {
+        let Some(dir) = undo_dir else {
+            return Ok(Prepared::default());
+        };
+        let mut recorder = Recorder::new(dir, self.id.clone());
+        let difference = self.compare(&|_, _| {}, Some(&mut recorder)).await?;
+        difference.ensure_allowed()?;
+        Ok(Prepared {
+            undo: recorder.finish()?,
+            // the writes find the refused and the due keys again
+            left_alone: Tally {
+                expired: 0,
+                refused: Vec::new(),
+                ..difference.left_alone
+            },
+        })
+    }
+
+    pub async fn apply(&self, prepared: &Prepared) -> anyhow::Result<Tally> {
+        let (Undo { backup, saved }, mut tally) = (&prepared.undo, prepared.left_alone.clone());
+        if let Some(undo) = backup.as_ref().filter(|_| self.deletes()) {
+            tally += self.delete(undo, saved).await?;
+        }
+        let mut written = self.write(saved).await?;
+        if self.plan.overwrite {
+            // all others were saved
+            written.changed += std::mem::take(&mut written.kept);
+        }
+        tally += written;
+        Ok(tally)
+    }
+
+    /// Writes what is absent, and replaces what is saved.
+    async fn write(&self, saved: &Saved) -> anyhow::Result<Tally> {
+        let mut progress = self.observer.counting("restored", self.input.keys());
+        let (mut tally, mut done) = (Tally::default(), 0);
+        let writes =
+            batches(self.input.entries()?, &self.plan.prefix).map_ok(|entries| async move {
+                let count = entries.len() as u64;
+                let written = self.cluster.restore(&self.id, entries, saved, self.clock);
+                anyhow::Ok((count, written.await?))
+            });
+        let mut writes = pin!(writes.try_buffered(AT_ONCE));
+        while let Some((count, written)) = writes.try_next().await? {
+            done += count;
+            progress(done);
+            tally += written;
+        }
+        Ok(tally)
+    }
+
+    /// Deletes the saved keys that the input does not have.
+    async fn delete(&self, undo: &Backup, saved: &Saved) -> anyhow::Result<Tally> {
+        let Self {
+            cluster,
+            input,
+            plan,
+            ..
+        } = self;
+        let hash = |entry: &Entry| Key::new(&entry.key).map_or(0, |key| key.hash());
+        let known = input
+            .entries()?
+            .map(move |entry| entry.map(|entry| hash(&entry)));
+        let known: HashSet<u64> = spawn_blocking(|| known.collect::<anyhow::Result<_>>()).await??;
+        let undo = Input::Backup(undo.clone()).entries()?;
+        let (mut tally, mut progress) = (Tally::default(), (self.observer.begin)("deleted"));
+        let deletes = batches(undo, &plan.prefix).map_ok(|entries| {
+            let is_new = |entry: &Entry| !known.contains(&hash(entry));
+            let keys: Vec<String> = entries
+                .into_iter()
+                .filter(is_new)
+                .map(|entry| entry.key)
+                .collect();
+            stream::iter(keys).map(anyhow::Ok)
+        });
+        let deletes = deletes
+            .try_flatten()
+            .map_ok(|key| async move { cluster.delete_saved(&key, saved).await });
+        let mut deletes = pin!(deletes.try_buffered(AT_ONCE * 4));
+        while let Some(is_deleted) = deletes.try_next().await? {
+            if is_deleted {
+                tally.deleted += 1;
+            } else {
+                tally.changed += 1;
+            }
+            progress(tally.deleted, None);
+        }
+        Ok(tally)
+    }
+}
+
+/// The entries with a prefix, in groups that fit into one request.
+fn batches(
+    entries: impl Iterator<Item = anyhow::Result<Entry>>,
+    prefix: &str,
+) -> impl Stream<Item = anyhow::Result<Vec<Entry>>> {
+    let is_wanted = move |entry: &anyhow::Result<Entry>| match entry {
+        Ok(entry) => entry.key.starts_with(prefix),
+        Err(_) => true,
+    };
+    let mut entries = entries.filter(is_wanted).peekable();
+    let next = move || {
+        // each value of a key is a write of its own
+        let (mut batch, mut values, mut bytes) = (Vec::new(), 0, 0);
+        while bytes < BATCH_BYTES {
+            let fits = |entry: &anyhow::Result<Entry>| match entry {
+                Ok(entry) => values == 0 || values + entry.values.len() <= BATCH_MAX,
+                Err(_) => true,
+            };
+            match entries.next_if(fits) {
+                Some(Ok(entry)) => {
+                    values += entry.values.len();
+                    bytes += entry.bytes();
+                    batch.push(entry);
+                }
+                Some(Err(error)) => return Some(Err(error)),
+                None => break,
+            }
+        }
+        (!batch.is_empty()).then_some(Ok(batch))
+    };
+    stream::iter(std::iter::from_fn(next))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+    use crate::data::archive::Rules;
+
+    /// An import of lines.
+    fn input(lines: &[String]) -> anyhow::Result<Input> {
+        let mut file = tempfile::NamedTempFile::new()?;
+        file.write_all(lines.join("\n").as_bytes())?;
+        let path = file.path().to_str().unwrap_or_default();
+        Ok(Input::read(path, Rules::default())?.0)
+    }
+
+    #[tokio::test]
+    async fn the_values_of_a_batch_fit_into_one_request() {
+        let line = |n: usize| {
+            let values = vec![r#"{"value":1}"#; 1 + n % 3];
+            let values = values.iter().enumerate();
+            let values: Vec<String> = values.map(|(v, _)| format!(r#"{{"value":{v}}}"#)).collect();
+            format!(r#"{{"key":"k{n}","siblings":[{}]}}"#, values.join(","))
+        };
+        let lines: Vec<String> = (0..1000).map(line).collect();
+        let input = input(&lines).expect("valid");
+        let batches = batches(input.entries().expect("readable"), "");
+        let batches: Vec<Vec<Entry>> = batches.try_collect().await.expect("readable");
+        let values = |batch: &Vec<Entry>| batch.iter().map(|entry| entry.values.len()).sum();
+        let values: Vec<usize> = batches.iter().map(values).collect();
+        assert!(values.iter().all(|count| *count <= BATCH_MAX), "{values:?}");
+        assert_eq!(values.iter().sum::<usize>(), 1999);
+    }
+}

@@ -1,0 +1,256 @@
+//! Compares an input with the cluster. The plan and the run use this same pass; the run also records its undo backup.
+
+use std::{collections::HashSet, pin::pin, time::Duration};
+
+use anyhow::bail;
+use futures_util::{StreamExt, TryStreamExt};
+use ringmaster_shared::{
+    api::{data::BATCH_MAX, expiry::TTL_MAX},
+    key::Key,
+};
+
+use super::{Restore, batches};
+use crate::{
+    data::{
+        archive::{self, Backup, Entry},
+        backup::{
+            is_lock,
+            undo::{self, Recorder},
+        },
+        bulk::{AT_ONCE, Found, Tally, value_limit},
+    },
+    format,
+};
+
+/// Nodes allow a day for the difference between clocks.
+const DEADLINE_AHEAD_MAX: Duration = TTL_MAX.saturating_add(Duration::from_secs(24 * 3600));
+
+/// The differences between an input and a cluster.
+#[derive(Debug, Default)]
+pub struct Difference {
+    pub equal: u64,
+    pub missing: u64,
+    pub differ: u64,
+    /// Only in the cluster.
+    pub new: Option<u64>,
+    /// Locks, due keys, keys that the cluster refuses, and added keys that a client has changed since.
+    pub left_alone: Tally,
+    /// Why the run would stop.
+    pub(super) obstacle: Option<String>,
+}
+
+impl Difference {
+    /// Fails if the token or the disks would not allow the run.
+    pub fn ensure_allowed(&self) -> anyhow::Result<()> {
+        match &self.obstacle {
+            Some(why) => bail!("{why}"),
+            None => Ok(()),
+        }
+    }
+}
+
+struct Comparison<'a, 'dir> {
+    restore: &'a Restore,
+    each: &'a dyn Fn(&str, &str),
+    recorder: Option<&'a mut Recorder<'dir>>,
+    difference: Difference,
+    /// Keys that the run writes or deletes, and whose permission is not checked yet.
+    changed: Vec<String>,
+}
+
+impl Restore {
+    pub(super) async fn compare(
+        &self,
+        each: &dyn Fn(&str, &str),
+        recorder: Option<&mut Recorder<'_>>,
+    ) -> anyhow::Result<Difference> {
+        let needs_new = self.plan.compare_all && (self.deletes() || recorder.is_none());
+        let mut comparison = Comparison {
+            restore: self,
+            each,
+            recorder,
+            difference: Difference::default(),
+            changed: Vec::new(),
+        };
+        let known = comparison.input(needs_new).await?;
+        if needs_new {
+            comparison.difference.new = Some(0);
+            match &self.undone {
+                Some(undone) => comparison.added_keys(undone).await?,
+                None => comparison.unknown_keys(&known).await?,
+            }
+        }
+        for key in &comparison.difference.left_alone.locks {
+            each("lock", key);
+        }
+        Ok(comparison.difference)
+    }
+
+    /// Why the cluster would refuse the values. Nodes of 0.2.0 do not report their limit.
+    fn refusal(&self, entry: &Entry) -> Option<String> {
+        let mut deadlines = entry.values.iter().filter_map(|value| value.expires_at);
+        let ahead = |deadline| format::between(self.clock.now(), deadline);
+        if deadlines.any(|deadline| ahead(deadline) > DEADLINE_AHEAD_MAX) {
+            let key = &entry.key;
+            return Some(format!(
+                "{key:?}: expires_at may be at most ten years ahead"
+            ));
+        }
+        let limit = value_limit(&self.status)?;
+        let sizes = entry
+            .values
+            .iter()
+            .map(|value| value.content.stored_bytes());
+        let (key, bytes) = (&entry.key, sizes.max()?);
+        (bytes > limit)
+            .then(|| format!("{key:?}: the value has {bytes} bytes, {limit} are allowed"))
+    }
+}
+
+impl Comparison<'_, '_> {
+    /// With `collects`, it returns the hashes of the input's keys.
+    async fn input(&mut self, collects: bool) -> anyhow::Result<HashSet<u64>> {
+        let restore = self.restore;
+        let mut progress = restore.observer.counting("compared", restore.input.keys());
+        let (mut known, mut done) = (HashSet::new(), 0);
+        let batches = batches(restore.input.entries()?, &restore.plan.prefix);
+        let reads = batches.map(|entries| {
+            let mut skipped = Tally::default();
+            let admitted = entries.map(|mut entries| {
+                if collects {
+                    let keys = entries.iter().flat_map(|entry| Key::new(&entry.key));
+                    known.extend(keys.map(|key| key.hash()));
+                }
+                let now = restore.clock.now();
+                entries.retain_mut(|entry| skipped.admits(entry, now));
+                entries
+            });
+            async move {
+                let entries = admitted?;
+                let found = restore.cluster.current(&entries).await?;
+                anyhow::Ok((entries, found, skipped))
+            }
+        });
+        {
+            let mut reads = pin!(reads.buffered(AT_ONCE));
+            while let Some((entries, found, skipped)) = reads.try_next().await? {
+                done += entries.len() as u64;
+                progress(done);
+                self.difference.left_alone += skipped;
+                for (entry, found) in entries.into_iter().zip(found) {
+                    self.entry(entry, found)?;
+                }
+                self.check_permission().await;
+            }
+        }
+        Ok(known)
+    }
+
+    /// A token may write some prefixes and only read others, so every key counts.
+    async fn check_permission(&mut self) {
+        let keys = std::mem::take(&mut self.changed);
+        if self.difference.obstacle.is_none() {
+            self.difference.obstacle = self.restore.cluster.denied_write(&keys).await;
+        }
+    }
+
+    fn entry(&mut self, entry: Entry, found: Found) -> anyhow::Result<()> {
+        let (difference, overwrites) = (&mut self.difference, self.restore.plan.overwrite);
+        let now = self.restore.clock.now();
+        let old = match found {
+            Found::Unreadable(why) => bail!("cannot read {:?}: {why}", entry.key),
+            Found::Values(values, _) if entry.is_same(&values, now) => {
+                difference.equal += 1;
+                return Ok(());
+            }
+            Found::Values(values, _) if is_lock(&entry.key, &values) => {
+                difference.left_alone.locks.insert(entry.key);
+                return Ok(());
+            }
+            Found::Values(values, context) => {
+                difference.differ += 1;
+                (self.each)("differ", &entry.key);
+                if !overwrites {
+                    return Ok(());
+                }
+                Some((values, context))
+            }
+            Found::Nothing(_) => {
+                difference.missing += 1;
+                (self.each)("missing", &entry.key);
+                None
+            }
+        };
+        let refused = self.restore.refusal(&entry);
+        difference.left_alone.refused.extend(refused);
+        self.changed.push(entry.key.clone());
+        match (&mut self.recorder, old) {
+            (Some(recorder), Some((values, context))) => {
+                recorder.save(&Entry { values, ..entry }, &context)
+            }
+            (Some(recorder), None) => recorder.note_added(&entry),
+            (None, _) => Ok(()),
+        }
+    }
+
+    /// The keys that only the cluster has. Their values are read, because locks do not count.
+    async fn unknown_keys(&mut self, known: &HashSet<u64>) -> anyhow::Result<()> {
+        let restore = self.restore;
+        let mut pages = pin!(restore.cluster.keys(&restore.plan.prefix));
+        while let Some(mut keys) = pages.try_next().await? {
+            keys.retain(|key| Key::new(key).is_ok_and(|key| !known.contains(&key.hash())));
+            for batch in keys.chunks(BATCH_MAX) {
+                for (key, found) in batch.iter().zip(restore.cluster.get(batch).await?) {
+                    self.new_key(key.clone(), found)?;
+                }
+                self.check_permission().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys that the restore of an undo backup has added, and that still have the restored values.
+    async fn added_keys(&mut self, undone: &Backup) -> anyhow::Result<()> {
+        let restore = self.restore;
+        let mut batches = pin!(batches(archive::added(undone)?, &restore.plan.prefix));
+        while let Some(lines) = batches.try_next().await? {
+            let found = restore.cluster.current(&lines).await?;
+            let now = restore.clock.now();
+            for (line, found) in lines.into_iter().zip(found) {
+                match &found {
+                    Found::Values(values, _)
+                        if !line.is_same(&undo::added(&line.key, values).values, now) =>
+                    {
+                        self.difference.left_alone.changed += 1;
+                    }
+                    _ => self.new_key(line.key, found)?,
+                }
+            }
+            self.check_permission().await;
+        }
+        Ok(())
+    }
+
+    fn new_key(&mut self, key: String, found: Found) -> anyhow::Result<()> {
+        let (difference, deletes) = (&mut self.difference, self.restore.deletes());
+        match found {
+            Found::Nothing(_) => return Ok(()),
+            Found::Unreadable(why) if deletes => bail!("cannot read {key:?}: {why}"),
+            Found::Values(values, _) if is_lock(&key, &values) => {
+                difference.left_alone.locks.extend(deletes.then_some(key));
+                return Ok(());
+            }
+            Found::Values(values, context) if deletes => {
+                self.changed.push(key.clone());
+                if let Some(recorder) = &mut self.recorder {
+                    let key = key.clone();
+                    recorder.save(&Entry { key, values }, &context)?;
+                }
+            }
+            Found::Values(..) | Found::Unreadable(_) => {}
+        }
+        *difference.new.get_or_insert(0) += 1;
+        (self.each)("new", &key);
+        Ok(())
+    }
+}

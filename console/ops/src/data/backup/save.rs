@@ -1,0 +1,155 @@
+//! Creates, prunes and verifies backups, and exports keys. A backup has the keys of one cluster only.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use jiff::Timestamp;
+use ringmaster_client::Client;
+use tokio::{
+    sync::mpsc,
+    task::{block_in_place, spawn_blocking},
+};
+
+use super::{
+    observer::Observer,
+    retention::{self, Created, Draft},
+};
+use crate::{
+    data::{
+        archive::{self, Backup, Catalog, Choice, Entry, Origin},
+        bulk::{Cluster, Connected, Extent, Page},
+    },
+    format,
+};
+
+/// Reasons for missing keys that the manifest lists.
+const MISSING_MAX: usize = 1000;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// Read at most so many bytes each second.
+    pub rate: Option<u64>,
+    /// List what cannot be read in the manifest, instead of failing.
+    pub incomplete: bool,
+    /// Trust the backup, whatever keys it lacks.
+    pub new_baseline: bool,
+}
+
+pub async fn create(
+    client: &Client,
+    catalog: &Catalog,
+    options: Options,
+    observer: Observer,
+) -> anyhow::Result<Created> {
+    loop {
+        let Connected { cluster, id, .. } = Cluster::connect(client, observer.notice).await?;
+        let origin = Origin {
+            cluster_id: id.clone(),
+            started: Timestamp::now(),
+        };
+        let dir = catalog.dir().to_owned();
+        let open = move || Draft::begin(&dir, origin, options.new_baseline);
+        let mut draft = spawn_blocking(open).await??;
+        let (mut meter, mut missing) = ((observer.begin)("saved"), Vec::new());
+        let (began, mut bytes) = (Instant::now(), 0);
+        let save = async |page: Page| {
+            block_in_place(|| page.entries.iter().try_for_each(|entry| draft.add(entry)))?;
+            meter(draft.keys(), page.done);
+            missing.extend(page.missing);
+            missing.truncate(MISSING_MAX);
+            bytes += page.entries.iter().map(Entry::bytes).sum::<usize>();
+            if let Some(rate) = options.rate {
+                let due = Duration::from_secs_f64(bytes as f64 / rate as f64);
+                tokio::time::sleep(due.saturating_sub(began.elapsed())).await;
+            }
+            anyhow::Ok(true)
+        };
+        read(&cluster, "", options.incomplete, save).await?;
+        drop(meter);
+        // the nodes may have been merged into another cluster, with other keys
+        if cluster.is_still(&id).await? {
+            return block_in_place(|| draft.finish(missing));
+        }
+        (observer.notice)("the nodes have joined another cluster; beginning again");
+    }
+}
+
+/// Passes the keys with a prefix to `write` as lines, until it returns false.
+pub async fn export(
+    client: &Client,
+    prefix: &str,
+    observer: Observer,
+    write: impl Fn(&str) -> bool,
+) -> anyhow::Result<()> {
+    let each = async |page: Page| {
+        let mut text = String::new();
+        for entry in &page.entries {
+            text += &(entry.to_line()? + "\n");
+        }
+        Ok(block_in_place(|| write(&text)))
+    };
+    let cluster = Cluster::connect(client, observer.notice).await?.cluster;
+    let exported = read(&cluster, prefix, false, each).await;
+    exported.context("the export is incomplete")
+}
+
+/// Passes all pages to `each`, until it returns false.
+async fn read(
+    cluster: &Cluster,
+    prefix: &str,
+    incomplete: bool,
+    mut each: impl AsyncFnMut(Page) -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    let prefix = prefix.to_owned();
+    let extent = Extent { prefix, incomplete };
+    let (out, mut pages) = mpsc::channel(1);
+    let consume = async {
+        while let Some(page) = pages.recv().await {
+            if !each(page).await? {
+                break;
+            }
+        }
+        drop(pages);
+        Ok(())
+    };
+    // an error of `each` ends the reading
+    tokio::try_join!(consume, cluster.read_all(extent, out))?;
+    Ok(())
+}
+
+/// Keeps the latest `keep` good backups of the cluster, beginning with the regular backup `new`.
+pub async fn prune(
+    catalog: &Catalog,
+    new: &Backup,
+    keep: usize,
+    observer: Observer,
+) -> anyhow::Result<()> {
+    let (dir, new) = (catalog.dir().to_owned(), new.clone());
+    let prune = move || retention::prune(&dir, &new, keep, Timestamp::now(), observer.notice);
+    spawn_blocking(prune).await?
+}
+
+/// Reads all files of the chosen backup. The error about a damaged one names the older ones.
+pub async fn verify(choice: &Choice, observer: Observer) -> anyhow::Result<()> {
+    let backup = choice.backup.clone();
+    let total = backup.manifest.all_files().map(|file| file.keys).sum();
+    let verify = move || archive::verify(&backup, observer.counting("verified", total));
+    let verified = spawn_blocking(verify).await?;
+    match &choice.older {
+        Some(older) => verified.with_context(|| format!("use an older backup ({older})")),
+        None => verified,
+    }
+}
+
+/// Why a backup does not count as younger than `max`, if so.
+pub fn age_fault(backup: &Backup, max: Duration, now: Timestamp) -> Option<String> {
+    let (name, started) = (backup.name(), backup.manifest.origin.started);
+    if archive::is_in_future(started, now) {
+        let ahead = format::age(format::between(now, started));
+        return Some(format!(
+            "{name} is dated {ahead} in the future; correct the clock, and make a new backup"
+        ));
+    }
+    let age = format::between(started, now);
+    (age > max).then(|| format!("the latest backup is {} old", format::age(age)))
+}

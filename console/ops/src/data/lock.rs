@@ -1,0 +1,239 @@
+//! A lock that one process in the cluster holds: acquire it, withdraw an attempt, and release it.
+//!
+//! The key is written only while it is free, so one process holds the lock, through any nodes. Without a time to
+//! live, the lock of a process that died stays, names its holder, and is released by deleting the key.
+//! With one, it frees itself; see [`expiring`].
+//!
+//! The client's [`LockKey`] sends the requests. This file decides how long to try, and what the operator reads.
+
+pub mod expiring;
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use ringmaster_client::{
+    Claim, Client, Error as ClientError, Lock, Outcome,
+    admin::{Attempt, LockKey, LockState, Node, PATIENT_TIMEOUT, Retry, lock_backoff},
+};
+use ringmaster_shared::error::ErrorCode;
+
+use self::expiring::Expiring;
+use crate::{
+    collect::connect::operator,
+    format::{age, between, shell_word},
+};
+
+/// Between two attempts to release the lock.
+const RELEASE_PAUSE: Duration = Duration::from_millis(100);
+/// So many failures in a row are reported; a single one may be a busy node.
+const FAILURES_BEFORE_NOTICE: u32 = 2;
+/// How long to try to release the lock.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Why the lock was not acquired.
+pub enum Missed {
+    /// With what kept the lock from this process.
+    TimedOut(String),
+    Failed(ClientError),
+}
+
+/// `user@host for 5m 02s, process 7`.
+pub fn describe(claim: &Claim) -> String {
+    let held = age(between(claim.since, Timestamp::now()));
+    format!("{} for {held}, process {}", claim.holder, claim.pid)
+}
+
+/// The lock `name`, for the operator's `command`.
+pub async fn key(
+    client: &Client,
+    name: &str,
+    command: String,
+    expiring: Option<Expiring>,
+) -> LockKey {
+    let client = with_members(client).await.with_timeout(PATIENT_TIMEOUT);
+    let key = LockKey::new(&client, name, Claim::new(operator(), command));
+    match expiring {
+        Some(Expiring { ttl, clock }) => key.expiring(ttl, clock, Retry::new(RELEASE_TIMEOUT)),
+        None => key,
+    }
+}
+
+/// The endpoints, and the other members: the lock has to be released even if the named nodes are down by then.
+async fn with_members(client: &Client) -> Client {
+    let mut all = client.endpoints().to_vec();
+    if let Ok(members) = client.read(Node::members).await {
+        let addresses = members.cluster_members.into_values().map(|m| m.address);
+        for address in addresses {
+            if !all.contains(&address) {
+                all.push(address);
+            }
+        }
+    }
+    client.with_endpoints(&all)
+}
+
+/// Whether the same request can get another answer.
+fn is_retryable(error: &ClientError) -> bool {
+    error.is(ErrorCode::PreconditionFailed)
+        || error.is(ErrorCode::KeyNotFound)
+        || error.outcome() != Outcome::NotStored
+        || (error.may_try_next_node() && !error.is_unreachable())
+        || error.is(ErrorCode::TooBusy)
+}
+
+/// `notice` gets the reasons for waiting. After an error, or if this future is dropped, call [`withdraw`].
+///
+/// For a lock with a time to live, it returns the [`Lock`] that renews it.
+pub async fn acquire(
+    key: &mut LockKey,
+    wait: Option<Duration>,
+    notice: fn(&str),
+) -> Result<Option<Lock>, Missed> {
+    let mut backoff = lock_backoff(wait.unwrap_or(Duration::MAX));
+    let mut reported = None;
+    let mut failures = 0;
+    loop {
+        let mut held = None;
+        let failure = match key.attempt().await {
+            Ok(Attempt::Won(lock)) => return Ok(lock),
+            Ok(Attempt::Held(state)) => {
+                if reported.as_ref() != Some(&state) {
+                    report_holder(key, &state, notice);
+                    reported = Some(state.clone());
+                }
+                held = Some(state);
+                None
+            }
+            Ok(Attempt::Contended) => None,
+            // after a report, the cluster has responded before
+            Err(error) if is_retryable(&error) || reported.is_some() => Some(error),
+            Err(error) => return Err(Missed::Failed(error)),
+        };
+        failures = if failure.is_some() { failures + 1 } else { 0 };
+        if let Some(error) = &failure
+            && failures == FAILURES_BEFORE_NOTICE
+        {
+            notice(&format!("{error}; retrying"));
+        }
+        if backoff.is_exhausted() {
+            let why = failure.map(|error| error.to_string());
+            let why = why.unwrap_or_else(|| format!("{} is still locked", shell_word(key.name())));
+            return Err(Missed::TimedOut(why));
+        }
+        match held {
+            Some(held) => key.wait_for_release(&held, &mut backoff).await,
+            None => backoff.pause().await,
+        }
+    }
+}
+
+fn report_holder(key: &LockKey, state: &LockState, notice: fn(&str)) {
+    let (name, context) = (shell_word(key.name()), &state.context);
+    match state.other(key.ids()) {
+        Some(lock) => {
+            notice(&format!(
+                "waiting for {name}, held by {}: {}",
+                describe(lock),
+                lock.command
+            ));
+            if key.time_left().is_some() {
+                return;
+            }
+            notice(&format!(
+                "if that process and its command have ended, release the lock: ringmaster del {name} --if-match {context}"
+            ));
+            notice("this lock never expires; one that is taken with --ttl 30s frees itself");
+        }
+        None => notice(&format!(
+            "waiting until {name} is deleted; its value is not a lock"
+        )),
+    }
+}
+
+/// Returns when no attempt of this process has won or can still win, however long the cluster is unavailable.
+/// `false`: the cluster refuses that for good, or is unavailable and the attempt expires anyway.
+pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
+    let mut backoff = lock_backoff(Duration::MAX);
+    let mut failures = 0;
+    while key.is_involved() {
+        let left = match key.read().await {
+            Ok(state) => key.leave(&state).await,
+            Err(error) => Err(error),
+        };
+        match left {
+            Ok(true) => break,
+            Ok(false) => {}
+            Err(error) if is_retryable(&error) || error.is_temporary() => {
+                failures += 1;
+                if failures == FAILURES_BEFORE_NOTICE {
+                    let name = shell_word(key.name());
+                    let failure = format!("cannot cancel the attempt to lock {name}: {error}");
+                    if key.expires() {
+                        notice(&format!("{failure}; it expires with its TTL"));
+                        return false;
+                    }
+                    notice(&format!("{failure}; retrying until the next signal"));
+                }
+                backoff.pause().await;
+            }
+            Err(error) => {
+                notice(&error.to_string());
+                return false;
+            }
+        }
+    }
+    true
+}
+
+/// `false`: the lock was lost before, or may remain.
+pub async fn release(key: &mut LockKey, notice: fn(&str)) -> bool {
+    let mut backoff = Retry::new(RELEASE_TIMEOUT)
+        .pausing(RELEASE_PAUSE, RELEASE_PAUSE)
+        .begin();
+    let name = shell_word(key.name());
+    let mut has_tried = false;
+    let mut failures = 0;
+    loop {
+        let left = match key.read().await {
+            Ok(state) if !has_tried && !state.has_claim_of(key.ids()) => {
+                report_taken(&name, notice);
+                return false;
+            }
+            Ok(state) => {
+                has_tried = true;
+                key.leave(&state).await
+            }
+            Err(error) => Err(error),
+        };
+        let error = match left {
+            Ok(true) => return true,
+            Ok(false) => continue,
+            Err(error) => error,
+        };
+        if backoff.is_exhausted() {
+            notice(&error.to_string());
+            let condition = key
+                .held_version()
+                .map(|context| format!(" --if-match {context}"));
+            let condition = condition.unwrap_or_default();
+            notice(&format!(
+                "the lock may remain; release it with: ringmaster del {name}{condition}"
+            ));
+            return false;
+        }
+        failures += 1;
+        if failures == FAILURES_BEFORE_NOTICE {
+            notice(&format!(
+                "cannot release {name}: {error}; retrying for {} s",
+                RELEASE_TIMEOUT.as_secs()
+            ));
+        }
+        backoff.pause().await;
+    }
+}
+
+fn report_taken(name: &str, notice: fn(&str)) {
+    notice(&format!(
+        "another client released {name} while the command ran; a second command may have run"
+    ));
+}

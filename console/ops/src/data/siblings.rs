@@ -1,0 +1,162 @@
+//! Finds the keys that have siblings: several different values. It reads all values, as a backup does.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use ringmaster_client::Client;
+use serde::Serialize;
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::{
+    data::{
+        backup::Observer,
+        bulk::{Cluster, Extent, Page},
+    },
+    format,
+};
+
+/// How long a merge counts. A large cluster would take as long as its backup.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Sorted. With more than `limit` such keys, those that are found first.
+pub async fn list(
+    client: &Client,
+    prefix: &str,
+    limit: usize,
+    observer: Observer,
+) -> anyhow::Result<Vec<String>> {
+    let mut progress = (observer.begin)("read");
+    let (mut found, mut read) = (Vec::new(), 0);
+    let each = |page: Page| {
+        read += page.entries.len() as u64;
+        progress(read, page.done);
+        found.extend(keys_with_siblings(page));
+        if found.len() < limit {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    };
+    scan(client, prefix, observer.notice, each).await?;
+    found.sort();
+    found.truncate(limit);
+    Ok(found)
+}
+
+/// As [`list`], for a task: it reports no progress.
+pub async fn first(client: &Client, limit: usize) -> anyhow::Result<Vec<String>> {
+    let mut found = Vec::new();
+    let each = |page| {
+        found.extend(keys_with_siblings(page));
+        if found.len() < limit {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    };
+    scan(client, "", |_| {}, each).await?;
+    found.sort();
+    Ok(found)
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct Count {
+    pub keys: usize,
+    /// Otherwise the time ran out or a read failed, and there may be more.
+    pub complete: bool,
+}
+
+impl Count {
+    /// Never fails, and takes at most some seconds.
+    pub async fn take(client: &Client) -> Self {
+        let mut keys = 0;
+        let each = |page| {
+            keys += keys_with_siblings(page).count();
+            ControlFlow::Continue(())
+        };
+        let ended = timeout(COUNT_TIMEOUT, scan(client, "", |_| {}, each)).await;
+        let complete = matches!(ended, Ok(Ok(())));
+        Self { keys, complete }
+    }
+
+    /// `flags` lead a command to the cluster.
+    pub fn sentence(self, flags: &[String]) -> String {
+        let keys = format::plural_of(self.keys, "key has", "keys have");
+        let result = match (self.keys, self.complete) {
+            (0, true) => return "no key has siblings".to_owned(),
+            (0, false) => "some keys may have".to_owned(),
+            (_, true) => keys,
+            (_, false) => format!("at least {keys}"),
+        };
+        let command = [&["ringmaster list --siblings".to_owned()], flags].concat();
+        format!("{result} siblings; see `{}`", command.join(" "))
+    }
+}
+
+fn keys_with_siblings(page: Page) -> impl Iterator<Item = String> {
+    let entries = page.entries.into_iter();
+    entries.filter_map(|entry| (entry.values.len() > 1).then_some(entry.key))
+}
+
+async fn scan(
+    client: &Client,
+    prefix: &str,
+    notice: fn(&str),
+    mut each: impl FnMut(Page) -> ControlFlow<()>,
+) -> anyhow::Result<()> {
+    let cluster = Cluster::connect(client, notice).await?.cluster;
+    let extent = Extent {
+        prefix: prefix.to_owned(),
+        incomplete: false,
+    };
+    let (out, mut pages) = mpsc::channel(1);
+    // the reading ends when this drops the receiver
+    let consume = async move {
+        while let Some(page) = pages.recv().await
+            && each(page).is_continue()
+        {}
+    };
+    tokio::join!(cluster.read_all(extent, out), consume).0
+}
+
+#[cfg(test)]
+mod tests {
+    use fake_node::{FakeNode, nobody, ok};
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture;
+
+    #[tokio::test]
+    async fn only_different_values_are_siblings() {
+        let status = fixture::cluster(3).status.expect("a status").value;
+        let node = FakeNode::start(move |request, _| {
+            let record = |key, a, b| json!({"key": key, "values": [{"value": a}, {"value": b}]});
+            let records = match request.split(['=', '&']).nth(1) {
+                None => return ok(&status),
+                Some("3") => vec![record("z", 1, 2), record("equal", 1, 1)],
+                Some("200") => vec![record("a", 1, 2)],
+                Some(_) => Vec::new(),
+            };
+            ok(&json!({"records": records}))
+        })
+        .await;
+        let client = fixture::client(std::slice::from_ref(&node.address));
+        let observer = Observer {
+            begin: |_| Box::new(|_, _| {}),
+            notice: |_| {},
+        };
+        let found = async |limit| list(&client, "", limit, observer).await.expect("listed");
+        assert_eq!(found(9).await, ["a", "z"]);
+        assert_eq!(found(1).await, ["z"]);
+        assert_eq!(
+            Count::take(&client).await.sentence(&[]),
+            "2 keys have siblings; see `ringmaster list --siblings`"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_count_that_fails_does_not_claim_that_there_are_none() {
+        let count = Count::take(&fixture::client(&[nobody()])).await;
+        assert!(count.sentence(&[]).starts_with("some keys may have"));
+    }
+}

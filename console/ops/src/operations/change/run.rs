@@ -1,0 +1,145 @@
+//! Applies the plan of a ring change, and waits until the change has ended.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_shared::{
+    api::ring::{ApplyResponse, Change, ClusterResponse, RingResponse},
+    id::Epoch,
+    member::Lifecycle,
+    topology::Step,
+};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    cluster::{
+        change::watch::{ChangeProgress, Watch},
+        target::Target,
+    },
+    collect::snapshot::Snapshot,
+    operations::procedure::single::SEEN_WITHIN,
+};
+
+const POLL: Duration = Duration::from_millis(200);
+/// A slower node is skipped; another one will answer.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How the wait for a change ended. After a timeout or an interruption, the change continues.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum End {
+    Done,
+    #[serde(rename = "given_up")]
+    Aborted,
+    TimedOut,
+    Interrupted,
+}
+
+/// Commits the first epoch of a change. With the client that made the plan, it begins at the node that did.
+pub async fn apply(
+    client: &Client,
+    plan_id: &str,
+    force: bool,
+) -> Result<ApplyResponse, ClientError> {
+    client.write(|node| node.apply(plan_id, force)).await
+}
+
+/// Polls the ring until the change ends. Returns how, and the newest epoch that was seen.
+///
+/// `progress` gets each step once, with its epoch and the number of partitions that move.
+pub async fn follow(
+    client: &Client,
+    mut watch: Watch,
+    timeout: Duration,
+    interrupt: impl Future,
+    mut progress: impl FnMut(Epoch, Step, usize),
+) -> (End, Epoch) {
+    let client = client.with_timeout(LOOK_TIMEOUT);
+    let deadline = Instant::now() + timeout;
+    let mut asked = client.endpoints().to_vec();
+    let (mut epoch, mut reported) = (watch.epoch(), None);
+    let mut interrupt = std::pin::pin!(interrupt);
+    loop {
+        let ring = tokio::select! {
+            ring = newest(&client, &mut asked) => ring,
+            _ = &mut interrupt => return (End::Interrupted, epoch),
+        };
+        if let Some(ring) = ring {
+            epoch = epoch.max(ring.epoch);
+            match watch.look(&ring) {
+                ChangeProgress::Done => {
+                    let settled = settle(&client, &asked, watch.change(), epoch, deadline);
+                    return tokio::select! {
+                        end = settled => (end, epoch),
+                        _ = &mut interrupt => (End::Interrupted, epoch),
+                    };
+                }
+                ChangeProgress::Aborted => return (End::Aborted, epoch),
+                ChangeProgress::Moving { step, moving } if reported.replace(step) != Some(step) => {
+                    progress(epoch, step, moving);
+                }
+                ChangeProgress::Moving { .. } | ChangeProgress::NotSeen => {}
+            }
+        }
+        if Instant::now() >= deadline {
+            return (End::TimedOut, epoch);
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Waits until the next command can rely on a finished change: the node that left has closed its store, and the others
+/// are at its epoch and see the new members serve. A node that is silent, or stays behind, holds nothing up.
+async fn settle(
+    client: &Client,
+    nodes: &[String],
+    change: &Change,
+    epoch: Epoch,
+    deadline: Instant,
+) -> End {
+    let (leaving, joining) = match change {
+        Change::Leave { node } => (Some(node), &[][..]),
+        Change::Join { nodes } => (None, &nodes[..]),
+        Change::Replace { with, .. } => (None, std::slice::from_ref(with)),
+        _ => (None, &[][..]),
+    };
+    let (client, began) = (client.with_endpoints(nodes), Instant::now());
+    loop {
+        let snapshot = Snapshot::of_endpoints(&client).await;
+        let has_store = |(_, view): (&str, &ClusterResponse)| {
+            let own = &view.status.node;
+            Some(&own.id) == leaving && own.lifecycle.replicates()
+        };
+        let is_behind = |(_, view): (&Target, &ClusterResponse)| {
+            let mut new = joining
+                .iter()
+                .filter_map(|id| view.members.cluster_members.get(id));
+            view.ring.epoch < epoch || new.any(|member| member.lifecycle == Lifecycle::Joining)
+        };
+        let is_closing = snapshot.views().any(has_store);
+        let is_spreading = began.elapsed() < SEEN_WITHIN && snapshot.answering().any(is_behind);
+        if Instant::now() >= deadline && is_closing {
+            return End::TimedOut;
+        }
+        if Instant::now() >= deadline || !(is_closing || is_spreading) {
+            return End::Done;
+        }
+        sleep(POLL / 4).await;
+    }
+}
+
+/// The newest ring of all nodes in `asked`, to which its members are added: a node that has left the
+/// ring gets no newer one.
+async fn newest(client: &Client, asked: &mut Vec<String>) -> Option<RingResponse> {
+    let answers = join_all(asked.iter().map(|e| client.node(e).ring())).await;
+    let rings = answers.into_iter().flatten().filter(|r| r.epoch > 0);
+    let newest = rings.max_by_key(|r| r.epoch)?;
+    for node in &newest.nodes {
+        if !asked.contains(&node.address) {
+            asked.push(node.address.clone());
+        }
+    }
+    Some(newest)
+}

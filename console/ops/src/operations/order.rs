@@ -1,0 +1,252 @@
+//! Orders to single nodes: drain, resume, restart, standby, start, repair.
+
+use futures_util::future::join_all;
+use ringmaster_client::{
+    Client, Error as ClientError, Outcome,
+    admin::{Node, Order},
+};
+use ringmaster_shared::{
+    api::admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
+    id::NodeId,
+    quorum::LostQuorums,
+};
+use serde::Serialize;
+
+use crate::{
+    cluster::{Cluster, state::can_spare},
+    format,
+    operations::procedure::{Refusal, lease},
+};
+
+/// How long a node stays in standby unless told otherwise, seconds.
+pub const HOLD_SECONDS: u64 = 120;
+/// A cluster of up to this size needs all members for a quorum, so every standby costs one.
+const MEMBERS_WITHOUT_REDUNDANCY_MAX: usize = 2;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NodeOrder {
+    Drain {
+        reason: Option<String>,
+    },
+    Resume {
+        reason: Option<String>,
+    },
+    Restart,
+    Standby {
+        hold_s: u64,
+        reason: Option<String>,
+    },
+    Start,
+    Repair,
+    /// Forget that a rolling restart ended before it came to the node.
+    Dismiss,
+}
+
+impl NodeOrder {
+    pub fn verb(&self) -> &'static str {
+        match self {
+            Self::Drain { .. } => "drain",
+            Self::Resume { .. } => "resume",
+            Self::Restart => "restart",
+            Self::Standby { .. } => "standby",
+            Self::Start => "start",
+            Self::Repair => "repair",
+            Self::Dismiss => "dismiss the restart notice of",
+        }
+    }
+
+    /// What it does, in one sentence without a full stop.
+    pub fn effect(&self) -> String {
+        match self {
+            Self::Drain { .. } => {
+                "forwards client requests to the other nodes until it is resumed or restarts; it still serves as a replica".to_owned()
+            }
+            Self::Resume { .. } => "accepts client requests again".to_owned(),
+            Self::Restart => {
+                "finishes its requests, then restarts with the binary on its disk".to_owned()
+            }
+            Self::Standby { hold_s, .. } => {
+                format!("restarts and serves nothing for {hold_s} s, or until an order to start")
+            }
+            Self::Start => "ends its standby and serves with the data on its disk".to_owned(),
+            Self::Repair => "compares its replicas with the others, and repairs differences".to_owned(),
+            Self::Dismiss => "shows no notice of an unfinished restart".to_owned(),
+        }
+    }
+
+    /// Whether the node serves no replicas for a while.
+    pub fn interrupts(&self) -> bool {
+        matches!(self, Self::Restart | Self::Standby { .. })
+    }
+
+    /// Returns the node's message.
+    async fn send(&self, node: Node<'_>) -> Result<String, ClientError> {
+        let order = match self.clone() {
+            Self::Drain { reason } => Order::Drain(DrainOrder { reason }),
+            Self::Resume { reason } => Order::Resume(DrainOrder { reason }),
+            Self::Restart => Order::Restart(RestartOrder::default()),
+            Self::Standby { hold_s, reason } => Order::Standby(StandbyOrder {
+                hold_seconds: Some(hold_s),
+                reason,
+            }),
+            Self::Start => Order::Start(StartOrder::default()),
+            Self::Repair => return Ok(node.repair().await?.message),
+            Self::Dismiss => return lease::forget_last(node).await.map(|()| self.effect()),
+        };
+        Ok(node.order(&order).await?.message)
+    }
+
+    /// Refuses a drain that leaves no node for clients, and a standby that costs a quorum.
+    pub fn check(&self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Refusal> {
+        let members = cluster
+            .topology
+            .as_ref()
+            .map_or(0, |ring| ring.members.len());
+        let is_spare = |id| can_spare(cluster.serving_with(id, cluster.picture_ms()), nodes);
+        let effect = match self {
+            // the only member of a cluster may be drained anyway
+            Self::Drain { .. } if members > 1 && !nodes.iter().all(is_spare) => {
+                Some("no node would answer clients".to_owned())
+            }
+            Self::Standby { .. } if members > MEMBERS_WITHOUT_REDUNDANCY_MAX => {
+                let reach = cluster.reach();
+                reach.and_then(|reach| describe_loss(reach.effect_of_stop(nodes).lost))
+            }
+            _ => None,
+        };
+        let refusal = |effect| {
+            Err(Refusal(format!(
+                "without {}, {effect}",
+                format::names(nodes)
+            )))
+        };
+        effect.map_or(Ok(()), refusal)
+    }
+
+    /// [`Self::check`], and also refuses a restart that costs a quorum: only the dashboard shows that before it asks.
+    pub fn check_for_script(&self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Refusal> {
+        let standby = Self::Standby {
+            hold_s: 0,
+            reason: None,
+        };
+        let checked = if *self == Self::Restart {
+            &standby
+        } else {
+            self
+        };
+        checked.check(cluster, nodes)
+    }
+
+    /// Sends it to all nodes at once. Each comes with its address, or with the reason why it gets no order.
+    pub async fn send_to(
+        &self,
+        client: &Client,
+        nodes: impl Iterator<Item = (NodeId, Result<String, String>)>,
+    ) -> Vec<NodeResult> {
+        let send = |(node_id, address): (NodeId, Result<String, String>)| async move {
+            let (ok, had_no_effect, message) = match address {
+                Err(why) => (false, true, why),
+                Ok(address) => match self.send(client.node(&address)).await {
+                    Ok(message) => (true, false, message),
+                    Err(e) if e.outcome() == Outcome::NotStored => {
+                        (false, true, format!("refused: {}", e.why()))
+                    }
+                    Err(e) => (false, false, format!("may have taken effect: {}", e.why())),
+                },
+            };
+            NodeResult {
+                node_id,
+                ok,
+                message,
+                had_no_effect,
+            }
+        };
+        join_all(nodes.map(send)).await
+    }
+}
+
+/// What a node does after an order, or why it does not follow it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NodeResult {
+    pub node_id: NodeId,
+    pub ok: bool,
+    pub message: String,
+    #[serde(skip)]
+    pub had_no_effect: bool,
+}
+
+/// What clients notice while `nodes` are away.
+pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
+    let reach = cluster.reach();
+    let Some(reach) = reach.filter(|_| cluster.isolated_viewer(cluster.picture_ms()).is_none())
+    else {
+        return "the effect on the quorum is not known".to_owned();
+    };
+    let effect = reach.effect_of_stop(nodes);
+    let names = format::names(nodes);
+    let has = if nodes.len() == 1 { "has" } else { "have" };
+    let read_only = reach.read_only_partitions();
+    let already = if effect.last_copies > 0 {
+        let last = partitions(effect.last_copies);
+        Some(format!(
+            "{names} {has} the last live copy of {last} without a quorum"
+        ))
+    } else if effect.needed > 0 {
+        let needed = partitions(effect.needed);
+        Some(format!(
+            "{names} {has} a live copy of {needed} without a quorum"
+        ))
+    } else if effect.unavailable > 0 {
+        Some(format!(
+            "{} would stay without a quorum",
+            partitions(effect.unavailable)
+        ))
+    } else {
+        (read_only > 0).then(|| format!("{} would still take no writes", partitions(read_only)))
+    };
+    let parts = describe_loss(effect.lost).into_iter().chain(already);
+    let text = parts.reduce(|loss, already| format!("{loss}; {already}"));
+    text.unwrap_or_else(|| "every partition keeps its quorum".to_owned())
+}
+
+fn partitions(count: u16) -> String {
+    format::plural(count.into(), "partition")
+}
+
+/// `None` if nothing is lost.
+fn describe_loss(lost: LostQuorums) -> Option<String> {
+    match lost {
+        LostQuorums { all: 0, writes: 0 } => None,
+        LostQuorums { all: 0, writes } => Some(format!(
+            "{} would take no writes, because other nodes cannot write either",
+            partitions(writes)
+        )),
+        LostQuorums { all, .. } => Some(format!(
+            "{} would lose their quorum: reads and writes of their keys are refused",
+            partitions(all)
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{self, id};
+
+    #[test]
+    fn a_stop_keeps_every_quorum_only_if_there_is_one_to_keep() {
+        let effect = |scene: fixture::Scene| effect_on_clients(&scene.cluster, &[id("node-1")]);
+        assert_eq!(
+            effect(fixture::healthy()),
+            "every partition keeps its quorum"
+        );
+        assert!(effect(fixture::one_dead()).starts_with("256 partitions would lose their quorum"));
+        assert_eq!(
+            effect(fixture::two_dead()),
+            "node-1 has the last live copy of 256 partitions without a quorum"
+        );
+        for unknown in [fixture::never_connected(), fixture::connected_to_standby()] {
+            assert_eq!(effect(unknown), "the effect on the quorum is not known");
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! What a restart would do, for the operator to confirm. Pure.
+
+use std::time::Duration;
+
+use super::{Refusal, clean, lease::LEASE_SECONDS, rolling, takeover};
+use crate::{
+    cluster::{
+        Cluster,
+        link::EndpointView,
+        target::{Target, same_address},
+    },
+    format,
+    operations::progress::{Job, Preview, ProcedureKind},
+};
+
+const UPGRADE_TITLE: &str = "Rolling restart of the nodes that still run their old binary";
+
+/// What the operator asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestartAction {
+    Begin(ProcedureKind),
+    /// A rolling restart of the nodes whose program file was replaced.
+    Upgrade,
+    /// Take over the restart of another console and continue it.
+    Finish,
+    Abort,
+}
+
+/// The title and the plan. `pause` is that of a rolling restart.
+pub fn plan(
+    cluster: &Cluster,
+    action: RestartAction,
+    pause: Duration,
+) -> Result<(String, Preview), Refusal> {
+    let (title, job) = match action {
+        RestartAction::Begin(kind) => (kind.title(), Job::Begin(kind)),
+        RestartAction::Upgrade => (UPGRADE_TITLE, Job::Upgrade),
+        RestartAction::Finish | RestartAction::Abort => return plan_takeover(cluster, action),
+    };
+    Ok((title.to_owned(), plan_begin(cluster, job, pause)?))
+}
+
+fn plan_begin(cluster: &Cluster, job: Job, pause: Duration) -> Result<Preview, Refusal> {
+    let (steps, effects, order) = match job.kind() {
+        ProcedureKind::CleanRestart => {
+            let plan = clean::plan(cluster, None)?;
+            (plan.steps(), plan.effects(), plan.order)
+        }
+        ProcedureKind::RollingRestart => {
+            let plan = rolling::plan(cluster, job == Job::Upgrade)?;
+            (plan.steps(), rolling::Plan::effects(pause), plan.order)
+        }
+    };
+    Ok(Preview {
+        job,
+        nodes: order.into_iter().map(|t| t.id).collect(),
+        steps,
+        effects,
+        blocked: Vec::new(),
+    })
+}
+
+fn plan_takeover(cluster: &Cluster, action: RestartAction) -> Result<(String, Preview), Refusal> {
+    let running = cluster.procedure_under_way(cluster.picture_ms());
+    let running = running.ok_or_else(|| {
+        Refusal(format!(
+            "no restart is under way. Without contact to its console, nodes resume \
+             automatically after {LEASE_SECONDS} s"
+        ))
+    })?;
+    let (title, nodes) = (running.sentence(), running.procedure.nodes.clone());
+    let taken = running.procedure;
+    let ((steps, effects), job) = match action {
+        RestartAction::Finish => (takeover::finishes(&taken), Job::Finish(taken)),
+        _ => (takeover::aborts(&taken), Job::Abort(taken)),
+    };
+    let plan = Preview {
+        job,
+        nodes,
+        steps,
+        effects,
+        blocked: Vec::new(),
+    };
+    Ok((title, plan))
+}
+
+/// What `job` would do, as far as the dashboard knows the cluster; it polls only the endpoints in
+/// `asked`. The runner asks all members again before it acts.
+pub fn preview(job: &Job, cluster: &Cluster, asked: &[EndpointView], now_ms: u64) -> Preview {
+    let blocked = |why: String| Preview {
+        job: job.clone(),
+        nodes: Vec::new(),
+        steps: Vec::new(),
+        effects: Vec::new(),
+        blocked: vec![why],
+    };
+    if cluster.is_stale(now_ms) {
+        return blocked("the known state of the cluster is too old to act on".to_owned());
+    }
+    if cluster.topology.is_none() {
+        return blocked("the ring is not known yet".to_owned());
+    }
+    if let Some(why) = cluster.lacks_operate() {
+        return blocked(why);
+    }
+    if let Some(why) = unpolled_message(job.kind(), &cluster.targets(), asked) {
+        return blocked(why);
+    }
+    plan_begin(cluster, job.clone(), rolling::PAUSE).unwrap_or_else(|refusal| blocked(refusal.0))
+}
+
+/// Why the dashboard cannot decide, if so: it polls only a limited number of nodes.
+fn unpolled_message(
+    kind: ProcedureKind,
+    members: &[Target],
+    asked: &[EndpointView],
+) -> Option<String> {
+    let is_asked = |t: &Target| asked.iter().any(|e| same_address(&e.address, &t.address));
+    let others = members.iter().filter(|t| !is_asked(t)).count();
+    let through = asked.first().filter(|_| others > 0)?;
+    let flag = match kind {
+        ProcedureKind::CleanRestart => "--clean",
+        ProcedureKind::RollingRestart => "--rolling",
+    };
+    Some(format!(
+        "this dashboard does not poll {} of {}, so it cannot tell whether they may restart; in a shell, \
+         `ringmaster restart {flag} -e {}` asks all of them",
+        others,
+        format::plural(members.len(), "member"),
+        through.address
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{self, id};
+
+    /// The screen refuses what the command line refuses.
+    #[test]
+    fn there_is_no_preview_if_the_endpoints_belong_to_two_clusters() {
+        let scene = fixture::healthy();
+        let two = fixture::changes::two_clusters();
+        for kind in ProcedureKind::ALL {
+            let fine = preview(
+                &Job::Begin(kind),
+                &scene.cluster,
+                &scene.link.endpoints,
+                scene.now_ms,
+            );
+            assert_eq!(fine.blocked, Vec::<String>::new(), "{kind:?}");
+            let split = preview(
+                &Job::Begin(kind),
+                &two.cluster,
+                &two.link.endpoints,
+                two.now_ms,
+            );
+            let why = split.blocked.join("; ");
+            assert!(why.contains("2 clusters"), "{kind:?}: {why}");
+            assert!(why.contains("localhost:8089 (node-9)"), "{kind:?}: {why}");
+            assert!(split.steps.is_empty());
+        }
+    }
+
+    /// The dashboard polls only some nodes of a large cluster.
+    #[test]
+    fn nodes_that_are_not_polled_are_not_reported_as_silent() {
+        let mut scene = fixture::healthy();
+        scene
+            .cluster
+            .nodes
+            .get_mut(&id("node-3"))
+            .expect("a node")
+            .status = None;
+        let [why] = &preview_of(&scene).blocked[..] else {
+            panic!("one reason");
+        };
+        assert!(
+            why.contains("node-3 (it has not answered recently)"),
+            "{why}"
+        );
+        scene
+            .link
+            .endpoints
+            .retain(|e| e.address != fixture::address(2));
+        let [why] = &preview_of(&scene).blocked[..] else {
+            panic!("one reason");
+        };
+        for part in [
+            "does not poll 1 of 3 members",
+            "ringmaster restart --clean -e localhost:8081",
+        ] {
+            assert!(why.contains(part), "no {part}: {why}");
+        }
+    }
+
+    fn preview_of(scene: &fixture::Scene) -> Preview {
+        let (cluster, asked) = (&scene.cluster, &scene.link.endpoints);
+        let job = Job::Begin(ProcedureKind::CleanRestart);
+        preview(&job, cluster, asked, scene.now_ms)
+    }
+}

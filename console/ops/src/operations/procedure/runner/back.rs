@@ -1,0 +1,179 @@
+//! Has all nodes serve again, after a clean restart that ended early or for an aborted procedure.
+
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use ringmaster_client::{
+    Client,
+    admin::{Node, Order},
+};
+use ringmaster_shared::{
+    api::admin::StartOrder,
+    id::{Generation, NodeId},
+    member::Lifecycle,
+};
+
+use super::{Runner, Stop, poll_pause};
+use crate::{
+    cluster::{
+        restart::{DrainCause, is_progressing},
+        state::describe_state,
+        target::Target,
+    },
+    collect::snapshot::{Snapshot, ask_each},
+    format::with_node_id,
+    operations::{
+        procedure::{
+            Gate,
+            clean::gates,
+            gate_timeout::GateTimeout,
+            lease::{LEASE_SECONDS, is_taken_over},
+        },
+        progress::{Procedure, StepState},
+    },
+};
+
+/// How long a node may be silent before it is left to itself.
+const SILENT_MAX: Duration = Duration::from_secs(LEASE_SECONDS + 2);
+
+impl Runner {
+    /// Takes a procedure over and has every node serve again.
+    pub(super) async fn abort(&mut self, taken: &Procedure) -> Result<String, Stop> {
+        let titles = ["take over", "start all"].map(str::to_owned).to_vec();
+        self.record.lay_out(taken.nodes.clone(), titles);
+        self.record.open(0);
+        let snapshot = Snapshot::take(&self.client).await?;
+        self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
+        let done = format!("from {}", taken.operator);
+        self.record.close(StepState::Done, done);
+        self.open(1).await?;
+        // again, because the other console gave orders until now
+        let snapshot = Snapshot::take(&self.client).await?;
+        let held = snapshot.members().filter(|(_, view)| match view {
+            Ok(view) => {
+                view.status.node.lifecycle == Lifecycle::Standby
+                    || DrainCause::of(&view.status) == Some(DrainCause::Stopping)
+            }
+            // the port is closed while the process restarts
+            Err(_) => true,
+        });
+        self.sent = held.map(|(target, _)| target.id.clone()).collect();
+        if !self.sent.is_empty() {
+            self.start_all(&snapshot).await;
+        }
+        // so that a node that enters standby only now does not wait for orders
+        if let Some(lease) = self.lease.take() {
+            lease.end(true).await;
+        }
+        let client = self.client.clone();
+        let detail = self
+            .gate(|| async {
+                gates::all_serve(&ask_each(&client, &snapshot.targets, Node::status).await)
+            })
+            .await?;
+        self.record.close(StepState::Done, detail);
+        Ok(format!("{} by {} aborted", taken.kind, taken.operator))
+    }
+
+    /// Starts all nodes that were sent to standby, at once. Each outcome is logged as soon as it is known.
+    pub(super) async fn start_all(&mut self, before: &Snapshot) {
+        let Ok(orders) = self.orders() else { return };
+        let sent = before.members();
+        let sent = sent.filter(|(target, _)| self.sent.contains(&target.id));
+        let answers = sent.map(|(target, view)| {
+            let old = view.map_or(0, |v| v.status.node.generation);
+            let others = before.targets.iter().filter(|t| *t != target);
+            let others = others.map(|t| t.advertised.clone()).collect();
+            let line = start_node(&orders, target, old, others);
+            async move { (&target.id, line.await) }
+        });
+        let mut answers: FuturesUnordered<_> = answers.collect();
+        let mut open = self.sent.clone();
+        if open.is_empty() {
+            self.record.writes_never_refused();
+            self.record
+                .log("no node was sent to standby: all continue as before");
+            return;
+        }
+        self.record
+            .log("starting every node in standby from the state on its disk");
+        while !open.is_empty() {
+            let names: Vec<&str> = open.iter().map(NodeId::as_str).collect();
+            let names = names.join(", ");
+            self.record
+                .waits_for(format!("{names} to enter standby and to start"));
+            let Some((id, line)) = answers.next().await else {
+                break;
+            };
+            open.remove(id);
+            self.record.log(&line);
+        }
+        self.record.met();
+    }
+}
+
+/// Starts one node. While it is stopping it would refuse the order and enter standby afterwards, so it is
+/// polled until it is in standby, or until a process newer than `old` runs. A node without a cluster gets
+/// the others as seeds, so that it does not found a cluster of its own.
+async fn start_node(
+    orders: &Client,
+    target: &Target,
+    old: Generation,
+    others: Vec<String>,
+) -> String {
+    let began = Instant::now();
+    let mut timeout = GateTimeout::new(Duration::ZERO);
+    let mut silent_since = None;
+    let id = &target.id;
+    loop {
+        let status = orders.node(&target.address).status().await;
+        let status = status.map(|s| (s.node.lifecycle, s.node.generation, s));
+        let seen = status.as_ref().ok().map(|(lifecycle, ..)| *lifecycle);
+        let gate = match status {
+            Ok((Lifecycle::Standby, _, status)) => {
+                let has_no_cluster = status.cluster.cluster_id.is_empty();
+                let seeds = has_no_cluster.then(|| others.clone());
+                let order = Order::Start(StartOrder { seeds });
+                let answer = orders.node(&target.address).order(&order).await;
+                match answer.map(|a| a.message) {
+                    Ok(message) => return with_node_id(id, &message),
+                    Err(e) if is_taken_over(&e) => return format!("{id}: {}", e.why()),
+                    Err(e) => Gate::Waiting(e.to_string()),
+                }
+            }
+            Ok((lifecycle, generation, _))
+                if generation > old && lifecycle != Lifecycle::Draining =>
+            {
+                return format!("{id}: is {} again", lifecycle.as_str());
+            }
+            Ok((_, _, status)) => Gate::unmet(
+                is_progressing(&status),
+                format!("still {}", describe_state(&status)),
+            ),
+            Err(e) => Gate::Waiting(e.to_string()),
+        };
+        // its lease has expired: if it runs, it starts automatically
+        let silent = *silent_since.get_or_insert_with(Instant::now);
+        if seen.is_some() {
+            silent_since = None;
+        } else if silent.elapsed() > SILENT_MAX {
+            return format!("{id}: does not answer; {}", no_order_advice(None));
+        }
+        if let Some(why) = timeout.ends(&gate, began.elapsed()) {
+            return format!("{id}: {why}; {}", no_order_advice(seen));
+        }
+        tokio::time::sleep(poll_pause(began)).await;
+    }
+}
+
+/// What happens to a node that did not get the order to start.
+pub(super) fn no_order_advice(seen: Option<Lifecycle>) -> String {
+    let own = format!("it starts automatically {LEASE_SECONDS} s after this procedure ends");
+    match seen {
+        Some(Lifecycle::Serving) => {
+            format!("it continues as before; if it did get the order to enter standby, {own}")
+        }
+        Some(_) => own,
+        None => format!("if it runs, {own}; if not, start it"),
+    }
+}

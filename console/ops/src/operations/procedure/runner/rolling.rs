@@ -1,0 +1,159 @@
+//! Runs a rolling restart: one node after the other, each only when its gate permits, and the next only
+//! when it is back.
+
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use ringmaster_client::{Client, admin::Order};
+use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
+
+use super::{Meanwhile, POLL_MAX, Runner, Stop};
+use crate::{
+    cluster::target::Target,
+    collect::snapshot::Snapshot,
+    format,
+    operations::{
+        procedure::{Gate, rolling},
+        progress::{
+            Job, StepState,
+            lanes::{Move, Stage},
+        },
+    },
+};
+
+impl Runner {
+    pub(super) async fn rolling(&mut self) -> Result<String, Stop> {
+        let began = Instant::now();
+        let snapshot = Snapshot::take_with_paths(&self.client).await?;
+        // after a takeover the node of the current step restarts again: it is unknown whether it did
+        let (order, done, detail) = if let Job::Finish(taken) = &self.job {
+            let order = snapshot.in_order_of(&taken.nodes);
+            let detail = format!("taken over from {}", taken.operator);
+            (order, taken.step.saturating_sub(1), detail)
+        } else {
+            let plan = rolling::plan(&snapshot.cluster(), self.job == Job::Upgrade);
+            let plan = plan.map_err(|r| Stop::Failed(r.0))?;
+            let detail = format::plural_of(
+                snapshot.targets.len(),
+                "node answers",
+                "nodes answer and agree",
+            );
+            (plan.order, 0, detail)
+        };
+        self.take_lease(&order).await?;
+        let mut titles = vec!["preflight".to_owned()];
+        titles.extend(order.iter().map(|t| format!("restart {}", t.id)));
+        let nodes = order.iter().map(|t| t.id.clone()).collect();
+        self.record.lay_out_lanes(self.job.kind(), nodes, titles);
+        self.record.open(0);
+        self.test_restarts(order.get(done..).unwrap_or_default())
+            .await?;
+        self.record.close(StepState::Done, detail);
+        let everyone = snapshot.targets.iter();
+        let everyone: Vec<String> = everyone.map(|t| t.address.clone()).collect();
+        let everyone = self.client.with_endpoints(&everyone);
+        for (n, target) in order.iter().enumerate() {
+            if n < done {
+                self.record.open(n + 1);
+                self.record.advance([&target.id], Move::Ends(Stage::Canary));
+                let detail = "restarted before the take-over".to_owned();
+                self.record.close(StepState::Done, detail);
+                continue;
+            }
+            self.open(n + 1).await?;
+            self.record
+                .advance([&target.id], Move::Begins(Stage::Check));
+            if let Some(previous) = order[..n].last() {
+                self.pause_after(&previous.id).await?;
+            }
+            self.roll(target, &everyone, &snapshot.targets).await?;
+        }
+        self.remove_canary().await;
+        Ok(format!(
+            "rolling restart of {} done in {:.1} s",
+            format::plural(order.len().saturating_sub(done), "node"),
+            began.elapsed().as_secs_f64()
+        ))
+    }
+
+    /// Without it, a client that failed at one node could retry at the next just as that stops.
+    pub(super) async fn pause_after(&mut self, node: &NodeId) -> Result<(), Stop> {
+        let began = Instant::now();
+        let pause = rolling::describe_pause(self.pause);
+        self.record.waits_for(format!("{pause} after {node}"));
+        while let Some(left) = self.pause.checked_sub(began.elapsed()) {
+            self.check()?;
+            tokio::time::sleep(left.min(POLL_MAX)).await;
+        }
+        self.record.met();
+        Ok(())
+    }
+
+    /// Fails if a node could not start again, before any node restarts.
+    async fn test_restarts(&self, targets: &[Target]) -> Result<(), Stop> {
+        let orders = self.orders()?;
+        let test = Order::Restart(RestartOrder {
+            check_only: true,
+            ..RestartOrder::default()
+        });
+        let answers = join_all(
+            targets
+                .iter()
+                .map(|target| orders.node(&target.address).order(&test)),
+        );
+        for answer in answers.await {
+            match answer {
+                // if such a node does not return, the restart stops before the next one
+                Err(error) if error.is_unsupported() => {}
+                answer => drop(answer?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn roll(
+        &mut self,
+        target: &Target,
+        everyone: &Client,
+        members: &[Target],
+    ) -> Result<(), Stop> {
+        self.snapshot_gate(everyone, |now| {
+            rolling::may_restart(&now.cluster(), &target.id)
+        })
+        .await?;
+        let before = self.client.node(&target.address).status().await?;
+        let order = RestartOrder {
+            reason: Some("rolling restart".to_owned()),
+            ..RestartOrder::default()
+        };
+        if let Some(lease) = &self.lease {
+            lease.restarts(&target.id);
+        }
+        self.record.advance([&target.id], Move::Begins(Stage::Stop));
+        let ordered = self.order(target, &Order::Restart(order)).await;
+        if let (Err(_), Some(lease)) = (&ordered, &self.lease) {
+            lease.stays();
+        }
+        ordered?;
+        let old = before.node.generation;
+        let detail = self
+            .gate_with_moves(Meanwhile::Nothing, || async {
+                match Snapshot::take_again(everyone, members).await {
+                    Ok(now) => {
+                        let to = Move::Begins(rolling::stage(&now, &target.id, old));
+                        let gate = rolling::is_back(&now, &target.id, old);
+                        (gate, Some((vec![target.id.clone()], to)))
+                    }
+                    Err(error) => (Gate::Waiting(error.to_string()), None),
+                }
+            })
+            .await?;
+        if let Some(lease) = &self.lease {
+            lease.renew().await;
+        }
+        self.pass_canary(target).await?;
+        self.record
+            .close(StepState::Done, format!("{detail}, canary passed"));
+        Ok(())
+    }
+}

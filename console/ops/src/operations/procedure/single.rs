@@ -1,0 +1,132 @@
+//! Waits until an admin command has had its effect on a single node. Other members may be down in the meantime.
+
+use std::time::{Duration, Instant};
+
+use ringmaster_client::Client;
+use ringmaster_shared::{
+    api::ring::ClusterResponse,
+    id::NodeId,
+    member::{Lifecycle, MemberStatus},
+};
+
+use super::{Gate, gate_timeout::GateTimeout, rolling::not_back, runner::poll_pause};
+use crate::{collect::snapshot::Snapshot, operations::order::NodeOrder};
+
+/// A peer that has not seen an effect by then is cut off, which is no failure of the command.
+pub(crate) const SEEN_WITHIN: Duration = Duration::from_secs(10);
+
+/// Returns the state of `node` once the next command can rely on it, or why it has not reached that. `None` for an
+/// order whose response already shows its effect. `before` was taken before the order.
+pub async fn wait_for_effect(
+    client: &Client,
+    before: &Snapshot,
+    node: &NodeId,
+    order: &NodeOrder,
+) -> Option<Result<String, String>> {
+    let lifecycle = before.status_of(node).map(|status| status.node.lifecycle);
+    let gate: fn(&Snapshot, &Snapshot, &NodeId, Duration) -> Gate = match order {
+        NodeOrder::Restart => |before, now, node, _| is_back(before, now, node),
+        NodeOrder::Standby { .. } => |before, now, node, _| is_in_standby(before, now, node),
+        NodeOrder::Start if matches!(lifecycle, Some(Lifecycle::Standby | Lifecycle::Joining)) => {
+            |_, now, node, waited| has_started(now, node, waited)
+        }
+        _ => return None,
+    };
+    let addresses: Vec<String> = before.answering().map(|(t, _)| t.address.clone()).collect();
+    let client = client.with_endpoints(&addresses);
+    let (began, mut timeout) = (Instant::now(), GateTimeout::new(Duration::ZERO));
+    loop {
+        let mut now = Snapshot::of_endpoints(&client).await;
+        now.targets.clone_from(&before.targets);
+        let gate = gate(before, &now, node, began.elapsed());
+        if let Gate::Met(state) = gate {
+            return Some(Ok(state));
+        }
+        if let Some(why) = timeout.ends(&gate, began.elapsed()) {
+            return Some(Err(why));
+        }
+        tokio::time::sleep(poll_pause(began)).await;
+    }
+}
+
+/// Its new process serves, also in the view of the peers that considered it alive. The next restart depends on that view.
+fn is_back(before: &Snapshot, now: &Snapshot, node: &NodeId) -> Gate {
+    let old = before.status_of(node).map_or(0, |s| s.node.generation);
+    if let Some(gate) = not_back(now, node, old) {
+        return gate;
+    }
+    let alive = |view: &ClusterResponse| {
+        let member = view.members.cluster_members.get(node)?;
+        (member.status == MemberStatus::Alive).then_some((member.lifecycle, member.generation))
+    };
+    for (peer, view) in now.answering() {
+        let saw_it = before.view_of(peer).ok().and_then(alive).is_some();
+        let sees_it = matches!(alive(view), Some((Lifecycle::Serving, new)) if new > old);
+        if saw_it && !sees_it {
+            return Gate::Waiting(format!("{} does not see {node} serving", peer.id));
+        }
+    }
+    Gate::Met("restarted, and serves again".to_owned())
+}
+
+/// The process that had the store open has ended. A short hold time may be over already.
+fn is_in_standby(before: &Snapshot, now: &Snapshot, node: &NodeId) -> Gate {
+    let old = before.status_of(node).map_or(0, |s| s.node.generation);
+    match now.status_of(node) {
+        Some(status) if status.node.lifecycle == Lifecycle::Standby => {
+            Gate::Met("is in standby, with its store closed".to_owned())
+        }
+        Some(status) if status.node.generation > old => {
+            Gate::Met("its standby has ended".to_owned())
+        }
+        _ => {
+            not_back(now, node, old).unwrap_or_else(|| Gate::Waiting(format!("{node} is unknown")))
+        }
+    }
+}
+
+/// A node that recovers its data may need others that a script starts next, so it counts as started.
+fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
+    if now
+        .status_of(node)
+        .is_some_and(|s| s.node.lifecycle == Lifecycle::Recovering)
+    {
+        return Gate::Met("has started, and is recovering its data".to_owned());
+    }
+    if let Some(gate) = not_back(now, node, 0) {
+        return gate;
+    }
+    let is_unaware = |view: &ClusterResponse| {
+        let member = view.members.cluster_members.get(node);
+        let sees_it = member
+            .is_some_and(|m| (m.status, m.lifecycle) == (MemberStatus::Alive, Lifecycle::Serving));
+        view.status.node.lifecycle == Lifecycle::Serving && !sees_it
+    };
+    match now.answering().find(|(_, view)| is_unaware(view)) {
+        Some((peer, _)) if waited < SEEN_WITHIN => {
+            Gate::Waiting(format!("{} does not see {node} serving", peer.id))
+        }
+        _ => Gate::Met("has started, and serves".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::procedure::{id, no_answer, snapshot};
+
+    #[test]
+    fn a_node_is_back_when_the_peers_that_answer_see_its_new_process() {
+        let (before, a) = (snapshot(&["a", "b", "c"], &[5, 5, 5]), id("a"));
+        let mut now = before.clone();
+        now.answers[2].view = Err(no_answer());
+        for viewer in 0..2 {
+            assert!(is_back(&before, &now, &a).why().is_some());
+            let view = now.answers[viewer].view.as_mut().expect("it answers");
+            view.status.node.generation += 1;
+            let member = view.members.cluster_members.get_mut(&a).expect("listed");
+            member.generation = view.status.node.generation;
+        }
+        assert_eq!(is_back(&before, &now, &a).why(), None);
+    }
+}

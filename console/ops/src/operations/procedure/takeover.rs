@@ -1,0 +1,52 @@
+//! What a takeover of another console's restart does; shown for confirmation.
+
+use ringmaster_shared::id::NodeId;
+
+use super::lease::LEASE_SECONDS;
+use crate::operations::progress::{Procedure, ProcedureKind};
+
+/// Steps and effects of continuing it.
+pub fn finishes(taken: &Procedure) -> (Vec<String>, Vec<String>) {
+    let all = names(&taken.nodes);
+    let steps = match taken.kind {
+        ProcedureKind::CleanRestart => vec![
+            format!("put in standby: {all}, also those that have started again already"),
+            "clear gossip state on all, start them together, verify".to_owned(),
+        ],
+        ProcedureKind::RollingRestart => {
+            let left = taken.nodes.get(taken.step.saturating_sub(1)..);
+            let left = names(left.unwrap_or_default());
+            vec![format!("restart one after the other: {left}")]
+        }
+    };
+    (steps, vec![takes_over(taken)])
+}
+
+/// Steps and effects of aborting it.
+pub fn aborts(taken: &Procedure) -> (Vec<String>, Vec<String>) {
+    let steps = match taken.kind {
+        ProcedureKind::CleanRestart => {
+            "start every node in standby from the state on its disk, and wait until all serve"
+        }
+        ProcedureKind::RollingRestart => {
+            "restart no further node, and wait until the current one serves"
+        }
+    };
+    (vec![steps.to_owned()], vec![takes_over(taken)])
+}
+
+fn takes_over(taken: &Procedure) -> String {
+    let alone = match taken.kind {
+        ProcedureKind::CleanRestart => "the nodes resume automatically",
+        ProcedureKind::RollingRestart => "the restart ends automatically",
+    };
+    format!(
+        "the console of {} gives no more orders. If that console is gone, {alone} within {LEASE_SECONDS} s",
+        taken.operator
+    )
+}
+
+fn names(nodes: &[NodeId]) -> String {
+    let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
+    names.join(", ")
+}

@@ -1,0 +1,133 @@
+//! Preview and progress of restarts and merges: plain values that the runner fills and the procedures
+//! screen draws.
+
+pub mod lanes;
+pub mod record;
+
+use jiff::Timestamp;
+pub use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
+use ringmaster_shared::id::NodeId;
+
+use crate::{cluster::target::Target, operations::merge::Plan};
+use lanes::Lanes;
+
+/// Default timeout of ring changes and of each step of `adopt`, seconds.
+pub const WAIT_SECONDS: u64 = 600;
+
+pub const MERGE_TITLE: &str = "Merge";
+
+/// The task of one run of the runner.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Job {
+    Begin(ProcedureKind),
+    /// A rolling restart of the nodes whose program file was replaced.
+    Upgrade,
+    /// Take over the procedure that another console began, and continue it.
+    Finish(Procedure),
+    /// Take it over, and return every node to service.
+    Abort(Procedure),
+}
+
+impl Job {
+    pub fn kind(&self) -> ProcedureKind {
+        match self {
+            Self::Begin(kind) => *kind,
+            Self::Upgrade => ProcedureKind::RollingRestart,
+            Self::Finish(taken) | Self::Abort(taken) => taken.kind,
+        }
+    }
+}
+
+/// What a procedure would do; shown for confirmation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Preview {
+    /// Begins it.
+    pub job: Job,
+    /// In the order in which they are handled.
+    pub nodes: Vec<NodeId>,
+    /// One sentence a step.
+    pub steps: Vec<String>,
+    /// What clients will notice, one sentence each.
+    pub effects: Vec<String>,
+    /// Why it cannot start now; empty if it can.
+    pub blocked: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StepState {
+    Pending,
+    Running,
+    /// A gate is not met yet; see `Progress::waiting_for`.
+    Waiting,
+    Done,
+    Failed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StepView {
+    pub title: String,
+    pub state: StepState,
+    pub detail: String,
+    pub elapsed_ms: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Progress {
+    pub title: &'static str,
+    /// ID of the procedure on the nodes, once it has a lease.
+    pub procedure: Option<String>,
+    pub nodes: Vec<NodeId>,
+    pub started_utc: Timestamp,
+    /// `None` while it runs.
+    pub ended_utc: Option<Timestamp>,
+    pub steps: Vec<StepView>,
+    /// The stages of each node; `None` for a merge and for an abort.
+    pub lanes: Option<Lanes>,
+    /// The gate that is not met, in a sentence.
+    pub waiting_for: Option<String>,
+    /// How long client writes were refused, in total.
+    pub writes_refused_ms: u64,
+    pub writes_refused_utc: Option<Timestamp>,
+    /// The outcome in a sentence; `None` while it runs.
+    pub outcome: Option<Result<String, String>>,
+    /// Oldest first; the runner drops the oldest beyond a limit.
+    pub log: Vec<String>,
+    /// Number of dropped lines.
+    pub log_dropped: usize,
+}
+
+impl Progress {
+    /// Before its first step.
+    pub fn new(title: &'static str, nodes: Vec<NodeId>, started_utc: Timestamp) -> Self {
+        Self {
+            title,
+            procedure: None,
+            nodes,
+            started_utc,
+            ended_utc: None,
+            steps: Vec::new(),
+            lanes: None,
+            waiting_for: None,
+            writes_refused_ms: 0,
+            writes_refused_utc: None,
+            outcome: None,
+            log: Vec::new(),
+            log_dropped: 0,
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.outcome.is_none()
+    }
+}
+
+/// A command of the screen to the runner.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProcedureCommand {
+    /// With the nodes of the confirmed plan, in its order.
+    Start(Job, Vec<Target>),
+    /// Merge these nodes into the cluster of the nodes in `into`.
+    Merge { plan: Plan, into: Vec<String> },
+    /// Stop at the next safe point.
+    Cancel,
+}
