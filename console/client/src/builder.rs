@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use crate::{
     Client, Error, Result, endpoint,
-    http::{Access, Libraries, Names, Transport},
+    http::{Access, Names, Transport},
     node::PATIENT_TIMEOUT,
     retry::Retry,
     tls,
@@ -106,11 +106,8 @@ impl ClientBuilder {
         if addresses.is_empty() {
             return Err(Error::invalid("a client needs at least one endpoint"));
         }
-        let libraries = Libraries {
-            provider: tls::provider(),
-            pool: None,
-        };
-        let transport = Transport::new(self.access, self.token.transpose()?, NAMES, libraries)?;
+        let token = self.token.transpose()?;
+        let transport = Transport::new(self.access, token, NAMES, tls::provider())?;
         let client = Client::of(transport, &addresses, self.timeout);
         Ok(client.with_retry(Retry::new(self.retry_for)))
     }

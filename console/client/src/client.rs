@@ -2,10 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio_rustls::rustls::crypto::CryptoProvider;
+
 use crate::{
     Consistency, Result,
     endpoint::Endpoints,
-    http::{Access, Libraries, Names, Transport},
+    http::{Access, Names, Transport},
     node::Node,
     race::HEDGE_MS,
     retry::Retry,
@@ -75,10 +77,10 @@ impl Client {
         endpoints: &[String],
         access: &Access,
         names: Names,
-        libraries: Libraries,
+        provider: Arc<CryptoProvider>,
         timeout: Duration,
     ) -> Result<Self> {
-        let transport = Transport::new(access.clone(), None, names, libraries)?;
+        let transport = Transport::new(access.clone(), None, names, provider)?;
         Ok(Self::of(transport, endpoints, timeout))
     }
 

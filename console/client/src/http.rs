@@ -10,7 +10,7 @@ use hyper::{
 };
 use ringmaster_shared::{api::HEADER_CONSOLE, error::ErrorCode, key::KEY_MAX_BYTES};
 use tokio::time::timeout;
-use tokio_rustls::rustls::{ClientConfig, crypto::CryptoProvider};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 
 use crate::{
     Error, ErrorKind, Outcome, Result,
@@ -52,15 +52,6 @@ pub struct Names {
     pub token_file: &'static str,
 }
 
-type MakePool = fn(ClientConfig) -> anyhow::Result<Box<dyn Pool>>;
-
-/// What only a whole program may choose, because it depends on Cargo features.
-pub struct Libraries {
-    pub provider: Arc<CryptoProvider>,
-    /// In place of the client's own pool.
-    pub pool: Option<MakePool>,
-}
-
 #[derive(Debug)]
 pub struct Request {
     pub method: Method,
@@ -80,8 +71,7 @@ pub struct Response {
 /// The connections to all nodes.
 #[derive(Debug)]
 pub struct Transport {
-    own_pool: Box<dyn Pool>,
-    programs_pool: Option<Box<dyn Pool>>,
+    pool: Box<dyn Pool>,
     tls: Option<Tls>,
     token: Option<Token>,
     access: Access,
@@ -94,7 +84,7 @@ impl Transport {
         access: Access,
         token: Option<Token>,
         names: Names,
-        libraries: Libraries,
+        provider: Arc<CryptoProvider>,
     ) -> Result<Self> {
         let file = access.token_file.as_deref().filter(|_| token.is_none());
         if (token.is_some() || file.is_some()) && !access.uses_tls() {
@@ -106,7 +96,6 @@ impl Transport {
         }
         let token = file.map(Token::from_file).transpose()?.or(token);
         let unusable = |error: anyhow::Error| Error::invalid(format!("{error:#}"));
-        let Libraries { provider, pool } = libraries;
         let new_tls = || Tls::new(access.ca_file.as_deref(), names.ca_file, provider.clone());
         let tls = access
             .uses_tls()
@@ -116,11 +105,8 @@ impl Transport {
         let config = tls
             .as_ref()
             .map_or_else(|| Tls::unused(provider), |tls| Ok(tls.config()));
-        let config = config.map_err(unusable)?;
-        let programs_pool = pool.map(|make| make(config.clone())).transpose();
         Ok(Self {
-            own_pool: Box::new(pool::own(config)),
-            programs_pool: programs_pool.map_err(unusable)?,
+            pool: Box::new(pool::new(config.map_err(unusable)?)),
             tls,
             token,
             access,
@@ -248,17 +234,16 @@ impl Transport {
             .headers_mut()
             .entry(ACCEPT)
             .or_insert(HeaderValue::from_static("*/*"));
-        // URL libraries resolve the keys `.` and `..`, which a node takes literally
+        // following a redirect would resolve the keys `.` and `..`, which a node takes literally
         let is_literal = built
             .uri()
             .path()
             .split('/')
             .any(|part| matches!(part, "%2E" | "%2E%2E"));
         let sent = if is_literal {
-            self.own_pool.send(built).await
+            self.pool.send(built).await
         } else {
-            let pool = self.programs_pool.as_ref().unwrap_or(&self.own_pool);
-            pool::send_following(pool.as_ref(), built).await
+            pool::send_following(self.pool.as_ref(), built).await
         };
         sent.map_err(|error| match error {
             SendError::Interrupted(e) => unreachable(address, &*e, Outcome::Unknown),

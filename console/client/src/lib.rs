@@ -46,17 +46,16 @@ pub mod admin {
 
     pub use crate::{
         batch::KeyAnswer,
-        connection::{CONNECT_TIMEOUT, ConnectError, Stream, innermost, reason},
+        connection::{ConnectError, Stream, innermost, reason},
         endpoint::parse as parse_endpoint,
         error::NO_ANSWER,
         expiry::time_left,
-        http::{Access, Libraries, Names},
+        http::{Access, Names},
         lock::{Attempt, LockKey, State as LockState, is_lock_value, lock_backoff},
         node::{
             Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,
             PATIENT_TIMEOUT, Scope,
         },
-        pool::{IDLE_MAX, IDLE_TIMEOUT, Pool, SendError, Sending},
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},
         value::{Content, Versions, blank_context},

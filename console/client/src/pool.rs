@@ -28,9 +28,9 @@ use crate::connection::{CONNECT_TIMEOUT, ConnectError, within_connect_timeout};
 
 const REDIRECTS_MAX: usize = 10;
 /// Idle connections kept for each node.
-pub const IDLE_MAX: usize = 64;
+const IDLE_MAX: usize = 64;
 /// Less than the 15 s after which a node may close them: a request must not meet a closing connection.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between the TCP probes of a silent connection. It ends when it has been unconfirmed for twice as long.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
@@ -76,8 +76,8 @@ fn redirect(from: &Uri, response: &Response<Body>) -> Option<(Uri, bool)> {
     matches!(to.scheme(), "http" | "https").then(|| (target, to.origin() == from.origin()))
 }
 
-/// The client's own pool. It sends each path literally.
-pub fn own(tls: ClientConfig) -> impl Pool {
+/// It sends each path literally.
+pub fn new(tls: ClientConfig) -> impl Pool {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);

@@ -10,6 +10,7 @@ use ringmaster_client::{
     Client, Lock,
     admin::{Access, Names},
 };
+use ringmaster_ops::collect::connect::provider;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -44,13 +45,7 @@ impl Clients {
                 ca_file: "a CA file",
                 token_file: "a token file",
             };
-            let client = Client::with_access(
-                &[],
-                &Access::default(),
-                names,
-                ringmaster_ops::collect::connect::libraries(),
-                TIMEOUT,
-            )?;
+            let client = Client::with_access(&[], &Access::default(), names, provider(), TIMEOUT)?;
             Ok(client.checking_after(Duration::MAX))
         };
         let all = ["web", "gateway", "worker", "cron"].into_iter().map(client);

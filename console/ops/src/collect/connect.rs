@@ -1,13 +1,12 @@
 //! The console's client. It repeats no request by itself: the operator gets an error at once.
 
-mod pool;
-
 use std::time::Duration;
 
 use ringmaster_client::{
     Client, Error,
-    admin::{Access, Libraries, Names, Node},
+    admin::{Access, Names, Node},
 };
+pub use ringmaster_pki::provider;
 use ringmaster_shared::{api::top::DASHBOARD_AGENT, rights::Rights};
 
 /// Of each request, unless its caller sets another.
@@ -18,13 +17,6 @@ const NAMES: Names = Names {
     ca_file: "--ca-file",
     token_file: "--token-file",
 };
-
-pub fn libraries() -> Libraries {
-    Libraries {
-        provider: ringmaster_pki::provider(),
-        pool: Some(pool::new),
-    }
-}
 
 /// Reads the files of `access`. An error is a mistake of the operator.
 pub fn client(endpoints: &[String], access: &Access) -> Result<Client, Error> {
@@ -45,7 +37,7 @@ pub async fn token(client: &Client) -> Option<(String, Rights)> {
 }
 
 fn named(endpoints: &[String], access: &Access, names: Names) -> Result<Client, Error> {
-    let client = Client::with_access(endpoints, access, names, libraries(), TIMEOUT)?;
+    let client = Client::with_access(endpoints, access, names, provider(), TIMEOUT)?;
     // for a command, one more request costs less than an unknown outcome
     Ok(client.checking_after(Duration::ZERO))
 }
