@@ -12,6 +12,7 @@ mod effects;
 mod events;
 mod expiring_backups;
 mod expiring_keys;
+mod foreign_node;
 mod headlines;
 mod import;
 mod incidents;

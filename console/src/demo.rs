@@ -25,7 +25,7 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{
     cluster::target::Target,
-    collect::{connect, snapshot::ask_each},
+    collect::{collector::ask_each, connect},
     data::backup::restore,
     format::plural,
     operations::procedure::{
@@ -405,7 +405,7 @@ fn spawn(
     let mut child = command
         .spawn()
         .with_context(|| format!("cannot start the daemon {}", ringd.display()))?;
-    let target = Target::new(NodeId::new(&name)?, format!("localhost:{port}"));
+    let target = Target::new(NodeId::new(&name)?, "", format!("localhost:{port}"));
     // taken out, because `Child::wait` closes it
     let stdin = child.stdin.take();
     Ok(DemoNode {

@@ -24,6 +24,7 @@ pub const INTERRUPTED: Exit = Exit(130);
 /// The exit code of a request that failed.
 pub fn of(error: &ClientError) -> Exit {
     match (error.kind(), error.status()) {
+        _ if error.is_foreign() => REFUSED,
         (ErrorKind::Unreachable | ErrorKind::InvalidResponse, _) => UNREACHABLE,
         (ErrorKind::InvalidInput, _) | (ErrorKind::Refused, Some(400 | 413)) => USAGE,
         (ErrorKind::Refused, Some(404 | 500 | 503 | 504)) => FAILED,
@@ -35,6 +36,15 @@ pub fn of(error: &ClientError) -> Exit {
 /// The exit code of an answer that reports whether all is well.
 pub fn ok_if(is_well: bool) -> Exit {
     if is_well { OK } else { FAILED }
+}
+
+/// The exit code of a subcommand for several members, which has skipped any foreign node at a member's address.
+pub fn of_members(is_well: bool, met_foreign_node: bool) -> Exit {
+    if met_foreign_node {
+        REFUSED
+    } else {
+        ok_if(is_well)
+    }
 }
 
 impl Exit {

@@ -1,14 +1,15 @@
 //! The client: the nodes of one cluster, the connections to them, and the settings of its requests.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use ringmaster_shared::api::membership::MembersResponse;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 
 use crate::{
     Consistency, Result,
     endpoint::Endpoints,
     http::{Access, Names, Transport},
-    node::Node,
+    node::{Identity, Node},
     race::HEDGE_MS,
     retry::Retry,
 };
@@ -29,6 +30,14 @@ pub struct Client {
     pub(crate) retry: Retry,
     consistency: Consistency,
     procedure: Option<Arc<str>>,
+    learned: Arc<Learned>,
+}
+
+/// Endpoints that come from the member list of a cluster. Only a node of that cluster may serve them.
+#[derive(Debug, Default)]
+struct Learned {
+    cluster: String,
+    addresses: Vec<String>,
 }
 
 impl Client {
@@ -42,6 +51,7 @@ impl Client {
             retry: Retry::new(Duration::ZERO),
             consistency: Consistency::Quorum,
             procedure: None,
+            learned: Arc::default(),
         }
     }
 
@@ -90,7 +100,10 @@ impl Client {
 
     /// The routes of the node at `host:port`, which need not be an endpoint.
     pub fn node<'a>(&'a self, address: &'a str) -> Node<'a> {
+        let Learned { cluster, addresses } = &*self.learned;
+        let is_learned = addresses.iter().any(|learned| learned == address);
         Node {
+            expected: Identity::of_cluster(if is_learned { cluster } else { "" }),
             transport: &self.transport,
             address,
             timeout: self.timeout,
@@ -105,6 +118,21 @@ impl Client {
         let endpoints = Arc::new(Endpoints::new(endpoints));
         Self {
             endpoints,
+            ..self.clone()
+        }
+    }
+
+    /// A clone that fails over to these members too.
+    #[must_use]
+    pub fn with_members(&self, members: MembersResponse) -> Self {
+        let addresses = members.cluster_members.into_values().map(|m| m.address);
+        let addresses: BTreeSet<String> = addresses
+            .filter(|at| !self.endpoints().contains(at))
+            .collect();
+        let (cluster, addresses) = (members.cluster_id, Vec::from_iter(addresses));
+        Self {
+            endpoints: Arc::new(Endpoints::new(&[self.endpoints(), &addresses].concat())),
+            learned: Arc::new(Learned { cluster, addresses }),
             ..self.clone()
         }
     }

@@ -30,6 +30,8 @@ struct Inner {
     text: Box<str>,
     is_timeout: bool,
     is_bad_certificate: bool,
+    is_wrong_node: bool,
+    is_foreign: bool,
 }
 
 /// Where a request failed.
@@ -127,6 +129,8 @@ impl Error {
             text: Box::default(),
             is_timeout: false,
             is_bad_certificate: false,
+            is_wrong_node: false,
+            is_foreign: false,
         }))
     }
 
@@ -143,6 +147,13 @@ impl Error {
     pub(crate) fn tls(endpoint: &str, why: String, is_bad_certificate: bool) -> Self {
         let mut error = Self::new(ErrorKind::Unreachable, Outcome::NotStored, endpoint, why);
         error.0.is_bad_certificate = is_bad_certificate;
+        error
+    }
+
+    /// The expected node is unreachable, because another one has its address.
+    pub(crate) fn wrong_node(endpoint: &str, why: String, is_foreign: bool) -> Self {
+        let mut error = Self::new(ErrorKind::Unreachable, Outcome::NotStored, endpoint, why);
+        (error.0.is_wrong_node, error.0.is_foreign) = (true, is_foreign);
         error
     }
 
@@ -258,6 +269,16 @@ impl Error {
         self.0.is_bad_certificate
     }
 
+    /// Another node than the [expected](crate::admin::Identity) one has responded.
+    pub fn is_wrong_node(&self) -> bool {
+        self.0.is_wrong_node
+    }
+
+    /// That node belongs to another cluster.
+    pub fn is_foreign(&self) -> bool {
+        self.0.is_foreign
+    }
+
     pub fn is_unsupported(&self) -> bool {
         self.kind() == ErrorKind::Unsupported
     }
@@ -280,7 +301,7 @@ impl Error {
     /// answer, or deny access for the same reason, all are named.
     pub fn keep_more_informative(&mut self, mut newer: Self) {
         let old = self.endpoint();
-        let is_alike = (self.is_unreachable() && newer.is_unreachable())
+        let is_alike = (self.information() == 0 && newer.information() == 0)
             || (self.is_denied() && newer.is_denied() && self.why() == newer.why());
         if is_alike && old != NO_ENDPOINT && old != newer.endpoint() {
             newer.0.endpoint = format!("{old}, {}", newer.endpoint());
@@ -293,6 +314,7 @@ impl Error {
     /// A node that accepts the token ranks first, as its error may pass and is then repeated.
     fn information(&self) -> u8 {
         match self.kind() {
+            _ if self.is_wrong_node() => 1,
             ErrorKind::Unreachable => 0,
             _ if self.is_denied() => 2,
             ErrorKind::InvalidResponse => 1,
@@ -314,6 +336,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (endpoint, why) = (self.endpoint(), self.why());
         match self.kind() {
+            _ if self.is_wrong_node() => write!(f, "{endpoint}: {why}"),
             ErrorKind::Unreachable => write!(f, "{endpoint} does not answer: {why}"),
             ErrorKind::InvalidResponse => {
                 write!(f, "{endpoint} answers, but not as a ringd node: {why}")

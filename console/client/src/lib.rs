@@ -53,8 +53,8 @@ pub mod admin {
         http::{Access, Names},
         lock::{Attempt, LockKey, State as LockState, is_lock_value, lock_backoff},
         node::{
-            Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,
-            PATIENT_TIMEOUT, Scope,
+            Condition, EventMark, Identity, ListQuery, Mutation, Node, ObservationScope, Order,
+            PAGE_MAX, PATIENT_TIMEOUT, Scope,
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},

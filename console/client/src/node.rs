@@ -5,6 +5,7 @@
 
 mod cluster;
 mod data;
+mod identity;
 mod top;
 mod watch;
 
@@ -16,9 +17,12 @@ use hyper::{
     header::{CONTENT_TYPE, HeaderMap},
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ringmaster_shared::api::{
-    feature::{DOCUMENT_PATH, Feature},
-    procedure::HEADER_PROCEDURE,
+use ringmaster_shared::{
+    api::{
+        feature::{DOCUMENT_PATH, Feature},
+        procedure::HEADER_PROCEDURE,
+    },
+    id::NodeId,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -26,6 +30,7 @@ use serde_json::Value;
 pub use self::{
     cluster::{EventMark, ObservationScope, Order},
     data::{Condition, ListQuery, Mutation, PAGE_MAX},
+    identity::Identity,
     watch::{Scope, Waited, WatchQuery},
 };
 use crate::{
@@ -52,11 +57,20 @@ pub struct Node<'a> {
     pub(crate) timeout: Duration,
     pub(crate) consistency: Consistency,
     pub(crate) procedure: Option<&'a str>,
+    pub(crate) expected: Identity<'a>,
 }
 
 impl<'a> Node<'a> {
     pub fn address(self) -> &'a str {
         self.address
+    }
+
+    /// Each request fails without effect if another node responds at the address.
+    ///
+    /// Status, members and cluster name their node. Any other request is preceded by one for the status.
+    #[must_use]
+    pub fn expecting(self, expected: Identity<'a>) -> Self {
+        Self { expected, ..self }
     }
 
     /// Every running node answers it, whatever its state.
@@ -87,7 +101,32 @@ impl<'a> Node<'a> {
         Self { timeout, ..self }
     }
 
+    /// Reads a route whose response names its node and its cluster.
+    async fn identified<T: DeserializeOwned>(
+        self,
+        path: &str,
+        names: fn(&T) -> (&NodeId, &str),
+    ) -> Result<T> {
+        let request = get(path);
+        let response = self.transport.send(self.address, &request, self.timeout);
+        let response = self.parse(&response.await?)?;
+        let (node, cluster) = names(&response);
+        self.expected.check(self.address, node, cluster)?;
+        Ok(response)
+    }
+
+    async fn check_identity(self) -> Result<()> {
+        if self.expected != Identity::default() {
+            // boxed, so that the futures of all other requests stay small
+            Box::pin(self.status())
+                .await
+                .map_err(Error::without_effect)?;
+        }
+        Ok(())
+    }
+
     async fn send(self, request: &Request) -> Result<Response> {
+        self.check_identity().await?;
         self.transport
             .send(self.address, request, self.timeout)
             .await

@@ -11,6 +11,7 @@ mod clocks;
 mod events;
 pub mod failure;
 mod figures;
+mod foreign;
 pub mod link;
 pub mod locks;
 pub mod log;
@@ -70,11 +71,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use self::{
-    failure::FailureCause,
-    reach::Reach,
-    target::{Target, same_address},
-};
+use self::{failure::FailureCause, reach::Reach, target::same_address};
 
 /// A value is stale after this many intervals without a confirmation.
 pub const STALE_INTERVALS: u64 = 3;
@@ -160,15 +157,6 @@ impl NodeRecord {
         let is_direct = all.any(|at| same_address(at, &self.address));
         let first = self.answers_at.first().filter(|_| !is_direct);
         first.map(String::as_str)
-    }
-
-    /// Where this console reaches it.
-    pub fn target(&self, id: &NodeId) -> Target {
-        Target {
-            id: id.clone(),
-            address: self.stand_in().unwrap_or(&self.address).to_owned(),
-            advertised: self.address.clone(),
-        }
     }
 
     /// Its status, if the node currently answers.
@@ -279,8 +267,8 @@ pub struct Cluster {
     pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// Configured endpoints that have never answered, so their node ID is unknown.
     pub unidentified: BTreeMap<String, NodeError>,
-    /// The endpoints of a snapshot at which no member answered, but another node. It may have a member's ID.
-    pub outsiders: Vec<(String, StatusResponse)>,
+    /// Nodes that have answered but are not in `nodes`, by address. Those of another cluster may have a member's ID.
+    pub outsiders: BTreeMap<String, Known<StatusResponse>>,
     /// The paths that have just failed the probes of a snapshot.
     pub failed_probes: Vec<CutPath>,
     /// Merged from all nodes, newest last, at most [`EVENTS_MAX`].

@@ -1,6 +1,7 @@
 //! Asks the nodes for their state, once or through the live feed. Nothing here changes a cluster.
 
 pub mod bundle;
+pub mod collector;
 pub mod connect;
 pub mod diagnosis;
 pub mod events;

@@ -31,7 +31,6 @@ use ringmaster_shared::{
         ring::{ApplyResponse, Change, PlanResponse},
     },
     folder::DELIMITERS,
-    id::NodeId,
 };
 use serde_json::Value;
 
@@ -113,8 +112,7 @@ pub enum Effect {
     },
     /// Read the log lines of a node, after the line with this number.
     Log {
-        endpoint: String,
-        node: NodeId,
+        target: Target,
         after: Option<u64>,
     },
     /// Plan or apply a ring change.

@@ -19,9 +19,9 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::{Report, target::Target},
     collect::{
+        collector::Collector,
         connect,
         link::driver::{self, LinkHandle},
-        snapshot,
     },
     operations::{
         change,
@@ -350,15 +350,13 @@ impl Loop {
                     let _ = sender.send(Msg::Top(id, Box::new(answer))).await;
                 });
             }
-            Effect::Log {
-                endpoint,
-                node,
-                after,
-            } => {
+            Effect::Log { target, after } => {
                 self.tasks.spawn(async move {
-                    let answer = client.node(&endpoint).log(after).await;
+                    let answer = target.node(&client).log(after).await;
                     let answer = answer.map_err(|error| error.why().to_owned());
-                    let _ = sender.send(Msg::Report(Report::Log(node, answer))).await;
+                    let _ = sender
+                        .send(Msg::Report(Report::Log(target.id, answer)))
+                        .await;
                 });
             }
             Effect::Change {
@@ -427,9 +425,15 @@ impl Loop {
                 let client = self.client.clone();
                 self.begin(|progress, cancelled| {
                     tokio::spawn(async move {
-                        let members = snapshot::current_addresses(&client, targets).await;
+                        let members = Collector::new(&client)
+                            .expecting(&targets)
+                            .current_addresses()
+                            .await;
                         let client = client.with_endpoints(&members);
-                        Runner::new(client, job, progress, cancelled).run().await;
+                        Runner::new(client, job, progress, cancelled)
+                            .expecting(targets)
+                            .run()
+                            .await;
                     })
                 });
             }
@@ -475,9 +479,9 @@ async fn plan_merge(client: Client, sides: Sides, sender: mpsc::Sender<Msg>) {
 
 /// Gives an order to all `targets` at once.
 async fn give(client: Client, order: NodeOrder, targets: Vec<Target>, sender: mpsc::Sender<Msg>) {
-    let addresses = join_all(targets.iter().map(|t| t.confirmed_address(&client))).await;
+    let confirmed = join_all(targets.iter().map(|t| t.clone().confirmed(&client))).await;
     let ids = targets.into_iter().map(|t| t.id);
-    let results = order.send_to(&client, ids.zip(addresses)).await;
+    let results = order.send_to(&client, ids.zip(confirmed)).await;
     let _ = sender.send(Msg::Ordered(results)).await;
 }
 

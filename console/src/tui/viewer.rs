@@ -84,9 +84,9 @@ async fn show(mut app: App, mut settings: Settings, screen: &mut Screen) -> anyh
                 Effect::Quit => return Ok(exit::OK),
                 Effect::Suspend => screen.suspend()?,
                 Effect::Yank(text) => yank(&mut app, &text),
-                Effect::Log { node, .. } => {
+                Effect::Log { target, .. } => {
                     let logs = &mut app.ctx.cluster.logs;
-                    logs.entry(node).or_insert_with(|| NodeLog {
+                    logs.entry(target.id).or_insert_with(|| NodeLog {
                         problem: Some("it is not in this file".to_owned()),
                         ..NodeLog::default()
                     });

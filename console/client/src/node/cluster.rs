@@ -24,7 +24,7 @@ use ringmaster_shared::{
         },
     },
     event::Event,
-    id::Generation,
+    id::{Generation, NodeId},
 };
 use serde_json::json;
 
@@ -66,18 +66,28 @@ pub enum Order {
     Refill(RefillOrder),
 }
 
+fn names(status: &StatusResponse) -> (&NodeId, &str) {
+    (&status.node.id, &status.cluster.cluster_id)
+}
+
 impl Node<'_> {
     /// Status, members and ring.
     pub async fn cluster(self) -> Result<ClusterResponse> {
-        self.call(get("/api/v1/cluster")).await
+        self.identified("/api/v1/cluster", |view: &ClusterResponse| {
+            names(&view.status)
+        })
+        .await
     }
 
     pub async fn status(self) -> Result<StatusResponse> {
-        self.call(get("/api/v1/status")).await
+        self.identified("/api/v1/status", names).await
     }
 
     pub async fn members(self) -> Result<MembersResponse> {
-        self.call(get("/gossip/members")).await
+        self.identified("/gossip/members", |list: &MembersResponse| {
+            (&list.current_node, &list.cluster_id)
+        })
+        .await
     }
 
     pub async fn ring(self) -> Result<RingResponse> {

@@ -86,6 +86,7 @@ impl Node<'_> {
         request
             .headers
             .extend(last_id.map(|id| (HEADER_LAST_EVENT_ID, id)));
+        self.check_identity().await?;
         let body = self.transport.open(self.address, &request, SILENCE_MAX);
         self.using(Feature::WATCH, body.await).await
     }

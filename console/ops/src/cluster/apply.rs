@@ -245,6 +245,7 @@ impl Cluster {
             rtt_ms,
             interval_ms,
         } = report;
+        self.outsiders.remove(&address);
         match result {
             Ok(status) => {
                 self.unidentified.remove(&address);
@@ -252,6 +253,12 @@ impl Cluster {
                 let id = status.node.id.clone();
                 let stamped = second(status.timestamp).unwrap_or(at.utc);
                 let known = Stamp::new(at, interval_ms).stamped(stamped);
+                if self.is_foreign(&status) {
+                    self.displace_members(&address, &status, at.now_ms);
+                    if self.is_listed(&id) {
+                        return self.add_namesake(address, known.of(status));
+                    }
+                }
                 let node = self.nodes.entry(id);
                 let node = node.or_insert_with(|| NodeRecord::at(&address));
                 node.answers_at.push(address);
@@ -284,19 +291,13 @@ impl Cluster {
         })
     }
 
-    /// A node has failed when it answers at no address.
     fn node_failed(&mut self, address: &str, mut error: NodeError) {
         let answered = self.forget_answer_at(address);
         let mut nodes = self.nodes.iter();
         let advertiser = nodes.find(|(_, node)| same_address(&node.address, address));
         let id = advertiser.map(|(id, _)| id.clone()).or(answered);
         if let Some(node) = id.and_then(|id| self.nodes.get_mut(&id)) {
-            if !node.answers_at.is_empty() {
-                return;
-            }
-            error.since_ms = node.error.as_ref().map_or(error.since_ms, |e| e.since_ms);
-            node.error = Some(error);
-            node.rtt_ms = None;
+            node.fail(error);
         } else if let Some(earlier) = self.unidentified.get_mut(address) {
             error.since_ms = earlier.since_ms;
             *earlier = error;
@@ -335,11 +336,21 @@ impl Cluster {
         self.nodes.retain(|id, node| {
             is_listed(id) || node.status.as_ref().is_some_and(|s| !s.is_stale(now_ms))
         });
+        self.outsiders.retain(|_, status| !status.is_stale(now_ms));
         self.find_troubles(utc);
     }
 }
 
 impl NodeRecord {
+    /// A node has failed only when it answers at no address.
+    pub(super) fn fail(&mut self, mut error: NodeError) {
+        if self.answers_at.is_empty() {
+            error.since_ms = self.error.as_ref().map_or(error.since_ms, |e| e.since_ms);
+            self.error = Some(error);
+            self.rtt_ms = None;
+        }
+    }
+
     pub(super) fn at(address: &str) -> Self {
         Self {
             address: address.to_owned(),

@@ -20,15 +20,31 @@ impl Cluster {
     pub fn targets(&self) -> Vec<Target> {
         let known = self.ring.as_ref().zip(self.members.as_ref());
         let targets = known.map(|(ring, members)| members_of(&ring.value, &members.value));
-        let mut targets = targets.unwrap_or_default();
-        for target in &mut targets {
-            let answers_at = self.nodes.get(&target.id).map(|node| &node.answers_at);
-            let elsewhere = answers_at.filter(|all| !all.contains(&target.advertised));
-            if let Some(address) = elsewhere.and_then(|all| all.first()) {
-                target.address.clone_from(address);
-            }
-        }
         targets
+            .into_iter()
+            .flatten()
+            .map(|target| self.located(target))
+            .collect()
+    }
+
+    /// A member, a candidate, or another node that has answered at an endpoint.
+    pub fn target(&self, id: &NodeId) -> Option<Target> {
+        let of_member = self.members.as_ref().filter(|_| self.is_listed(id));
+        let of_member = of_member.map(|members| members.value.cluster_id.as_str());
+        let cluster = of_member.or(self.cluster_of(id)).unwrap_or_default();
+        let known = self.nodes.get(id).map(|node| &node.address);
+        let address = known.or_else(|| Some(&self.topology.as_ref()?.member(id)?.address))?;
+        Some(self.located(Target::new(id.clone(), cluster, address.clone())))
+    }
+
+    fn located(&self, target: Target) -> Target {
+        let answers_at = self.nodes.get(&target.id).map(|node| &node.answers_at[..]);
+        target.responding_at(answers_at.unwrap_or_default())
+    }
+
+    /// Whether gossip or the ring has a node with this ID.
+    pub(super) fn is_listed(&self, id: &NodeId) -> bool {
+        self.member(id).is_some() || self.topology.as_ref().is_some_and(|ring| ring.contains(id))
     }
 
     /// Each member with its own status, or the reason why there is none.
@@ -100,6 +116,10 @@ impl Cluster {
             let address = node.stand_in().unwrap_or(&node.address);
             Some((address, node.answer(self.picture_ms())?))
         });
-        nodes.chain(self.outsiders.iter().map(|(at, own)| (at.as_str(), own)))
+        nodes.chain(
+            self.outsiders
+                .iter()
+                .map(|(at, own)| (at.as_str(), &own.value)),
+        )
     }
 }

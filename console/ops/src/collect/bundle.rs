@@ -3,8 +3,8 @@
 //! It has the answers of the nodes, not the state of a console. To open it, the console applies them as if they came
 //! from a connection, with the clock of that moment. So the screens need no code for files.
 
-pub mod collect;
 mod file;
+pub mod recorder;
 #[cfg(test)]
 mod tests;
 
@@ -26,7 +26,9 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cluster::{Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, link::LinkView},
+    cluster::{
+        Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, link::LinkView, target::members_of,
+    },
     doctor::{Finding, diagnose, verdict::Verdict},
 };
 
@@ -141,11 +143,25 @@ impl Bundle {
             now_ms: 0,
             utc: self.time,
         };
-        for node in &self.nodes {
-            cluster.apply(Report::Events(node.events.clone()), at);
-        }
         let viewer = self.nodes.iter().find(|node| node.address == self.viewer);
         let view = viewer.and_then(|node| node.cluster.as_ref());
+        // the events, history and log of a foreign node with a member's ID would count as that member's
+        let is_namesake = |own: &ClusterResponse| {
+            let members = view
+                .into_iter()
+                .flat_map(|view| members_of(&view.ring, &view.members));
+            members
+                .filter(|member| member.id == own.status.node.id)
+                .any(|member| member.check(&own.status).is_err())
+        };
+        let nodes = || {
+            self.nodes
+                .iter()
+                .filter(|node| !node.cluster.as_ref().is_some_and(is_namesake))
+        };
+        for node in nodes() {
+            cluster.apply(Report::Events(node.events.clone()), at);
+        }
         for look in &self.looks {
             at = Arrival {
                 now_ms: look.ms.into(),
@@ -174,10 +190,10 @@ impl Bundle {
         if let Some(sizes) = viewer.and_then(|node| node.sizes.clone()) {
             cluster.apply(Report::Sizes(Box::new(sizes)), at);
         }
-        for history in self.nodes.iter().filter_map(|node| node.history.clone()) {
+        for history in nodes().filter_map(|node| node.history.clone()) {
             cluster.apply(Report::History(Box::new(history)), at);
         }
-        for log in self.nodes.iter().filter_map(|node| node.log.clone()) {
+        for log in nodes().filter_map(|node| node.log.clone()) {
             cluster.apply(Report::Log(log.node_id.clone(), Ok(log)), at);
         }
         (cluster, at)

@@ -6,25 +6,27 @@ use futures_util::future::{join, join_all};
 use jiff::Timestamp;
 use ringmaster_client::{
     Client, Error as ClientError,
-    admin::{EventMark, Node, ObservationScope},
+    admin::{EventMark, ObservationScope},
 };
 use ringmaster_shared::{
-    api::{health::UnreachedMember, ring::ClusterResponse},
+    api::{health::StatusResponse, ring::ClusterResponse},
     event::Event,
     member::Lifecycle,
 };
 use strum::IntoEnumIterator;
 use tokio::time::sleep;
 
+use super::{
+    collector::{
+        Collector, Probes,
+        survey::{ANSWER_TIMEOUT, Survey},
+    },
+    snapshot::Snapshot,
+};
 use crate::{
     cluster::{
-        Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report,
-        link::LinkView,
-        paths::add_failed_paths,
-        state::state_at,
-        target::{members_of, same_address},
+        Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, link::LinkView, state::state_at,
     },
-    collect::snapshot::{Snapshot, probe_paths, probes_for_any_token},
     doctor::{
         Finding,
         check::{self, CheckResult},
@@ -35,10 +37,6 @@ use crate::{
     },
 };
 
-/// For one node to answer. A slower node has a problem.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Answers that lie further apart are requested again, because the doctor compares their clocks and views.
-const SPREAD_MAX: Duration = Duration::from_secs(1);
 /// A node that pauses now and then looks fine at most moments, and the members need seconds to mark one dead.
 const EXTRA_ROUNDS_MAX: usize = 5;
 pub(crate) const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -62,16 +60,19 @@ impl Diagnosis {
     /// Asks the endpoints, and then the members of their cluster, which also probe their paths. An error only if no
     /// endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
-        let (newest, nodes) = ask_all(client, Paths::Probe).await?;
-        let viewer = viewer_address(&newest, &nodes).to_owned();
+        let collector = Collector::new(client).with_timeout(ANSWER_TIMEOUT);
+        let survey = collector
+            .with_probes(Probes::OpenToAnyToken)
+            .survey()
+            .await?;
         let mut diagnosis = Self {
             cluster: Cluster::default(),
             findings: Vec::new(),
             verdict: None,
-            newest,
+            newest: survey.newest.clone(),
             link: LinkView {
                 access: client.access().clone(),
-                ..LinkView::without_feed(viewer, client.endpoints())
+                ..LinkView::without_feed(survey.viewer().address, client.endpoints())
             },
             client: client.with_timeout(ANSWER_TIMEOUT),
             began: Instant::now(),
@@ -80,7 +81,7 @@ impl Diagnosis {
                 utc: Timestamp::now(),
             },
         };
-        diagnosis.judge(nodes).await;
+        diagnosis.judge(survey).await;
         Ok(diagnosis)
     }
 
@@ -95,17 +96,25 @@ impl Diagnosis {
             }
             // a fixed pause would meet a node that pauses regularly at the same point each time
             sleep(ROUND_PAUSE.mul_f64(rand::random_range(0.5..1.5))).await;
+            let collector =
+                Collector::new(&diagnosis.client).expecting(&diagnosis.cluster.targets());
             // without an answer, the last round counts
-            if let Ok((newest, nodes)) = ask_all(&diagnosis.client, Paths::AsKnown).await {
-                diagnosis.newest = newest;
-                diagnosis.judge(nodes).await;
+            if let Ok(survey) = collector.survey().await {
+                diagnosis.judge(survey).await;
             }
         }
         Ok(diagnosis)
     }
 
     /// Adds one round of statuses, with the events of their nodes.
-    async fn judge(&mut self, nodes: Vec<NodeReport>) {
+    async fn judge(&mut self, survey: Survey) {
+        let viewer = survey.viewer();
+        let Survey {
+            snapshot,
+            newest,
+            reports: nodes,
+        } = survey;
+        self.newest = newest;
         // the next round must not depend on the endpoints alone: they may be what fails
         let mut endpoints = self.client.endpoints().to_vec();
         for node in &nodes {
@@ -114,11 +123,15 @@ impl Diagnosis {
             }
         }
         self.client = self.client.with_endpoints(&endpoints);
-        let events = join_all(nodes.iter().map(|node| events_of(&self.client, node)));
-        let viewer = self.client.node(viewer_address(&self.newest, &nodes));
+        let events = join_all(
+            nodes
+                .iter()
+                .map(|node| events_of(&self.client, &snapshot, node)),
+        );
+        let viewer = viewer.node(&self.client);
         let (events, observations) = join(events, viewer.observations(ObservationScope::All)).await;
         let at = Arrival {
-            now_ms: elapsed_ms(self.began),
+            now_ms: self.began.elapsed().as_millis() as u64,
             utc: Timestamp::now(),
         };
         self.cluster.apply_round(Some(&self.newest), nodes, at);
@@ -181,150 +194,18 @@ impl Diagnosis {
     }
 }
 
-/// Where the node of `view` answers this console. Its advertised address may work only between the nodes.
-fn viewer_address<'a>(view: &'a ClusterResponse, nodes: &'a [NodeReport]) -> &'a str {
-    let own = &view.status.node;
-    let is_viewer = |node: &&NodeReport| {
-        let status = node.result.as_ref();
-        status.is_ok_and(|status| status.node.id == own.id && status.node.address == own.address)
+/// None of a foreign node with a member's ID: they would count as that member's.
+async fn events_of(client: &Client, snapshot: &Snapshot, report: &NodeReport) -> Vec<Event> {
+    let is_genuine = |status: &&StatusResponse| {
+        snapshot
+            .target(&status.node.id)
+            .is_none_or(|member| member.check(status).is_ok())
     };
-    let answered = nodes.iter().filter(is_viewer);
-    let answered = answered.max_by_key(|node| node.address == own.address);
-    answered.map_or(&own.address, |node| &node.address)
-}
-
-/// What the statuses say about the paths between the nodes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Paths {
-    /// The nodes probe them first.
-    Probe,
-    AsKnown,
-}
-
-/// The newest view, and the status of each member and of each other endpoint that answers.
-async fn ask_all(
-    client: &Client,
-    paths: Paths,
-) -> Result<(ClusterResponse, Vec<NodeReport>), ClientError> {
-    let (quick, began) = (&client.with_timeout(ANSWER_TIMEOUT), Instant::now());
-    let others = async {
-        let (snapshot, newest) = ask_endpoints(client).await?;
-        let addresses = addresses_to_probe(&snapshot);
-        let others = addresses
-            .iter()
-            .filter(|at| !client.endpoints().contains(at));
-        let others = join_all(others.map(|at| ask_node(quick, at, paths))).await;
-        Ok((newest, addresses, others))
-    };
-    // Not after the views: the timeouts would add up, and a node that has just answered is not paused.
-    let endpoints = join_all(
-        client
-            .endpoints()
-            .iter()
-            .map(|at| ask_node(quick, at, paths)),
-    );
-    let (mut nodes, others) = join(endpoints, others).await;
-    let (mut newest, addresses, others) = others?;
-    nodes.retain(|(node, _)| addresses.contains(&node.address));
-    nodes.extend(others);
-    let has_news = |(node, failed): &(NodeReport, Vec<_>)| {
-        let known = node.result.iter().flat_map(|status| &status.gossip);
-        paths == Paths::Probe
-            && known.flat_map(|gossip| &gossip.unreached).count() + failed.len() > 0
-    };
-    if began.elapsed() > SPREAD_MAX || nodes.iter().any(has_news) {
-        let viewer = nodes.iter().find(|(node, _)| {
-            node.result
-                .as_ref()
-                .is_ok_and(|status| status.node.id == newest.status.node.id)
-        });
-        let view = viewer.map(|(node, _)| node.address.clone());
-        let view = async { quick.node(&view?).cluster().await.ok() };
-        let answering = nodes.iter_mut().filter(|(node, _)| node.result.is_ok());
-        let again = join_all(answering.map(async |(node, _)| {
-            let again = probe(quick, &node.address).await;
-            (node.result, node.cause) = (again.result, again.cause);
-        }));
-        newest = join(view, again).await.0.unwrap_or(newest);
-    }
-    let with_paths = |(mut node, failed): (NodeReport, Vec<_>)| {
-        if let Ok(status) = &mut node.result {
-            add_failed_paths(status, &failed);
-        }
-        node
-    };
-    Ok((newest, nodes.into_iter().map(with_paths).collect()))
-}
-
-/// Its status, and the paths that have failed their probes since.
-async fn ask_node(
-    client: &Client,
-    address: &str,
-    paths: Paths,
-) -> (NodeReport, Vec<UnreachedMember>) {
-    let report = probe(client, address).await;
-    let failed = match &report.result {
-        Ok(status) if paths == Paths::Probe && probes_for_any_token(status) => {
-            probe_paths(client, address, status).await
-        }
-        _ => Vec::new(),
-    };
-    (report, failed)
-}
-
-/// The answers of the endpoints, and the newest view. An error only if no endpoint answers.
-pub(crate) async fn ask_endpoints(
-    client: &Client,
-) -> Result<(Snapshot, ClusterResponse), ClientError> {
-    let mut snapshot = Snapshot::of_endpoints(&client.with_timeout(ANSWER_TIMEOUT)).await;
-    if let Ok(newest) = snapshot.newest().cloned() {
-        return Ok((snapshot, newest));
-    }
-    // all endpoints may be slow
-    let newest = client.read(Node::cluster).await?;
-    snapshot.targets = members_of(&newest.ring, &newest.members);
-    Ok((snapshot, newest))
-}
-
-/// The members, then the other endpoints that answered. An endpoint replaces another spelling of its address, such as
-/// a `localhost` that does not resolve.
-pub(crate) fn addresses_to_probe(snapshot: &Snapshot) -> Vec<String> {
-    let mut all: Vec<String> = snapshot.targets.iter().map(|t| t.address.clone()).collect();
-    for (address, _) in snapshot.views() {
-        match all.iter_mut().find(|known| same_address(known, address)) {
-            Some(known) => address.clone_into(known),
-            None => all.push(address.to_owned()),
-        }
-    }
-    all
-}
-
-/// Times a status request, as the dashboard does. A whole view would take longer in a larger cluster.
-pub(crate) async fn probe(client: &Client, address: &str) -> NodeReport {
-    let began = Instant::now();
-    let result = client.node(address).status().await;
-    NodeReport {
-        address: address.to_owned(),
-        cause: result
-            .as_ref()
-            .err()
-            .map(crate::cluster::failure::FailureCause::of),
-        result: result.map_err(|e| e.why().to_owned()),
-        rtt_ms: elapsed_ms(began),
-        interval_ms: ROUND_INTERVAL_MS,
-    }
-}
-
-async fn events_of(client: &Client, report: &NodeReport) -> Vec<Event> {
-    let Ok(status) = &report.result else {
+    let Some(status) = report.result.as_ref().ok().filter(is_genuine) else {
         return Vec::new();
     };
     let node = client.node(&report.address);
     let events = node.events(status.node.generation, EventMark::default());
     let (events, _) = events.await.unwrap_or_default();
     events
-}
-
-fn elapsed_ms(since: Instant) -> u64 {
-    u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
 }

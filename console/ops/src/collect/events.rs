@@ -6,26 +6,33 @@ use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError, admin::EventMark};
 use ringmaster_shared::{event::Event, id::NodeId};
 
-use crate::collect::snapshot::find_targets;
+use crate::collect::collector::Collector;
 
 #[derive(Default)]
 pub struct EventReader {
     marks: BTreeMap<NodeId, EventMark>,
+    /// Of the last call: an error for each member whose address a node of another cluster has taken.
+    pub foreign: Vec<ClientError>,
 }
 
 impl EventReader {
     /// The events since the last call, by time. Those of a member that does not answer come with a later call.
     pub async fn read(&mut self, client: &Client) -> Result<Vec<Event>, ClientError> {
-        let targets = find_targets(client).await?;
+        let targets = Collector::new(client).addresses().await?.targets;
         let answers = join_all(targets.iter().map(|member| {
             let mark = self.marks.get(&member.id).copied().unwrap_or_default();
-            client.node(&member.address).new_events(mark)
+            member.node(client).new_events(mark)
         }));
         let mut all = Vec::new();
+        self.foreign.clear();
         for (member, answer) in targets.iter().zip(answers.await) {
-            if let Ok((events, mark)) = answer {
-                self.marks.insert(member.id.clone(), mark);
-                all.extend(events);
+            match answer {
+                Ok((events, mark)) => {
+                    self.marks.insert(member.id.clone(), mark);
+                    all.extend(events);
+                }
+                Err(error) if error.is_foreign() => self.foreign.push(error),
+                Err(_) => {}
             }
         }
         all.sort_by_key(|event| event.time);

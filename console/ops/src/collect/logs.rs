@@ -8,7 +8,7 @@ use ringmaster_shared::{
 };
 use serde::Serialize;
 
-use crate::collect::snapshot::Snapshot;
+use crate::{cluster::target::Target, collect::collector::Collector};
 
 #[derive(Debug, Serialize)]
 pub struct NodeLine {
@@ -19,8 +19,7 @@ pub struct NodeLine {
 
 /// The log of one node, and how far it was read.
 pub struct Source {
-    id: NodeId,
-    address: String,
+    target: Target,
     last: Option<(Generation, u64)>,
     is_failing: bool,
 }
@@ -28,17 +27,14 @@ pub struct Source {
 impl Source {
     /// Finds `nodes`, which may be candidates; without any, all members of the ring.
     pub async fn find(client: &Client, nodes: &[NodeId]) -> anyhow::Result<Vec<Self>> {
-        let snapshot = Snapshot::locate_members(client).await?;
-        let known = &snapshot.newest()?.members.cluster_members;
+        let snapshot = Collector::new(client).addresses().await?;
         let all: Vec<NodeId> = snapshot.targets.iter().map(|t| t.id.clone()).collect();
         let source = |id: &NodeId| {
-            let found = snapshot.target(id).map(|target| &target.address);
-            let Some(address) = found.or(known.get(id).map(|member| &member.address)) else {
+            let Some(target) = snapshot.listed(id) else {
                 anyhow::bail!("{id} is not a member of the cluster");
             };
             Ok(Self {
-                id: id.clone(),
-                address: address.clone(),
+                target,
                 last: None,
                 is_failing: false,
             })
@@ -48,11 +44,11 @@ impl Source {
     }
 
     async fn new_lines(&mut self, client: &Client) -> Result<Vec<NodeLine>, ClientError> {
-        let node = || client.node(&self.address);
-        let mut answer = node().log(self.last.map(|(_, number)| number)).await?;
+        let node = self.target.node(client);
+        let mut answer = node.log(self.last.map(|(_, number)| number)).await?;
         if self.last.is_some_and(|(old, _)| old != answer.generation) {
             // each process counts from 1
-            answer = node().log(Some(0)).await?;
+            answer = node.log(Some(0)).await?;
         }
         let LogResponse {
             node_id,
@@ -81,7 +77,7 @@ pub async fn read(
         match answer {
             Ok(new) => lines.extend(new),
             Err(_) if was_failing => {}
-            Err(error) => errors.push((source.id.clone(), error)),
+            Err(error) => errors.push((source.target.id.clone(), error)),
         }
     }
     lines.sort_by_key(|named| named.line.timestamp);

@@ -50,26 +50,15 @@ pub async fn key(
     command: String,
     expiring: Option<Expiring>,
 ) -> LockKey {
-    let client = with_members(client).await.with_timeout(PATIENT_TIMEOUT);
+    // the lock has to be released even if the named nodes are down by then
+    let members = client.read(Node::members).await;
+    let client = members.map_or_else(|_| client.clone(), |members| client.with_members(members));
+    let client = client.with_timeout(PATIENT_TIMEOUT);
     let key = LockKey::new(&client, name, Claim::new(operator(), command));
     match expiring {
         Some(Expiring { ttl, clock }) => key.expiring(ttl, clock, Retry::new(RELEASE_TIMEOUT)),
         None => key,
     }
-}
-
-/// The endpoints, and the other members: the lock has to be released even if the named nodes are down by then.
-async fn with_members(client: &Client) -> Client {
-    let mut all = client.endpoints().to_vec();
-    if let Ok(members) = client.read(Node::members).await {
-        let addresses = members.cluster_members.into_values().map(|m| m.address);
-        for address in addresses {
-            if !all.contains(&address) {
-                all.push(address);
-            }
-        }
-    }
-    client.with_endpoints(&all)
 }
 
 /// Whether the same request can get another answer.
@@ -236,4 +225,53 @@ fn report_taken(name: &str, notice: fn(&str)) {
     notice(&format!(
         "another client released {name} while the command ran; a second command may have run"
     ));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use fake_node::{FakeNode, ok, refused};
+
+    use super::*;
+    use crate::fixture::{self, id, merge};
+
+    #[tokio::test]
+    async fn a_lock_fails_over_to_a_member_but_not_to_a_foreign_node_at_its_address() {
+        for (cluster, is_used) in [(fixture::CLUSTER, true), (merge::OTHER, false)] {
+            let (mut status, _) = merge::losing("node-3");
+            status.cluster.cluster_id = cluster.to_owned();
+            let requests = Arc::new(Mutex::new(Vec::new()));
+            let received = requests.clone();
+            let third = FakeNode::start(move |request, _| {
+                if request == "GET /api/v1/status" {
+                    return ok(&status);
+                }
+                received.lock().expect("no panic").push(request.to_owned());
+                refused(ErrorCode::NotServing, "not now")
+            })
+            .await;
+            let mut members = fixture::cluster(3).members.expect("members").value;
+            members
+                .cluster_members
+                .retain(|name, _| *name == id("node-3"));
+            for member in members.cluster_members.values_mut() {
+                member.address.clone_from(&third.address);
+            }
+            let first = FakeNode::start(move |request, _| match request {
+                "GET /gossip/members" => ok(&members),
+                _ => refused(ErrorCode::NotServing, "not now"),
+            })
+            .await;
+            let client = fixture::client(std::slice::from_ref(&first.address));
+            let mut key = key(&client, "nightly", "true".to_owned(), None).await;
+            assert!(
+                acquire(&mut key, Some(Duration::ZERO), |_| {})
+                    .await
+                    .is_err()
+            );
+            let requests = requests.lock().expect("no panic");
+            assert_eq!(!requests.is_empty(), is_used, "{requests:?}");
+        }
+    }
 }

@@ -41,8 +41,8 @@ const MEMBERSHIP_CHANGES: [EventCode; 7] = [
     EventCode::MemberSuspected,
 ];
 
-/// The answering nodes by cluster ID.
-type Clusters<'a> = BTreeMap<&'a str, Vec<&'a NodeId>>;
+/// The addresses and statuses of the answering nodes, by cluster ID.
+type Clusters<'a> = BTreeMap<&'a str, Vec<(&'a String, &'a StatusResponse)>>;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(split_brain(case).or_else(|| other_cluster(case)));
@@ -55,8 +55,17 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
 
 /// Problem 1 of the guide.
 fn split_brain(case: &Case) -> Option<Finding> {
-    let mut all: Vec<_> = case.answering().collect();
-    let clusters = by_cluster(all.iter().map(|&(id, s)| (&*s.cluster.cluster_id, id)));
+    let nodes = case.cluster.nodes.values();
+    let nodes = nodes.filter_map(|node| Some((&node.address, node.answer(case.now_ms)?)));
+    let outsiders = case
+        .cluster
+        .outsiders
+        .iter()
+        .map(|(at, own)| (at, &own.value));
+    let mut all: Vec<_> = nodes
+        .chain(outsiders.filter(|(_, s)| case.cluster.is_foreign(s)))
+        .collect();
+    let clusters = by_cluster(all.iter().map(|&(at, s)| (&*s.cluster.cluster_id, (at, s))));
     let finding = if clusters.len() > 1 {
         several_clusters(case, &clusters)
     } else {
@@ -64,9 +73,9 @@ fn split_brain(case: &Case) -> Option<Finding> {
     };
     // the smaller clusters first, because some readers show only a part
     all.sort_by_key(|(_, s)| clusters.get(&*s.cluster.cluster_id).map_or(0, Vec::len));
-    Some(finding.evidence(all.iter().map(|(id, s)| {
+    Some(finding.evidence(all.iter().map(|(_, s)| {
         let (address, alive) = (&s.node.address, s.replication.alive_nodes);
-        let cluster = &s.cluster.cluster_id;
+        let (id, cluster) = (&s.node.id, &s.cluster.cluster_id);
         format!("{id} at {address}: alive_members {alive}, cluster {cluster}")
     })))
 }
@@ -101,18 +110,18 @@ fn isolated_nodes(case: &Case) -> Option<Finding> {
 
 fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
     // as its own nodes count: this console may know only some of them
-    let size = |nodes: &[&NodeId]| {
-        let statuses = nodes.iter().filter_map(|id| case.answer_of(id));
-        statuses.map(|status| status.replication.total_nodes).max()
+    let size = |nodes: &[(&String, &StatusResponse)]| {
+        nodes.iter().map(|(_, s)| s.replication.total_nodes).max()
     };
     let largest = clusters.iter().max_by_key(|(id, nodes)| (size(nodes), *id));
-    let addresses = |nodes: &[&NodeId]| -> Vec<String> {
-        let known = nodes.iter().filter_map(|id| case.cluster.nodes.get(*id));
-        known.map(|node| node.address.clone()).collect()
+    let addresses = |nodes: &[(&String, &StatusResponse)]| -> Vec<String> {
+        nodes.iter().map(|(at, _)| (*at).clone()).collect()
     };
     let mut into = largest.map_or(Vec::new(), |(_, nodes)| addresses(nodes));
     into.truncate(SEEDS_NAMED);
-    let others = clusters.iter().filter(|other| Some(*other) != largest);
+    let others = clusters
+        .iter()
+        .filter(|(id, _)| largest.is_none_or(|(kept, _)| kept != *id));
     let losing = others.flat_map(|(_, nodes)| addresses(nodes)).collect();
     let count = clusters.len();
     let title = format!("Split brain: the nodes belong to {count} clusters");

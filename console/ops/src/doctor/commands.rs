@@ -13,7 +13,7 @@ use super::{
     containers::Task,
     fix::{Connection, Fix, Machine, Operation, curl},
 };
-use crate::format::shell_word;
+use crate::{cluster::target::same_address, format::shell_word};
 
 /// Ends the advice about a wrong clock.
 pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";
@@ -48,6 +48,14 @@ impl Case<'_> {
                 format!("{id} is in standby: do not start a second process, end the standby:");
             let start = self.run(Operation::Start(vec![id.clone()]));
             return Some(vec![Fix::Advice(advice), start]);
+        }
+        if self.cluster.outsiders.iter().any(|(at, other)| {
+            same_address(at, self.address_of(id)) && self.cluster.is_foreign(&other.value)
+        }) {
+            let advice = format!(
+                "A node of another cluster has the address of {id}: merge or stop that node first."
+            );
+            return Some(vec![Fix::Advice(advice)]);
         }
         if self.restarting.contains(id) {
             return Some(vec![Fix::Advice(format!(

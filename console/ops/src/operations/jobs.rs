@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError, admin::Node};
 use ringmaster_shared::{
     api::background::{BackgroundStatus, JobProgress},
@@ -10,7 +11,8 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::{
-    collect::snapshot::{ask_each, find_targets},
+    cluster::target::Target,
+    collect::collector::Collector,
     format::{age, bytes, count},
 };
 
@@ -24,21 +26,27 @@ pub struct NodeJobs {
     /// Why `background` is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// A node of another cluster has its address.
+    #[serde(skip)]
+    pub is_foreign: bool,
 }
 
 /// With `share`, each member first gets that share.
 pub async fn of_members(client: &Client, share: Option<u8>) -> Result<Vec<NodeJobs>, ClientError> {
-    let targets = find_targets(client).await?;
-    let answers = ask_each(client, &targets, |node| of_node(node, share)).await;
-    let jobs = |(node_id, answer): (NodeId, Result<Option<_>, String>)| {
+    let jobs = async |target: Target| {
+        let answer = of_node(target.node(client), share).await;
+        let is_foreign = answer.as_ref().is_err_and(ClientError::is_foreign);
+        let answer = answer.map_err(|error| error.to_string());
         let answer = answer.and_then(|found| found.ok_or_else(|| TOO_OLD.to_owned()));
         NodeJobs {
-            node_id,
+            node_id: target.id,
             error: answer.as_ref().err().cloned(),
             background: answer.ok(),
+            is_foreign,
         }
     };
-    Ok(answers.into_iter().map(jobs).collect())
+    let targets = Collector::new(client).addresses().await?.targets;
+    Ok(join_all(targets.into_iter().map(jobs)).await)
 }
 
 async fn of_node(

@@ -13,7 +13,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::{
-    cluster::{Cluster, state::can_spare},
+    cluster::{Cluster, state::can_spare, target::Target},
     format,
     operations::procedure::{Refusal, lease},
 };
@@ -137,16 +137,16 @@ impl NodeOrder {
         checked.check(cluster, nodes)
     }
 
-    /// Sends it to all nodes at once. Each comes with its address, or with the reason why it gets no order.
+    /// Sends it to all nodes at once. Each comes as a target, or with the reason why it gets no order.
     pub async fn send_to(
         &self,
         client: &Client,
-        nodes: impl Iterator<Item = (NodeId, Result<String, String>)>,
+        nodes: impl Iterator<Item = (NodeId, Result<Target, String>)>,
     ) -> Vec<NodeResult> {
-        let send = |(node_id, address): (NodeId, Result<String, String>)| async move {
-            let (ok, had_no_effect, message) = match address {
+        let send = |(node_id, target): (NodeId, Result<Target, String>)| async move {
+            let (ok, had_no_effect, message) = match target {
                 Err(why) => (false, true, why),
-                Ok(address) => match self.send(client.node(&address)).await {
+                Ok(target) => match self.send(target.node(client)).await {
                     Ok(message) => (true, false, message),
                     Err(e) if e.outcome() == Outcome::NotStored => {
                         (false, true, format!("refused: {}", e.why()))

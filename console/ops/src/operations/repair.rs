@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context, anyhow, bail};
 use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError, admin::Node};
 use ringmaster_shared::{
@@ -11,11 +12,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    cluster::target::Target,
-    collect::snapshot::{ask_each, find_targets},
-    operations::jobs::TOO_OLD,
-};
+use crate::{cluster::target::Target, collect::collector::Collector, operations::jobs::TOO_OLD};
 
 const POLL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,20 +28,25 @@ pub struct NodeResult {
     /// Whether the node answered; after waiting, whether its round compared everything.
     pub ok: bool,
     pub message: String,
+    /// A node of another cluster has its address.
+    #[serde(skip)]
+    pub is_foreign: bool,
 }
 
 pub async fn start(client: &Client) -> Result<Vec<NodeResult>, ClientError> {
-    let targets = find_targets(client).await?;
-    let answers = ask_each(client, &targets, Node::repair).await;
-    let results = answers.into_iter().zip(targets);
-    let results = results.map(|((node_id, answer), target)| NodeResult {
-        node_id,
-        endpoint: target.address,
-        started: answer.as_ref().is_ok_and(|answer| answer.started),
-        ok: answer.is_ok(),
-        message: answer.map_or_else(|why| why, |answer| answer.message),
-    });
-    Ok(results.collect())
+    let of_target = async |target: Target| {
+        let answer = target.node(client).repair().await;
+        NodeResult {
+            node_id: target.id,
+            endpoint: target.address,
+            started: answer.as_ref().is_ok_and(|answer| answer.started),
+            ok: answer.is_ok(),
+            is_foreign: answer.as_ref().is_err_and(ClientError::is_foreign),
+            message: answer.map_or_else(|error| error.to_string(), |answer| answer.message),
+        }
+    };
+    let targets = Collector::new(client).addresses().await?.targets;
+    Ok(join_all(targets.into_iter().map(of_target)).await)
 }
 
 /// Returns when each member has ended a round that began after this call. `report` is called every few seconds.
@@ -54,7 +56,7 @@ pub async fn complete(
 ) -> Result<Vec<NodeResult>, ClientError> {
     let of_target = async |target: Target| {
         let mut round = Round {
-            node: client.node(&target.address),
+            node: target.node(client),
             report: &|progress| report(&target.id, progress),
             generation: None,
             has_started: false,
@@ -65,10 +67,17 @@ pub async fn complete(
             endpoint: target.address.clone(),
             started: round.has_started,
             ok: ended.is_ok(),
-            message: ended.map_or_else(|why| why, |()| "the repair round is complete".to_owned()),
+            is_foreign: ended
+                .as_ref()
+                .is_err_and(|why| why.downcast_ref().is_some_and(ClientError::is_foreign)),
+            message: ended.map_or_else(
+                |why| why.to_string(),
+                |()| "the repair round is complete".to_owned(),
+            ),
         }
     };
-    Ok(join_all(find_targets(client).await?.into_iter().map(of_target)).await)
+    let targets = Collector::new(client).addresses().await?.targets;
+    Ok(join_all(targets.into_iter().map(of_target)).await)
 }
 
 /// The round of one node.
@@ -81,11 +90,11 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    async fn complete(&mut self) -> Result<(), String> {
+    async fn complete(&mut self) -> anyhow::Result<()> {
         let run = loop {
             // a round that is running may have passed a partition already
             self.wait_for(|job| job.state == JobState::Idle).await?;
-            let answer = self.node.repair().await.map_err(|e| e.to_string())?;
+            let answer = self.node.repair().await?;
             if let Some(run) = answer.run {
                 break run;
             }
@@ -94,11 +103,11 @@ impl Round<'_> {
         self.has_started = true;
         let job = self.wait_for(|job| job.runs >= run).await?;
         job.error.map_or(Ok(()), |why| {
-            Err(format!("the repair round is incomplete: {why}"))
+            Err(anyhow!("the repair round is incomplete: {why}"))
         })
     }
 
-    async fn wait_for(&mut self, is_met: impl Fn(&JobStatus) -> bool) -> Result<JobStatus, String> {
+    async fn wait_for(&mut self, is_met: impl Fn(&JobStatus) -> bool) -> anyhow::Result<JobStatus> {
         let (mut answered_at, mut reported_at) = (Instant::now(), Instant::now());
         loop {
             let status = match self.node.status().await {
@@ -107,18 +116,18 @@ impl Round<'_> {
                     sleep(POLL).await;
                     continue;
                 }
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.into()),
             };
             answered_at = Instant::now();
             if *self.generation.get_or_insert(status.node.generation) != status.node.generation {
-                return Err("the node restarted during the repair".to_owned());
+                bail!("the node restarted during the repair");
             }
             let job = status
                 .background
                 .and_then(|mut all| all.jobs.remove(ANTI_ENTROPY));
-            let job = job.ok_or(TOO_OLD)?;
+            let job = job.context(TOO_OLD)?;
             if job.state == JobState::Failed {
-                return Err("anti-entropy has panicked; restart the node".to_owned());
+                bail!("anti-entropy has panicked; restart the node");
             }
             if is_met(&job) {
                 return Ok(job);

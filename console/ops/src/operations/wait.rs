@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use self::readiness::{Goal, Readiness, readiness};
 use crate::collect::{
+    collector::{Collector, Probes},
     link::backoff_ms,
-    snapshot::{Snapshot, probes_for_any_token},
+    snapshot::Snapshot,
 };
 
 /// A node that is slower than this is not ready.
@@ -50,10 +51,12 @@ pub async fn wait(
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let client = client.with_timeout(left.clamp(ANSWER_TIMEOUT_LAST, ANSWER_TIMEOUT));
-            let mut snapshot = take_snapshot(&client).await;
+            let collector = Collector::new(&client).with_probes(Probes::OpenToAnyToken);
+            let mut snapshot = collector.endpoints().await;
+            collector.ask_members(&mut snapshot).await;
             found = readiness(&snapshot, goal);
             if found.is_ready() {
-                found = with_paths(&client, &mut snapshot, goal, deadline).await;
+                found = with_paths(&collector, &mut snapshot, goal, deadline).await;
             }
             if found.is_ready() {
                 return State::Ready;
@@ -80,13 +83,13 @@ pub async fn wait(
 
 /// The readiness after the nodes have probed their paths: an idle node does not notice a cut.
 async fn with_paths(
-    client: &Client,
+    collector: &Collector,
     snapshot: &mut Snapshot,
     goal: Goal,
     deadline: Instant,
 ) -> Readiness {
     let deadline = deadline.max(Instant::now() + ANSWER_TIMEOUT_LAST);
-    let probed = timeout_at(deadline, snapshot.probe_paths(client, probes_for_any_token)).await;
+    let probed = timeout_at(deadline, collector.probe_paths(snapshot)).await;
     let mut found = readiness(snapshot, goal);
     if probed.is_err() {
         found
@@ -94,15 +97,6 @@ async fn with_paths(
             .push("the probes between the nodes have not ended".to_owned());
     }
     found
-}
-
-/// Leaves out members that have answered at an endpoint: behind forwarded ports their own addresses would time out.
-async fn take_snapshot(client: &Client) -> Snapshot {
-    let mut snapshot = Snapshot::of_endpoints(client).await;
-    let mut rest = snapshot.targets.clone();
-    rest.retain(|member| snapshot.views().all(|(_, v)| v.status.node.id != member.id));
-    snapshot.ask_members(client, rest).await;
-    snapshot
 }
 
 /// Limits how often the missing conditions are reported.

@@ -20,7 +20,10 @@ pub use self::api::Api;
 use self::step::{Nodes, Step};
 use crate::{
     cluster::target::set_and_ordinal,
-    collect::{connect, snapshot::Snapshot},
+    collect::{
+        collector::{Collector, Probes},
+        connect,
+    },
     operations::{
         change,
         wait::readiness::{Goal, readiness},
@@ -127,7 +130,10 @@ impl Job<'_> {
     }
 
     async fn ask_nodes(&self, client: &Client) -> Result<Nodes, String> {
-        let snapshot = Snapshot::take_with_paths(client).await;
+        let snapshot = Collector::new(client)
+            .with_probes(Probes::All)
+            .views()
+            .await;
         let snapshot = snapshot.map_err(|error| format!("no node answers: {error}"))?;
         let ordinal = |id: &NodeId| {
             set_and_ordinal(id.as_str()).and_then(|(set, n)| (set == self.names.set).then_some(n))

@@ -7,7 +7,7 @@ use std::{
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    collect::bundle::collect::{Collector, WATCH},
+    collect::bundle::recorder::{Recorder, WATCH},
     format,
 };
 use serde_json::json;
@@ -36,10 +36,15 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
             path.display()
         )));
     }
-    let collector = Collector::find_nodes(client).await?;
-    let nodes = format::plural(collector.node_count(), "node");
+    let recorder = Recorder::find_nodes(client).await?;
+    let nodes = format::plural(recorder.node_count(), "node");
     report!("watching {nodes} for {} s", WATCH.as_secs());
-    let bundle = collector.collect(args.key_names).await;
+    let foreign = recorder.foreign();
+    for error in &foreign {
+        report!("{error}; the bundle gets only its status");
+    }
+    let exit = exit::of_members(true, !foreign.is_empty());
+    let bundle = recorder.record(args.key_names).await;
     let path = args
         .file
         .clone()
@@ -53,7 +58,7 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
     }
     if is_printed {
         print_bytes(&bundle.encode()?);
-        return Ok(exit::OK);
+        return Ok(exit);
     }
     let (verdict, findings) = (bundle.verdict, bundle.findings.len());
     let target = path.clone();
@@ -69,5 +74,5 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
         report!("verdict: {verdict}, {findings}; show it with: ringmaster open {file}");
     }
     output.print(&document, [path.display().to_string()])?;
-    Ok(exit::OK)
+    Ok(exit)
 }

@@ -100,7 +100,7 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
     let output = flags.output.output;
     let timeout = flags.timeout.0;
     let mut attempt = 1;
-    let (plan, applied) = loop {
+    let (plan, planner, applied) = loop {
         let (mut plan, planner) = change::plan(client, &change).await?;
         // nodes that report no such obstacle may not know the field
         let force = flags.force && !plan.overridable.is_empty();
@@ -122,7 +122,7 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
             return Ok(exit);
         }
         match change::apply(&planner, &plan.plan_id, force).await {
-            Ok(applied) => break (plan, applied),
+            Ok(applied) => break (plan, planner, applied),
             Err(error) if error.is(ErrorCode::Conflict) && attempt < ATTEMPTS => {
                 report!("{}; planning again", error.why());
                 attempt += 1;
@@ -132,7 +132,7 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
     };
     output.lines([applied.message.clone()]);
     let watch = Watch::new(applied.change.clone(), applied.epoch).planned(&plan);
-    let outcome = follow(client, watch, timeout, output).await;
+    let outcome = follow(&planner, watch, timeout, output).await;
     output.json(&Report {
         plan: &plan,
         applied: &applied,

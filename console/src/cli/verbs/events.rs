@@ -28,6 +28,10 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
     let mut reader = EventReader::default();
     let output = args.output.output;
     let mut events = reader.read(client).await?;
+    for error in &reader.foreign {
+        report!("{error}; its events are left out");
+    }
+    let exit = exit::of_members(true, !reader.foreign.is_empty());
     if let Some(since) = args.since {
         let from = Timestamp::now()
             .saturating_sub(since)
@@ -37,7 +41,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
     let mut limit = args.limit.or(args.since.is_none().then_some(LIMIT));
     if !args.follow && output == Output::Json {
         output.json(&serde_json::json!({"events": latest(&events, limit)}))?;
-        return Ok(exit::OK);
+        return Ok(exit);
     }
     let mut silent = false;
     loop {
@@ -50,7 +54,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
             print_lines(latest(&merged(events.iter()), limit).iter().map(line));
         }
         if !args.follow || is_closed() {
-            return Ok(exit::OK);
+            return Ok(exit);
         }
         tokio::time::sleep(PAUSE).await;
         events = match reader.read(client).await {

@@ -28,7 +28,10 @@ pub async fn run(client: &Client, args: &JobsArgs) -> Result<Exit> {
     }
     let document = serde_json::json!({"ok": ok, "nodes": nodes});
     args.output.output.print(&document, table.lines())?;
-    Ok(exit::ok_if(ok))
+    Ok(exit::of_members(
+        ok,
+        nodes.iter().any(|node| node.is_foreign),
+    ))
 }
 
 /// One for each job that has work or an error, or else one for the node.

@@ -41,7 +41,8 @@ pub async fn run(client: &Client, args: &LogsArgs) -> Result<Exit> {
             report!("cannot read the log of {node}: {error}");
         }
         if !args.follow || is_closed() {
-            return Ok(exit::ok_if(errors.is_empty()));
+            let is_foreign = errors.iter().any(|(_, error)| error.is_foreign());
+            return Ok(exit::of_members(errors.is_empty(), is_foreign));
         }
         tokio::time::sleep(PAUSE).await;
     }

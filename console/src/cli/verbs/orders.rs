@@ -5,7 +5,10 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    collect::snapshot::{Snapshot, find_targets},
+    collect::{
+        collector::{Collector, Probes},
+        snapshot::Snapshot,
+    },
     format,
     operations::{
         order::{NodeOrder, effect_on_clients},
@@ -53,7 +56,11 @@ pub async fn restart(client: &Client, node: &NodeId, args: &RestartArgs) -> Resu
 }
 
 pub async fn dismiss(client: &Client, args: &RestartArgs) -> Result<Exit> {
-    let members = find_targets(client).await?.into_iter();
+    let members = Collector::new(client)
+        .addresses()
+        .await?
+        .targets
+        .into_iter();
     let nodes: Vec<NodeId> = members.map(|member| member.id).collect();
     if nodes.is_empty() {
         return Err(CliError::refused(
@@ -73,7 +80,11 @@ async fn plan_or_send(
     if yes {
         return send(client, nodes, order, output).await;
     }
-    let snapshot = Snapshot::take_with_paths(client).await?;
+    let snapshot = Collector::new(client)
+        .with_probes(Probes::All)
+        .views()
+        .await?;
+    refuse_foreign(&snapshot, nodes)?;
     if let Some(id) = nodes.iter().find(|id| snapshot.target(id).is_none()) {
         return Err(CliError::refused(format!(
             "{id} is not a member of the ring"
@@ -94,11 +105,16 @@ async fn plan_or_send(
 /// Sends the order to `nodes`; without any, a start goes to all nodes in standby.
 async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Output) -> Result<Exit> {
     let mut nodes = nodes.to_vec();
-    let snapshot = if order.interrupts() {
-        Snapshot::take_with_paths(client).await?
+    let probes = if order.interrupts() {
+        Probes::All
     } else {
-        Snapshot::take(client).await?
+        Probes::None
     };
+    let snapshot = Collector::new(client).with_probes(probes).views().await?;
+    // the operator names no nodes for a dismissal, so the other members still get it
+    if order != NodeOrder::Dismiss {
+        refuse_foreign(&snapshot, &nodes)?;
+    }
     if nodes.is_empty() {
         let held = snapshot.members().filter(|(_, view)| {
             let lifecycle = view.as_ref().map(|v| v.status.node.lifecycle);
@@ -112,18 +128,22 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
                 report!("no node is in standby");
                 return Ok(exit::OK);
             }
+            refuse_foreign(&snapshot, silent.iter().copied())?;
             let silent = format::names(&silent);
             let why = format!("no node that answers is in standby; no answer from {silent}");
             return Err(CliError::failed(why));
         }
     }
     order.check_for_script(&snapshot.cluster(), &nodes)?;
-    let address = |id: &NodeId| {
+    let target = |id: &NodeId| {
         let member = snapshot.target(id).ok_or("is not a member of the ring")?;
-        snapshot.view_of(member).map(|_| member.address.clone())
+        snapshot
+            .view_of(member)
+            .map_err(|error| error.to_string())?;
+        Ok(member.clone())
     };
     let mut results = order
-        .send_to(client, nodes.iter().map(|id| (id.clone(), address(id))))
+        .send_to(client, nodes.iter().map(|id| (id.clone(), target(id))))
         .await;
     for result in results.iter_mut().filter(|result| result.ok) {
         if order == NodeOrder::Restart {
@@ -146,8 +166,17 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     Ok(match (ok, nothing_done) {
         (true, _) => exit::OK,
         (false, true) => exit::REFUSED,
-        (false, false) => exit::FAILED,
+        (false, false) => exit::of_members(false, snapshot.foreign(&nodes).is_some()),
     })
+}
+
+fn refuse_foreign<'a>(
+    snapshot: &Snapshot,
+    nodes: impl IntoIterator<Item = &'a NodeId>,
+) -> Result<()> {
+    snapshot
+        .foreign(nodes)
+        .map_or(Ok(()), |error| Err(CliError::refused(error)))
 }
 
 #[cfg(test)]
@@ -174,6 +203,9 @@ mod tests {
         let node = FakeNode::start(move |request, _| {
             if request == "GET /api/v1/cluster" {
                 return ok(&*shown.lock().expect("one thread"));
+            }
+            if request == "GET /api/v1/status" {
+                return ok(&shown.lock().expect("one thread").status);
             }
             log.lock().expect("one thread").push(request.to_owned());
             shown.lock().expect("one thread").status.node.lifecycle = Lifecycle::Serving;

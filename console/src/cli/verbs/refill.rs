@@ -5,14 +5,8 @@
 //! too few other voters are left to commit an epoch.
 
 use ringmaster_client::{Client, admin::Order};
-use ringmaster_ops::collect::snapshot::Snapshot;
-use ringmaster_shared::{
-    api::{
-        admin::RefillOrder,
-        health::{ProblemCode, StatusResponse},
-    },
-    id::NodeId,
-};
+use ringmaster_ops::collect::collector::Collector;
+use ringmaster_shared::api::{admin::RefillOrder, health::ProblemCode};
 
 use crate::{
     cli::{
@@ -27,20 +21,14 @@ const CODES: [ProblemCode; 2] = [ProblemCode::RefillBlocked, ProblemCode::VotesF
 
 pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
     let (node, output) = (&args.node, args.output.output);
-    let snapshot = Snapshot::locate_members(client).await?;
-    let view = snapshot.newest()?;
-    let Some(member) = view.members.cluster_members.get(node) else {
-        return Err(CliError::failed(format!(
-            "{node} is not a member of the cluster"
-        )));
+    let snapshot = Collector::new(client).addresses().await?;
+    let target = snapshot.listed(node);
+    let target =
+        target.ok_or_else(|| CliError::failed(format!("{node} is not a member of the cluster")))?;
+    let status = match target.node(client).status().await {
+        Err(error) if error.is_wrong_node() => return Err(CliError::refused(error)),
+        status => status?,
     };
-    let address = snapshot
-        .target(node)
-        .map_or(&member.address, |t| &t.address);
-    let status: StatusResponse = client.node(address).status().await?;
-    if let Some(why) = other(&status, address, node, &view.status.cluster.cluster_id) {
-        return Err(CliError::refused(format!("{why}; no order was sent")));
-    }
     let problems = &status.cluster.problems;
     let reported = |code: &ProblemCode| problems.iter().find(|p| p.known_code() == Some(*code));
     let Some(problem) = CODES.iter().find_map(reported) else {
@@ -59,25 +47,10 @@ pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
         accept_loss: true,
         reason: args.reason.clone(),
     };
-    let answer = client.node(address).order(&Order::Refill(order)).await;
+    let answer = target.node(client).order(&Order::Refill(order)).await;
     let answer = answer.map_err(CliError::Order)?;
     output.print(&answer, [answer.message.clone()])?;
     Ok(exit::OK)
-}
-
-/// Why the node that answers at `address` is not `node` of `cluster`, if so. The operator accepted the
-/// loss of that node only.
-fn other(status: &StatusResponse, address: &str, node: &NodeId, cluster: &str) -> Option<String> {
-    let (who, whose) = (&status.node.id, &status.cluster.cluster_id);
-    if who != node {
-        return Some(format!("{address} is {who} now, not {node}"));
-    }
-    if whose != cluster {
-        return Some(format!(
-            "{node} at {address} belongs to cluster {whose}, not {cluster}"
-        ));
-    }
-    None
 }
 
 #[cfg(test)]
@@ -89,7 +62,10 @@ mod tests {
 
     use fake_node::{FakeNode, ok};
     use ringmaster_shared::{
-        api::{health::Problem, ring::ClusterResponse},
+        api::{
+            health::{Problem, StatusResponse},
+            ring::ClusterResponse,
+        },
         event::Severity,
         member::Lifecycle,
     };

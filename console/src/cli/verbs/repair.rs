@@ -30,5 +30,5 @@ pub async fn run(client: &Client, args: &RepairArgs) -> Result<Exit> {
     }
     let document = serde_json::json!({"ok": ok, "nodes": results});
     args.output.output.print(&document, table.lines())?;
-    Ok(exit::ok_if(ok))
+    Ok(exit::of_members(ok, results.iter().any(|t| t.is_foreign)))
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    collect::snapshot::Snapshot,
+    cluster::target::Target,
+    collect::collector::{Collector, Probes},
     operations::{
         procedure::{
             lease::LEASE_SECONDS,
@@ -66,7 +67,10 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         _ => RestartAction::Begin(ProcedureKind::RollingRestart),
     };
     let output = args.output.output;
-    let snapshot = Snapshot::take_with_paths(client).await?;
+    let snapshot = Collector::new(client)
+        .with_probes(Probes::All)
+        .views()
+        .await?;
     let pause = args.pause.unwrap_or(PAUSE);
     let (title, plan) = plan(&snapshot.cluster(), what, pause)?;
     if output == Output::Table {
@@ -81,7 +85,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     if args.yes {
         let (kind, begins) = (job.kind(), matches!(job, Job::Begin(_) | Job::Upgrade));
         let interrupts = signals::interrupts()?;
-        let run = carry_out(client, job, pause, output, interrupts);
+        let run = carry_out(client, snapshot.targets, job, pause, output, interrupts);
         let (progress, interrupted) = run.await;
         let exit = print_end(kind, &progress, output)?;
         // no order was given: the cluster changed since the plan, or another operator was faster
@@ -107,6 +111,7 @@ fn print_plan(title: String, plan: &Preview) {
 /// Runs to the end or to the second interrupt; also returns whether there was an interrupt.
 async fn carry_out(
     client: &Client,
+    members: Vec<Target>,
     job: Job,
     pause: Duration,
     output: Output,
@@ -115,7 +120,9 @@ async fn carry_out(
     let (progress, mut reports) = mpsc::channel(16);
     let (cancel, cancelled) = watch::channel(false);
     let kind = job.kind();
-    let runner = Runner::new(client.clone(), job, progress, cancelled).with_pause(pause);
+    let runner = Runner::new(client.clone(), job, progress, cancelled)
+        .with_pause(pause)
+        .expecting(members);
     let mut last = runner.progress().clone();
     let mut run = std::pin::pin!(runner.run());
     let mut interrupts = std::pin::pin!(interrupts);

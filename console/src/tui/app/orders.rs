@@ -80,8 +80,8 @@ fn held(ctx: &Context) -> Vec<NodeId> {
 }
 
 fn target(ctx: &Context, id: &NodeId) -> Result<Target, String> {
-    let node = ctx.cluster.nodes.get(id);
-    let node = node.ok_or_else(|| format!("unknown node {id}"))?;
+    let known = ctx.cluster.nodes.get(id).zip(ctx.cluster.target(id));
+    let (node, target) = known.ok_or_else(|| format!("unknown node {id}"))?;
     if let Some(error) = &node.error {
         return Err(format!("{id} does not answer: {}", error.message));
     }
@@ -89,7 +89,7 @@ fn target(ctx: &Context, id: &NodeId) -> Result<Target, String> {
     if node.answer(ctx.now_ms).is_none() {
         return Err(format!("{id} does not answer at {}", node.address));
     }
-    Ok(node.target(id))
+    Ok(target)
 }
 
 pub(super) fn answered(ctx: &mut Context, results: &[NodeResult]) {

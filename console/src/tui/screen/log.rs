@@ -205,7 +205,7 @@ impl Screen for Log {
         if is_second || node != self.followed {
             let all = all_members(&ctx.cluster).into_iter().map(|row| row.id);
             let shown = all.filter(|id| self.is_merged || Some(id) == node.as_ref());
-            let requests: Vec<_> = shown.filter_map(|id| read(ctx, id)).collect();
+            let requests: Vec<_> = shown.filter_map(|id| read(ctx, &id)).collect();
             ctx.effects.extend(requests);
         }
         self.followed = node;
@@ -235,14 +235,10 @@ impl Log {
 }
 
 /// The request for the new lines of a node.
-fn read(ctx: &Context, node: NodeId) -> Option<Effect> {
-    let rows = all_members(&ctx.cluster);
-    let advertised = rows.into_iter().find(|row| row.id == node)?.address;
-    let stand_in = ctx.cluster.nodes.get(&node).and_then(|n| n.stand_in());
+fn read(ctx: &Context, node: &NodeId) -> Option<Effect> {
     Some(Effect::Log {
-        endpoint: stand_in.map_or(advertised, str::to_owned),
-        after: ctx.cluster.logs.get(&node).and_then(|log| log.last),
-        node,
+        target: ctx.cluster.target(node)?,
+        after: ctx.cluster.logs.get(node).and_then(|log| log.last),
     })
 }
 

@@ -76,7 +76,10 @@ fn a_damaged_file_is_refused() {
 #[tokio::test]
 async fn a_node_counts_once_however_its_address_is_spelled() {
     let view = answers(&fixture::healthy().cluster).remove(0).cluster;
-    let member = view.expect("a view");
+    let mut member = view.expect("a view");
+    for listed in member.members.cluster_members.values_mut() {
+        listed.address = fake_node::nobody();
+    }
     let mut stranger = member.clone();
     stranger.status.cluster.cluster_id = crate::fixture::merge::OTHER.to_owned();
     let mut nodes = Vec::new();
@@ -86,8 +89,8 @@ async fn a_node_counts_once_however_its_address_is_spelled() {
     let endpoints: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     for (named, count) in [(1, 3), (2, 3), (3, 4)] {
         let client = fixture::client(&endpoints[..named]);
-        let collector = collect::Collector::find_nodes(&client).await;
-        assert_eq!(collector.expect("they answer").node_count(), count);
+        let recorder = recorder::Recorder::find_nodes(&client).await;
+        assert_eq!(recorder.expect("they answer").node_count(), count);
     }
 }
 
@@ -105,8 +108,29 @@ fn the_answers_of_a_node_are_kept_once() {
             at("own:1", viewer_answered),
             at("b:1", true),
         ];
-        collect::keep_each_once(&mut nodes, "own:1");
+        recorder::keep_each_once(&mut nodes, "own:1");
         let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
         assert_eq!(addresses, kept);
+    }
+}
+
+/// Bundles of earlier releases have all that such a node answered.
+#[test]
+fn the_log_of_a_foreign_node_is_not_shown_as_that_of_a_member() {
+    let cluster = fixture::healthy().cluster;
+    for (theirs, is_shown) in [(fixture::CLUSTER, true), (fixture::merge::OTHER, false)] {
+        let mut nodes = answers(&cluster);
+        let mut view = nodes[0].cluster.clone().expect("a view");
+        view.status.node.id = fixture::id("node-3");
+        view.status.cluster.cluster_id = theirs.to_owned();
+        nodes[2].log = Some(LogResponse {
+            node_id: view.status.node.id.clone(),
+            generation: 1,
+            lines: Vec::new(),
+        });
+        nodes[2].cluster = Some(view);
+        let viewer = nodes[0].address.clone();
+        let (shown, _) = Bundle::new(&[], viewer, nodes, looks(&cluster)).replay();
+        assert_eq!(shown.logs.contains_key(&fixture::id("node-3")), is_shown);
     }
 }

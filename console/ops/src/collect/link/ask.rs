@@ -1,7 +1,5 @@
 //! One turn of direct requests to a node. Whatever fails, the driver gets the result of the status request.
 
-use std::time::Instant;
-
 use ringmaster_client::{
     Client,
     admin::{EventMark, ObservationScope},
@@ -10,7 +8,10 @@ use ringmaster_shared::id::Generation;
 use tokio::sync::mpsc;
 
 use super::seen::{NewEvents, TaskReport};
-use crate::cluster::{NodeReport, Report, link::ClusterIds};
+use crate::{
+    cluster::{Report, link::ClusterIds},
+    collect::collector::survey::timed_status,
+};
 
 /// What to request with the status of a node.
 pub(super) struct Wanted {
@@ -34,16 +35,10 @@ pub(super) async fn ask(
     interval_ms: u64,
     seen: mpsc::Sender<TaskReport>,
 ) {
-    let asked = Instant::now();
-    let result = client.node(&address).status().await;
-    let cause = result
-        .as_ref()
-        .err()
-        .map(crate::cluster::failure::FailureCause::of);
-    let result = result.map_err(|e| e.why().to_owned());
-    let rtt_ms = asked.elapsed().as_millis() as u64;
+    let mut report = Box::new(timed_status(&client, &address).await);
+    report.interval_ms = interval_ms;
     let mut events = None;
-    let own = result.as_ref().ok();
+    let own = report.result.as_ref().ok();
     let own = own.filter(|status| wanted.cluster_ids.includes(&status.cluster.cluster_id));
     if let Some(status) = own {
         let new = client
@@ -62,13 +57,6 @@ pub(super) async fn ask(
         }
     }
     let generation = own.map(|status| status.node.generation);
-    let report = Box::new(NodeReport {
-        address: address.clone(),
-        result,
-        cause,
-        rtt_ms,
-        interval_ms,
-    });
     let _ = seen.send(TaskReport::Asked { report, events }).await;
     // only now the console knows the node for sure
     let Some(generation) = generation else {

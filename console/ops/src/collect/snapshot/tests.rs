@@ -64,12 +64,48 @@ fn the_newest_ring_counts_and_of_equals_the_first() {
 }
 
 #[test]
-fn a_member_does_not_count_if_another_node_has_its_address() {
-    let mut two = snapshot(&["a", "b"], &[5, 5]);
-    two.answers[1].view = heard("b:1", "z", OTHER).view;
-    assert_eq!(two.view_of(&two.targets[1]), Err("b:1 is z, not b".into()));
-    assert_eq!(two.status_of(&id("b")), None);
-    assert_eq!(two.answering().count(), 1);
+fn a_member_counts_only_with_its_node_id_and_its_cluster() {
+    let foreign = |who| {
+        format!(
+            "b:1: the address belongs to {who} of cluster {OTHER}, not to b of cluster {CLUSTER}"
+        )
+    };
+    for (who, cluster, refusal) in [
+        ("b", CLUSTER, None),
+        // it has lost its data directory
+        ("b", "", None),
+        (
+            "z",
+            CLUSTER,
+            Some("b:1: the address belongs to z, not to b".to_owned()),
+        ),
+        ("b", OTHER, Some(foreign("b"))),
+        ("z", OTHER, Some(foreign("z"))),
+    ] {
+        let mut two = snapshot(&["a", "b"], &[5, 5]);
+        two.answers[1].view = heard("b:1", who, cluster).view;
+        let error = two.view_of(&two.targets[1]).err();
+        assert_eq!(error.map(|error| error.to_string()), refusal);
+        assert_eq!(two.status_of(&id("b")).is_some(), refusal.is_none());
+        assert_eq!(two.answering().count(), 1 + usize::from(refusal.is_none()));
+        assert_eq!(two.foreign([&id("b")]).is_some(), cluster == OTHER);
+    }
+}
+
+#[test]
+fn a_foreign_node_with_a_newer_ring_does_not_choose_the_cluster() {
+    let mut answers = snapshot(&["a", "b"], &[5, 5]).answers;
+    answers[0] = snapshot(&["a"], &[9]).answers.remove(0);
+    let foreign = answers[0].view.as_mut().expect("a view");
+    (
+        foreign.status.cluster.cluster_id,
+        foreign.members.cluster_id,
+    ) = (OTHER.into(), OTHER.into());
+    let both = Snapshot::of(answers.clone());
+    assert_eq!((both.cluster_id.as_str(), both.targets.len()), (CLUSTER, 2));
+    assert_eq!(both.newest().expect("a view").status.node.id, id("b"));
+    let replaced = Snapshot::of_cluster(CLUSTER.to_owned(), answers[..1].to_vec());
+    assert!(replaced.newest().expect_err("none of ours").is_foreign());
 }
 
 /// The view of a node in this lifecycle, with or without gossip.

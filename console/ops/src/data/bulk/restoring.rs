@@ -33,7 +33,7 @@ use serde::de::IgnoredAny;
 
 use super::{Clock, Cluster, reading::Found};
 use crate::{
-    collect::snapshot::{Snapshot, clusters},
+    collect::{collector::Collector, snapshot::clusters},
     data::{
         archive::{Entry, Value},
         backup::is_lock,
@@ -330,7 +330,7 @@ impl Cluster {
     pub async fn lost_write_quorum(&self) -> Option<String> {
         let quick = self.client.with_timeout(clusters::TIMEOUT);
         let mut findings =
-            doctor::findings(&Snapshot::take(&quick).await.ok()?.cluster()).into_iter();
+            doctor::findings(&Collector::new(&quick).views().await.ok()?.cluster()).into_iter();
         Some(findings.find(|f| f.code == Code::WriteQuorumLost)?.title)
     }
 

@@ -9,8 +9,11 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::paths::takes_part,
-    collect::snapshot::{Snapshot, visibility::rank_endpoints},
+    cluster::{paths::takes_part, target::same_address},
+    collect::{
+        collector::{Collector, Probes},
+        snapshot::{Snapshot, visibility::rank_endpoints},
+    },
 };
 
 /// For a member to answer. Those that should be down are asked, too.
@@ -20,26 +23,40 @@ const ANSWER_TIME: Duration = Duration::from_secs(1);
 ///
 /// A node that sees only itself is asked last, because it would consider all others down.
 pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Client), ClientError> {
-    let ranked = rank_endpoints(client).await;
+    let quick = client.with_timeout(ANSWER_TIME);
+    let asked = Collector::new(&quick).endpoints().await;
+    // a foreign node at a member's address would plan the change for its own cluster
+    let mut endpoints = client.endpoints().to_vec();
+    endpoints.retain(|at| !is_displaced(&asked, at));
+    let ranked = rank_endpoints(&client.with_endpoints(&endpoints)).await;
     let one_by_one = ranked.without_hedging().with_timeout(PATIENT_TIMEOUT);
     let answer =
         one_by_one.read(|node| async move { Ok((node.plan(change).await?, node.address())) });
     let (mut plan, planner) = answer.await?;
-    let quick = client.with_timeout(ANSWER_TIME);
-    let quick = quick.with_endpoints(&endpoints_beside(&quick, planner).await);
+    let collector = Collector::new(&quick.with_endpoints(&endpoints_beside(&asked, planner)));
     // the node has just answered; if it is slow now, its plan counts as it is
-    if let Ok(snapshot) = Snapshot::take_with_paths(&quick).await {
+    if let Ok(snapshot) = collector.with_probes(Probes::All).views().await {
         plan.obstacles.extend(obstacle(&snapshot, change));
     }
     Ok((plan, one_by_one))
 }
 
+/// Whether a node of another cluster has answered at this endpoint, which is the address of a member.
+fn is_displaced(asked: &Snapshot, endpoint: &str) -> bool {
+    let is_at = |(at, _): (&str, _)| at == endpoint;
+    asked
+        .targets
+        .iter()
+        .any(|member| same_address(&member.address, endpoint))
+        && asked.all_views().any(is_at)
+        && !asked.views().any(is_at)
+}
+
 /// The planner and the other endpoints of its cluster. Behind forwarded ports, members answer only there.
-async fn endpoints_beside(client: &Client, planner: &str) -> Vec<String> {
-    let asked = Snapshot::of_endpoints(client).await;
+fn endpoints_beside(asked: &Snapshot, planner: &str) -> Vec<String> {
     let clusters = || {
         asked
-            .views()
+            .all_views()
             .map(|(at, v)| (at, &v.status.cluster.cluster_id))
     };
     let own = clusters().find(|(at, _)| *at == planner).map(|(_, id)| id);
@@ -58,7 +75,11 @@ fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {
             still_runs(snapshot, dead).or_else(|| cut(std::slice::from_ref(with)))
         }
         Change::Join { nodes } => cut(nodes),
-        Change::Leave { .. } | Change::Rebalance {} => cut(&[]),
+        Change::Leave { node } => snapshot
+            .foreign([node])
+            .map(|error| error.to_string())
+            .or_else(|| cut(&[])),
+        Change::Rebalance {} => cut(&[]),
     }
 }
 

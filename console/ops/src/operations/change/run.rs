@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_client::{
+    Client, Error as ClientError,
+    admin::{Identity, Node},
+};
 use ringmaster_shared::{
     api::ring::{ApplyResponse, Change, ClusterResponse, RingResponse},
     id::Epoch,
@@ -18,7 +21,7 @@ use crate::{
         change::watch::{ChangeProgress, Watch},
         target::Target,
     },
-    collect::snapshot::Snapshot,
+    collect::collector::Collector,
     operations::procedure::single::SEEN_WITHIN,
 };
 
@@ -46,7 +49,8 @@ pub async fn apply(
     client.write(|node| node.apply(plan_id, force)).await
 }
 
-/// Polls the ring until the change ends. Returns how, and the newest epoch that was seen.
+/// Polls the ring until the change ends. Returns how, and the newest epoch that was seen. `client` has applied the
+/// change, so it begins at a node of the right cluster.
 ///
 /// `progress` gets each step once, with its epoch and the number of partitions that move.
 pub async fn follow(
@@ -58,12 +62,16 @@ pub async fn follow(
 ) -> (End, Epoch) {
     let client = client.with_timeout(LOOK_TIMEOUT);
     let deadline = Instant::now() + timeout;
+    let status = client.read(Node::status).await;
+    let cluster = status
+        .map(|status| status.cluster.cluster_id)
+        .unwrap_or_default();
     let mut asked = client.endpoints().to_vec();
     let (mut epoch, mut reported) = (watch.epoch(), None);
     let mut interrupt = std::pin::pin!(interrupt);
     loop {
         let ring = tokio::select! {
-            ring = newest(&client, &mut asked) => ring,
+            ring = newest(&client, &cluster, &mut asked) => ring,
             _ = &mut interrupt => return (End::Interrupted, epoch),
         };
         if let Some(ring) = ring {
@@ -105,9 +113,12 @@ async fn settle(
         Change::Replace { with, .. } => (None, std::slice::from_ref(with)),
         _ => (None, &[][..]),
     };
-    let (client, began) = (client.with_endpoints(nodes), Instant::now());
+    let (collector, began) = (
+        Collector::new(&client.with_endpoints(nodes)),
+        Instant::now(),
+    );
     loop {
-        let snapshot = Snapshot::of_endpoints(&client).await;
+        let snapshot = collector.endpoints().await;
         let has_store = |(_, view): (&str, &ClusterResponse)| {
             let own = &view.status.node;
             Some(&own.id) == leaving && own.lifecycle.replicates()
@@ -132,8 +143,11 @@ async fn settle(
 
 /// The newest ring of all nodes in `asked`, to which its members are added: a node that has left the
 /// ring gets no newer one.
-async fn newest(client: &Client, asked: &mut Vec<String>) -> Option<RingResponse> {
-    let answers = join_all(asked.iter().map(|e| client.node(e).ring())).await;
+async fn newest(client: &Client, cluster: &str, asked: &mut Vec<String>) -> Option<RingResponse> {
+    let nodes = asked
+        .iter()
+        .map(|at| client.node(at).expecting(Identity::of_cluster(cluster)));
+    let answers = join_all(nodes.map(Node::ring)).await;
     let rings = answers.into_iter().flatten().filter(|r| r.epoch > 0);
     let newest = rings.max_by_key(|r| r.epoch)?;
     for node in &newest.nodes {

@@ -17,7 +17,7 @@ use ringmaster_shared::{
 use tokio::time::{Instant, sleep};
 
 use super::Step;
-use crate::format::with_node_id;
+use crate::{cluster::target::Target, format::with_node_id};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -63,7 +63,7 @@ pub(super) async fn merge_one(
     mut note: impl FnMut(Note),
 ) -> Result<String, Failure> {
     let began = Instant::now();
-    let before = current_generation(client, step).await?;
+    let before = current_generation(client, step, into_cluster).await?;
     let answer = send(client, order, step).await?;
     note(Note::Answered(with_node_id(&step.node_id, &answer.message)));
     let deadline = began + order.timeout;
@@ -92,16 +92,18 @@ pub(super) async fn merge_one(
 
 /// The generation of the process that will get the order. Read right before the order: a node that
 /// restarted since the plan was made must not look like one that declined it.
-async fn current_generation(client: &Client, step: &Step) -> Result<Generation, Failure> {
+async fn current_generation(
+    client: &Client,
+    step: &Step,
+    into: &str,
+) -> Result<Generation, Failure> {
     let status = client.node(&step.endpoint).status().await;
     let status = status.map_err(|e| Failure(e.to_string(), Cause::Request(e)))?;
-    if status.node.id != step.node_id {
-        let text = format!(
-            "{} answers at its address now; no order was sent",
-            status.node.id
-        );
-        return Err(Failure(text, Cause::OtherNode));
-    }
+    // a node without data may have merged automatically since the plan
+    let has_merged = status.cluster.cluster_id == into;
+    let cluster = if has_merged { into } else { &step.cluster_id };
+    let planned = Target::new(step.node_id.clone(), cluster, step.endpoint.clone()).check(&status);
+    planned.map_err(|error| Failure(format!("{error}; no order was sent"), Cause::OtherNode))?;
     Ok(status.node.generation)
 }
 

@@ -267,7 +267,7 @@ impl Holder {
 
     async fn send(&self, node: &Target, order: &LeaseOrder) -> Result<LeaseResponse, ClientError> {
         let client = self.client.with_timeout(RENEW_EVERY);
-        client.node(&node.address).lease(order).await
+        node.node(&client).lease(order).await
     }
 }
 

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     cluster::target::Target,
-    collect::{connect::operator, snapshot::Snapshot},
+    collect::{collector::Collector, connect::operator, snapshot::Snapshot},
     format::with_node_id,
     operations::progress::{
         Job, Procedure, ProcedureKind, Progress, StepState,
@@ -89,6 +89,8 @@ enum Meanwhile<'a> {
 pub struct Runner {
     client: Client,
     job: Job,
+    /// The members that the operator has confirmed.
+    members: Vec<Target>,
     /// On all nodes, once the plan is made.
     lease: Option<Lease>,
     /// Hands the renewals of the lease to [`Self::run`].
@@ -120,6 +122,7 @@ impl Runner {
             cancel,
             record: Record::new(job.kind().title(), progress),
             job,
+            members: Vec::new(),
             lease: None,
             renewals: None,
             pause: PAUSE,
@@ -134,6 +137,17 @@ impl Runner {
     pub fn with_pause(mut self, pause: Duration) -> Self {
         self.pause = pause;
         self
+    }
+
+    /// The run stays with the cluster of these members, whatever answers at the endpoints by then.
+    #[must_use]
+    pub fn expecting(mut self, members: Vec<Target>) -> Self {
+        self.members = members;
+        self
+    }
+
+    fn collector(&self, client: &Client) -> Collector {
+        Collector::new(client).expecting(&self.members)
     }
 
     pub fn progress(&self) -> &Progress {
@@ -233,7 +247,7 @@ impl Runner {
         target: &Target,
         order: &Order,
     ) -> Result<(), ClientError> {
-        let answer = orders.node(&target.address).order(order).await?;
+        let answer = target.node(orders).order(order).await?;
         self.record.log(&with_node_id(&target.id, &answer.message));
         Ok(())
     }
@@ -294,8 +308,9 @@ impl Runner {
         client: &Client,
         gate: impl Fn(&Snapshot) -> Gate,
     ) -> Result<String, Stop> {
+        let collector = self.collector(client);
         self.gate(|| async {
-            match Snapshot::take(client).await {
+            match collector.views().await {
                 Ok(snapshot) => gate(&snapshot),
                 Err(error) => Gate::Waiting(error.to_string()),
             }

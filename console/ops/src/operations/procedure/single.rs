@@ -10,7 +10,10 @@ use ringmaster_shared::{
 };
 
 use super::{Gate, gate_timeout::GateTimeout, rolling::not_back, runner::poll_pause};
-use crate::{collect::snapshot::Snapshot, operations::order::NodeOrder};
+use crate::{
+    collect::{collector::Collector, snapshot::Snapshot},
+    operations::order::NodeOrder,
+};
 
 /// A peer that has not seen an effect by then is cut off, which is no failure of the command.
 pub(crate) const SEEN_WITHIN: Duration = Duration::from_secs(10);
@@ -33,11 +36,16 @@ pub async fn wait_for_effect(
         _ => return None,
     };
     let addresses: Vec<String> = before.answering().map(|(t, _)| t.address.clone()).collect();
-    let client = client.with_endpoints(&addresses);
+    let mut members = before.targets.clone();
+    if let [only] = &mut members[..] {
+        // with a new seed in its settings, it may merge into another cluster when it starts
+        only.cluster.clear();
+    }
+    let collector = Collector::new(&client.with_endpoints(&addresses)).expecting(&members);
     let (began, mut timeout) = (Instant::now(), GateTimeout::new(Duration::ZERO));
     loop {
-        let mut now = Snapshot::of_endpoints(&client).await;
-        now.targets.clone_from(&before.targets);
+        let mut now = collector.endpoints().await;
+        now.targets.clone_from(&members);
         let gate = gate(before, &now, node, began.elapsed());
         if let Gate::Met(state) = gate {
             return Some(Ok(state));

@@ -82,7 +82,7 @@ pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
         found.missing = snapshot.answers.iter().filter_map(failure).collect();
         return found;
     };
-    let nodes = snapshot.views();
+    let nodes = snapshot.all_views();
     let nodes = nodes.map(|(at, view)| (&*view.status.cluster.cluster_id, at.to_owned()));
     if let Some((count, list)) = several_clusters(nodes, |id, at| format!("{id} at {at}")) {
         found.missing = vec![format!(

@@ -149,7 +149,7 @@ async fn no_order_is_sent_if_another_node_answers_there() {
     assert!(
         plan.steps[0]
             .message
-            .contains("x answers at its address now")
+            .contains("the address belongs to x, not to z")
     );
 }
 

@@ -61,7 +61,7 @@ async fn a_second_interrupt_does_not_wait_for_the_nodes() {
     });
     let job = Job::Begin(ProcedureKind::CleanRestart);
     let client = crate::ops_fixture::client(std::slice::from_ref(&node.address));
-    let run = carry_out(&client, job, PAUSE, Output::Json, heard);
+    let run = carry_out(&client, Vec::new(), job, PAUSE, Output::Json, heard);
     let run = tokio::time::timeout(Duration::from_secs(30), run).await;
     let (end, interrupted) = run.expect("it does not wait");
     assert!(interrupted);

@@ -64,8 +64,13 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
 fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
     let members = ctx.cluster.members.as_ref();
     let target = |id: &NodeId| {
-        let listed = members?.value.cluster_members.get(id)?;
-        Some(Target::new(id.clone(), listed.address.clone()))
+        let members = &members?.value;
+        let listed = members.cluster_members.get(id)?;
+        Some(Target::new(
+            id.clone(),
+            &members.cluster_id,
+            listed.address.clone(),
+        ))
     };
     nodes.iter().filter_map(target).collect()
 }

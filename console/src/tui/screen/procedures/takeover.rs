@@ -16,9 +16,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
         return ctx.notify(Tone::Info, "no other console is running a restart");
     };
     let nodes = &running.procedure.nodes;
-    let known = nodes
-        .iter()
-        .filter_map(|id| Some(ctx.cluster.nodes.get(id)?.target(id)));
+    let known = nodes.iter().filter_map(|id| ctx.cluster.target(id));
     let targets = known.collect();
     let job = job(running.procedure.clone());
     let (verb, (steps, effects)) = match &job {

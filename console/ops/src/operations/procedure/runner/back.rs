@@ -20,7 +20,7 @@ use crate::{
         state::describe_state,
         target::Target,
     },
-    collect::snapshot::{Snapshot, ask_each},
+    collect::{collector::ask_each, snapshot::Snapshot},
     format::with_node_id,
     operations::{
         procedure::{
@@ -42,13 +42,13 @@ impl Runner {
         let titles = ["take over", "start all"].map(str::to_owned).to_vec();
         self.record.lay_out(taken.nodes.clone(), titles);
         self.record.open(0);
-        let snapshot = Snapshot::take(&self.client).await?;
+        let snapshot = self.collector(&self.client).views().await?;
         self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
         let done = format!("from {}", taken.operator);
         self.record.close(StepState::Done, done);
         self.open(1).await?;
         // again, because the other console gave orders until now
-        let snapshot = Snapshot::take(&self.client).await?;
+        let snapshot = self.collector(&self.client).views().await?;
         let held = snapshot.members().filter(|(_, view)| match view {
             Ok(view) => {
                 view.status.node.lifecycle == Lifecycle::Standby
@@ -126,7 +126,7 @@ async fn start_node(
     let mut silent_since = None;
     let id = &target.id;
     loop {
-        let status = orders.node(&target.address).status().await;
+        let status = target.node(orders).status().await;
         let status = status.map(|s| (s.node.lifecycle, s.node.generation, s));
         let seen = status.as_ref().ok().map(|(lifecycle, ..)| *lifecycle);
         let gate = match status {
@@ -134,7 +134,7 @@ async fn start_node(
                 let has_no_cluster = status.cluster.cluster_id.is_empty();
                 let seeds = has_no_cluster.then(|| others.clone());
                 let order = Order::Start(StartOrder { seeds });
-                let answer = orders.node(&target.address).order(&order).await;
+                let answer = target.node(orders).order(&order).await;
                 match answer.map(|a| a.message) {
                     Ok(message) => return with_node_id(id, &message),
                     Err(e) if is_taken_over(&e) => return format!("{id}: {}", e.why()),

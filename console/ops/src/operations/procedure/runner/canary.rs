@@ -40,7 +40,7 @@ impl Canary {
     pub(super) async fn pass(&mut self, client: &Client, through: &Target) -> Result<(), String> {
         let written = self.write(client, through).await;
         let written = written.map_err(|e| e.to_string())?;
-        let read = client.node(&through.address).get(KEY).await;
+        let read = through.node(client).get(KEY).await;
         let read: ReadResponse = read.map_err(|e| e.to_string())?;
         if read.value == written {
             return Ok(());
@@ -66,8 +66,6 @@ impl Canary {
 }
 
 async fn send(client: &Client, through: &Target, mutation: &Mutation) -> Result<(), ClientError> {
-    let written = client
-        .node(&through.address)
-        .write::<WriteResponse>(KEY, mutation);
+    let written = through.node(client).write::<WriteResponse>(KEY, mutation);
     written.await.map(drop)
 }

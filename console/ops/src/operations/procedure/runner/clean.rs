@@ -19,7 +19,7 @@ use ringmaster_shared::{
 use super::{HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop};
 use crate::{
     cluster::target::Target,
-    collect::snapshot::{Snapshot, ask_each},
+    collect::collector::{Probes, ask_each},
     format::with_node_id,
     operations::{
         procedure::{
@@ -37,13 +37,17 @@ use crate::{
 impl Runner {
     pub(super) async fn clean(&mut self) -> Result<String, Stop> {
         let began = Instant::now();
-        let mut snapshot = Snapshot::take_with_paths(&self.client).await?;
+        let mut snapshot = self
+            .collector(&self.client)
+            .with_probes(Probes::All)
+            .views()
+            .await?;
         let plan = if let Job::Finish(taken) = self.job.clone() {
             self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
             // the previous console may have ordered nodes to stop just before the takeover
             self.snapshot_gate(&self.client.clone(), gates::none_stops)
                 .await?;
-            snapshot = Snapshot::take(&self.client).await?;
+            snapshot = self.collector(&self.client).views().await?;
             let own = self.lease.as_ref().map(Lease::id);
             clean::plan(&snapshot.cluster(), own.as_deref()).map_err(|r| Stop::Failed(r.0))?
         } else {
@@ -131,7 +135,7 @@ impl Runner {
 
         self.open(2).await?;
         self.record.advance(&all, Move::Begins(Stage::ClearGossip));
-        let nodes = plan.order.iter().map(|t| orders.node(&t.address));
+        let nodes = plan.order.iter().map(|t| t.node(&orders));
         let clearing: Vec<_> = nodes.map(Node::clear_gossip).collect();
         for cleared in join_all(clearing).await {
             cleared?;
@@ -208,7 +212,7 @@ impl Runner {
         let (bootstrap, others) = (plan.bootstrap(), &plan.order[1..]);
         self.order(bootstrap, &start(Vec::new())).await?;
         let (orders, order) = (self.orders()?, start(vec![bootstrap.advertised.clone()]));
-        let sent = others.iter().map(|t| orders.node(&t.address).order(&order));
+        let sent = others.iter().map(|t| t.node(&orders).order(&order));
         let mut result = Ok(());
         for (target, answer) in others.iter().zip(join_all(sent).await) {
             match answer {
@@ -238,7 +242,7 @@ impl Runner {
             });
         let held: Vec<&Target> = held.collect();
         let failed = join_all(held.iter().map(|target| async {
-            let answer = self.client.node(&target.address).order(&order).await;
+            let answer = target.node(&self.client).order(&order).await;
             let why = answer.err()?;
             Some(format!(
                 "{}: its standby was not extended: {why}",

@@ -10,7 +10,7 @@ use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
 use super::{Meanwhile, POLL_MAX, Runner, Stop};
 use crate::{
     cluster::target::Target,
-    collect::snapshot::Snapshot,
+    collect::collector::{Collector, Probes},
     format,
     operations::{
         procedure::{Gate, rolling},
@@ -24,7 +24,11 @@ use crate::{
 impl Runner {
     pub(super) async fn rolling(&mut self) -> Result<String, Stop> {
         let began = Instant::now();
-        let snapshot = Snapshot::take_with_paths(&self.client).await?;
+        let snapshot = self
+            .collector(&self.client)
+            .with_probes(Probes::All)
+            .views()
+            .await?;
         // after a takeover the node of the current step restarts again: it is unknown whether it did
         let (order, done, detail) = if let Job::Finish(taken) = &self.job {
             let order = snapshot.in_order_of(&taken.nodes);
@@ -99,7 +103,7 @@ impl Runner {
         let answers = join_all(
             targets
                 .iter()
-                .map(|target| orders.node(&target.address).order(&test)),
+                .map(|target| target.node(&orders).order(&test)),
         );
         for answer in answers.await {
             match answer {
@@ -121,7 +125,7 @@ impl Runner {
             rolling::may_restart(&now.cluster(), &target.id)
         })
         .await?;
-        let before = self.client.node(&target.address).status().await?;
+        let before = target.node(&self.client).status().await?;
         let order = RestartOrder {
             reason: Some("rolling restart".to_owned()),
             ..RestartOrder::default()
@@ -136,9 +140,10 @@ impl Runner {
         }
         ordered?;
         let old = before.node.generation;
+        let collector = Collector::new(everyone).expecting(members);
         let detail = self
             .gate_with_moves(Meanwhile::Nothing, || async {
-                match Snapshot::take_again(everyone, members).await {
+                match collector.views().await {
                     Ok(now) => {
                         let to = Move::Begins(rolling::stage(&now, &target.id, old));
                         let gate = rolling::is_back(&now, &target.id, old);

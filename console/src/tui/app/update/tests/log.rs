@@ -17,9 +17,7 @@ fn key(letter: char) -> Msg {
 fn log_requests(app: &mut App, msg: Msg) -> Vec<(String, Option<u64>)> {
     let effects = update(app, msg).into_iter();
     let requests = effects.filter_map(|effect| match effect {
-        Effect::Log {
-            endpoint, after, ..
-        } => Some((endpoint, after)),
+        Effect::Log { target, after } => Some((target.address, after)),
         _ => None,
     });
     requests.collect()

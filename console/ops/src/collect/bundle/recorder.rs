@@ -9,7 +9,7 @@ use futures_util::future::{join, join_all};
 use jiff::Timestamp;
 use ringmaster_client::{
     Client, Error as ClientError,
-    admin::{EventMark, ObservationScope, PATIENT_TIMEOUT},
+    admin::{EventMark, Identity, Node, ObservationScope, PATIENT_TIMEOUT},
 };
 use ringmaster_shared::{
     api::{
@@ -24,46 +24,56 @@ use super::{Bundle, Look, NodeAnswers};
 use crate::{
     cluster::target::same_address,
     collect::{
-        diagnosis::{ANSWER_TIMEOUT, ROUND_PAUSE, addresses_to_probe, ask_endpoints, probe},
-        snapshot::Snapshot,
+        collector::{
+            Collector,
+            survey::{ANSWER_TIMEOUT, Survey, timed_status},
+        },
+        diagnosis::ROUND_PAUSE,
     },
 };
 
 /// As long as `doctor` watches. Unreachable nodes delay the rounds, but not the end.
 pub const WATCH: Duration = Duration::from_secs(5);
 
-pub struct Collector {
+pub struct Recorder {
     client: Client,
-    snapshot: Snapshot,
-    newest: ClusterResponse,
+    survey: Survey,
 }
 
-impl Collector {
+impl Recorder {
     /// An error only if no endpoint answers.
     pub async fn find_nodes(client: &Client) -> Result<Self, ClientError> {
-        let (snapshot, newest) = ask_endpoints(client).await?;
         Ok(Self {
             client: client.with_timeout(ANSWER_TIMEOUT),
-            snapshot,
-            newest,
+            survey: Collector::new(client)
+                .with_timeout(ANSWER_TIMEOUT)
+                .survey()
+                .await?,
         })
+    }
+
+    /// An error for each member whose address a node of another cluster has taken. The bundle gets only its status.
+    pub fn foreign(&self) -> Vec<ClientError> {
+        self.survey.foreign()
     }
 
     /// The members, and the other nodes that answered at an endpoint.
     pub fn node_count(&self) -> usize {
-        let (cluster, _) = identity(&self.newest);
-        let members = self.snapshot.targets.iter();
-        let members = members.map(|member| (cluster.clone(), member.id.clone()));
-        let answered = self.snapshot.views().map(|(_, view)| identity(view));
+        let snapshot = &self.survey.snapshot;
+        let members = snapshot
+            .targets
+            .iter()
+            .map(|member| (member.cluster.clone(), member.id.clone()));
+        let answered = snapshot.all_views().map(|(_, view)| identity(view));
         members.chain(answered).collect::<BTreeSet<_>>().len()
     }
 
     /// Takes at least [`WATCH`]. Only with `key_names` does the bundle name keys, prefixes and clients.
-    pub async fn collect(self, key_names: bool) -> Bundle {
-        let client = &self.client;
-        let viewer = self.newest.status.node.address.clone();
-        let mut addresses = addresses_to_probe(&self.snapshot);
-        let failed = self.snapshot.answers.iter().filter(|a| a.view.is_err());
+    pub async fn record(self, key_names: bool) -> Bundle {
+        let (client, snapshot) = (&self.client, &self.survey.snapshot);
+        let viewer = self.survey.viewer().address;
+        let mut addresses = snapshot.addresses();
+        let failed = snapshot.answers.iter().filter(|a| a.view.is_err());
         let mut failed: BTreeSet<&String> = failed.map(|answer| &answer.address).collect();
         // a member is known by its own address
         failed.retain(|other| !addresses.iter().any(|known| same_address(known, other)));
@@ -77,15 +87,24 @@ impl Collector {
             looks.push(look(client, &addresses, began).await);
             sleep(ROUND_PAUSE).await;
         }
-        let answers = addresses
-            .iter()
-            .map(|address| answers_of(client, address, *address == viewer));
+        let answers = addresses.iter().map(|address| {
+            let is_of_member = snapshot
+                .targets
+                .iter()
+                .any(|member| same_address(&member.address, address));
+            let expected = Identity::of_cluster(if is_of_member {
+                &snapshot.cluster_id
+            } else {
+                ""
+            });
+            answers_of(client.node(address).expecting(expected), *address == viewer)
+        });
         let (mut nodes, last) = join(join_all(answers), look(client, &addresses, began)).await;
         looks.push(last);
         keep_each_once(&mut nodes, &viewer);
         if let Some(node) = nodes.iter_mut().find(|node| node.address == viewer) {
             // it may have died since
-            node.cluster.get_or_insert(self.newest);
+            node.cluster.get_or_insert(self.survey.newest);
             if key_names {
                 add_key_names(client, node).await;
             }
@@ -110,7 +129,12 @@ pub(super) fn keep_each_once(nodes: &mut Vec<NodeAnswers>, viewer: &str) {
 }
 
 async fn look(client: &Client, addresses: &[String], began: Instant) -> Look {
-    let answers = join_all(addresses.iter().map(|address| probe(client, address))).await;
+    let answers = join_all(
+        addresses
+            .iter()
+            .map(|address| timed_status(client, address)),
+    )
+    .await;
     Look {
         ms: u32::try_from(began.elapsed().as_millis()).unwrap_or(u32::MAX),
         time: Timestamp::now(),
@@ -118,29 +142,27 @@ async fn look(client: &Client, addresses: &[String], began: Instant) -> Look {
     }
 }
 
-async fn answers_of(client: &Client, address: &str, is_viewer: bool) -> NodeAnswers {
+async fn answers_of(node: Node<'_>, is_viewer: bool) -> NodeAnswers {
     let of_all = async {
-        let observations = client.node(address).observations(ObservationScope::All);
+        let observations = node.observations(ObservationScope::All);
         if is_viewer {
-            Some(join(observations, client.node(address).figures()).await)
+            Some(join(observations, node.figures()).await)
         } else {
             None
         }
     };
     let (cluster, events, history, log, metrics, of_all) = tokio::join!(
-        client.node(address).cluster(),
-        client
-            .node(address)
-            .events(Generation::default(), EventMark::default()),
-        client.node(address).history(),
-        client.node(address).log(None),
-        client.node(address).metrics(),
+        node.cluster(),
+        node.events(Generation::default(), EventMark::default()),
+        node.history(),
+        node.log(None),
+        node.metrics(),
         of_all,
     );
     let (observations, figures) = of_all.unzip();
     let mut missing = BTreeMap::new();
-    let node = NodeAnswers {
-        address: address.to_owned(),
+    let answers = NodeAnswers {
+        address: node.address().to_owned(),
         cluster: given("cluster", cluster, &mut missing),
         events: given("events", events, &mut missing).map_or(Vec::new(), |(events, _)| events),
         history: given("history", history, &mut missing),
@@ -150,7 +172,7 @@ async fn answers_of(client: &Client, address: &str, is_viewer: bool) -> NodeAnsw
         figures: figures.and_then(|figures| given("figures", figures, &mut missing)),
         ..NodeAnswers::default()
     };
-    NodeAnswers { missing, ..node }
+    NodeAnswers { missing, ..answers }
 }
 
 async fn add_key_names(client: &Client, answers: &mut NodeAnswers) {

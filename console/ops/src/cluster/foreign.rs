@@ -1,0 +1,110 @@
+//! Nodes of other clusters. Their responses never count as those of a member, even with its ID and at its address.
+
+use ringmaster_client::admin::Identity;
+use ringmaster_shared::api::health::StatusResponse;
+
+use super::{Cluster, Known, NodeError, failure::FailureCause, target::same_address};
+
+impl Cluster {
+    /// Whether this is the status of a node of another cluster.
+    pub fn is_foreign(&self, status: &StatusResponse) -> bool {
+        let ours = self
+            .members
+            .as_ref()
+            .map_or("", |members| &members.value.cluster_id);
+        Identity::of_cluster(ours).excludes_cluster(&status.cluster.cluster_id)
+    }
+
+    /// Keeps a foreign node with the ID of a member apart from that member.
+    pub(super) fn add_namesake(&mut self, address: String, status: Known<StatusResponse>) {
+        let theirs = &status.value.cluster.cluster_id;
+        if let Some(member) = self.nodes.get_mut(&status.value.node.id) {
+            // an earlier response may have arrived before the member list
+            member
+                .status
+                .take_if(|own| own.value.cluster.cluster_id == *theirs);
+        }
+        self.outsiders.insert(address, status);
+    }
+
+    /// A foreign node has responded at `address`, so the members that advertise it have not.
+    pub(super) fn displace_members(
+        &mut self,
+        address: &str,
+        foreign: &StatusResponse,
+        now_ms: u64,
+    ) {
+        let there = self
+            .nodes
+            .iter()
+            .filter(|(id, node)| self.is_listed(id) && same_address(&node.address, address));
+        let displaced: Vec<_> = there.filter_map(|(id, _)| self.target(id)).collect();
+        for member in displaced {
+            if let (Err(error), Some(node)) =
+                (member.check(foreign), self.nodes.get_mut(&member.id))
+            {
+                node.fail(NodeError {
+                    message: error.why().to_owned(),
+                    cause: FailureCause::Other,
+                    since_ms: now_ms,
+                });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        cluster::{Arrival, NodeReport, Report},
+        doctor::{code::Code, findings},
+        fixture::{self, address, id, merge::OTHER},
+    };
+
+    #[test]
+    fn a_foreign_node_never_counts_as_a_member() {
+        let member = id("node-3");
+        // its ID, its address, and whether the member still answers
+        for (name, at, answers) in [
+            ("node-3", address(2), false),
+            ("node-9", address(2), false),
+            ("node-3", address(7), true),
+        ] {
+            let mut cluster = fixture::healthy().cluster;
+            let mut status = cluster.nodes[&member]
+                .status
+                .clone()
+                .expect("a status")
+                .value;
+            (status.node.id, status.cluster.cluster_id) = (id(name), OTHER.to_owned());
+            let report = NodeReport {
+                address: at.clone(),
+                result: Ok(status),
+                cause: None,
+                rtt_ms: 1,
+                interval_ms: 2_000,
+            };
+            let now = Arrival {
+                now_ms: fixture::NOW_MS,
+                utc: fixture::utc(),
+            };
+            cluster.apply(Report::Node(Box::new(report)), now);
+
+            let node = &cluster.nodes[&member];
+            assert_eq!(node.answer(now.now_ms).is_some(), answers, "{name} at {at}");
+            let why = node.error.as_ref().map_or("", |error| &error.message);
+            assert_eq!(
+                why.contains(OTHER) && why.contains(fixture::CLUSTER),
+                !answers,
+                "{why}"
+            );
+            assert_eq!(cluster.cluster_of(&member), Some(fixture::CLUSTER));
+            let found = findings(&cluster);
+            let split = found
+                .iter()
+                .find(|finding| finding.code == Code::SplitBrain);
+            let merge = &split.expect("it is reported").commands()[0];
+            assert!(merge.contains(&format!("--endpoints {at} ")), "{merge}");
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Asks all nodes of a cluster once. Subcommands, gates, the doctor and bundles find their members only here.
+//!
+//! 1. Every endpoint is asked, because one may belong to another cluster. An unreachable endpoint alone is no problem.
+//! 2. The newest ring names the members, and [`locate`] chooses the address of each.
+//! 3. Each member is asked there. No address is asked twice, because a timeout takes seconds.
+
+mod locate;
+pub mod survey;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ringmaster_client::{Client, Error as ClientError, admin::Node};
+use ringmaster_shared::{
+    api::health::{StatusResponse, UnreachedMember},
+    id::NodeId,
+};
+
+use super::snapshot::{Answer, Snapshot};
+use crate::cluster::{
+    paths::{CutPath, add_failed_paths, takes_part},
+    target::Target,
+};
+
+/// Which nodes probe their paths to the other members. An idle node does not notice a cut.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Probes {
+    None,
+    All,
+    /// Those that any token may ask. Earlier releases require the permission to operate; while access is
+    /// introduced, they would report the token as insufficient.
+    OpenToAnyToken,
+}
+
+#[derive(Clone)]
+pub struct Collector {
+    client: Client,
+    /// For a second attempt, if no endpoint answers within the timeout of `client`.
+    patient: Option<Client>,
+    known: Vec<Target>,
+    probes: Probes,
+}
+
+impl Collector {
+    pub fn new(client: &Client) -> Self {
+        Self {
+            client: client.clone(),
+            patient: None,
+            known: Vec::new(),
+            probes: Probes::None,
+        }
+    }
+
+    #[must_use]
+    pub fn with_probes(self, probes: Probes) -> Self {
+        Self { probes, ..self }
+    }
+
+    /// A slower node counts as unreachable, unless all endpoints are slower.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self {
+            client: self.client.with_timeout(timeout),
+            patient: Some(self.client),
+            ..self
+        }
+    }
+
+    /// Stays with the cluster of these members. They keep their addresses, which cannot be found while they restart.
+    #[must_use]
+    pub fn expecting(self, members: &[Target]) -> Self {
+        Self {
+            known: members.to_vec(),
+            ..self
+        }
+    }
+
+    /// The views of the endpoints alone.
+    pub async fn endpoints(&self) -> Snapshot {
+        self.ask_endpoints(&self.client).await
+    }
+
+    /// [`Self::endpoints`], with the address of each member. An error only if no endpoint answers.
+    pub async fn addresses(&self) -> Result<Snapshot, ClientError> {
+        let mut snapshot = self.some_endpoint().await?;
+        (snapshot.targets, _) = self.each_member(&snapshot, |_| async {}).await;
+        Ok(snapshot)
+    }
+
+    /// The views of the endpoints and of all members. An error only if no endpoint answers.
+    pub async fn views(&self) -> Result<Snapshot, ClientError> {
+        let mut snapshot = self.some_endpoint().await?;
+        self.ask_members(&mut snapshot).await;
+        self.probe_paths(&mut snapshot).await;
+        Ok(snapshot)
+    }
+
+    /// Adds the views of the members to those of the endpoints.
+    pub(crate) async fn ask_members(&self, snapshot: &mut Snapshot) {
+        let ask = |Target { address, .. }| async move {
+            if self.client.endpoints().contains(&address) {
+                return None;
+            }
+            Some(view(&self.client, address, false).await)
+        };
+        let (targets, answers) = self.each_member(snapshot, ask).await;
+        snapshot.targets = targets;
+        snapshot.answers.extend(answers.into_iter().flatten());
+    }
+
+    /// Has the nodes of the cluster probe their paths, and adds the failures to their statuses.
+    pub(crate) async fn probe_paths(&self, snapshot: &mut Snapshot) {
+        let probes = snapshot.views().map(|(at, view)| async move {
+            (at.to_owned(), self.failed_paths(at, &view.status).await)
+        });
+        let probes: Vec<_> = probes.collect();
+        for (address, failed) in join_all(probes).await {
+            let answer = snapshot
+                .answers
+                .iter_mut()
+                .find(|answer| answer.address == address);
+            if let Some(Answer { view: Ok(view), .. }) = answer {
+                add_failed_paths(&mut view.status, &failed);
+                let cuts = failed
+                    .iter()
+                    .map(|path| CutPath::new(&view.status.node.id, path));
+                snapshot.failed_paths.extend(cuts);
+            }
+        }
+    }
+
+    async fn ask_endpoints(&self, client: &Client) -> Snapshot {
+        let endpoints = client.endpoints().iter();
+        let answers = join_all(endpoints.map(|address| view(client, address.clone(), true))).await;
+        let mut snapshot = match self
+            .known
+            .first()
+            .filter(|member| !member.cluster.is_empty())
+        {
+            Some(member) => Snapshot::of_cluster(member.cluster.clone(), answers),
+            None => Snapshot::of(answers),
+        };
+        for target in &mut snapshot.targets {
+            let is_same = |t: &&Target| t.id == target.id && t.advertised == target.advertised;
+            if let Some(known) = self.known.iter().find(is_same) {
+                target.address.clone_from(&known.address);
+            }
+        }
+        snapshot
+    }
+
+    async fn some_endpoint(&self) -> Result<Snapshot, ClientError> {
+        let mut snapshot = self.endpoints().await;
+        if let Some(patient) = self.patient.as_ref().filter(|_| snapshot.newest().is_err()) {
+            snapshot = self.ask_endpoints(patient).await;
+        }
+        snapshot.newest()?;
+        Ok(snapshot)
+    }
+
+    /// Finds the address of each member and asks it, without waiting for the other members.
+    async fn each_member<F: Future>(
+        &self,
+        snapshot: &Snapshot,
+        ask: impl Fn(Target) -> F,
+    ) -> (Vec<Target>, Vec<F::Output>) {
+        let ask = &ask;
+        let answers = snapshot.targets.iter().map(|target| async move {
+            let target = locate::locate(&self.client, snapshot, target.clone()).await;
+            (target.clone(), ask(target).await)
+        });
+        join_all(answers).await.into_iter().unzip()
+    }
+
+    /// The paths of a node that fail their probes; none if it cannot be asked.
+    async fn failed_paths(&self, address: &str, status: &StatusResponse) -> Vec<UnreachedMember> {
+        let is_asked = match self.probes {
+            Probes::None => false,
+            Probes::All => true,
+            Probes::OpenToAnyToken => status
+                .access
+                .as_ref()
+                .is_none_or(|access| access.enforced || !access.login),
+        };
+        if !is_asked || !takes_part(status.node.lifecycle) {
+            return Vec::new();
+        }
+        let probed = self.client.node(address).try_paths().await;
+        probed.map(|probed| probed.unreached).unwrap_or_default()
+    }
+}
+
+impl Target {
+    /// The routes of this member. A request fails without effect if another node responds at its address.
+    pub fn node<'a>(&'a self, client: &'a Client) -> Node<'a> {
+        client.node(&self.address).expecting(self.identity())
+    }
+}
+
+async fn view(client: &Client, address: String, is_endpoint: bool) -> Answer {
+    let view = client.node(&address).cluster().await;
+    Answer {
+        address,
+        is_endpoint,
+        view,
+    }
+}
+
+/// Sends one request to each target at once. For gates that poll often, and need less than a whole view.
+pub async fn ask_each<'a, T, F>(
+    client: &'a Client,
+    targets: &'a [Target],
+    request: impl Fn(Node<'a>) -> F,
+) -> Vec<(NodeId, Result<T, String>)>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    let answers = join_all(targets.iter().map(|t| request(t.node(client))));
+    let answers = answers.await.into_iter().zip(targets);
+    let answers = answers.map(|(answer, t)| (t.id.clone(), answer.map_err(|e| e.to_string())));
+    answers.collect()
+}
