@@ -17,6 +17,8 @@ pub mod doctor;
 #[path = "../../../tests/fixtures/ops/mod.rs"]
 pub mod fixture;
 pub mod format;
+#[cfg(test)]
+mod layers;
 pub mod operations;
 pub mod setup;
 pub mod staged;
