@@ -24,7 +24,7 @@ use ringmaster_client::{
     admin::{Access, Node},
 };
 use ringmaster_ops::{
-    cluster::target::Target,
+    cluster::Target,
     collect::{collector::ask_each, connect},
     data::backup::restore,
     format::plural,

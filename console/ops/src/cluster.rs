@@ -9,7 +9,7 @@ mod badges;
 pub mod change;
 mod clocks;
 mod events;
-pub mod failure;
+mod failure;
 mod figures;
 mod foreign;
 pub mod link;
@@ -35,12 +35,15 @@ pub mod work;
 
 pub use apply::Arrival;
 pub use badges::{Badge, Badges};
+pub use failure::FailureCause;
 pub use figures::Figures;
+pub use link::{LinkState, LinkView};
 use log::NodeLog;
 pub use natural::natural;
 pub use paths::CutPath;
 pub use series::Metric;
 pub use state_age::state_since;
+pub use target::{Target, same_address};
 pub use trouble::{Answers, Latency, Trouble, median};
 
 use std::{
@@ -71,7 +74,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use self::{failure::FailureCause, reach::Reach, target::same_address};
+use self::reach::Reach;
 
 /// A value is stale after this many intervals without a confirmation.
 pub const STALE_INTERVALS: u64 = 3;

@@ -11,3 +11,6 @@ pub mod link;
 pub mod logs;
 pub mod snapshot;
 pub mod top;
+
+pub use collector::{Collector, Probes};
+pub use snapshot::Snapshot;

@@ -44,7 +44,7 @@ use ringmaster_shared::id::NodeId;
 
 pub use self::finding::Finding;
 use self::{case::Case, code::Code};
-use crate::cluster::{Cluster, link::LinkView};
+use crate::cluster::{Cluster, LinkView};
 
 /// The shell command that starts a member again; `None` if it is known to run.
 pub fn start_command(

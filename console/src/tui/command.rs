@@ -2,10 +2,9 @@
 
 pub mod table;
 
-use ringmaster_ops::data::value::value_of;
 use ringmaster_ops::{
     cluster::change::ChangeVerb,
-    data::lifetime::Lifetime,
+    data::{lifetime::Lifetime, value::value_of},
     operations::{
         merge::Sides,
         order::{HOLD_SECONDS, NodeOrder},

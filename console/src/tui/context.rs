@@ -11,10 +11,7 @@ use std::collections::VecDeque;
 
 use jiff::Timestamp;
 use ringmaster_ops::{
-    cluster::{
-        Cluster,
-        link::{IS_FILE, LinkState, LinkView},
-    },
+    cluster::{Cluster, LinkState, LinkView, link::IS_FILE},
     doctor::fix::connection_flags,
     format::shell_word,
     operations::progress::Progress,

@@ -9,17 +9,19 @@ pub mod shapes;
 pub mod store;
 pub mod top;
 
-use crate::ops_fixture as scenes;
 pub use crate::ops_fixture::*;
+use crate::{
+    config::{ColorTier, Display},
+    ops_fixture as scenes,
+};
 pub use matrix::{matrix, matrix_large, with_dead};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
-use ringmaster_ops::cluster::link::LinkState;
+use ringmaster_ops::cluster::LinkState;
 
 use super::{
     app::App,
     context::{Context, LinkChange},
 };
-use crate::config::{ColorTier, Display};
 
 pub fn accept_deadlines(app: &mut App, accepts: bool) {
     let ring = app.ctx.cluster.ring.as_mut().expect("a ring");

@@ -11,7 +11,7 @@ use ringmaster_client::{
     admin::{Condition, Content, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
 };
 use ringmaster_ops::{
-    cluster::{Report, link::LinkView, target::Target},
+    cluster::{LinkView, Report, Target},
     collect::link::driver::Update,
     data::{
         lifetime::{Lifetime, set_ttl},

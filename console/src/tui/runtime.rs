@@ -17,10 +17,9 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    cluster::{Report, target::Target},
+    cluster::{Report, Target},
     collect::{
-        collector::Collector,
-        connect,
+        Collector, connect,
         link::driver::{self, LinkHandle},
     },
     operations::{

@@ -3,7 +3,7 @@
 use ringmaster_client::admin::Identity;
 use ringmaster_shared::api::health::StatusResponse;
 
-use super::{Cluster, Known, NodeError, failure::FailureCause, target::same_address};
+use super::{Cluster, FailureCause, Known, NodeError, same_address};
 
 impl Cluster {
     /// Whether this is the status of a node of another cluster.

@@ -5,7 +5,7 @@ mod identity;
 use ringmaster_client::admin::Access;
 
 pub use self::identity::ClusterIds;
-use crate::cluster::failure::FailureCause;
+use crate::cluster::FailureCause;
 
 /// The endpoints of the local cluster in the operations guide.
 pub const ENDPOINTS_DEFAULT: &str = "localhost:8081,localhost:8082,localhost:8083";

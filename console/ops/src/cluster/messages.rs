@@ -22,7 +22,7 @@ use ringmaster_shared::{
     topology::ChangeKind,
 };
 
-use crate::cluster::failure::FailureCause;
+use crate::cluster::FailureCause;
 
 /// `None` for a code without typed details, and for a message that is not recognised.
 pub fn details(event: &Event) -> Option<Details> {

@@ -237,7 +237,7 @@ impl Cluster {
     /// A process that is only paused does not.
     fn refuses_connections(&self, id: &NodeId) -> bool {
         let error = self.nodes.get(id).and_then(|node| node.error.as_ref());
-        error.is_some_and(|error| error.cause != crate::cluster::failure::FailureCause::Timeout)
+        error.is_some_and(|error| error.cause != crate::cluster::FailureCause::Timeout)
     }
 
     fn is_gone(&self, id: &NodeId, now_s: i64) -> bool {

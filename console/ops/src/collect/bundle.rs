@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cluster::{
-        Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, link::LinkView, target::members_of,
+        Arrival, Cluster, LinkView, NodeReport, ROUND_INTERVAL_MS, Report, target::members_of,
     },
     doctor::{Finding, diagnose, verdict::Verdict},
 };

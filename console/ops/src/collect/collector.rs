@@ -18,8 +18,8 @@ use ringmaster_shared::{
 
 use super::snapshot::{Answer, Snapshot};
 use crate::cluster::{
+    Target,
     paths::{CutPath, add_failed_paths, takes_part},
-    target::Target,
 };
 
 /// Which nodes probe their paths to the other members. An idle node does not notice a cut.

@@ -24,9 +24,7 @@ use super::{
     snapshot::Snapshot,
 };
 use crate::{
-    cluster::{
-        Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, link::LinkView, state::state_at,
-    },
+    cluster::{Arrival, Cluster, LinkView, NodeReport, ROUND_INTERVAL_MS, Report, state::state_at},
     doctor::{
         Finding,
         check::{self, CheckResult},

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError, admin::EventMark};
 use ringmaster_shared::{event::Event, id::NodeId};
 
-use crate::collect::collector::Collector;
+use crate::collect::Collector;
 
 #[derive(Default)]
 pub struct EventReader {

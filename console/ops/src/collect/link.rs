@@ -26,10 +26,7 @@ use isolated_feed::IsolatedFeed;
 pub use ringmaster_client::admin::{HEDGE_MS, TryId};
 use ringmaster_client::admin::{Race, RaceStep};
 
-use crate::cluster::{
-    failure::FailureCause,
-    link::{LinkState, LinkView, WS_TRY_TIMEOUT_MS},
-};
+use crate::cluster::{FailureCause, LinkState, LinkView, link::WS_TRY_TIMEOUT_MS};
 
 /// Clusters of at least this size are asked only for their problems.
 pub const LARGE_FROM: usize = 100;

@@ -8,7 +8,7 @@ use ringmaster_shared::{
 };
 use serde::Serialize;
 
-use crate::{cluster::target::Target, collect::collector::Collector};
+use crate::{cluster::Target, collect::Collector};
 
 #[derive(Debug, Serialize)]
 pub struct NodeLine {

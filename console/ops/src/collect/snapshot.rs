@@ -21,10 +21,8 @@ use ringmaster_shared::{
 
 use self::visibility::newest_of;
 use crate::cluster::{
-    Arrival, Cluster, CutPath, Known, NodeReport, ROUND_INTERVAL_MS,
-    failure::FailureCause,
-    split::by_cluster,
-    target::{Target, members_of, same_address},
+    Arrival, Cluster, CutPath, FailureCause, Known, NodeReport, ROUND_INTERVAL_MS, Target,
+    same_address, split::by_cluster, target::members_of,
 };
 
 #[derive(Debug, Clone, Default)]

@@ -14,7 +14,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::{Cluster, CutPath, NodeError, Trouble, link::LinkView, members::is_unseen},
+    cluster::{Cluster, CutPath, LinkView, NodeError, Trouble, members::is_unseen},
     format,
 };
 
@@ -195,7 +195,7 @@ impl<'a> Case<'a> {
     /// a second one cannot start.
     pub fn hung_process(&self, id: &NodeId) -> Option<u32> {
         let is_dead = self.cluster.member(id)?.status == MemberStatus::Dead;
-        let hangs = self.error_of(id)?.cause == crate::cluster::failure::FailureCause::Timeout;
+        let hangs = self.error_of(id)?.cause == crate::cluster::FailureCause::Timeout;
         let pid = self.process_of(id)?.pid;
         (is_dead && hangs && pid > 0).then_some(pid)
     }

@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        members::RETURNS_S, messages, paths::uptime_s, restart::awaits_restart, split::by_cluster,
-        target::same_address,
+        members::RETURNS_S, messages, paths::uptime_s, restart::awaits_restart, same_address,
+        split::by_cluster,
     },
     format,
 };

@@ -13,7 +13,7 @@ use super::{
     containers::Task,
     fix::{Connection, Fix, Machine, Operation, curl},
 };
-use crate::{cluster::target::same_address, format::shell_word};
+use crate::{cluster::same_address, format::shell_word};
 
 /// Ends the advice about a wrong clock.
 pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";

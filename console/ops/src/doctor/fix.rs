@@ -7,7 +7,7 @@ use ringmaster_shared::id::NodeId;
 use serde::{Serialize, Serializer};
 use strum::EnumCount;
 
-use crate::{cluster::link::LinkView, format};
+use crate::{cluster::LinkView, format};
 
 /// One step. In JSON it is a string, in which `$ ` marks a command to run as printed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use super::{
     trouble_rules::out_of_reach,
 };
 use crate::{
-    cluster::{CutPath, target::same_address},
+    cluster::{CutPath, same_address},
     format,
 };
 

@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        failure::FailureCause,
-        link::{EndpointView, LinkState, WS_TRY_TIMEOUT_MS, Way},
+        FailureCause, LinkState,
+        link::{EndpointView, WS_TRY_TIMEOUT_MS, Way},
     },
     format,
 };

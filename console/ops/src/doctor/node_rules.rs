@@ -23,9 +23,7 @@ use super::{
 };
 use crate::{
     cluster::{
-        NodeRecord,
-        failure::FailureCause,
-        link::LinkState,
+        FailureCause, LinkState, NodeRecord,
         members::{RETURNS_S, is_unseen, reason_for_status},
         messages,
         paths::uptime_s,

@@ -11,8 +11,8 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::{
-    cluster::target::Target,
-    collect::collector::Collector,
+    cluster::Target,
+    collect::Collector,
     format::{age, bytes, count},
 };
 

@@ -13,7 +13,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::{
-    cluster::{Cluster, state::can_spare, target::Target},
+    cluster::{Cluster, Target, state::can_spare},
     format,
     operations::procedure::{Refusal, lease},
 };

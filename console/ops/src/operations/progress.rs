@@ -8,7 +8,7 @@ use jiff::Timestamp;
 pub use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
 use ringmaster_shared::id::NodeId;
 
-use crate::{cluster::target::Target, operations::merge::Plan};
+use crate::{cluster::Target, operations::merge::Plan};
 use lanes::Lanes;
 
 /// Default timeout of ring changes and of each step of `adopt`, seconds.

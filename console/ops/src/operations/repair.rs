@@ -12,7 +12,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::{cluster::target::Target, collect::collector::Collector, operations::jobs::TOO_OLD};
+use crate::{cluster::Target, collect::Collector, operations::jobs::TOO_OLD};
 
 const POLL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

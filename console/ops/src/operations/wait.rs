@@ -9,11 +9,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use self::readiness::{Goal, Readiness, readiness};
-use crate::collect::{
-    collector::{Collector, Probes},
-    link::backoff_ms,
-    snapshot::Snapshot,
-};
+use crate::collect::{Collector, Probes, Snapshot, link::backoff_ms};
 
 /// A node that is slower than this is not ready.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -20,10 +20,7 @@ pub use self::api::Api;
 use self::step::{Nodes, Step};
 use crate::{
     cluster::target::set_and_ordinal,
-    collect::{
-        collector::{Collector, Probes},
-        connect,
-    },
+    collect::{Collector, Probes, connect},
     operations::{
         change,
         wait::readiness::{Goal, readiness},

@@ -11,8 +11,8 @@ use ringmaster_client::admin::Access;
 use ringmaster_ops::cluster::link::ENDPOINTS_DEFAULT;
 use ringmaster_shared::settings::{self, IN_IMAGE};
 
-use crate::config::background::ThemeChoice;
 use crate::config::{
+    background::ThemeChoice,
     clusters::{self, Clusters, NamedCluster},
     color::ColorChoice,
     endpoint::{endpoint_or_nothing, take_https},

@@ -24,7 +24,7 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
 #[cfg(test)]
 mod tests {
     use ringmaster_ops::{
-        cluster::link::LinkState,
+        cluster::LinkState,
         doctor::{
             check::{CheckResult, result},
             code::Check,

@@ -1,7 +1,7 @@
 //! `ringmaster enable-databases`: names the Redis clients that would leave database 0, and lets them.
 
 use ringmaster_client::{Client, admin::Node};
-use ringmaster_ops::{collect::collector::Collector, doctor::redis_refusals};
+use ringmaster_ops::{collect::Collector, doctor::redis_refusals};
 use serde_json::json;
 
 use crate::{

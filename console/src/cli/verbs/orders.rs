@@ -5,10 +5,7 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    collect::{
-        collector::{Collector, Probes},
-        snapshot::Snapshot,
-    },
+    collect::{Collector, Probes, Snapshot},
     format,
     operations::{
         order::{NodeOrder, effect_on_clients},

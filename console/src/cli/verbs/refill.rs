@@ -5,7 +5,7 @@
 //! too few other voters are left to commit an epoch.
 
 use ringmaster_client::{Client, admin::Order};
-use ringmaster_ops::collect::collector::Collector;
+use ringmaster_ops::collect::Collector;
 use ringmaster_shared::api::{admin::RefillOrder, health::ProblemCode};
 
 use crate::{

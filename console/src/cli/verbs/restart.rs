@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    cluster::target::Target,
-    collect::collector::{Collector, Probes},
+    cluster::Target,
+    collect::{Collector, Probes},
     operations::{
         procedure::{
             lease::LEASE_SECONDS,

@@ -1,7 +1,7 @@
 //! Orders to single nodes: a confirmation that shows their effects, and the answers.
 
 use ringmaster_ops::{
-    cluster::target::Target,
+    cluster::Target,
     format,
     operations::order::{NodeOrder, NodeResult, effect_on_clients},
 };

@@ -1,7 +1,7 @@
 //! What the console does when its cluster is gone and another one answers. It switches only with the operator's
 //! consent, and takes no state along.
 
-use ringmaster_ops::cluster::{Cluster, link::LinkState};
+use ringmaster_ops::cluster::{Cluster, LinkState};
 
 use super::App;
 use crate::tui::{

@@ -2,10 +2,7 @@
 
 use crossterm::event::{KeyEvent, KeyEventKind};
 use ringmaster_ops::{
-    cluster::{
-        Arrival, Report,
-        link::{LinkState, LinkView},
-    },
+    cluster::{Arrival, LinkState, LinkView, Report},
     operations::progress::{ProcedureKind, Progress},
 };
 use ringmaster_shared::api::procedure::CANCELLED;

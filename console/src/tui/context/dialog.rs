@@ -1,7 +1,7 @@
 //! What lies over a screen: the prompt and a confirmation.
 
 use ringmaster_ops::{
-    cluster::target::Target,
+    cluster::Target,
     operations::{merge::Plan, order::NodeOrder, progress::Job},
 };
 use ringmaster_shared::{

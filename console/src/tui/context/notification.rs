@@ -1,6 +1,6 @@
 //! The notification over a screen. It ends after some seconds, or earlier with its cause.
 
-use ringmaster_ops::cluster::link::LinkState;
+use ringmaster_ops::cluster::LinkState;
 
 use super::{Context, Restriction};
 

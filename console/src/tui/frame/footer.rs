@@ -7,7 +7,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{cluster::link::LinkState, format};
+use ringmaster_ops::{cluster::LinkState, format};
 use ringmaster_shared::api::health::ProblemCode;
 
 use super::tabs::cluster_name;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Context;
-use ringmaster_ops::cluster::link::LinkView;
+use ringmaster_ops::cluster::LinkView;
 
 use crate::tui::message::Subcommand;
 

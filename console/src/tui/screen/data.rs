@@ -27,7 +27,7 @@ use std::{cell::Cell, collections::VecDeque};
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition};
-use ringmaster_ops::{cluster::link::LinkState, data::lifetime::Lifetime, format};
+use ringmaster_ops::{cluster::LinkState, data::lifetime::Lifetime, format};
 
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringmaster_ops::{
-    cluster::link::LinkState,
+    cluster::LinkState,
     doctor::{
         Finding, check,
         code::{Check, Code},

@@ -22,12 +22,10 @@ use tokio::time::sleep;
 
 use super::{Bundle, Look, NodeAnswers};
 use crate::{
-    cluster::target::same_address,
+    cluster::same_address,
     collect::{
-        collector::{
-            Collector,
-            survey::{ANSWER_TIMEOUT, Survey, timed_status},
-        },
+        Collector,
+        collector::survey::{ANSWER_TIMEOUT, Survey, timed_status},
         diagnosis::ROUND_PAUSE,
     },
 };

@@ -11,8 +11,8 @@ use ringmaster_shared::api::health::StatusResponse;
 
 use super::Collector;
 use crate::{
-    cluster::target::{Target, same_address},
-    collect::snapshot::Snapshot,
+    cluster::{Target, same_address},
+    collect::Snapshot,
 };
 
 /// For the advertised address of a member that has just answered at an endpoint. Behind NAT it is often silent.

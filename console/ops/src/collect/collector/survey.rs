@@ -9,12 +9,9 @@ use ringmaster_shared::api::{health::UnreachedMember, ring::ClusterResponse};
 use super::{Collector, Probes};
 use crate::{
     cluster::{
-        NodeReport, ROUND_INTERVAL_MS,
-        failure::FailureCause,
-        paths::add_failed_paths,
-        target::{Target, same_address},
+        FailureCause, NodeReport, ROUND_INTERVAL_MS, Target, paths::add_failed_paths, same_address,
     },
-    collect::snapshot::Snapshot,
+    collect::Snapshot,
 };
 
 /// For one node to answer. A slower node has a problem.

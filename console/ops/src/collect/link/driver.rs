@@ -32,12 +32,7 @@ use super::{
     FrameKind, Input, Link, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId, seen::TaskReport,
     websocket,
 };
-use crate::cluster::{
-    Report,
-    failure::FailureCause,
-    link::{ClusterIds, LinkView},
-    sees_only_itself,
-};
+use crate::cluster::{FailureCause, LinkView, Report, link::ClusterIds, sees_only_itself};
 
 /// Queued reports of network tasks.
 const SEEN_QUEUE: usize = 256;

@@ -1,9 +1,9 @@
 //! The endpoints, configured or learned from the members, and their state.
 
 use crate::cluster::{
-    failure::FailureCause,
+    FailureCause,
     link::{EndpointView, Way},
-    target::same_address,
+    same_address,
 };
 
 /// Maximum number of endpoints; enough to reach a larger cluster, too.

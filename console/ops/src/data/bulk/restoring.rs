@@ -33,7 +33,7 @@ use serde::de::IgnoredAny;
 
 use super::{Clock, Cluster, reading::Found};
 use crate::{
-    collect::{collector::Collector, snapshot::clusters},
+    collect::{Collector, snapshot::clusters},
     data::{
         archive::{Entry, Value},
         backup::is_lock,

@@ -448,7 +448,7 @@ fn the_advice_for_an_unreachable_node_follows_the_error() {
 fn a_console_whose_token_is_refused_starts_no_node() {
     let mut scene = fixture::disconnected();
     for endpoint in &mut scene.link.endpoints {
-        endpoint.failure = Some(crate::cluster::failure::FailureCause::Token);
+        endpoint.failure = Some(crate::cluster::FailureCause::Token);
     }
     let found = &findings(&scene)[0];
     assert_eq!(

@@ -4,7 +4,7 @@ use ringmaster_shared::api::{membership::MemberInfo, ring::ClusterResponse};
 
 use super::*;
 use crate::{
-    cluster::{Arrival, NodeReport, Report, link::LinkState},
+    cluster::{Arrival, LinkState, NodeReport, Report},
     doctor::{check, code::Check, verdict::Verdict},
 };
 

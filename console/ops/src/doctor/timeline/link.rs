@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use ringmaster_shared::event::Severity;
 
 use super::{Entry, Present, State};
-use crate::{cluster::link::LinkState, format};
+use crate::{cluster::LinkState, format};
 
 /// A first connection within this time counts as immediate.
 const FIRST_MS: u64 = 2_000;

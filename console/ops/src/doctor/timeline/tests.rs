@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    cluster::{Cluster, link::LinkState},
+    cluster::{Cluster, LinkState},
     fixture::{
         self, NOW_MS, id,
         recorded::{self, CURRENT, RELEASED},

@@ -9,11 +9,8 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::{paths::takes_part, target::same_address},
-    collect::{
-        collector::{Collector, Probes},
-        snapshot::{Snapshot, visibility::rank_endpoints},
-    },
+    cluster::{paths::takes_part, same_address},
+    collect::{Collector, Probes, Snapshot, snapshot::visibility::rank_endpoints},
 };
 
 /// For a member to answer. Those that should be down are asked, too.

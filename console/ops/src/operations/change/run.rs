@@ -18,10 +18,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     cluster::{
+        Target,
         change::watch::{ChangeProgress, Watch},
-        target::Target,
     },
-    collect::collector::Collector,
+    collect::Collector,
     operations::procedure::single::SEEN_WITHIN,
 };
 

@@ -17,7 +17,7 @@ use ringmaster_shared::{
 use tokio::time::{Instant, sleep};
 
 use super::Step;
-use crate::{cluster::target::Target, format::with_node_id};
+use crate::{cluster::Target, format::with_node_id};
 
 const POLL: Duration = Duration::from_millis(200);
 

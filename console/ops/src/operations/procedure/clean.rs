@@ -15,7 +15,7 @@ use ringmaster_shared::{
 };
 
 use super::{Gate, Refusal, lease::LEASE_SECONDS, not_serving, preflight};
-use crate::cluster::{Cluster, change::transition, target::Target};
+use crate::cluster::{Cluster, Target, change::transition};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -173,7 +173,7 @@ mod tests {
     use ringmaster_shared::{api::ring::ClusterResponse, member::MemberStatus};
 
     use super::*;
-    use crate::collect::snapshot::Snapshot;
+    use crate::collect::Snapshot;
     use crate::fixture::procedure::{CLUSTER, cut, heard, id, members, no_answer, snapshot};
 
     fn plan(snapshot: &Snapshot, own: Option<&str>) -> Result<Plan, Refusal> {

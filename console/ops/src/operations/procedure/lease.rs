@@ -21,7 +21,7 @@ use ringmaster_shared::{
 use tokio::time::sleep;
 
 pub use crate::cluster::restart::LEASE_SECONDS;
-use crate::{cluster::target::Target, collect::connect::operator};
+use crate::{cluster::Target, collect::connect::operator};
 
 /// Four renewals may be lost.
 const RENEW_EVERY: Duration = Duration::from_secs(2);

@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use super::{Refusal, clean, lease::LEASE_SECONDS, rolling, takeover};
 use crate::{
-    cluster::{
-        Cluster,
-        link::EndpointView,
-        target::{Target, same_address},
-    },
+    cluster::{Cluster, Target, link::EndpointView, same_address},
     format,
     operations::progress::{Job, Preview, ProcedureKind},
 };

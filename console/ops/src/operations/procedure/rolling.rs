@@ -16,13 +16,12 @@ use ringmaster_shared::{
 use super::{Gate, Refusal, findings::obstacle, not_serving, preflight};
 use crate::{
     cluster::{
-        Cluster,
+        Cluster, Target,
         change::transition,
         restart::{awaits_restart, is_progressing},
         state::describe_state,
-        target::Target,
     },
-    collect::snapshot::Snapshot,
+    collect::Snapshot,
     format,
     operations::progress::lanes::Stage,
 };

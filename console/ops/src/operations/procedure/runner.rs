@@ -27,8 +27,8 @@ use super::{
     rolling::PAUSE,
 };
 use crate::{
-    cluster::target::Target,
-    collect::{collector::Collector, connect::operator, snapshot::Snapshot},
+    cluster::Target,
+    collect::{Collector, Snapshot, connect::operator},
     format::with_node_id,
     operations::progress::{
         Job, Procedure, ProcedureKind, Progress, StepState,

@@ -11,7 +11,7 @@ use ringmaster_shared::{
 
 use super::{Gate, gate_timeout::GateTimeout, rolling::not_back, runner::poll_pause};
 use crate::{
-    collect::{collector::Collector, snapshot::Snapshot},
+    collect::{Collector, Snapshot},
     operations::order::NodeOrder,
 };
 

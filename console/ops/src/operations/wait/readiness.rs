@@ -19,7 +19,10 @@ use crate::{
     cluster::{
         reach::reached_by, split::several_clusters, state::describe_state, target::members_of,
     },
-    collect::snapshot::{Answer, Snapshot, topology_of},
+    collect::{
+        Snapshot,
+        snapshot::{Answer, topology_of},
+    },
     format::{names, plural},
 };
 

@@ -13,10 +13,7 @@ mod values;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ringmaster_client::{Outcome, admin::Condition};
 use ringmaster_ops::{
-    cluster::{
-        Report,
-        link::{LinkState, LinkView},
-    },
+    cluster::{LinkState, LinkView, Report},
     operations::{
         order::NodeOrder,
         progress::{Job, ProcedureCommand, ProcedureKind, Progress},

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use ringmaster_client::admin::{Condition, Scope};
 use ringmaster_ops::{
-    cluster::link::LinkState,
+    cluster::LinkState,
     data::watch::batches::{Batch, Liveness},
 };
 use ringmaster_shared::folder::{DELIMITERS, folder_of};

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use ringmaster_ops::cluster::link::LinkState;
+use ringmaster_ops::cluster::LinkState;
 
 use crate::tui::{
     context::Context,

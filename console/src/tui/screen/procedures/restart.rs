@@ -1,7 +1,7 @@
 //! Restarts: a preview, a typed confirmation, and a last check that the preview still holds.
 
 use ringmaster_ops::{
-    cluster::target::Target,
+    cluster::Target,
     format,
     operations::{
         procedure,

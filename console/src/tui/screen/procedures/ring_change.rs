@@ -8,11 +8,11 @@ use jiff::Timestamp;
 use ringmaster_client::Outcome;
 use ringmaster_ops::{
     cluster::{
+        LinkState,
         change::{
             self, ChangeVerb,
             watch::{ChangeProgress, Watch},
         },
-        link::LinkState,
     },
     format,
     operations::progress::{StepState, StepView},

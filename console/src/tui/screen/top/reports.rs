@@ -1,7 +1,7 @@
 //! The three reports of the screen, and when each is requested. One request of each is on its way at a time.
 
 use jiff::Timestamp;
-use ringmaster_ops::cluster::link::LinkState;
+use ringmaster_ops::cluster::LinkState;
 use ringmaster_shared::api::{
     contents::SizesResponse,
     top::{ClientId, TopQuery, TopResponse},

@@ -1,7 +1,7 @@
 //! The screen as an operator uses it. Its snapshots are with those of the other screens.
 
 use ringmaster_client::admin::Condition;
-use ringmaster_ops::{cluster::link::LinkState, format::is_unsafe_for_terminal};
+use ringmaster_ops::{cluster::LinkState, format::is_unsafe_for_terminal};
 use ringmaster_shared::api::top::Absence;
 
 use super::*;

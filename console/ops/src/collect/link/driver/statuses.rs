@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::{Driver, Gone, Update};
 use crate::{
-    cluster::{NodeReport, Report, failure::FailureCause, target::same_address},
+    cluster::{FailureCause, NodeReport, Report, same_address},
     collect::link::{
         Input, LARGE_FROM,
         ask::{Wanted, ask},

@@ -27,10 +27,7 @@ use tokio::{
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::{
-    cluster::{
-        Report,
-        link::{LinkState, LinkView},
-    },
+    cluster::{LinkState, LinkView, Report},
     collect::link::driver::{self, LinkHandle, Update},
     fixture,
 };

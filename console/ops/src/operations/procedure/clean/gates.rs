@@ -9,7 +9,7 @@ use ringmaster_shared::{
 use super::Plan;
 use crate::{
     cluster::{restart::is_progressing, state::describe_state},
-    collect::snapshot::Snapshot,
+    collect::Snapshot,
     operations::procedure::{Gate, not_serving},
 };
 

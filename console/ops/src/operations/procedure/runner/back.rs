@@ -16,11 +16,11 @@ use ringmaster_shared::{
 use super::{Runner, Stop, poll_pause};
 use crate::{
     cluster::{
+        Target,
         restart::{DrainCause, is_progressing},
         state::describe_state,
-        target::Target,
     },
-    collect::{collector::ask_each, snapshot::Snapshot},
+    collect::{Snapshot, collector::ask_each},
     format::with_node_id,
     operations::{
         procedure::{

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     json_text::JsonText,
 };
 
-use crate::cluster::target::Target;
+use crate::cluster::Target;
 pub(super) use crate::data::backup::CANARY_KEY as KEY;
 
 /// How many nodes are asked to delete it.

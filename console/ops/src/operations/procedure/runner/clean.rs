@@ -18,8 +18,8 @@ use ringmaster_shared::{
 
 use super::{HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop};
 use crate::{
-    cluster::target::Target,
-    collect::collector::{Probes, ask_each},
+    cluster::Target,
+    collect::{Probes, collector::ask_each},
     format::with_node_id,
     operations::{
         procedure::{

@@ -9,8 +9,8 @@ use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
 
 use super::{Meanwhile, POLL_MAX, Runner, Stop};
 use crate::{
-    cluster::target::Target,
-    collect::collector::{Collector, Probes},
+    cluster::Target,
+    collect::{Collector, Probes},
     format,
     operations::{
         procedure::{Gate, rolling},

@@ -8,7 +8,7 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
-    cluster::{link::LinkState, top::missing_note},
+    cluster::{LinkState, top::missing_note},
     format,
     operations::limits,
 };
