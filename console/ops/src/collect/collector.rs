@@ -10,7 +10,10 @@ pub mod survey;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ringmaster_client::{Client, Error as ClientError, admin::Node};
+use ringmaster_client::{
+    Client, Error as ClientError,
+    admin::{Identity, Node},
+};
 use ringmaster_shared::{
     api::health::{StatusResponse, UnreachedMember},
     id::NodeId,
@@ -110,35 +113,29 @@ impl Collector {
 
     /// Has the nodes of the cluster probe their paths, and adds the failures to their statuses.
     pub(crate) async fn probe_paths(&self, snapshot: &mut Snapshot) {
-        let probes = snapshot.views().map(|(at, view)| async move {
-            (at.to_owned(), self.failed_paths(at, &view.status).await)
-        });
-        let probes: Vec<_> = probes.collect();
-        for (address, failed) in join_all(probes).await {
-            let answer = snapshot
-                .answers
-                .iter_mut()
-                .find(|answer| answer.address == address);
-            if let Some(Answer { view: Ok(view), .. }) = answer {
-                add_failed_paths(&mut view.status, &failed);
-                let cuts = failed
-                    .iter()
-                    .map(|path| CutPath::new(&view.status.node.id, path));
-                snapshot.failed_paths.extend(cuts);
+        let own = Identity::of_cluster(&snapshot.cluster_id);
+        let probe = async |answer: &mut Answer| {
+            let status = &mut answer.view.as_mut().ok()?.status;
+            if own.excludes_cluster(&status.cluster.cluster_id) {
+                return None;
             }
-        }
+            let failed = self.failed_paths(&answer.address, status).await;
+            add_failed_paths(status, &failed);
+            let cut = |path| CutPath::new(&status.node.id, path);
+            Some(failed.iter().map(cut).collect::<Vec<_>>())
+        };
+        let failed = join_all(snapshot.answers.iter_mut().map(probe)).await;
+        snapshot.failed_paths = failed.into_iter().flatten().flatten().collect();
     }
 
     async fn ask_endpoints(&self, client: &Client) -> Snapshot {
         let endpoints = client.endpoints().iter();
         let answers = join_all(endpoints.map(|address| view(client, address.clone(), true))).await;
-        let mut snapshot = match self
-            .known
-            .first()
-            .filter(|member| !member.cluster.is_empty())
-        {
-            Some(member) => Snapshot::of_cluster(member.cluster.clone(), answers),
-            None => Snapshot::of(answers),
+        let mut snapshot = match self.known.first() {
+            Some(Target { cluster, .. }) if !cluster.is_empty() => {
+                Snapshot::of_cluster(cluster.clone(), answers)
+            }
+            _ => Snapshot::of(answers),
         };
         for target in &mut snapshot.targets {
             let is_same = |t: &&Target| t.id == target.id && t.advertised == target.advertised;

@@ -70,7 +70,7 @@ impl Diagnosis {
             newest: survey.newest.clone(),
             link: LinkView {
                 access: client.access().clone(),
-                ..LinkView::without_feed(survey.viewer().address, client.endpoints())
+                ..LinkView::without_feed(survey.viewer_address(), client.endpoints())
             },
             client: client.with_timeout(ANSWER_TIMEOUT),
             began: Instant::now(),
@@ -106,7 +106,7 @@ impl Diagnosis {
 
     /// Adds one round of statuses, with the events of their nodes.
     async fn judge(&mut self, survey: Survey) {
-        let viewer = survey.viewer();
+        let viewer = survey.viewer_address();
         let Survey {
             snapshot,
             newest,
@@ -126,7 +126,7 @@ impl Diagnosis {
                 .iter()
                 .map(|node| events_of(&self.client, &snapshot, node)),
         );
-        let viewer = viewer.node(&self.client);
+        let viewer = self.client.node(&viewer);
         let (events, observations) = join(events, viewer.observations(ObservationScope::All)).await;
         let at = Arrival {
             now_ms: self.began.elapsed().as_millis() as u64,

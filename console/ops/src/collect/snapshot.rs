@@ -138,6 +138,11 @@ impl Snapshot {
         self.targets.iter().find(|target| target.id == *id)
     }
 
+    pub fn target_at(&self, address: &str) -> Option<&Target> {
+        let mut targets = self.targets.iter();
+        targets.find(|target| same_address(&target.address, address))
+    }
+
     /// The status of a member that answered.
     pub fn status_of(&self, id: &NodeId) -> Option<&StatusResponse> {
         Some(&self.view_of(self.target(id)?).ok()?.status)

@@ -69,7 +69,7 @@ impl Recorder {
     /// Takes at least [`WATCH`]. Only with `key_names` does the bundle name keys, prefixes and clients.
     pub async fn record(self, key_names: bool) -> Bundle {
         let (client, snapshot) = (&self.client, &self.survey.snapshot);
-        let viewer = self.survey.viewer().address;
+        let viewer = self.survey.viewer_address();
         let mut addresses = snapshot.addresses();
         let failed = snapshot.answers.iter().filter(|a| a.view.is_err());
         let mut failed: BTreeSet<&String> = failed.map(|answer| &answer.address).collect();
@@ -86,15 +86,8 @@ impl Recorder {
             sleep(ROUND_PAUSE).await;
         }
         let answers = addresses.iter().map(|address| {
-            let is_of_member = snapshot
-                .targets
-                .iter()
-                .any(|member| same_address(&member.address, address));
-            let expected = Identity::of_cluster(if is_of_member {
-                &snapshot.cluster_id
-            } else {
-                ""
-            });
+            let cluster = snapshot.target_at(address).map_or("", |t| &t.cluster);
+            let expected = Identity::of_cluster(cluster);
             answers_of(client.node(address).expecting(expected), *address == viewer)
         });
         let (mut nodes, last) = join(join_all(answers), look(client, &addresses, began)).await;

@@ -3,14 +3,15 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
-use ringmaster_client::{Client, Error as ClientError};
-use ringmaster_shared::api::{health::UnreachedMember, ring::ClusterResponse};
+use ringmaster_client::{Client, Error as ClientError, admin::Identity};
+use ringmaster_shared::api::{
+    health::{StatusResponse, UnreachedMember},
+    ring::ClusterResponse,
+};
 
 use super::{Collector, Probes};
 use crate::{
-    cluster::{
-        FailureCause, NodeReport, ROUND_INTERVAL_MS, Target, paths::add_failed_paths, same_address,
-    },
+    cluster::{FailureCause, NodeReport, ROUND_INTERVAL_MS, Target, paths::add_failed_paths},
     collect::Snapshot,
 };
 
@@ -29,29 +30,20 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// The node of `newest`, at an address where it has answered this console.
-    pub(crate) fn viewer(&self) -> Target {
-        let own = &self.newest.status;
-        let viewer = Target::new(
-            own.node.id.clone(),
-            &own.cluster.cluster_id,
-            own.node.address.clone(),
-        );
-        let own = self
-            .reports
-            .iter()
-            .filter(|report| report.result.as_ref().is_ok_and(|status| viewer.is(status)));
+    /// Where the node of `newest` has answered this console.
+    pub(crate) fn viewer_address(&self) -> String {
+        let (own, cluster) = (&self.newest.status.node, &self.snapshot.cluster_id);
+        let viewer = Target::new(own.id.clone(), cluster, own.address.clone());
+        let is_own = |report: &&NodeReport| report.result.as_ref().is_ok_and(|s| viewer.is(s));
+        let own = self.reports.iter().filter(is_own);
         let addresses: Vec<String> = own.map(|report| report.address.clone()).collect();
-        viewer.responding_at(&addresses)
+        viewer.responding_at(&addresses).address
     }
 
     /// An error for each member whose address a node of another cluster has taken.
     pub(crate) fn foreign(&self) -> Vec<ClientError> {
-        let errors = self.snapshot.targets.iter().filter_map(|member| {
-            let report = self
-                .reports
-                .iter()
-                .find(|report| same_address(&report.address, &member.address))?;
+        let errors = self.reports.iter().filter_map(|report| {
+            let member = self.snapshot.target_at(&report.address)?;
             member.check(report.result.as_ref().ok()?).err()
         });
         errors.filter(ClientError::is_foreign).collect()
@@ -85,20 +77,18 @@ impl Collector {
         answers.retain(|(report, _)| addresses.contains(&report.address));
         answers.extend(of_members.into_iter().flatten());
         let (reports, failed): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
-        let statuses = reports.iter().flat_map(|report| &report.result);
-        let known = statuses
-            .flat_map(|status| &status.gossip)
-            .flat_map(|gossip| &gossip.unreached);
-        // the probes have changed what the nodes know about such paths
-        let has_news =
-            self.probes != Probes::None && known.chain(failed.iter().flatten()).next().is_some();
+        let knows_cut =
+            |status: &StatusResponse| status.gossip.iter().any(|g| !g.unreached.is_empty());
+        let has_cut = reports.iter().flat_map(|r| &r.result).any(knows_cut)
+            || failed.iter().any(|paths| !paths.is_empty());
         let newest = snapshot.newest()?.clone();
         let mut survey = Survey {
             snapshot,
             newest,
             reports,
         };
-        if has_news || began.elapsed() > SPREAD_MAX {
+        // probes change what the nodes report about a cut path
+        if (has_cut && self.probes != Probes::None) || began.elapsed() > SPREAD_MAX {
             self.ask_again(&mut survey).await;
         }
         for (report, failed) in survey.reports.iter_mut().zip(failed) {
@@ -127,7 +117,11 @@ impl Collector {
 
     /// Renews the view and the statuses of the nodes that have answered. They keep their response times.
     async fn ask_again(&self, survey: &mut Survey) {
-        let viewer = survey.viewer();
+        let (viewer, own) = (
+            survey.viewer_address(),
+            Identity::of_cluster(&survey.snapshot.cluster_id),
+        );
+        let view = self.client.node(&viewer).expecting(own).cluster();
         let answering = survey
             .reports
             .iter_mut()
@@ -136,7 +130,7 @@ impl Collector {
             let again = timed_status(&self.client, &report.address).await;
             (report.result, report.cause) = (again.result, again.cause);
         }));
-        if let (Ok(view), _) = join(viewer.node(&self.client).cluster(), statuses).await {
+        if let (Ok(view), _) = join(view, statuses).await {
             survey.newest = view;
         }
     }

@@ -9,7 +9,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::{paths::takes_part, same_address},
+    cluster::paths::takes_part,
     collect::{Collector, Probes, Snapshot, snapshot::visibility::rank_endpoints},
 };
 
@@ -40,13 +40,9 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
 
 /// Whether a node of another cluster has answered at this endpoint, which is the address of a member.
 fn is_displaced(asked: &Snapshot, endpoint: &str) -> bool {
-    let is_at = |(at, _): (&str, _)| at == endpoint;
-    asked
-        .targets
-        .iter()
-        .any(|member| same_address(&member.address, endpoint))
-        && asked.all_views().any(is_at)
-        && !asked.views().any(is_at)
+    let view = asked.answer_at(endpoint).and_then(|a| a.view.as_ref().ok());
+    let both = asked.target_at(endpoint).zip(view);
+    both.is_some_and(|(member, view)| member.check(&view.status).is_err_and(|e| e.is_foreign()))
 }
 
 /// The planner and the other endpoints of its cluster. Behind forwarded ports, members answer only there.
