@@ -1,8 +1,7 @@
 //! A backup on disk, and the lock of the directory that holds backups. Other jobs may share that directory.
 
 use std::{
-    fs::{self, DirBuilder, File},
-    os::unix::fs::DirBuilderExt,
+    fs::{self, File},
     path::{Path, PathBuf},
 };
 
@@ -17,6 +16,7 @@ use super::{
     layout::{self, Kind, MANIFEST},
     manifest::Manifest,
 };
+use crate::staged::{Rights, cannot};
 
 /// Always empty, so that taking the lock overwrites nothing.
 const LOCK: &str = ".ringmaster.lock";
@@ -31,10 +31,8 @@ pub struct Backup {
 impl Backup {
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         let file = path.join(MANIFEST);
-        let text = fs::read(&file);
-        let text = text.with_context(|| format!("cannot read {}", file.display()))?;
-        let manifest = Manifest::parse(&text);
-        let manifest = manifest.with_context(|| format!("cannot use {}", file.display()))?;
+        let text = fs::read(&file).with_context(|| cannot("read", &file))?;
+        let manifest = Manifest::parse(&text).with_context(|| cannot("use", &file))?;
         Ok(Self {
             path: path.to_owned(),
             manifest,
@@ -68,7 +66,7 @@ impl Backup {
         let files = self.manifest.all_files().map(|file| file.name.as_str());
         // the manifest last, so that the next run completes an interrupted removal
         let removed = layout::remove(&self.path, files.chain([MANIFEST]));
-        removed.with_context(|| format!("cannot remove {}", self.path.display()))
+        removed.with_context(|| cannot("remove", &self.path))
     }
 }
 
@@ -89,11 +87,11 @@ impl Catalog {
             "{} is itself a backup; name the directory that holds the backups",
             dir.display()
         );
-        create_private(dir)?;
+        Rights::AtMost(0o700).create_dir(dir)?;
         let path = dir.join(LOCK);
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = rustix::fs::open(&path, flags, Mode::RUSR | Mode::WUSR);
-        let file = File::from(file.with_context(|| format!("cannot open {}", path.display()))?);
+        let file = File::from(file.with_context(|| cannot("open", &path))?);
         match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::AGAIN | Errno::ACCESS) => {
                 let holder = fcntl_getlk(&file, &FlockType::WriteLock.into());
@@ -102,7 +100,7 @@ impl Catalog {
                 let (dir, pid) = (dir.display(), pid.unwrap_or_default());
                 bail!("{dir} is in use by another backup{pid}");
             }
-            locked => locked.with_context(|| format!("cannot lock {}", path.display()))?,
+            locked => locked.with_context(|| cannot("lock", &path))?,
         }
         for path in layout::subdirectories(dir)? {
             if layout::is_partial(&layout::name(&path))
@@ -121,10 +119,4 @@ impl Catalog {
     pub fn dir(&self) -> &Path {
         &self.dir
     }
-}
-
-/// Creates a directory and its parents, unless it exists.
-pub(super) fn create_private(dir: &Path) -> anyhow::Result<()> {
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    created.with_context(|| format!("cannot create {}", dir.display()))
 }

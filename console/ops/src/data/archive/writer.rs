@@ -14,12 +14,15 @@ use jiff::{Timestamp, ToSpan};
 use ring::digest::{self, SHA256};
 
 use super::{
-    catalog::{Backup, create_private},
+    catalog::Backup,
     entry::Entry,
     layout::{self, ADDED, Kind, MANIFEST},
     manifest::{FileEntry, Manifest, format_of},
 };
-use crate::format::hex;
+use crate::{
+    format::hex,
+    staged::{self, Rights, cannot},
+};
 
 /// A file ends after so much text, bytes.
 const FILE_BYTES: u64 = 1 << 30;
@@ -83,14 +86,14 @@ impl Write for Hashed {
 impl Writer {
     /// Begins a backup in `parent`, which is created if necessary.
     pub fn create(parent: &Path, started: Timestamp) -> anyhow::Result<Self> {
-        create_private(parent)?;
+        Rights::AtMost(0o700).create_dir(parent)?;
         let mut time = started;
         while !layout::is_free(parent, time) {
             time = time.checked_add(1.second())?;
         }
         let dir = parent.join(layout::partial_name(time));
         let created = DirBuilder::new().mode(0o700).create(&dir);
-        created.with_context(|| format!("cannot create {}", dir.display()))?;
+        created.with_context(|| cannot("create", &dir))?;
         let lock = File::open(&dir)?;
         // some network file systems cannot lock a directory; they have no leftovers to remove either
         let _ = lock.try_lock();
@@ -113,8 +116,8 @@ impl Writer {
 
     pub fn add(&mut self, entry: &Entry) -> anyhow::Result<()> {
         let line = self.line(entry)?;
-        let added = self.write(&line);
-        added.with_context(|| format!("cannot write {}", self.dir.display()))
+        self.write(&line)
+            .with_context(|| cannot("write", &self.dir))
     }
 
     /// Writes a line to the file of added keys.
@@ -125,7 +128,7 @@ impl Writer {
             none => Part::create(&self.dir, ADDED.to_owned())
                 .and_then(|part| none.insert(part).write(&line)),
         };
-        written.with_context(|| format!("cannot write {}", self.dir.display()))
+        written.with_context(|| cannot("write", &self.dir))
     }
 
     fn line(&mut self, entry: &Entry) -> serde_json::Result<String> {
@@ -151,7 +154,7 @@ impl Writer {
     /// Completes the manifest with the files, syncs everything, and gives the directory its final name.
     pub fn finish(mut self, kind: Kind, manifest: Manifest) -> anyhow::Result<Backup> {
         let finished = self.complete(kind, manifest);
-        finished.with_context(|| format!("cannot write {}", self.dir.display()))
+        finished.with_context(|| cannot("write", &self.dir))
     }
 
     fn complete(&mut self, kind: Kind, mut manifest: Manifest) -> anyhow::Result<Backup> {
@@ -171,11 +174,11 @@ impl Writer {
         let mut file = create_file(&self.dir.join(MANIFEST))?;
         file.write_all((serde_json::to_string_pretty(&manifest)? + "\n").as_bytes())?;
         file.sync_all()?;
-        sync_dir(&self.dir)?;
+        File::open(&self.dir)?.sync_all()?;
         let path = self.dir.with_file_name(kind.name(self.time));
         fs::rename(&self.dir, &path)?;
         self.is_finished = true;
-        sync_dir(path.parent().unwrap_or(Path::new(".")))?;
+        File::open(staged::parent(&path))?.sync_all()?;
         Ok(Backup { path, manifest })
     }
 }
@@ -231,13 +234,4 @@ fn create_file(path: &Path) -> io::Result<File> {
         .create_new(true)
         .mode(0o600)
         .open(path)
-}
-
-fn sync_dir(dir: &Path) -> io::Result<()> {
-    let dir = if dir.as_os_str().is_empty() {
-        Path::new(".")
-    } else {
-        dir
-    };
-    File::open(dir)?.sync_all()
 }
