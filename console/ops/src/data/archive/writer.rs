@@ -30,7 +30,6 @@ const FILE_BYTES: u64 = 1 << 30;
 const BUFFER: usize = 256 * 1024;
 
 /// An unfinished backup. Dropping it removes its directory.
-#[derive(Debug)]
 pub struct Writer {
     dir: PathBuf,
     /// In its name.
@@ -47,7 +46,6 @@ pub struct Writer {
 }
 
 /// The file that is being written.
-#[derive(Debug)]
 struct Part {
     name: String,
     out: GzEncoder<Hashed>,
@@ -60,14 +58,6 @@ struct Hashed {
     file: io::BufWriter<File>,
     hash: digest::Context,
     bytes: u64,
-}
-
-impl std::fmt::Debug for Hashed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Hashed")
-            .field("bytes", &self.bytes)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Write for Hashed {
