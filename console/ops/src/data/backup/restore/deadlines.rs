@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use jiff::Timestamp;
 use ringmaster_shared::api::ring::RingResponse;
+use thiserror::Error;
 use tokio::task::spawn_blocking;
 
 use super::Plan;
@@ -16,21 +17,12 @@ use crate::{
 };
 
 /// The cluster would not take the values of the input that expire. Nothing was written.
-#[derive(Debug)]
+#[derive(Debug, Error)]
+#[error(
+    "{0:?} expires, and this cluster accepts no deadlines until all its nodes have run 0.3.0 or later for an hour; \
+     --skip-expiring leaves such values out"
+)]
 pub struct DeadlinesRefused(String);
-
-impl std::fmt::Display for DeadlinesRefused {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "{:?} expires, and this cluster accepts no deadlines until all its nodes have run 0.3.0 or later for an \
-             hour; --skip-expiring leaves such values out",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for DeadlinesRefused {}
 
 /// The clock by which the values of the input are due. Fails if the cluster would refuse one that is not.
 pub(super) async fn clock_for(
