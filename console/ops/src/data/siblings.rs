@@ -1,6 +1,6 @@
 //! Finds the keys that have siblings: several different values. It reads all values, as a backup does.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::time::Duration;
 
 use ringmaster_client::Client;
 use serde::Serialize;
@@ -24,36 +24,33 @@ pub async fn list(
     limit: usize,
     observer: Observer,
 ) -> anyhow::Result<Vec<String>> {
-    let mut progress = (observer.begin)("read");
-    let (mut found, mut read) = (Vec::new(), 0);
-    let each = |page: Page| {
-        read += page.entries.len() as u64;
-        progress(read, page.done);
-        found.extend(keys_with_siblings(page));
-        if found.len() < limit {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    };
-    scan(client, prefix, observer.notice, each).await?;
-    found.sort();
+    let progress = (observer.begin)("read");
+    let mut found = find(client, prefix, limit, observer.notice, progress).await?;
     found.truncate(limit);
     Ok(found)
 }
 
 /// As [`list`], for a task: it reports no progress.
 pub async fn first(client: &Client, limit: usize) -> anyhow::Result<Vec<String>> {
-    let mut found = Vec::new();
-    let each = |page| {
+    find(client, "", limit, |_| {}, |_, _| {}).await
+}
+
+/// Sorted. It reads whole pages, so it may find more than `limit` keys.
+async fn find(
+    client: &Client,
+    prefix: &str,
+    limit: usize,
+    notice: fn(&str),
+    mut progress: impl FnMut(u64, Option<f64>),
+) -> anyhow::Result<Vec<String>> {
+    let (mut found, mut read) = (Vec::new(), 0);
+    let each = |page: Page| {
+        read += page.entries.len() as u64;
+        progress(read, page.done);
         found.extend(keys_with_siblings(page));
-        if found.len() < limit {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        found.len() < limit
     };
-    scan(client, "", |_| {}, each).await?;
+    scan(client, prefix, notice, each).await?;
     found.sort();
     Ok(found)
 }
@@ -71,7 +68,7 @@ impl Count {
         let mut keys = 0;
         let each = |page| {
             keys += keys_with_siblings(page).count();
-            ControlFlow::Continue(())
+            true
         };
         let ended = timeout(COUNT_TIMEOUT, scan(client, "", |_| {}, each)).await;
         let complete = matches!(ended, Ok(Ok(())));
@@ -97,11 +94,12 @@ fn keys_with_siblings(page: Page) -> impl Iterator<Item = String> {
     entries.filter_map(|entry| (entry.values.len() > 1).then_some(entry.key))
 }
 
+/// Passes all pages to `each`, until it returns false.
 async fn scan(
     client: &Client,
     prefix: &str,
     notice: fn(&str),
-    mut each: impl FnMut(Page) -> ControlFlow<()>,
+    mut each: impl FnMut(Page) -> bool,
 ) -> anyhow::Result<()> {
     let cluster = Cluster::connect(client, notice).await?.cluster;
     let extent = Extent {
@@ -112,7 +110,7 @@ async fn scan(
     // the reading ends when this drops the receiver
     let consume = async move {
         while let Some(page) = pages.recv().await
-            && each(page).is_continue()
+            && each(page)
         {}
     };
     tokio::join!(cluster.read_all(extent, out), consume).0
