@@ -78,9 +78,7 @@ impl Input {
     }
 
     /// All entries, from the first one on.
-    pub fn entries(
-        &self,
-    ) -> anyhow::Result<Box<dyn Iterator<Item = anyhow::Result<Entry>> + Send>> {
+    pub fn entries(&self) -> anyhow::Result<Entries> {
         Ok(match self {
             Self::Backup(backup) => {
                 let dir = backup.path.clone();

@@ -217,20 +217,15 @@ impl Restore {
 
     /// Deletes the saved keys that the input does not have.
     async fn delete(&self, undo: &Backup, saved: &Saved) -> anyhow::Result<Tally> {
-        let Self {
-            cluster,
-            input,
-            plan,
-            ..
-        } = self;
         let hash = |entry: &Entry| Key::new(&entry.key).map_or(0, |key| key.hash());
-        let known = input
+        let known = self
+            .input
             .entries()?
             .map(move |entry| entry.map(|entry| hash(&entry)));
         let known: HashSet<u64> = spawn_blocking(|| known.collect::<anyhow::Result<_>>()).await??;
         let undo = Input::Backup(undo.clone()).entries()?;
         let (mut tally, mut progress) = (Tally::default(), (self.observer.begin)("deleted"));
-        let deletes = batches(undo, &plan.prefix).map_ok(|entries| {
+        let deletes = batches(undo, &self.plan.prefix).map_ok(|entries| {
             let is_new = |entry: &Entry| !known.contains(&hash(entry));
             let keys: Vec<String> = entries
                 .into_iter()
@@ -241,7 +236,7 @@ impl Restore {
         });
         let deletes = deletes
             .try_flatten()
-            .map_ok(|key| async move { cluster.delete_saved(&key, saved).await });
+            .map_ok(|key| async move { self.cluster.delete_saved(&key, saved).await });
         let mut deletes = pin!(deletes.try_buffered(AT_ONCE * 4));
         while let Some(is_deleted) = deletes.try_next().await? {
             if is_deleted {
