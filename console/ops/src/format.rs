@@ -8,7 +8,7 @@ use std::{borrow::Borrow, fmt::Write, time::Duration};
 
 use jiff::{Timestamp, tz::TimeZone};
 pub use ringmaster_shared::plural::thousands as count;
-use ringmaster_shared::{id::NodeId, list};
+use ringmaster_shared::{id::NodeId, list, plural};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 pub use self::keys::key_line;
@@ -129,14 +129,12 @@ pub fn ms_from_us(us: u32) -> String {
 
 /// `1 node`, `3 nodes`.
 pub fn plural(n: usize, noun: &str) -> String {
-    let s = if n == 1 { "" } else { "s" };
-    format!("{} {noun}{s}", count(n as u64))
+    plural::plural(count(n as u64), noun)
 }
 
 /// `1 copy is`, `85 copies are`: for irregular plurals.
 pub fn plural_of(n: usize, one: &str, many: &str) -> String {
-    let words = if n == 1 { one } else { many };
-    format!("{} {words}", count(n as u64))
+    plural::plural_of(count(n as u64), one, many)
 }
 
 /// `a, b and c`; at most six by name.
@@ -182,10 +180,9 @@ pub fn truncate(text: &str, max: usize, mark: &str) -> String {
     if text.width() <= max {
         return text.to_owned();
     }
-    let room = max.saturating_sub(mark.width());
-    if max < mark.width() {
+    let Some(room) = max.checked_sub(mark.width()) else {
         return String::new();
-    }
+    };
     let mut out = String::new();
     let mut used = 0;
     for c in text.chars() {
@@ -210,9 +207,7 @@ pub fn left(text: &str, to: usize) -> String {
 /// Cut or padded to exactly `to` cells, text on the right.
 pub fn right(text: &str, to: usize) -> String {
     let cut = truncate(text, to, "…");
-    let mut out = " ".repeat(to.saturating_sub(cut.width()));
-    out.push_str(&cut);
-    out
+    " ".repeat(to.saturating_sub(cut.width())) + &cut
 }
 
 /// Breaks at spaces so that no line is longer than `max` cells; words longer than a line are cut.
