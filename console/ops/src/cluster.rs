@@ -304,15 +304,37 @@ impl Cluster {
         self.members.as_ref().map(|m| m.age_ms(now_ms))
     }
 
+    /// The status of `id`, if it currently answers.
+    pub(crate) fn answer_of(&self, id: &NodeId, now_ms: u64) -> Option<&StatusResponse> {
+        self.nodes.get(id)?.answer(now_ms)
+    }
+
+    /// The statuses of all nodes that currently answer.
+    pub(crate) fn answers(&self, now_ms: u64) -> impl Iterator<Item = &StatusResponse> {
+        self.nodes.values().filter_map(move |n| n.answer(now_ms))
+    }
+
+    /// The last status of `id`, however old.
+    pub(crate) fn last_status(&self, id: &NodeId) -> Option<&StatusResponse> {
+        Some(&self.nodes.get(id)?.status.as_ref()?.value)
+    }
+
+    /// The last status of each node that has ever answered.
+    pub(crate) fn last_statuses(&self) -> impl Iterator<Item = &StatusResponse> {
+        self.nodes.keys().filter_map(|id| self.last_status(id))
+    }
+
+    /// Why the last request of this console to `id` failed.
+    pub(crate) fn error_of(&self, id: &NodeId) -> Option<&NodeError> {
+        self.nodes.get(id)?.error.as_ref()
+    }
+
     /// The connected node, if it sees only itself and so cannot report the state of the other ring
     /// members. `None` if all of those see only themselves, too.
     pub fn isolated_viewer(&self, now_ms: u64) -> Option<&StatusResponse> {
         let viewer = &self.status.as_ref()?.value;
         let ring = self.topology.as_ref()?;
-        let is_known = |id: &NodeId| {
-            let own = self.nodes.get(id).and_then(|n| n.answer(now_ms));
-            own.is_some_and(sees_only_itself)
-        };
+        let is_known = |id: &NodeId| self.answer_of(id, now_ms).is_some_and(sees_only_itself);
         let mut others = ring.members.iter().filter(|m| m.id != viewer.node.id);
         (sees_only_itself(viewer) && others.any(|m| !is_known(&m.id))).then_some(viewer)
     }
@@ -334,8 +356,7 @@ impl Cluster {
     /// clusters.
     pub fn serving_with(&self, id: &NodeId, now_ms: u64) -> impl Iterator<Item = &StatusResponse> {
         let cluster = self.cluster_of(id);
-        let answers = self.nodes.values().filter_map(move |n| n.answer(now_ms));
-        answers.filter(move |other| {
+        self.answers(now_ms).filter(move |other| {
             other.node.lifecycle == Lifecycle::Serving
                 && cluster.is_none_or(|cluster| other.cluster.cluster_id == cluster)
         })
@@ -352,16 +373,14 @@ impl Cluster {
 
     /// Whether it takes no writes, as far as this console knows.
     pub fn is_read_only(&self, id: &NodeId) -> bool {
-        let status = self.nodes.get(id).and_then(|node| node.status.as_ref());
-        status.is_some_and(|status| status.value.storage.read_only)
+        self.last_status(id).is_some_and(|s| s.storage.read_only)
     }
 
     /// Which replicas count; `None` without a ring.
     pub fn reach(&self) -> Option<Reach<'_>> {
         let (topology, members) = (self.topology.as_ref()?, self.members.as_ref()?);
         // as of the member list, so that stale data keeps the picture that it had
-        let answers = self.nodes.values();
-        let answers = answers.filter_map(|node| node.answer(members.received_ms));
+        let answers = self.answers(members.received_ms);
         let is_read_only = |id: &NodeId| self.is_read_only(id);
         let silent = self.nodes.iter().filter(|(_, node)| node.error.is_some());
         let silent = silent.map(|(id, _)| id.clone()).collect();
@@ -418,14 +437,11 @@ impl Cluster {
     /// Whether the members or the ring of `id` differ from those shown.
     pub fn disagrees(&self, id: &NodeId) -> bool {
         let shown = self.status.as_ref().map(|s| &s.value.cluster);
-        let own = self.nodes.get(id).and_then(|n| n.status.as_ref());
-        match (shown, own.map(|s| &s.value.cluster)) {
-            (Some(shown), Some(own)) => {
-                shown.membership_digest != own.membership_digest
-                    || shown.ring_digest != own.ring_digest
-                    || shown.cluster_id != own.cluster_id
-            }
-            _ => false,
-        }
+        let own = self.last_status(id).map(|s| &s.cluster);
+        shown.zip(own).is_some_and(|(shown, own)| {
+            shown.membership_digest != own.membership_digest
+                || shown.ring_digest != own.ring_digest
+                || shown.cluster_id != own.cluster_id
+        })
     }
 }

@@ -191,10 +191,7 @@ pub fn candidates(cluster: &Cluster) -> Vec<NodeId> {
 /// connected node may be the only one that does not reach them.
 fn dead(cluster: &Cluster) -> Vec<NodeId> {
     let gone = |status: Option<MemberStatus>| status.is_none_or(|s| !s.is_reachable());
-    let answers = |id: &NodeId| {
-        let node = cluster.nodes.get(id);
-        node.is_some_and(|n| n.error.is_none() && n.status.is_some())
-    };
+    let answers = |id: &NodeId| cluster.error_of(id).is_none() && cluster.last_status(id).is_some();
     let mut gone = members(cluster, gone);
     gone.retain(|id| !answers(id));
     gone

@@ -122,14 +122,14 @@ impl Cluster {
     }
 
     pub(super) fn current_figures(&self, id: &NodeId, now_ms: u64) -> Option<NodeFigures> {
-        match self.nodes.get(id).and_then(|node| node.answer(now_ms)) {
+        match self.answer_of(id, now_ms) {
             Some(own) => Some(NodeFigures::of(own)),
             None => self.relayed(id, now_ms).cloned(),
         }
     }
 
     fn current_hints(&self, id: &NodeId, now_ms: u64) -> Option<&BTreeMap<NodeId, u64>> {
-        match self.nodes.get(id).and_then(|node| node.answer(now_ms)) {
+        match self.answer_of(id, now_ms) {
             Some(own) => Some(&own.storage.hints_owed),
             None => self.relayed(id, now_ms).map(|figures| &figures.hints_owed),
         }
@@ -154,8 +154,7 @@ impl Cluster {
     }
 
     fn last_figures(&self, id: &NodeId) -> Option<NodeFigures> {
-        let own = self.nodes.get(id).and_then(|node| node.status.as_ref());
-        let own = own.map(|known| NodeFigures::of(&known.value));
+        let own = self.last_status(id).map(NodeFigures::of);
         let relayed = self.relayed_figures.as_ref();
         let relayed = relayed
             .and_then(|known| known.value.members.get(id))

@@ -112,7 +112,7 @@ impl Cluster {
 
     /// The status of a node that answers, as of the member list.
     pub(super) fn own_status(&self, id: &NodeId) -> Option<&StatusResponse> {
-        self.nodes.get(id)?.answer(self.picture_ms())
+        self.answer_of(id, self.picture_ms())
     }
 
     /// The status and lifecycle to show for a member. Gossip lists it as stopped or dead while its next process is
@@ -160,8 +160,7 @@ impl Cluster {
         let Some(member) = self.member(id) else {
             return false;
         };
-        let node = self.nodes.get(id);
-        let was_asked = node.is_some_and(|node| node.status.is_some() || node.error.is_some());
+        let was_asked = self.last_status(id).is_some() || self.error_of(id).is_some();
         let agrees = self.own_status(id).is_some_and(|own| {
             own.node.generation == member.generation
                 && own.node.lifecycle == Lifecycle::Serving

@@ -120,7 +120,7 @@ pub fn refusal(cuts: &[CutPath]) -> Option<String> {
 impl Cluster {
     /// The cut paths that the nodes report, sorted.
     pub fn cut_paths(&self, now_ms: u64) -> Vec<CutPath> {
-        let answering = self.nodes.values().filter_map(|node| node.answer(now_ms));
+        let answering = self.answers(now_ms);
         let running = answering.filter(|status| takes_part(status.node.lifecycle));
         let mut found = Vec::new();
         for status in running {

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
 };
 
-use super::{Cluster, NodeError, members::is_unseen, messages, paths::uptime_s};
+use super::{Cluster, NodeError, members::is_unseen, messages};
 use crate::format;
 
 /// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
@@ -95,7 +95,6 @@ impl Cluster {
 
     /// Whether the node is silent, and marked dead or away for longer than the exchange of its process takes.
     fn has_failed(&self, id: &NodeId, now_ms: u64) -> bool {
-        let node = self.nodes.get(id);
         let error = self.silence_of(id);
         let silent_ms = error.map_or(0, |error| now_ms.saturating_sub(error.since_ms));
         let gone = self.member(id).zip(self.members.as_ref());
@@ -106,15 +105,14 @@ impl Cluster {
         });
         // this console may be too new to have seen the silence, and no gossip runs in standby
         let is_overdue = error.is_some() && self.longest_standby_s(now_ms) * 1_000 >= SILENT_MAX_MS;
-        let answers = node.is_some_and(|node| node.answer(now_ms).is_some());
+        let answers = self.answer_of(id, now_ms).is_some();
         !answers && (is_gone || is_overdue || silent_ms >= SILENT_MAX_MS)
     }
 
     /// Why a member of the ring does not answer. A node in standby lists only itself, so a new console may know no more
     /// of the others than their addresses.
     pub fn silence_of(&self, id: &NodeId) -> Option<&NodeError> {
-        let known = self.nodes.get(id).and_then(|node| node.error.as_ref());
-        known.or_else(|| {
+        self.error_of(id).or_else(|| {
             self.unidentified
                 .get(&self.topology.as_ref()?.member(id)?.address)
         })
@@ -122,21 +120,16 @@ impl Cluster {
 
     /// For how long nodes have waited in standby for the next step of a clean restart.
     fn longest_standby_s(&self, now_ms: u64) -> u64 {
-        let answers = self.nodes.values().filter_map(|node| node.answer(now_ms));
-        let waiting = answers
-            .filter(|own| own.node.lifecycle == Lifecycle::Standby && own.node.procedure.is_some());
-        waiting
-            .map(|own| uptime_s(own).max(0).unsigned_abs())
-            .max()
-            .unwrap_or(0)
+        let nodes = self.answers(now_ms).map(|own| &own.node);
+        let waiting = nodes.filter(|n| n.lifecycle == Lifecycle::Standby && n.procedure.is_some());
+        waiting.map(|node| node.uptime_seconds).max().unwrap_or(0)
     }
 
     /// The procedure that the currently answering nodes report. The node that delivers the feed is included,
     /// because it reports each step first.
     pub fn procedure_under_way(&self, now_ms: u64) -> Option<ProcedureStatus> {
         let viewer = self.status.iter().filter(|s| !s.is_stale(now_ms));
-        let nodes = self.nodes.values().filter_map(|n| n.answer(now_ms));
-        let reported = viewer.map(|s| &s.value).chain(nodes);
+        let reported = viewer.map(|s| &s.value).chain(self.answers(now_ms));
         let reported = reported.filter_map(|s| s.node.procedure.as_ref());
         let ended = self.ended_procedure.as_ref();
         current_procedure(reported.filter(|p| Some(&p.procedure.id) != ended))

@@ -181,7 +181,7 @@ impl Cluster {
         read: impl Fn(&ReplicationStatus) -> &BTreeMap<NodeId, u32>,
     ) -> BTreeMap<NodeId, Vec<u64>> {
         let mut times: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
-        for status in self.nodes.values().filter_map(|node| node.answer(now_ms)) {
+        for status in self.answers(now_ms) {
             for (id, us) in read(&status.replication) {
                 times.entry(id.clone()).or_default().push((*us).into());
             }
@@ -228,15 +228,13 @@ impl Cluster {
 
     /// Whether DNS may still have led to the address of the node's previous process at that time.
     fn may_have_moved(&self, id: &NodeId, time: Timestamp) -> bool {
-        let own = self.nodes.get(id).and_then(|node| node.status.as_ref());
-        own.map(|own| &own.value.node).is_some_and(|node| {
-            is_dns_name(&node.address) && time < node.start_time + DNS_CACHE_MAX
-        })
+        let node = self.last_status(id).map(|own| &own.node);
+        node.is_some_and(|n| is_dns_name(&n.address) && time < n.start_time + DNS_CACHE_MAX)
     }
 
     /// A process that is only paused does not.
     fn refuses_connections(&self, id: &NodeId) -> bool {
-        let error = self.nodes.get(id).and_then(|node| node.error.as_ref());
+        let error = self.error_of(id);
         error.is_some_and(|error| error.cause != crate::cluster::FailureCause::Timeout)
     }
 

@@ -2,30 +2,22 @@
 
 use ringmaster_shared::{id::NodeId, member::MemberStatus};
 
-use super::{Cluster, NodeRecord};
+use super::Cluster;
 
 impl Cluster {
     /// The live members that do not answer, if no advertised address works from here. That says nothing about them.
     pub fn beyond_tunnel(&self) -> Vec<&NodeId> {
-        let mut answering = self
-            .nodes
-            .values()
-            .filter(|node| !node.answers_at.is_empty())
-            .peekable();
-        if answering.peek().is_none() || !answering.all(|node| node.stand_in().is_some()) {
+        let answering = || self.nodes.values().filter(|n| !n.answers_at.is_empty());
+        if answering().next().is_none() || answering().any(|n| n.stand_in().is_none()) {
             return Vec::new();
         }
-        let is_beyond = |(id, node): &(&NodeId, &NodeRecord)| {
-            let error = node.error.as_ref();
+        let is_beyond = |id: &&NodeId| {
+            let error = self.error_of(id);
             error.is_some_and(|error| error.cause.of_access().is_none())
                 && self
                     .member(id)
                     .is_some_and(|m| m.status == MemberStatus::Alive)
         };
-        self.nodes
-            .iter()
-            .filter(is_beyond)
-            .map(|(id, _)| id)
-            .collect()
+        self.nodes.keys().filter(is_beyond).collect()
     }
 }

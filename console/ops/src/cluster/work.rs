@@ -43,7 +43,7 @@ impl<'a> Work<'a> {
         let members = cluster.members.iter();
         let members = members.flat_map(|known| &known.value.cluster_members);
         for (id, _) in members.filter(|(_, member)| member.status != MemberStatus::Left) {
-            let Some(status) = cluster.nodes.get(id).and_then(|node| node.answer(now_ms)) else {
+            let Some(status) = cluster.answer_of(id, now_ms) else {
                 work.missing.insert(id.clone(), Absence::Unreachable);
                 continue;
             };

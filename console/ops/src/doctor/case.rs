@@ -68,17 +68,7 @@ impl<'a> Case<'a> {
 
     /// The status of `id`, if it answers this console now.
     pub fn answer_of(&self, id: &NodeId) -> Option<&'a StatusResponse> {
-        self.cluster.nodes.get(id)?.answer(self.now_ms)
-    }
-
-    /// The last status of `id`, however old.
-    pub fn last_status(&self, id: &NodeId) -> Option<&'a StatusResponse> {
-        Some(&self.cluster.nodes.get(id)?.status.as_ref()?.value)
-    }
-
-    /// Why the last request of this console to `id` failed.
-    pub fn error_of(&self, id: &NodeId) -> Option<&'a NodeError> {
-        self.cluster.nodes.get(id)?.error.as_ref()
+        self.cluster.answer_of(id, self.now_ms)
     }
 
     /// The answering nodes that report this problem.
@@ -140,7 +130,8 @@ impl<'a> Case<'a> {
     pub fn returned_at(&self, id: &NodeId) -> Option<Timestamp> {
         let at = self.cluster.returned_at(id)?;
         let is_earlier = |error: &NodeError| error.since_ms + self.ms_since(at) < self.now_ms;
-        self.error_of(id).is_none_or(is_earlier).then_some(at)
+        let error = self.cluster.error_of(id);
+        error.is_none_or(is_earlier).then_some(at)
     }
 
     /// The node this console is connected to, if it does not know the state of the others.
@@ -150,16 +141,15 @@ impl<'a> Case<'a> {
 
     /// How the last process of `id` was started, from itself or from the members that remember it.
     pub fn process_of(&self, id: &NodeId) -> Option<ProcessInfo> {
-        let own = self
-            .last_status(id)
-            .map(|StatusResponse { node, .. }| ProcessInfo {
-                pid: node.pid,
-                commit: node.commit.clone(),
-                start_flags: node.start_flags.clone(),
-                unit: node.unit.clone(),
-                container: node.container.clone(),
-                program: node.program.clone(),
-            });
+        let last = self.cluster.last_status(id);
+        let own = last.map(|StatusResponse { node, .. }| ProcessInfo {
+            pid: node.pid,
+            commit: node.commit.clone(),
+            start_flags: node.start_flags.clone(),
+            unit: node.unit.clone(),
+            container: node.container.clone(),
+            program: node.program.clone(),
+        });
         own.or_else(|| self.cluster.member(id)?.process.clone())
             .or_else(|| self.common_service(id))
             .or_else(|| self.common_engine(id))
@@ -195,7 +185,7 @@ impl<'a> Case<'a> {
     /// a second one cannot start.
     pub fn hung_process(&self, id: &NodeId) -> Option<u32> {
         let is_dead = self.cluster.member(id)?.status == MemberStatus::Dead;
-        let hangs = self.error_of(id)?.cause == crate::cluster::FailureCause::Timeout;
+        let hangs = self.cluster.error_of(id)?.cause == crate::cluster::FailureCause::Timeout;
         let pid = self.process_of(id)?.pid;
         (is_dead && hangs && pid > 0).then_some(pid)
     }
@@ -205,7 +195,7 @@ impl<'a> Case<'a> {
         let listed = self.cluster.member(id).map(|m| &m.address);
         listed
             .or_else(|| Some(&self.cluster.topology.as_ref()?.member(id)?.address))
-            .or_else(|| Some(&self.last_status(id)?.node.address))
+            .or_else(|| Some(&self.cluster.last_status(id)?.node.address))
             .map_or("", String::as_str)
     }
 

@@ -73,7 +73,7 @@ fn symptom(check: Check, cluster: &Cluster, counts: PartitionCounts) -> Option<S
     };
     let beyond = cluster.beyond_tunnel();
     let answers = |id: &NodeId| {
-        let has_failed = cluster.nodes.get(id).is_some_and(|n| n.error.is_some());
+        let has_failed = cluster.error_of(id).is_some();
         let state = cluster.state_of(id);
         (!has_failed || beyond.contains(&id))
             && state.is_none_or(|(status, _)| status.is_reachable())
@@ -89,11 +89,8 @@ fn symptom(check: Check, cluster: &Cluster, counts: PartitionCounts) -> Option<S
         Check::MembersAnswer => without(&answers, "cannot be reached"),
         Check::MembersServe => without(&serves, "cannot serve"),
         Check::NoHintsOwed => {
-            let answers = cluster
-                .nodes
-                .values()
-                .filter_map(|node| node.status.as_ref());
-            let hints = answers.flat_map(|s| s.value.storage.hints_owed.values());
+            let answers = cluster.last_statuses();
+            let hints = answers.flat_map(|s| s.storage.hints_owed.values());
             let hints: u64 = hints.sum();
             (hints > 0).then(|| format!("{} pending", format::plural(hints as usize, "hint")))
         }
@@ -152,11 +149,7 @@ fn success_message(check: Check, cluster: &Cluster) -> String {
         Check::PathsOpen => "all members reach each other".to_owned(),
         Check::NodesKeepUp => "no node is slow or overloaded".to_owned(),
         Check::AccessEnforced => {
-            let nodes = cluster
-                .nodes
-                .values()
-                .filter_map(|node| node.status.as_ref());
-            let mut access = nodes.filter_map(|status| status.value.access.as_ref());
+            let mut access = cluster.last_statuses().filter_map(|s| s.access.as_ref());
             if access.any(|access| access.enforced) {
                 "every node requires TLS and tokens".to_owned()
             } else {
@@ -164,12 +157,8 @@ fn success_message(check: Check, cluster: &Cluster) -> String {
             }
         }
         Check::SettingsAgree => {
-            let nodes = cluster.nodes.values();
-            let statuses = nodes.filter_map(|node| node.status.as_ref());
-            match statuses
-                .filter(|s| !s.value.node.uniform.is_empty())
-                .count()
-            {
+            let statuses = cluster.last_statuses();
+            match statuses.filter(|s| !s.node.uniform.is_empty()).count() {
                 0 | 1 => "fewer than two nodes report settings to compare".to_owned(),
                 n => format!("{n} nodes agree on tokens, CAs, gossip keys and shared settings"),
             }

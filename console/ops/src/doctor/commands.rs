@@ -245,8 +245,8 @@ impl Case<'_> {
         let zone = zone.filter(|zone| *zone != "default");
         flags.extend(zone.map(|zone| shell_word(&format!("--zone={zone}"))));
         // other settings are the same on all nodes, except for paths, and for ports on one machine
-        let others = self.cluster.nodes.keys();
-        let mut others = others.filter_map(|id| Some(&self.last_status(id)?.node.start_flags[..]));
+        let statuses = self.cluster.last_statuses();
+        let mut others = statuses.map(|status| &status.node.start_flags[..]);
         let like = others.find(|flags| !flags.is_empty()).unwrap_or_default();
         if like.iter().any(|flag| flag.starts_with("--config=")) {
             flags.push("--config=<its config file>".to_owned());
@@ -267,7 +267,7 @@ impl Case<'_> {
     /// The data directory of `id`, if those of all other nodes follow one pattern.
     fn likely_data_dir(&self, id: &NodeId) -> Option<String> {
         let others = self.cluster.nodes.keys().filter_map(|other| {
-            let mut flags = self.last_status(other)?.node.start_flags.iter();
+            let mut flags = self.cluster.last_status(other)?.node.start_flags.iter();
             let dir = flags.find_map(|flag| flag.strip_prefix("--data-dir="))?;
             Some(match dir.rsplit_once(other.as_str()) {
                 Some((before, after)) => Some(format!("{before}{id}{after}")),

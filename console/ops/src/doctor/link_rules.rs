@@ -59,7 +59,7 @@ fn tunnelled(case: &Case) -> Option<Finding> {
             "The members consider them alive, but their addresses work only inside the cluster's network. Their own \
              reports, such as those of disks and load, are missing here, and this console cannot restart them.",
         )
-        .evidence(case.error_of(first).map(|error| format!("{}: {}", case.address_of(first), error.message)));
+        .evidence(case.cluster.error_of(first).map(|error| format!("{}: {}", case.address_of(first), error.message)));
     Some(finding.advise(advice).steps(pod))
 }
 
@@ -72,7 +72,7 @@ fn sees_one(case: &Case, viewer: &StatusResponse) -> Finding {
         _ => "stopping",
     };
     let others = || case.ring_members().filter(|other| *other != id);
-    let heard = |other: &NodeId| match (case.answer_of(other), case.error_of(other)) {
+    let heard = |other: &NodeId| match (case.answer_of(other), case.cluster.error_of(other)) {
         (Some(own), _) => format!("{other} is {}", own.node.lifecycle.as_str()),
         (None, Some(error)) => format!("{other} does not answer this console: {}", error.message),
         (None, None) => format!("{other} has not answered this console"),

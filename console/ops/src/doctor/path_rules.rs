@@ -276,7 +276,10 @@ fn recent_failure(case: &Case) -> Option<Finding> {
             .cluster
             .member(id)
             .is_some_and(|m| m.status == MemberStatus::Alive);
-        is_alive && case.is_in_ring(id) && case.error_of(id).is_none() && !case.is_unstable(id)
+        is_alive
+            && case.is_in_ring(id)
+            && case.cluster.error_of(id).is_none()
+            && !case.is_unstable(id)
     };
     let is_news = |path: &UnreachedMember| {
         case.returned_at(&path.node_id)

@@ -94,7 +94,7 @@ fn unstable(case: &Case, id: &NodeId, times: usize) -> Finding {
     let address = case.address_of(id);
     let mut suspicions = case.events(EventCode::MemberSuspected);
     let suspicion = suspicions.find(|e| e.subject.as_ref() == Some(id));
-    let error = case.error_of(id);
+    let error = case.cluster.error_of(id);
     // always the same for one node: the selection finds it by its title
     let title = format!("{id} is unstable: it comes and goes");
     let finding = Finding::warning(Code::NodeUnstable, title)
@@ -157,6 +157,7 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
         0 => "less than 1 ms".to_owned(),
         ms => format!("{ms} ms"),
     };
+    let last = case.cluster.last_status(id);
     let evidence = match what {
         Latency::Requests => format!(
             "99 of 100 client requests through {id} take up to {ms} ms, through the others {others}"
@@ -165,7 +166,7 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
             format!("{id} answers the other nodes after {ms} ms, the others after {others}")
         }
         Latency::Pauses => {
-            let pauses = case.last_status(id).and_then(|status| status.node.pauses);
+            let pauses = last.and_then(|status| status.node.pauses);
             let times = pauses.map_or(0, |pauses| pauses.count);
             format!(
                 "the process of {id} was paused {times} times in the last 10 s, for {ms} ms or more each"
@@ -175,7 +176,7 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
             format!("{id} answers this console after {ms} ms, the others after {others}")
         }
     };
-    let pid = case.last_status(id).map(|status| status.node.pid);
+    let pid = last.map(|status| status.node.pid);
     let top = pid.map(|pid| Fix::Shell(format!("top -b -n 1 -p {pid}")));
     let title = format!("{id} is much slower than the other nodes");
     Finding::warning(Code::NodeSlow, title)

@@ -106,8 +106,7 @@ impl Present {
 
 impl Facts {
     fn of(cluster: &Cluster, now_ms: u64) -> Self {
-        let answers = cluster.nodes.values().filter_map(|n| n.answer(now_ms));
-        let hints = answers.flat_map(|status| &status.storage.hints_owed);
+        let hints = cluster.answers(now_ms).flat_map(|s| &s.storage.hints_owed);
         let pending = hints.filter(|(_, count)| **count > 0).map(|(id, _)| id);
         let read_only = cluster.nodes.keys().filter(|id| cluster.is_read_only(id));
         let ring = cluster.topology.as_ref();
