@@ -209,11 +209,9 @@ fn viewer_sees_only_itself(cluster: &Cluster) -> bool {
 
 /// Members of the current ring, selected by their status in gossip.
 fn members(cluster: &Cluster, wanted: impl Fn(Option<MemberStatus>) -> bool) -> Vec<NodeId> {
-    let known = cluster.members.as_ref().map(|m| &m.value.cluster_members);
-    let status = |id: &NodeId| known.and_then(|m| m.get(id)).map(|m| m.status);
     let ring = cluster.ring.iter().flat_map(|r| &r.value.nodes);
     ring.filter(|n| !n.joining)
-        .filter(|n| wanted(status(&n.id)))
+        .filter(|n| wanted(cluster.gossip_status(&n.id)))
         .map(|n| n.id.clone())
         .collect()
 }

@@ -78,6 +78,11 @@ impl Cluster {
         self.members.as_ref()?.value.cluster_members.get(id)
     }
 
+    /// The status of a member in the gossip of the connected node.
+    pub(crate) fn gossip_status(&self, id: &NodeId) -> Option<MemberStatus> {
+        Some(self.member(id)?.status)
+    }
+
     /// How many members gossip considers alive, and how many there are.
     pub fn alive_of_all(&self) -> (usize, usize) {
         let Some(members) = &self.members else {
@@ -100,10 +105,7 @@ impl Cluster {
             zones.entry(&member.zone).or_default().push(&member.id);
         }
         let is_dead = |id: &&NodeId| {
-            let is_marked = self
-                .member(id)
-                .is_some_and(|m| m.status == MemberStatus::Dead);
-            is_marked && self.own_status(id).is_none()
+            self.gossip_status(id) == Some(MemberStatus::Dead) && self.own_status(id).is_none()
         };
         let has_several = zones.len() > 1;
         zones.retain(|_, ids| has_several && ids.len() > 1 && ids.iter().all(is_dead));

@@ -142,9 +142,7 @@ impl Cluster {
         let own = node.and_then(|node| node.answer(now_ms));
         let own = own.filter(|status| takes_part(status.node.lifecycle));
         let Some((node, own)) = node.zip(own) else {
-            let is_alive = self
-                .member(id)
-                .is_some_and(|m| m.status == MemberStatus::Alive);
+            let is_alive = self.gossip_status(id) == Some(MemberStatus::Alive);
             let has_lasted = lasts >= LASTS_UNHEARD_S && self.returned_at(id).is_none();
             return is_alive && (is_certain || has_lasted);
         };

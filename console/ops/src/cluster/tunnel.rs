@@ -14,9 +14,7 @@ impl Cluster {
         let is_beyond = |id: &&NodeId| {
             let error = self.error_of(id);
             error.is_some_and(|error| error.cause.of_access().is_none())
-                && self
-                    .member(id)
-                    .is_some_and(|m| m.status == MemberStatus::Alive)
+                && self.gossip_status(id) == Some(MemberStatus::Alive)
         };
         self.nodes.keys().filter(is_beyond).collect()
     }

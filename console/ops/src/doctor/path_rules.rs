@@ -272,10 +272,7 @@ fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static 
 /// silent here, too, or has returned since, has a finding of its own.
 fn recent_failure(case: &Case) -> Option<Finding> {
     let runs = |id: &NodeId| {
-        let is_alive = case
-            .cluster
-            .member(id)
-            .is_some_and(|m| m.status == MemberStatus::Alive);
+        let is_alive = case.cluster.gossip_status(id) == Some(MemberStatus::Alive);
         is_alive
             && case.is_in_ring(id)
             && case.cluster.error_of(id).is_none()
