@@ -116,6 +116,11 @@ impl<T> Known<T> {
     pub fn is_stale(&self, now_ms: u64) -> bool {
         self.age_ms(now_ms) > STALE_INTERVALS * self.interval_ms
     }
+
+    /// The value, unless it is stale.
+    pub(crate) fn fresh(&self, now_ms: u64) -> Option<&T> {
+        (!self.is_stale(now_ms)).then_some(&self.value)
+    }
 }
 
 /// The status of one node, requested directly.

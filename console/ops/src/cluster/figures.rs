@@ -5,11 +5,14 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use ringmaster_shared::{api::health::AccessStatus, rights::Rights};
 use ringmaster_shared::{
-    api::{figures::NodeFigures, health::CopyProgress},
+    api::{
+        figures::{FiguresResponse, NodeFigures},
+        health::{AccessStatus, CopyProgress},
+    },
     id::NodeId,
     member::Lifecycle,
+    rights::Rights,
 };
 
 use super::Cluster;
@@ -67,9 +70,7 @@ impl Cluster {
 
     /// The distinct keys in the cluster. Of nodes that do not count them, it is an estimate.
     pub fn key_count(&self) -> Option<u64> {
-        let figures = self.relayed_figures.as_ref();
-        let figures = figures.filter(|known| !known.is_stale(self.picture_ms()));
-        let counted = figures.and_then(|known| known.value.keys);
+        let counted = self.fresh_relay(self.picture_ms()).and_then(|all| all.keys);
         counted.or_else(|| self.estimated_key_count())
     }
 
@@ -138,18 +139,17 @@ impl Cluster {
     /// What the connected node has just heard from a member that it considers alive.
     pub(super) fn relayed(&self, id: &NodeId, now_ms: u64) -> Option<&NodeFigures> {
         self.member(id).filter(|m| m.status.is_reachable())?;
-        let known = self.relayed_figures.as_ref()?;
-        let figures = known.value.members.get(id)?;
-        (figures.answered && !known.is_stale(now_ms)).then_some(figures)
+        let figures = self.fresh_relay(now_ms)?.members.get(id)?;
+        figures.answered.then_some(figures)
+    }
+
+    fn fresh_relay(&self, now_ms: u64) -> Option<&FiguresResponse> {
+        self.relayed_figures.as_ref()?.fresh(now_ms)
     }
 
     /// Whether the member was expected to answer the connected node, and did not.
     pub(super) fn is_silent_to_viewer(&self, id: &NodeId, now_ms: u64) -> bool {
-        let known = self
-            .relayed_figures
-            .as_ref()
-            .filter(|k| !k.is_stale(now_ms));
-        let figures = known.and_then(|known| known.value.members.get(id));
+        let figures = self.fresh_relay(now_ms).and_then(|all| all.members.get(id));
         figures.is_some_and(|figures| !figures.answered)
     }
 
@@ -165,10 +165,7 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::{
-        api::{figures::FiguresResponse, health::AccessStatus},
-        member::MemberStatus,
-    };
+    use ringmaster_shared::member::MemberStatus;
 
     use super::*;
     use crate::{

@@ -128,8 +128,8 @@ impl Cluster {
     /// The procedure that the currently answering nodes report. The node that delivers the feed is included,
     /// because it reports each step first.
     pub fn procedure_under_way(&self, now_ms: u64) -> Option<ProcedureStatus> {
-        let viewer = self.status.iter().filter(|s| !s.is_stale(now_ms));
-        let reported = viewer.map(|s| &s.value).chain(self.answers(now_ms));
+        let viewer = self.status.iter().filter_map(|s| s.fresh(now_ms));
+        let reported = viewer.chain(self.answers(now_ms));
         let reported = reported.filter_map(|s| s.node.procedure.as_ref());
         let ended = self.ended_procedure.as_ref();
         current_procedure(reported.filter(|p| Some(&p.procedure.id) != ended))

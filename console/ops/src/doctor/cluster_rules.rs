@@ -200,8 +200,8 @@ fn inconsistent_views(case: &Case) -> Option<Finding> {
         .map(|(_, s)| (&s.cluster.membership_digest, s.replication.alive_nodes))
         .collect();
     let observations = case.cluster.observations.iter();
-    let fresh = observations.filter(|known| !known.is_stale(case.now_ms));
-    let disagreements: Vec<_> = fresh.flat_map(|o| &o.value.disagreements).collect();
+    let fresh = observations.filter_map(|known| known.fresh(case.now_ms));
+    let disagreements: Vec<_> = fresh.flat_map(|o| &o.disagreements).collect();
     // right after a change, views differ until gossip has converged
     let is_old = |since: Timestamp| case.ms_since(since) > CONVERGENCE_MS;
     let lasts = disagreements.iter().any(|d| d.since.is_some_and(is_old));

@@ -5,7 +5,6 @@
 
 use ringmaster_shared::{
     api::{
-        contents::SizesResponse,
         health::StorageStatus,
         top::{Load, LoggedRequest, TopResponse, WINDOW_SECONDS},
     },
@@ -46,13 +45,7 @@ impl Inquiry {
 }
 
 fn top<'a>(case: &Case<'a>) -> Option<&'a TopResponse> {
-    let top = case.cluster.top.as_ref()?;
-    (!top.is_stale(case.now_ms)).then_some(&top.value)
-}
-
-fn sizes<'a>(case: &Case<'a>) -> Option<&'a SizesResponse> {
-    let sizes = case.cluster.sizes.as_ref()?;
-    (!sizes.is_stale(case.now_ms)).then_some(&sizes.value)
+    case.cluster.top.as_ref()?.fresh(case.now_ms)
 }
 
 /// The row with at least half of `total`, and twice as much as each other row and the `unnamed` part.
@@ -142,7 +135,7 @@ pub(super) fn of_slow_requests(case: &Case, nodes: &[&NodeId]) -> Option<String>
 
 /// The prefix with most of the data, if deleting it would free much space on this disk.
 pub(super) fn of_full_disk(case: &Case, storage: &StorageStatus) -> Option<String> {
-    let sizes = sizes(case)?;
+    let sizes = case.cluster.sizes.as_ref()?.fresh(case.now_ms)?;
     let (total, other) = (sizes.total.bytes as f64, sizes.other.bytes as f64);
     let row = dominant(&sizes.prefixes, |row| row.size.bytes as f64, other, total)?;
     let size = row.size;

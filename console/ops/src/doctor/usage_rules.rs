@@ -1,7 +1,10 @@
 //! What someone may have forgotten: a limit, or a lock. Either may be intended, so they fail no check.
 
 use super::{case::Case, code::Code, finding::Finding, fix::Operation};
-use crate::format::{self, key_line};
+use crate::{
+    cluster::locks::Held,
+    format::{self, key_line},
+};
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(limits(case));
@@ -22,17 +25,9 @@ fn limits(case: &Case) -> Option<Finding> {
 }
 
 fn old_locks(case: &Case) -> Option<Finding> {
-    let locks = case
-        .cluster
-        .locks
-        .as_ref()
-        .filter(|locks| !locks.is_stale(case.now_ms))?;
-    let mut old: Vec<_> = locks
-        .value
-        .held
-        .iter()
-        .filter(|lock| locks.value.may_be_forgotten(lock, case.utc))
-        .collect();
+    let locks = case.cluster.locks.as_ref()?.fresh(case.now_ms)?;
+    let is_old = |lock: &&Held| locks.may_be_forgotten(lock, case.utc);
+    let mut old: Vec<_> = locks.held.iter().filter(is_old).collect();
     old.sort_by_key(|lock| lock.claim.since);
     let since = old.first()?.claim.since;
     let count = format::plural_of(
