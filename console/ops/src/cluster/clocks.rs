@@ -22,14 +22,10 @@ impl Cluster {
             Some((id, known.stamped.as_second() - arrived_ms / 1_000))
         });
         let ahead: BTreeMap<&NodeId, i64> = ahead.collect();
-        // unsigned only for the common function
-        let shifted = ahead
-            .values()
-            .map(|s| s.wrapping_sub(i64::MIN).cast_unsigned());
-        let Some(usual) = median(shifted.collect()).filter(|_| ahead.len() >= NODES_MIN) else {
+        let all: Vec<i64> = ahead.values().copied().collect();
+        let Some(usual) = median(all).filter(|_| ahead.len() >= NODES_MIN) else {
             return BTreeMap::new();
         };
-        let usual = usual.cast_signed().wrapping_add(i64::MIN);
         let off = ahead.into_iter().map(|(id, s)| (id, s - usual));
         let off = off.filter(|(_, s)| s.abs() >= OFF_MIN_S);
         off.map(|(id, s)| (id.clone(), s)).collect()

@@ -120,8 +120,8 @@ impl Cluster {
         let slow = |(id, pauses): (&&NodeId, &Option<Pauses>)| {
             let pauses = pauses.filter(|p| p.count >= PAUSES_MIN.count && p.ms >= PAUSES_MIN.ms)?;
             let others = own.iter().filter(|(other, _)| *other != id);
-            let others = others.map(|(_, pauses)| pauses.map_or(0, |p| p.ms.into()));
-            let usual = median(others.collect()).unwrap_or(0);
+            let others = others.map(|(_, pauses)| pauses.map_or(0, |p| u64::from(p.ms)));
+            let usual: u64 = median(others.collect()).unwrap_or(0);
             let slow = Trouble::Slow {
                 what: Latency::Pauses,
                 ms: (pauses.ms / pauses.count).into(),
@@ -145,7 +145,7 @@ impl Cluster {
                 return None;
             }
             let others = medians.iter().filter(|(other, _)| *other != id);
-            let usual = median(others.map(|(_, us)| *us).collect())?;
+            let usual: u64 = median(others.map(|(_, us)| *us).collect())?;
             // a node whose every answer takes that long is far away, not slow
             let is_far = *us < self.nodes[*id].fastest_us(what) * SLOW_FACTOR;
             let is_slow = *us >= usual * SLOW_FACTOR;
@@ -271,10 +271,9 @@ impl NodeRecord {
             Latency::Console => self.rtts.iter().map(|ms| ms.map(|ms| ms * 1_000)).collect(),
             Latency::Pauses => return None,
         };
-        let is_enough = |known: usize| known >= SAMPLES_MIN.min(samples.len());
         let latest = samples.iter().rev().take(SAMPLES).flatten();
         let latest: Vec<u64> = latest.copied().collect();
-        let enough = is_enough(latest.len()) && !latest.is_empty();
+        let enough = latest.len() >= SAMPLES_MIN.min(samples.len());
         median(latest).filter(|_| enough)
     }
 
@@ -310,7 +309,7 @@ impl NodeRecord {
 }
 
 /// The lower one of two in the middle: of three nodes, two may be slow.
-pub fn median(mut values: Vec<u64>) -> Option<u64> {
+pub fn median<T: Ord + Copy>(mut values: Vec<T>) -> Option<T> {
     values.sort_unstable();
     values.get(values.len().saturating_sub(1) / 2).copied()
 }

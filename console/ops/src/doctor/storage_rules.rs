@@ -169,8 +169,8 @@ pub(super) fn slow_syncs(case: &Case, id: &NodeId) -> Option<[u32; 2]> {
     let us = us.filter(|us| *us >= SYNC_SLOW_US)?;
     let others = case.answering().filter(|(other, _)| *other != id);
     let others = others.filter_map(|(_, status)| status.storage.sync_us);
-    let usual = median(others.map(u64::from).collect())?;
-    (u64::from(us) >= 5 * usual).then_some([us, usual.try_into().ok()?])
+    let usual: u32 = median(others.collect())?;
+    (u64::from(us) >= 5 * u64::from(usual)).then_some([us, usual])
 }
 
 fn slow_disk(case: &Case, id: &NodeId) -> Option<Finding> {
