@@ -383,13 +383,7 @@ impl Cluster {
 
     /// Which replicas count; `None` without a ring.
     pub fn reach(&self) -> Option<Reach<'_>> {
-        let (topology, members) = (self.topology.as_ref()?, self.members.as_ref()?);
-        // as of the member list, so that stale data keeps the picture that it had
-        let answers = self.answers(members.received_ms);
-        let is_read_only = |id: &NodeId| self.is_read_only(id);
-        let silent = self.nodes.iter().filter(|(_, node)| node.error.is_some());
-        let silent = silent.map(|(id, _)| id.clone()).collect();
-        Some(Reach::new(topology, &members.value, answers, is_read_only).with_silent(&silent))
+        Reach::of(self)
     }
 
     /// How many partitions can be read, but not written.

@@ -14,14 +14,14 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmaster_shared::{
-    api::{health::StatusResponse, membership::MembersResponse},
+    api::health::StatusResponse,
     id::{NodeId, PartitionId},
     member::{Lifecycle, MemberStatus},
     quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts, partition_health},
     topology::Topology,
 };
 
-use crate::cluster::paths::stopped_paths;
+use crate::cluster::{Cluster, paths::stopped_paths};
 
 type Nodes = BTreeSet<NodeId>;
 
@@ -78,13 +78,10 @@ pub fn reached_by(status: &StatusResponse, alive: &Nodes) -> Nodes {
 }
 
 impl<'a> Reach<'a> {
-    /// `gossip` is the view of one node; `statuses` are those of the nodes that answer.
-    pub fn new<'s>(
-        topology: &'a Topology,
-        gossip: &MembersResponse,
-        statuses: impl Iterator<Item = &'s StatusResponse>,
-        is_read_only: impl Fn(&NodeId) -> bool,
-    ) -> Self {
+    /// As of the member list, so that stale data keeps the picture that it had.
+    pub(super) fn of(cluster: &'a Cluster) -> Option<Self> {
+        let (topology, gossip) = (cluster.topology.as_ref()?, &cluster.members.as_ref()?.value);
+        let statuses = cluster.answers(cluster.picture_ms());
         let is_member = |status: &&StatusResponse| {
             status.cluster.cluster_id == gossip.cluster_id && topology.contains(&status.node.id)
         };
@@ -120,25 +117,22 @@ impl<'a> Reach<'a> {
         if views.is_empty() {
             views.insert(alive, Nodes::new());
         }
+        let running = views.keys().flatten();
+        let failing = running.filter(|id| cluster.error_of(id).is_some());
+        let failing: Nodes = failing.cloned().collect();
         let view = |(replicas, coordinators)| View {
             coordinators,
             replicas,
         };
         let members = topology.members.iter().map(|member| &member.id);
-        Self {
+        let read_only = members.filter(|id| cluster.is_read_only(id));
+        Some(Self {
             topology,
             views: views.into_iter().map(view).collect(),
-            read_only: members.filter(|id| is_read_only(id)).cloned().collect(),
+            read_only: read_only.cloned().collect(),
             drained,
-            silent: Vec::new(),
-        }
-    }
-
-    /// `silent` do not answer this console.
-    #[must_use]
-    pub fn with_silent(mut self, silent: &Nodes) -> Self {
-        self.silent = (silent & &self.running()).into_iter().collect();
-        self
+            silent: failing.into_iter().collect(),
+        })
     }
 
     pub fn topology(&self) -> &'a Topology {
