@@ -69,38 +69,25 @@ impl Case<'_> {
         };
         let when = change.map_or("", |_| " once the ring change has ended or is cancelled");
         let plan = "(shows the plan; --yes applies it):";
-        let waiting = candidates(self.cluster).into_iter().next();
-        let with = waiting.clone().unwrap_or_else(|| self.unused_id());
         let packaged = self.is_packaged(id).then(|| new_machines(&[id]));
-        if waiting.is_none()
-            && let Some(successor) = self.new_container(id).or(packaged)
-        {
-            return vec![
-                Fix::LastResort(format!("{opening}{when}.")),
-                successor,
-                Fix::Advice(removal(ring, id)),
-                self.run(Operation::Remove(id.clone())),
-            ];
-        }
-        let mut steps = if waiting.is_some() {
+        let dead = id.clone();
+        let mut steps = if let Some(with) = candidates(self.cluster).into_iter().next() {
             let advice = format!("{opening}{when}. {with} waits as a candidate {plan}");
-            vec![Fix::LastResort(advice)]
+            let replace = self.run(Operation::Replace { dead, with });
+            vec![Fix::LastResort(advice), replace]
+        } else if let Some(successor) = self.new_container(id).or(packaged) {
+            vec![Fix::LastResort(format!("{opening}{when}.")), successor]
         } else {
+            let (with, needs) = (self.unused_id(), self.needs());
             vec![
-                Fix::LastResort(format!(
-                    "{opening}{when}. Start a new node{}:",
-                    self.needs()
-                )),
+                Fix::LastResort(format!("{opening}{when}. Start a new node{needs}:")),
                 self.new_node_command(id, &with),
                 Fix::Advice(format!("Then give it the partitions of {id} {plan}")),
+                self.run(Operation::Replace { dead, with }),
             ]
         };
-        let dead = id.clone();
-        steps.extend([
-            self.run(Operation::Replace { dead, with }),
-            Fix::Advice(removal(ring, id)),
-            self.run(Operation::Remove(id.clone())),
-        ]);
+        steps.push(Fix::Advice(removal(ring, id)));
+        steps.push(self.run(Operation::Remove(id.clone())));
         steps
     }
 
