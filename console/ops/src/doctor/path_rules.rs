@@ -3,10 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmaster_shared::{
-    api::health::{PathFault, UnreachedMember},
-    event::Severity,
-    id::NodeId,
-    member::MemberStatus,
+    api::health::PathFault, event::Severity, id::NodeId, member::MemberStatus,
 };
 
 use super::{
@@ -150,14 +147,19 @@ fn certificate_advice(case: &Case, suspect: &NodeId) -> (&'static str, Vec<Fix>)
     (why, fix)
 }
 
+/// The paths on which the requests of the answering nodes fail.
+fn failing_paths(case: &Case) -> Vec<CutPath> {
+    let paths = case
+        .answering()
+        .flat_map(|(from, status)| stopped_paths(status).map(move |path| CutPath::new(from, path)));
+    paths.collect()
+}
+
 /// A process answers at the address of a member that is marked dead or stopped. It may be another program, so the
 /// finding about that member stays.
 fn refused_while_absent(case: &Case) -> Option<Finding> {
-    let refused = case.answering().flat_map(|(from, status)| {
-        let paths = stopped_paths(status).filter(|path| path.cause == Some(PathFault::Tls));
-        paths.map(move |path| CutPath::new(from, path))
-    });
-    let refused: Vec<CutPath> = refused.filter(|path| !case.is_in_cut(&path.to)).collect();
+    let mut refused = failing_paths(case);
+    refused.retain(|path| path.cause == Some(PathFault::Tls) && !case.is_in_cut(&path.to));
     let id = &refused.first()?.to;
     let (why, fix) = certificate_advice(case, id);
     let evidence = refused.iter().take(NAMED_MAX);
@@ -278,21 +280,12 @@ fn recent_failure(case: &Case) -> Option<Finding> {
             && case.cluster.error_of(id).is_none()
             && !case.is_unstable(id)
     };
-    let is_news = |path: &UnreachedMember| {
-        case.returned_at(&path.node_id)
-            .is_none_or(|at| path.since > at)
-    };
-    let failed = case.answering().flat_map(|(from, status)| {
-        let paths = stopped_paths(status).filter(|path| runs(&path.node_id) && is_news(path));
-        paths.map(move |path| CutPath::new(from, path))
-    });
+    let is_news = |cut: &CutPath| case.returned_at(&cut.to).is_none_or(|at| cut.since > at);
     // the paths of a new process take a moment in both directions
-    let is_restart = |cut: &CutPath| {
-        [&cut.from, &cut.to]
-            .iter()
-            .any(|id| case.restarting.contains(id))
-    };
-    let failed: Vec<CutPath> = failed.filter(|cut| !is_restart(cut)).collect();
+    let is_restart =
+        |cut: &CutPath| case.restarting.contains(&cut.from) || case.restarting.contains(&cut.to);
+    let mut failed = failing_paths(case);
+    failed.retain(|cut| runs(&cut.to) && is_news(cut) && !is_restart(cut));
     let first = failed.first()?;
     // they may have ended, so the title does not blame the network
     let targets = Vec::from_iter(failed.iter().map(|cut| &cut.to).collect::<BTreeSet<_>>());
