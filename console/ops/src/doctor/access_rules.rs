@@ -151,11 +151,9 @@ fn not_enforced(case: &Case) -> Option<Finding> {
             )
     } else {
         let what = format::plural_of(refused.len(), "client or path", "clients or paths");
-        let more = refused.len().saturating_sub(NAMED_MAX);
         let title = format!("Enforcing access would refuse {what}");
         Finding::info(Code::AccessNotEnforced, title)
-            .evidence(refused.into_iter().take(NAMED_MAX))
-            .evidence((more > 0).then(|| format!("and {more} more")))
+            .evidence_up_to(NAMED_MAX, Vec::from_iter(refused))
             .advise("Give these clients https:// and a sufficient token, and all nodes --tls-dir.")
     };
     Some(finding.explain(format!(

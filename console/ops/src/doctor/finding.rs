@@ -117,6 +117,13 @@ impl Finding {
         self
     }
 
+    /// The first `most` lines, and a count of the rest.
+    pub(super) fn evidence_up_to(self, most: usize, lines: Vec<String>) -> Self {
+        let more = lines.len().saturating_sub(most);
+        self.evidence(lines.into_iter().take(most))
+            .evidence((more > 0).then(|| format!("and {more} more")))
+    }
+
     pub(super) fn steps(mut self, steps: impl IntoIterator<Item = Fix>) -> Self {
         self.fix.extend(steps);
         self

@@ -54,13 +54,12 @@ fn queues(case: &Case) -> Option<Finding> {
     )
 }
 
-fn evidence(case: &Case, refusals: &[RedisRefusal]) -> impl Iterator<Item = String> {
-    let named = refusals.iter().take(NAMED_MAX).map(|refusal| {
+fn evidence(case: &Case, refusals: &[RedisRefusal]) -> Vec<String> {
+    let lines = refusals.iter().map(|refusal| {
         let age = case.age_of(refusal.last);
         format!("{}, the last {age} ago", redis_refusals::describe(refusal))
     });
-    let more = refusals.len().saturating_sub(NAMED_MAX);
-    named.chain((more > 0).then(|| format!("and {more} more")))
+    lines.collect()
 }
 
 fn unsupported(case: &Case, refusals: &[RedisRefusal]) -> Option<Finding> {
@@ -81,7 +80,7 @@ fn unsupported(case: &Case, refusals: &[RedisRefusal]) -> Option<Finding> {
                 "The nodes refuse these commands, and change nothing. Many libraries hide such an error: a rate \
                  limiter then lets every request pass, and a session store saves nothing.",
             )
-            .evidence(evidence(case, refusals))
+            .evidence_up_to(NAMED_MAX, evidence(case, refusals))
             .advise("Look the library up in docs/using/redis.md, which names a setting or another library."),
     )
 }
@@ -104,7 +103,7 @@ fn shared_databases(case: &Case, refusals: &[RedisRefusal]) -> Option<Finding> {
                 "This cluster was founded before 0.5.0, so it refuses SELECT, and most clients continue in database \
                  0. That works for one application. Two applications can read each other's sessions.",
             )
-            .evidence(evidence(case, refusals))
+            .evidence_up_to(NAMED_MAX, evidence(case, refusals))
             .advise("Set the application that must keep its keys to database 0. Then, after the rollback window, separate the others:")
             .step(case.run(Operation::EnableDatabases)),
     )

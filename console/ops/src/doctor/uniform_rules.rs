@@ -55,11 +55,8 @@ fn outliers<'a>(values: &Values<'a>) -> BTreeSet<&'a NodeId> {
 
 fn access_finding(what: &str, item: &str, values: &Values) -> Finding {
     let nodes = names(&Vec::from_iter(outliers(values)));
-    let lines = differing_items(item, values);
-    let more = lines.len().saturating_sub(NAMED_MAX);
     Finding::warning(Code::AccessDiffers, format!("The {what} differ on {nodes}"))
-        .evidence(lines.into_iter().take(NAMED_MAX))
-        .evidence((more > 0).then(|| format!("and {more} more")))
+        .evidence_up_to(NAMED_MAX, differing_items(item, values))
 }
 
 /// A line for each item that not all nodes have alike. A value lists its items as `NAME` or `NAME:FINGERPRINT`.
