@@ -21,7 +21,10 @@ pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's
 impl Case<'_> {
     /// A command of the console that reaches this cluster.
     pub fn run(&self, operation: Operation) -> Fix {
-        Fix::Run(operation, Connection::of(self.link))
+        let first = self.link.endpoints.first().map(|first| &first.address);
+        let endpoint = self.link.endpoint.as_ref().or(first).cloned();
+        let access = self.link.access.clone();
+        Fix::Run(operation, Connection { endpoint, access })
     }
 
     pub fn curl(&self, options: &[&str], target: &str) -> Fix {

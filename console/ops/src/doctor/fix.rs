@@ -7,7 +7,7 @@ use ringmaster_shared::id::NodeId;
 use serde::{Serialize, Serializer};
 use strum::EnumCount;
 
-use crate::{cluster::LinkView, format};
+use crate::format;
 
 /// One step. In JSON it is a string, in which `$ ` marks a command to run as printed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -189,16 +189,6 @@ pub struct Connection {
     /// Also one of the built-in endpoints, because a config file or a variable may name another cluster.
     pub endpoint: Option<String>,
     pub access: Access,
-}
-
-impl Connection {
-    pub(super) fn of(link: &LinkView) -> Self {
-        let first = link.endpoints.first().map(|first| &first.address);
-        Self {
-            endpoint: link.endpoint.as_ref().or(first).cloned(),
-            access: link.access.clone(),
-        }
-    }
 }
 
 /// The flags with which another command of the console reaches `endpoints`, a list with commas.

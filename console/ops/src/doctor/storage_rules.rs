@@ -57,7 +57,18 @@ fn disk(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
     } else {
         Finding::info(Code::DiskFilling, filling?)
     };
-    Some(with_advice_on_space(case, id, storage, finding))
+    let used = format::bytes(storage.bytes_on_disk);
+    let finding = finding
+        .explain(
+            "Before the disk is full the node stops taking writes, so that it can still start and \
+             compact. Deleted keys take space until every replica has confirmed the deletion.",
+        )
+        .evidence([format!("this node uses {used}")])
+        .evidence(culprits::of_full_disk(case, storage))
+        .step(case.on_machine(id, ", free some space, or add a node to the cluster:"))
+        .step(case.disk_command(id))
+        .advise("Or delete keys. List the largest prefixes:");
+    Some(finding.step(case.run(Operation::ShowSizes)))
 }
 
 /// A member whose data the others could not take over. An estimate: only a plan places the partitions.
@@ -141,26 +152,6 @@ fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
         )
         .step(case.run(Operation::ShowSizes))
         .since(events.find(|e| e.reporter == *id).map(|e| e.time))
-}
-
-fn with_advice_on_space(
-    case: &Case,
-    id: &NodeId,
-    storage: &StorageStatus,
-    finding: Finding,
-) -> Finding {
-    let used = format::bytes(storage.bytes_on_disk);
-    finding
-        .explain(
-            "Before the disk is full the node stops taking writes, so that it can still start and \
-             compact. Deleted keys take space until every replica has confirmed the deletion.",
-        )
-        .evidence([format!("this node uses {used}")])
-        .evidence(culprits::of_full_disk(case, storage))
-        .step(case.on_machine(id, ", free some space, or add a node to the cluster:"))
-        .step(case.disk_command(id))
-        .advise("Or delete keys. List the largest prefixes:")
-        .step(case.run(Operation::ShowSizes))
 }
 
 /// The time of a sync on `id` and on the other nodes, microseconds, if its disk is much slower.

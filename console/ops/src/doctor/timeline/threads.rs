@@ -406,12 +406,8 @@ impl Threads {
             || thread.ended_within(SAME_WITHIN, next) && !next.is(EventCode::PartitionsFilled)
             || next.is(EventCode::HintsReplayed);
         // a procedure that began after its return is what the node does now
-        let since_end = |topic| {
-            self.find(&topic, |t| {
-                thread.end.is_some_and(|end| t.first().time > end)
-            })
-        };
-        let is_in_restart = since_end(Topic::Restart).is_some();
+        let began_later = |t: &Thread| thread.end.is_some_and(|end| t.first().time > end);
+        let is_in_restart = self.find(&Topic::Restart, began_later).is_some();
         (is_awaited && !is_in_restart).then_some(at)
     }
 
