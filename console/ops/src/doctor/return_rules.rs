@@ -16,8 +16,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     };
     let id = &last.node_id;
     let ring = case.cluster.topology.as_ref();
-    let change = ring.and_then(|ring| ring.transition.as_ref());
-    let is_joining = change.is_some_and(|change| change.joining.contains(id));
+    let is_joining = ring.is_some_and(|ring| ring.is_joining(id));
     if is_joining || !case.is_in_ring(id) || !case.ring_members().any(|id| is_catching_up(case, id))
     {
         return;

@@ -4,7 +4,7 @@
 //! table. It is aborted when the ring has moved on without them.
 
 use ringmaster_shared::{
-    api::ring::{Change, PlanResponse, RingNode, RingResponse},
+    api::ring::{Change, PlanResponse, RingResponse},
     id::{Epoch, NodeId},
     topology::{ChangeKind, Step, Table},
 };
@@ -93,8 +93,7 @@ impl Watch {
             return None;
         }
         if !t.target.is_empty() && self.target.is_none() {
-            let ids: Vec<NodeId> = ring.nodes.iter().map(|n| n.id.clone()).collect();
-            self.target = Some(named(&ids, &t.target));
+            self.target = Some(named(&member_ids(ring), &t.target));
         }
         Some(ChangeProgress::Moving {
             step: t.step,
@@ -118,16 +117,15 @@ impl Watch {
     fn is_balanced(&self, ring: &RingResponse) -> bool {
         match &self.target {
             Some(target) if !ring.table.is_empty() => {
-                let ids: Vec<NodeId> = ring.nodes.iter().map(id_of).collect();
-                &named(&ids, &ring.table) == target
+                &named(&member_ids(ring), &ring.table) == target
             }
             _ => ring.epoch >= self.epoch + EPOCHS_TO_THE_END,
         }
     }
 }
 
-fn id_of(node: &RingNode) -> NodeId {
-    node.id.clone()
+fn member_ids(ring: &RingResponse) -> Vec<NodeId> {
+    ring.nodes.iter().map(|node| node.id.clone()).collect()
 }
 
 fn named(members: &[NodeId], table: &Table) -> Named {

@@ -116,14 +116,8 @@ pub(super) fn ring_change(thread: &Thread, present: &Present) -> Summary {
     let started = started.unwrap_or(thread.first());
     let intent = describe(started);
     let runs = !thread.is_over && present.facts.as_ref().is_none_or(|f| f.is_changing);
-    let stalled = thread
-        .occurrences
-        .iter()
-        .rposition(|o| o.is(C::RingChangeStalled));
-    let progressed = thread
-        .occurrences
-        .iter()
-        .rposition(|o| o.is(C::PartitionsFilled));
+    let latest = |code: C| thread.occurrences.iter().rposition(|o| o.is(code));
+    let (stalled, progressed) = (latest(C::RingChangeStalled), latest(C::PartitionsFilled));
     let (state, rest) = match started.ring_update().and_then(|update| update.partitions) {
         _ if !runs => (State::Note, "; its end was not reported".to_owned()),
         _ if stalled > progressed => (State::Warning, "; the change is stalled".to_owned()),
