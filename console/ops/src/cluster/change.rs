@@ -11,10 +11,12 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
     topology::ChangeKind,
 };
+use strum::IntoStaticStr;
 
 use crate::cluster::{Cluster, sees_only_itself};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum ChangeVerb {
     Join,
     Leave,
@@ -58,14 +60,7 @@ impl ChangeVerb {
 
     /// The word of the command line and of the prompt.
     pub fn word(self) -> &'static str {
-        match self {
-            Self::Join => "join",
-            Self::Leave => "leave",
-            Self::Remove => "remove",
-            Self::Replace => "replace",
-            Self::Rebalance => "rebalance",
-            Self::Cancel => "cancel",
-        }
+        self.into()
     }
 
     /// What it is for, in a few sentences.

@@ -1,10 +1,9 @@
 //! The verdict about the cluster, and the failed checks. Both follow from the findings, so the dashboard and all
 //! commands judge the same state alike.
 
-use std::fmt;
-
 use ringmaster_shared::event::Severity;
 use serde::Serialize;
+use strum::Display;
 
 use super::{
     code::{Check, Code},
@@ -12,14 +11,16 @@ use super::{
 };
 use crate::cluster::Cluster;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Verdict {
     Healthy,
     /// Healthy, but data or nodes are on their way: a ring change, a rolling restart, hints.
     Settling,
     Degraded,
     /// Every key can be used, but something needs a decision.
+    #[strum(to_string = "needs attention")]
     NeedsAttention,
     /// Some keys cannot be read, or cannot be written.
     Unavailable,
@@ -48,18 +49,6 @@ impl Verdict {
     /// Whether nothing needs an operator.
     pub fn is_well(self) -> bool {
         self <= Self::Settling
-    }
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        f.write_str(match self {
-            Self::Healthy => "healthy",
-            Self::Settling => "settling",
-            Self::Degraded => "degraded",
-            Self::NeedsAttention => "needs attention",
-            Self::Unavailable => "unavailable",
-        })
     }
 }
 
