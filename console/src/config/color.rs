@@ -26,7 +26,7 @@ impl FromStr for ColorChoice {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Ok(match text {
+        Ok(match text.to_ascii_lowercase().as_str() {
             "auto" => Self::Auto,
             "never" | "mono" => Self::Fixed(ColorTier::None),
             "16" => Self::Fixed(ColorTier::Ansi16),

@@ -7,9 +7,10 @@ use std::{
 
 use clap::{Args, Subcommand};
 use ringmaster_ops::setup::certificate::{DAYS_DEFAULT, Host, NodeHosts};
+use ringmaster_shared::id::NodeId;
 use tokio_rustls::rustls::pki_types::DnsName;
 
-use super::values::{OutputArgs, days, node_id};
+use super::values::{OutputArgs, days};
 
 /// Files beside the directories of the nodes.
 const RESERVED: [&str; 4] = [".", "..", "ca.crt", "ca.key"];
@@ -39,7 +40,7 @@ pub struct CertArgs {
 
 pub(super) fn node_hosts(text: &str) -> Result<NodeHosts, String> {
     let (name, hosts) = text.split_once('=').unwrap_or((text, text));
-    let node = node_id(name)?;
+    let node = NodeId::new(name).map_err(|e| e.to_string())?;
     // some file systems ignore the case
     if RESERVED.iter().any(|used| used.eq_ignore_ascii_case(name)) {
         return Err(format!(

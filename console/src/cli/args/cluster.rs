@@ -7,7 +7,7 @@ use ringmaster_client::admin::Access;
 use ringmaster_ops::operations::progress::WAIT_SECONDS;
 use ringmaster_shared::{id::NodeId, time};
 
-use super::values::{OutputArgs, Timeout, node_id};
+use super::values::{OutputArgs, Timeout};
 use crate::config::endpoint::endpoint_or_name;
 
 /// Keys are named by their fingerprints; key material is read from a file or standard input.
@@ -47,7 +47,7 @@ pub struct KeyArgs {
 #[derive(Debug, Clone, Args)]
 pub struct RefillArgs {
     /// The node that reports `REFILL_BLOCKED` or `VOTES_FORGOTTEN` in its `status`
-    #[arg(value_name = "NODE", value_parser = node_id)]
+    #[arg(value_name = "NODE")]
     pub node: NodeId,
     /// Accept losing writes that existed only on the wiped replicas
     #[arg(long, required = true)]
@@ -106,7 +106,7 @@ pub struct AdoptArgs {
 #[command(group = ArgGroup::new("what").args(["node", "clean", "rolling", "finish", "abort", "dismiss"]))]
 pub struct RestartArgs {
     /// Only this node; the command returns when it serves again
-    #[arg(value_name = "NODE", value_parser = node_id)]
+    #[arg(value_name = "NODE")]
     pub node: Option<NodeId>,
     /// Put all nodes in standby, clear their gossip state, and start them again
     #[arg(long)]

@@ -69,7 +69,7 @@ pub struct Common {
     #[arg(long, global = true, env = "RINGMASTER_READ_ONLY", value_parser = FalseyValueParser::new())]
     pub read_only: bool,
     /// Colours: auto, never, 16, 256 or true
-    #[arg(long, global = true, value_name = "WHEN", default_value = "auto", value_parser = color)]
+    #[arg(long, global = true, value_name = "WHEN", default_value = "auto")]
     pub color: ColorChoice,
     /// Draw with ASCII characters only
     #[arg(long, global = true)]
@@ -265,10 +265,6 @@ fn path() -> impl TypedValueParser<Value = PathBuf> {
 
 fn given(path: Option<&PathBuf>) -> Option<PathBuf> {
     path.filter(|path| !path.as_os_str().is_empty()).cloned()
-}
-
-fn color(text: &str) -> Result<ColorChoice, String> {
-    text.to_ascii_lowercase().parse()
 }
 
 #[cfg(test)]

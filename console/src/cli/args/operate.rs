@@ -6,7 +6,7 @@ use clap::Args;
 use ringmaster_ops::operations::order::HOLD_SECONDS;
 use ringmaster_shared::{id::NodeId, time};
 
-use super::values::{OutputArgs, age, node_id};
+use super::values::{OutputArgs, age};
 
 #[derive(Debug, Clone, Args)]
 pub struct ListArgs {
@@ -53,7 +53,7 @@ pub struct EventsArgs {
 #[derive(Debug, Clone, Args)]
 pub struct LogsArgs {
     /// Without a name: all members of the ring
-    #[arg(value_name = "NODE", value_parser = node_id)]
+    #[arg(value_name = "NODE")]
     pub nodes: Vec<NodeId>,
     /// Continue with new lines until interrupted; with --output json, one document per line
     #[arg(long, short = 'f')]
@@ -67,7 +67,7 @@ pub struct LogsArgs {
 
 #[derive(Debug, Clone, Args)]
 pub struct DrainArgs {
-    #[arg(required = true, value_name = "NODE", value_parser = node_id)]
+    #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<NodeId>,
     /// Reason for the log
     #[arg(long)]
@@ -78,7 +78,7 @@ pub struct DrainArgs {
 
 #[derive(Debug, Clone, Args)]
 pub struct StandbyArgs {
-    #[arg(required = true, value_name = "NODE", value_parser = node_id)]
+    #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<NodeId>,
     /// Start again after this time, such as 90 (seconds) or 10m
     #[arg(long, value_name = "TIME", value_parser = time::whole_seconds, default_value_t = HOLD_SECONDS)]
@@ -96,7 +96,7 @@ pub struct StandbyArgs {
 #[derive(Debug, Clone, Args)]
 pub struct StartArgs {
     /// Without a name: all nodes in standby
-    #[arg(value_name = "NODE", value_parser = node_id)]
+    #[arg(value_name = "NODE")]
     pub nodes: Vec<NodeId>,
     #[command(flatten)]
     pub output: OutputArgs,

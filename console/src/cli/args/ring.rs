@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use ringmaster_ops::operations::progress::WAIT_SECONDS;
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
-use super::values::{OutputArgs, Timeout, node_id};
+use super::values::{OutputArgs, Timeout};
 
 /// Ring changes. As verbs they show the plan, and with --yes apply it and wait; `ring plan` only shows
 /// it.
@@ -12,30 +12,30 @@ use super::values::{OutputArgs, Timeout, node_id};
 pub enum ChangeVerb<F: Args> {
     /// Add candidates (nodes started with --join manual) to the ring
     Join {
-        #[arg(required = true, value_name = "NODE", value_parser = node_id)]
+        #[arg(required = true, value_name = "NODE")]
         nodes: Vec<NodeId>,
         #[command(flatten)]
         flags: F,
     },
     /// Decommission a live node: it hands over its data, then leaves the ring
     Leave {
-        #[arg(value_name = "NODE", value_parser = node_id)]
+        #[arg(value_name = "NODE")]
         node: NodeId,
         #[command(flatten)]
         flags: F,
     },
     /// Remove a dead node from the ring; the others take over its partitions
     Remove {
-        #[arg(value_name = "NODE", value_parser = node_id)]
+        #[arg(value_name = "NODE")]
         node: NodeId,
         #[command(flatten)]
         flags: F,
     },
     /// Replace a dead node with a candidate
     Replace {
-        #[arg(value_name = "DEAD", value_parser = node_id)]
+        #[arg(value_name = "DEAD")]
         dead: NodeId,
-        #[arg(value_name = "WITH", value_parser = node_id)]
+        #[arg(value_name = "WITH")]
         with: NodeId,
         #[command(flatten)]
         flags: F,

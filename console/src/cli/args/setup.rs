@@ -8,7 +8,7 @@ use ringmaster_shared::id::NodeId;
 
 use super::{
     cert::node_hosts,
-    values::{OutputArgs, days, node_id},
+    values::{OutputArgs, days},
 };
 
 /// Write the files of a cluster with TLS and tokens: a finished directory for each node
@@ -30,7 +30,7 @@ pub struct InitArgs {
     #[arg(long, value_name = "DIR", default_value = "ring")]
     pub dir: PathBuf,
     /// Take a node out of all seed lists, after `leave` or `remove`. May be repeated
-    #[arg(long, value_name = "NAME", value_parser = node_id)]
+    #[arg(long, value_name = "NAME")]
     pub remove: Vec<NodeId>,
     /// Issue new certificates to all nodes
     #[arg(long)]

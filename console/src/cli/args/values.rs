@@ -5,7 +5,6 @@ use std::{fmt, str::FromStr, time::Duration};
 use clap::Args;
 use ringmaster_shared::{
     api::expiry::ttl_of,
-    id::NodeId,
     time::{self, TimeError},
 };
 
@@ -16,10 +15,6 @@ pub struct OutputArgs {
     /// Output format
     #[arg(long, short = 'o', value_enum, ignore_case = true, default_value_t)]
     pub output: Output,
-}
-
-pub fn node_id(text: &str) -> Result<NodeId, String> {
-    NodeId::new(text).map_err(|e| e.to_string())
 }
 
 /// A time to live. A number without a unit is seconds, as in the REST API.
