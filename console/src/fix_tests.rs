@@ -103,7 +103,7 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
         })),
         BatchVerb::Change(verb) => Command::Change(verb.into_parts().0),
         BatchVerb::Ring(args) => match args.verb? {
-            RingVerb::Plan(plan) => Command::Change(plan.change.into_parts().0),
+            RingVerb::Plan(plan) => Command::Change(plan.into_parts().0),
             RingVerb::Apply(_) => return None,
         },
         BatchVerb::Drain(args) => {

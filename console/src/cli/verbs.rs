@@ -173,7 +173,10 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Resume(args) => changes(orders::resume(client, args)),
         V::Standby(args) => changes_if(args.yes, orders::standby(client, args)),
         V::Start(args) => changes(orders::start(client, args)),
-        V::Change(args) => changes_if(args.flags().yes, change::run(client, args)),
+        V::Change(verb) => {
+            let (wanted, flags) = verb.clone().into_parts();
+            changes_if(flags.yes, change::run(client, wanted, flags))
+        }
         V::Adopt(args) => changes_if(args.yes, adopt::run(client, args)),
         V::Repair(args) if args.wait => changes(repair::run(client, args)).interruptible(),
         V::Repair(args) => changes(repair::run(client, args)),

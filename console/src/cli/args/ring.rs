@@ -48,16 +48,6 @@ pub enum ChangeVerb<F: Args> {
 }
 
 impl<F: Args> ChangeVerb<F> {
-    pub fn flags(&self) -> &F {
-        match self {
-            Self::Join { flags, .. }
-            | Self::Leave { flags, .. }
-            | Self::Remove { flags, .. }
-            | Self::Replace { flags, .. }
-            | Self::Rebalance { flags } => flags,
-        }
-    }
-
     pub fn into_parts(self) -> (Change, F) {
         match self {
             Self::Join { nodes, flags } => (Change::Join { nodes }, flags),
@@ -97,15 +87,10 @@ pub struct RingArgs {
 #[derive(Debug, Clone, Subcommand)]
 pub enum RingVerb {
     /// Show what a change would do; exit 0 if it can be applied, 4 if not
-    Plan(PlanArgs),
+    #[command(subcommand)]
+    Plan(PlanVerb),
     /// Apply a plan by the ID that `ring plan` printed
     Apply(ApplyArgs),
-}
-
-#[derive(Debug, Clone, Args)]
-pub struct PlanArgs {
-    #[command(subcommand)]
-    pub change: PlanVerb,
 }
 
 /// These only show a plan.

@@ -22,7 +22,7 @@ use serde::Serialize;
 
 use crate::{
     cli::{
-        args::{self, ApplyArgs, ApplyFlags},
+        args::{ApplyArgs, ApplyFlags},
         error::{CliError, Result},
         table::{Align, Table},
     },
@@ -95,8 +95,7 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
 }
 
 /// The short forms: plan, show, and with `--yes` apply and wait.
-pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result<Exit> {
-    let (change, flags) = args.clone().into_parts();
+pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<Exit> {
     let output = flags.output.output;
     let timeout = flags.timeout.0;
     let mut attempt = 1;

@@ -32,8 +32,8 @@ pub async fn run(client: &Client, args: &RingArgs) -> Result<Exit> {
         (None, None) => owners(client, before).await,
         (None, Some(key)) => locate(client, key, before).await,
         (Some(_), Some(_)) => Err(CliError::usage("ring plan and ring apply take no key")),
-        (Some(RingVerb::Plan(args)), None) => {
-            let (change, after) = args.change.clone().into_parts();
+        (Some(RingVerb::Plan(verb)), None) => {
+            let (change, after) = verb.clone().into_parts();
             change::plan(client, &change, format(after.output)).await
         }
         (Some(RingVerb::Apply(args)), None) => {
