@@ -13,7 +13,7 @@ use ringmaster_ops::{
     operations::change::{self, End},
 };
 use ringmaster_shared::{
-    api::ring::{ApplyResponse, Change, PlanResponse},
+    api::ring::{Change, PlanResponse},
     error::ErrorCode,
     id::{Epoch, NodeId},
     topology::Step,
@@ -42,14 +42,6 @@ struct Outcome {
     /// The newest epoch that was seen.
     epoch: Epoch,
     message: String,
-}
-
-/// JSON output of the short forms with `--yes`.
-#[derive(Serialize)]
-struct Report<'a> {
-    plan: &'a PlanResponse,
-    applied: &'a ApplyResponse,
-    outcome: &'a Outcome,
 }
 
 /// `ring plan`: shows the plan; exit code 0 if it can be applied.
@@ -132,11 +124,7 @@ pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<E
     output.lines([applied.message.clone()]);
     let watch = Watch::new(applied.change.clone(), applied.epoch).planned(&plan);
     let outcome = follow(&planner, watch, timeout, output).await;
-    output.json(&Report {
-        plan: &plan,
-        applied: &applied,
-        outcome: &outcome,
-    })?;
+    output.json(&serde_json::json!({"plan": plan, "applied": applied, "outcome": outcome}))?;
     Ok(ended(&outcome, &applied.change, output))
 }
 

@@ -20,8 +20,8 @@ use ringmaster_ops::{
         progress::{Job, Preview, ProcedureKind, Progress, StepState, StepView},
     },
 };
-use ringmaster_shared::{api::procedure::CANCELLED, id::NodeId};
-use serde::Serialize;
+use ringmaster_shared::api::procedure::CANCELLED;
+use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -30,27 +30,6 @@ use crate::{
     output::{Output, print_lines, report},
     signals,
 };
-
-/// The result as JSON.
-#[derive(Serialize)]
-struct Report<'a> {
-    procedure: &'static str,
-    ok: bool,
-    message: &'a str,
-    nodes: Vec<&'a str>,
-    writes_refused_ms: u64,
-    steps: Vec<Step<'a>>,
-    /// The answers of the nodes to their orders, oldest first.
-    log: &'a [String],
-}
-
-#[derive(Serialize)]
-struct Step<'a> {
-    title: &'a str,
-    state: &'static str,
-    detail: &'a str,
-    elapsed_ms: u64,
-}
 
 pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     if let Some(node) = &args.node {
@@ -96,7 +75,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         let stopped = interrupted && exit == exit::FAILED;
         return Ok(if stopped { exit::INTERRUPTED } else { exit });
     }
-    output.json(&serde_json::json!({"steps": steps, "effects": effects}))?;
+    output.json(&json!({"steps": steps, "effects": effects}))?;
     report!("this is only the plan, nothing was changed; --yes applies it");
     Ok(exit::OK)
 }
@@ -256,35 +235,22 @@ fn print_end(kind: ProcedureKind, progress: &Progress, output: Output) -> Result
     Ok(exit::ok_if(ok))
 }
 
-fn document<'a>(
-    kind: ProcedureKind,
-    progress: &'a Progress,
-    ok: bool,
-    message: &'a str,
-) -> Report<'a> {
-    let step = |s: &'a StepView| Step {
-        title: &s.title,
-        state: match s.state {
+/// The result as JSON. `log` has the responses of the nodes, oldest first.
+fn document(kind: ProcedureKind, progress: &Progress, ok: bool, message: &str) -> Value {
+    let step = |s: &StepView| {
+        let state = match s.state {
             StepState::Done => "done",
             StepState::Failed => "failed",
             StepState::Pending => "pending",
             StepState::Running | StepState::Waiting => "running",
-        },
-        detail: &s.detail,
-        elapsed_ms: s.elapsed_ms,
+        };
+        json!({"title": s.title, "state": state, "detail": s.detail, "elapsed_ms": s.elapsed_ms})
     };
-    Report {
-        procedure: match kind {
-            ProcedureKind::CleanRestart => "clean_restart",
-            ProcedureKind::RollingRestart => "rolling_restart",
-        },
-        ok,
-        message,
-        nodes: progress.nodes.iter().map(NodeId::as_str).collect(),
-        writes_refused_ms: progress.writes_refused_ms,
-        steps: progress.steps.iter().map(step).collect(),
-        log: &progress.log,
-    }
+    let steps: Vec<Value> = progress.steps.iter().map(step).collect();
+    json!({
+        "procedure": kind, "ok": ok, "message": message, "nodes": progress.nodes,
+        "writes_refused_ms": progress.writes_refused_ms, "steps": steps, "log": progress.log,
+    })
 }
 
 #[cfg(test)]

@@ -7,7 +7,10 @@ use std::sync::{
 
 use fake_node::{FakeNode, Reply, nobody, ok, refused};
 use ringmaster_shared::{
-    api::{health::StatusResponse, ring::ring_response},
+    api::{
+        health::StatusResponse,
+        ring::{ApplyResponse, ring_response},
+    },
     member::Lifecycle,
     topology::{ChangeKind, Topology},
 };

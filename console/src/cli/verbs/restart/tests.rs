@@ -104,15 +104,6 @@ fn each_logged_line_is_printed_once() {
 #[test]
 fn the_report_contains_the_answers_of_the_nodes() {
     let progress = progress(&["a: holds", "a: starts from memory"]);
-    let report = serde_json::to_value(document(
-        ProcedureKind::CleanRestart,
-        &progress,
-        false,
-        "failed",
-    ))
-    .expect("serializes");
-    assert_eq!(
-        report["log"],
-        serde_json::json!(["a: holds", "a: starts from memory"])
-    );
+    let report = document(ProcedureKind::CleanRestart, &progress, false, "failed");
+    assert_eq!(report["log"], json!(["a: holds", "a: starts from memory"]));
 }
