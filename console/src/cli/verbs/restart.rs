@@ -52,16 +52,9 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         .await?;
     let pause = args.pause.unwrap_or(PAUSE);
     let (title, plan) = plan(&snapshot.cluster(), what, pause)?;
-    if output == Output::Table {
-        print_plan(title, &plan);
-    }
-    let Preview {
-        job,
-        steps,
-        effects,
-        ..
-    } = plan;
+    print_plan(title, &plan, output);
     if args.yes {
+        let job = plan.job;
         let (kind, begins) = (job.kind(), matches!(job, Job::Begin(_) | Job::Upgrade));
         let interrupts = signals::interrupts()?;
         let run = carry_out(client, snapshot.targets, job, pause, output, interrupts);
@@ -75,16 +68,16 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         let stopped = interrupted && exit == exit::FAILED;
         return Ok(if stopped { exit::INTERRUPTED } else { exit });
     }
-    output.json(&json!({"steps": steps, "effects": effects}))?;
+    output.json(&json!({"steps": plan.steps, "effects": plan.effects}))?;
     report!("this is only the plan, nothing was changed; --yes applies it");
     Ok(exit::OK)
 }
 
-fn print_plan(title: String, plan: &Preview) {
+fn print_plan(title: String, plan: &Preview, output: Output) {
     let effects = plan.effects.iter().map(|e| format!("  {e}"));
     let steps = plan.steps.iter().enumerate();
     let steps = steps.map(|(n, s)| format!("  {}. {s}", n + 1));
-    print_lines(std::iter::once(title).chain(effects).chain(steps));
+    output.lines(std::iter::once(title).chain(effects).chain(steps));
 }
 
 /// Runs to the end or to the second interrupt; also returns whether there was an interrupt.
@@ -192,26 +185,18 @@ impl Printer {
 
     fn print_steps(&mut self, progress: &Progress) {
         let ended = |s: &StepState| matches!(s, StepState::Done | StepState::Failed);
-        let steps = progress
-            .steps
-            .iter()
-            .take_while(|s| ended(&s.state))
-            .skip(self.done);
-        let mut printed = 0;
-        print_lines(steps.map(|s| {
-            printed += 1;
+        let steps = progress.steps.iter().take_while(|s| ended(&s.state));
+        for s in steps.skip(self.done) {
+            self.done += 1;
             let mark = match s.state {
                 StepState::Done => "done  ",
                 _ if s.detail == CANCELLED => "ended ",
                 _ => "failed",
             };
             let seconds = s.elapsed_ms as f64 / 1000.0;
-            format!(
-                "  {mark}  {:<22}  {:>6.1} s  {}",
-                s.title, seconds, s.detail
-            )
-        }));
-        self.done += printed;
+            let (title, detail) = (&s.title, &s.detail);
+            print_lines([format!("  {mark}  {title:<22}  {seconds:>6.1} s  {detail}")]);
+        }
     }
 }
 
