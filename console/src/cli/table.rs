@@ -1,7 +1,6 @@
 //! Plain text tables with aligned columns.
 
-use ringmaster_ops::format::printable;
-use unicode_width::UnicodeWidthStr;
+use ringmaster_ops::format::{left, printable, right, width};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Align {
@@ -35,25 +34,18 @@ impl Table {
         let heading: Vec<String> = self.columns.iter().map(|c| c.0.to_owned()).collect();
         let all: Vec<&Vec<String>> = std::iter::once(&heading).chain(&self.rows).collect();
         let widths: Vec<usize> = (0..self.columns.len())
-            .map(|i| all.iter().map(|row| row[i].width()).max().unwrap_or(0))
+            .map(|i| all.iter().map(|row| width(&row[i])).max().unwrap_or(0))
             .collect();
         all.iter().map(|row| self.line(row, &widths)).collect()
     }
 
     fn line(&self, row: &[String], widths: &[usize]) -> String {
-        let mut line = String::new();
-        for (i, cell) in row.iter().enumerate() {
-            let blank = " ".repeat(widths[i] - cell.width());
-            if i > 0 {
-                line.push_str("  ");
-            }
-            match self.columns[i].1 {
-                Align::Left => line.extend([cell.as_str(), &blank]),
-                Align::Right => line.extend([blank.as_str(), cell]),
-            }
-        }
-        line.truncate(line.trim_end().len());
-        line
+        let padded = |(i, cell): (usize, &String)| match self.columns[i].1 {
+            Align::Left => left(cell, widths[i]),
+            Align::Right => right(cell, widths[i]),
+        };
+        let cells: Vec<String> = row.iter().enumerate().map(padded).collect();
+        cells.join("  ").trim_end().to_owned()
     }
 }
 

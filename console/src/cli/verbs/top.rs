@@ -1,9 +1,7 @@
 //! `ringmaster top`: one report of what applications do to the cluster.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
-use ringmaster_client::Client;
+use ringmaster_client::{Client, admin::time_left};
 use ringmaster_ops::{
     cluster::{
         locks::Held,
@@ -179,12 +177,12 @@ fn lock_table(locks: &[(Held, u64)], now: Timestamp) -> Table {
         ("WAITERS", Right),
     ]);
     for (lock, waiters) in locks {
-        let left = |ttl| age(Duration::try_from_secs_f64(ttl).unwrap_or_default());
         table.row([
             key_line(&lock.key).into_owned(),
             lock.claim.holder.clone(),
             age(between(lock.claim.since, now)),
-            lock.ttl.map_or("none".to_owned(), left),
+            lock.ttl
+                .map_or("none".to_owned(), |ttl| age(time_left(ttl))),
             count(*waiters),
         ]);
     }
