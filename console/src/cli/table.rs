@@ -21,6 +21,11 @@ impl Table {
         }
     }
 
+    pub fn left_aligned(names: &[&'static str]) -> Self {
+        let columns: Vec<_> = names.iter().map(|name| (*name, Align::Left)).collect();
+        Self::new(&columns)
+    }
+
     /// Missing cells are blank, surplus ones are dropped.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         let cells = cells.into_iter().take(self.columns.len());

@@ -16,7 +16,7 @@ use crate::{
     cli::{
         args::InitArgs,
         error::{CliError, Result},
-        table::{Align, Table},
+        table::Table,
     },
     demo::daemon,
     exit::{self, Exit},
@@ -173,8 +173,7 @@ fn lines(done: &Report) -> Vec<String> {
 }
 
 fn nodes(done: &Report) -> Vec<String> {
-    let mut table =
-        Table::new(&["NODE", "ADDRESS", "DIRECTORY", "FILES"].map(|name| (name, Align::Left)));
+    let mut table = Table::left_aligned(&["NODE", "ADDRESS", "DIRECTORY", "FILES"]);
     for node in &done.nodes {
         table.row([
             node.node_id.to_string(),

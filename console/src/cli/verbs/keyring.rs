@@ -15,7 +15,7 @@ use crate::{
     cli::{
         args::KeyringVerb,
         error::{CliError, Result},
-        table::{Align, Table},
+        table::Table,
     },
     exit::{self, Exit},
     output::print_lines,
@@ -61,8 +61,7 @@ fn read(path: &str) -> anyhow::Result<String> {
 }
 
 fn listed(keys: &KeysResponse) -> Vec<String> {
-    let columns = ["NODE", "PRIMARY", "OTHERS", "VERIFIES", ""];
-    let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
+    let mut table = Table::left_aligned(&["NODE", "PRIMARY", "OTHERS", "VERIFIES", ""]);
     for node in &keys.nodes {
         let message = node.message.clone().unwrap_or_default();
         let cells = match &node.keyring {
@@ -97,7 +96,7 @@ fn outcomes(changed: &KeysChanged) -> Vec<String> {
         changed.operation.as_str(),
         changed.fingerprint
     )];
-    let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left), ("", Align::Left)]);
+    let mut table = Table::left_aligned(&["NODE", "", ""]);
     for node in &changed.nodes {
         table.row([
             node.node_id.to_string(),

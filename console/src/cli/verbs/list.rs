@@ -14,12 +14,7 @@ use ringmaster_ops::{
 use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
-    cli::{
-        args::ListArgs,
-        error::Result,
-        long_work::OBSERVER,
-        table::{Align, Table},
-    },
+    cli::{args::ListArgs, error::Result, long_work::OBSERVER, table::Table},
     exit::{self, Exit},
     output::{Output, is_closed, print_text, report},
 };
@@ -123,8 +118,7 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     note_hidden_locks(client, &args.prefix).await;
     let locks = found.iter().map(held_json);
     let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
-    let columns = ["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"];
-    let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
+    let mut table = Table::left_aligned(&["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"]);
     for Held {
         key, claim: lock, ..
     } in found

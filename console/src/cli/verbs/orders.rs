@@ -18,7 +18,7 @@ use crate::{
     cli::{
         args::{DrainArgs, RestartArgs, StandbyArgs, StartArgs},
         error::{CliError, Result},
-        table::{Align, Table},
+        table::Table,
     },
     exit::{self, Exit},
     output::{Output, report},
@@ -154,7 +154,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     }
     let ok = results.iter().all(|r| r.ok);
     let nothing_done = results.iter().all(|r| r.had_no_effect);
-    let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
+    let mut table = Table::left_aligned(&["NODE", ""]);
     for result in &results {
         table.row([result.node_id.to_string(), result.message.clone()]);
     }

@@ -5,11 +5,7 @@ use ringmaster_client::Client;
 use ringmaster_ops::operations::{jobs, repair};
 
 use crate::{
-    cli::{
-        args::RepairArgs,
-        error::Result,
-        table::{Align, Table},
-    },
+    cli::{args::RepairArgs, error::Result, table::Table},
     exit::{self, Exit},
     output::report,
 };
@@ -24,7 +20,7 @@ pub async fn run(client: &Client, args: &RepairArgs) -> Result<Exit> {
         repair::start(client).await?
     };
     let ok = results.iter().all(|t| t.ok);
-    let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
+    let mut table = Table::left_aligned(&["NODE", ""]);
     for t in &results {
         table.row([t.node_id.to_string(), t.message.clone()]);
     }

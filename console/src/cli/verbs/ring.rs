@@ -93,13 +93,7 @@ async fn owners(client: &Client, output: Output) -> Result<Exit> {
 async fn locate(client: &Client, key: &str, output: Output) -> Result<Exit> {
     let client = rank_endpoints(client).await;
     let l: LocateResponse = client.read(|node| node.locate(key)).await?;
-    let mut table = Table::new(&[
-        ("REPLICA", Align::Left),
-        ("ADDRESS", Align::Left),
-        ("STATUS", Align::Left),
-        ("LIFECYCLE", Align::Left),
-        ("", Align::Left),
-    ]);
+    let mut table = Table::left_aligned(&["REPLICA", "ADDRESS", "STATUS", "LIFECYCLE", ""]);
     for r in &l.replicas {
         table.row([
             r.node_id.to_string(),
