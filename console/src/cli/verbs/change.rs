@@ -172,14 +172,15 @@ async fn follow(client: &Client, watch: Watch, timeout: Duration, output: Output
 }
 
 fn step_line(epoch: Epoch, step: Step, moving: usize) -> String {
-    let what = match step {
+    let partitions = format::plural(moving, "partition");
+    format!("epoch {epoch}: {partitions}, {}", activity(step))
+}
+
+pub(super) fn activity(step: Step) -> &'static str {
+    match step {
         Step::Filling => "copying data to the new replicas",
         Step::Dual => "reading from old and new replicas",
-    };
-    format!(
-        "epoch {epoch}: {}, {what}",
-        format::plural(moving, "partition")
-    )
+    }
 }
 
 /// The plan as text.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ringmaster_client::Client;
 use ringmaster_ops::{cluster::quorum, collect::diagnosis::Diagnosis, format};
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{id::NodeId, quorum::PartitionCounts};
 
 use crate::{
     cli::{
@@ -27,15 +27,15 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
     ))
 }
 
+pub(super) fn availability(counts: PartitionCounts) -> String {
+    let (all, without) = (counts.all_replicas, counts.unavailable);
+    let at_quorum = counts.quorum - all;
+    format!("{all} with all replicas, {at_quorum} at quorum, {without} without quorum")
+}
+
 fn lines(report: &quorum::Report) -> Vec<String> {
     let p = report.partitions;
-    let mut lines = vec![format!(
-        "{} partitions: {} with all replicas, {} at quorum, {} without quorum",
-        p.total,
-        p.all_replicas,
-        p.quorum - p.all_replicas,
-        p.unavailable
-    )];
+    let mut lines = vec![format!("{} partitions: {}", p.total, availability(p))];
     if report.read_only > 0 {
         lines.push(format!(
             "  {} no writes",

@@ -5,7 +5,7 @@ use ringmaster_ops::{
     collect::snapshot::visibility::{best_view, rank_endpoints},
     format,
 };
-use ringmaster_shared::{api::ring::LocateResponse, topology::Step};
+use ringmaster_shared::api::ring::LocateResponse;
 
 use super::change;
 use crate::{
@@ -80,10 +80,7 @@ async fn owners(client: &Client, output: Output) -> Result<Exit> {
             "a ring change is under way: {}; {}, {}",
             ringmaster_ops::cluster::change::words(&ringmaster_ops::cluster::change::seen(t)),
             format::plural_of(t.moving, "partition moves", "partitions move"),
-            match t.step {
-                Step::Filling => "copying data to the new replicas",
-                Step::Dual => "reading from old and new replicas",
-            }
+            change::activity(t.step)
         ));
     }
     output.print(r, lines)?;

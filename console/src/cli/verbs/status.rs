@@ -8,6 +8,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::event::Severity;
 
+use super::quorum::availability;
 use crate::{
     cli::{args::OutputArgs, error::Result},
     exit::{self, Exit},
@@ -43,13 +44,7 @@ fn lines(found: &Diagnosis) -> Vec<String> {
         ),
         format!("health      {}", health(found)),
         format!("nodes       {alive} of {members} alive"),
-        format!(
-            "partitions  {}: {} with all replicas, {} at quorum, {} without quorum",
-            p.total,
-            p.all_replicas,
-            p.quorum - p.all_replicas,
-            p.unavailable
-        ),
+        format!("partitions  {}: {}", p.total, availability(p)),
         format!("keys        {} on this node", s.storage.key_count),
         format!("replication factor {}", s.replication.replication_factor),
     ];
