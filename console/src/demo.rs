@@ -18,7 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use ringmaster_client::{
     Client,
     admin::{Access, Node},
@@ -42,6 +42,7 @@ use self::traffic::Traffic;
 use crate::{
     cli::{
         args::{Common, DemoArgs},
+        error::CliError,
         long_work::OBSERVER,
     },
     config::Settings,
@@ -64,34 +65,15 @@ const POLL: Duration = Duration::from_millis(50);
 const ATTEMPTS: u32 = 4;
 
 /// Starts the daemons, opens the console on them (or waits), stops them.
-pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
+pub async fn run(common: &Common, args: DemoArgs) -> Result<ExitCode, CliError> {
     // from the start, so that no signal leaves the temporary directory behind
-    let mut stops = match Signals::stops() {
-        Ok(stops) => stops,
-        Err(error) => {
-            report!("cannot catch signals: {error}");
-            return exit::FAILED.into();
-        }
-    };
-    to_stderr(format_args!(
-        "starting {} ...",
-        plural(args.nodes.into(), "local node")
-    ));
-    let start = DemoCluster::start(&args);
-    let started = tokio::select! {
-        started = start => started,
-        _ = stops.next() => {
-            // dropping the cluster has killed its daemons
-            report!("interrupted");
-            return exit::INTERRUPTED.into();
-        }
-    };
-    let mut cluster = match started {
-        Ok(cluster) => cluster,
-        Err(error) => {
-            report!("{error:#}");
-            return exit::FAILED.into();
-        }
+    let mut stops = Signals::stops().context("cannot catch signals")?;
+    let nodes = plural(args.nodes.into(), "local node");
+    to_stderr(format_args!("starting {nodes} ..."));
+    let mut cluster = tokio::select! {
+        started = DemoCluster::start(&args) => started.map_err(|error| CliError::failed(format!("{error:#}")))?,
+        // dropping the cluster has killed its daemons
+        _ = stops.next() => return Err(CliError::interrupted()),
     };
     let added = tokio::select! {
         added = add_data(&cluster, &args) => added,
@@ -102,7 +84,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
         Err(error) => {
             report!("{error:#}");
             cluster.stop().await;
-            return exit::FAILED.into();
+            return Ok(exit::FAILED.into());
         }
     };
     let redis = cluster.redis_line().await;
@@ -122,7 +104,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
         traffic.stop().await;
     }
     cluster.stop().await;
-    code
+    Ok(code)
 }
 
 /// Loads the backup or starts the load, if the arguments name one.
@@ -130,7 +112,9 @@ async fn add_data(cluster: &DemoCluster, args: &DemoArgs) -> anyhow::Result<Opti
     let endpoints = cluster.endpoints();
     let client = connect::client(&endpoints, &Access::default())?;
     if let Some(dir) = &args.from {
-        load(&client, dir).await?;
+        let keys = restore::load(&client, dir, OBSERVER).await?;
+        let keys = plural(keys as usize, "key");
+        to_stderr(format_args!("loaded {keys} of {}", dir.display()));
     }
     if !args.busy {
         return Ok(None);
@@ -139,22 +123,12 @@ async fn add_data(cluster: &DemoCluster, args: &DemoArgs) -> anyhow::Result<Opti
     Ok(Some(Traffic::start(&client, status.cluster.cluster_id)?))
 }
 
-async fn load(client: &Client, dir: &Path) -> anyhow::Result<()> {
-    let keys = restore::load(client, dir, OBSERVER).await?;
-    to_stderr(format_args!(
-        "loaded {} of {}",
-        plural(keys as usize, "key"),
-        dir.display()
-    ));
-    Ok(())
-}
-
 /// Prints the endpoints and waits for an interrupt.
 async fn wait(cluster: &DemoCluster, redis: Option<String>, stops: &mut Signals) -> ExitCode {
     let endpoints = cluster.endpoints();
     let lines = [
         format!("ready: {}", endpoints.join(" ")),
-        format!("data and logs: {}", cluster.dir().display()),
+        format!("data and logs: {}", cluster.dir.display()),
         format!(
             "console: ringmaster --endpoint {}",
             endpoints.join(" --endpoint ")
@@ -173,6 +147,7 @@ async fn wait(cluster: &DemoCluster, redis: Option<String>, stops: &mut Signals)
 /// A running local cluster.
 pub struct DemoCluster {
     nodes: Vec<DemoNode>,
+    /// The directory of data and logs.
     dir: PathBuf,
     /// Removes the directory when dropped.
     temporary: Option<TempDir>,
@@ -242,11 +217,6 @@ impl DemoCluster {
         Some(format!("Redis port: redis-cli -p {port}"))
     }
 
-    /// The directory of data and logs.
-    pub fn dir(&self) -> &Path {
-        &self.dir
-    }
-
     /// Waits until all nodes agree; `Some` with the reason if a node exited.
     async fn launch(
         &mut self,
@@ -283,28 +253,25 @@ impl DemoCluster {
                     return Ok(Some(why));
                 }
             }
-            match gate().await {
+            let why = match gate().await {
                 Gate::Met(_) => return Ok(None),
-                Gate::Waiting(why) | Gate::Working(why) | Gate::Failed(why)
-                    if Instant::now() >= deadline =>
-                {
-                    bail!(
-                        "the nodes did not agree within {} s: {why}; logs are in {}",
-                        START_DEADLINE.as_secs(),
-                        self.dir.display()
-                    )
-                }
-                Gate::Waiting(_) | Gate::Working(_) | Gate::Failed(_) => {
-                    tokio::time::sleep(POLL).await;
-                }
-            }
+                Gate::Waiting(why) | Gate::Working(why) | Gate::Failed(why) => why,
+            };
+            ensure!(
+                Instant::now() < deadline,
+                "the nodes did not agree within {} s: {why}; logs are in {}",
+                START_DEADLINE.as_secs(),
+                self.dir.display()
+            );
+            tokio::time::sleep(POLL).await;
         }
     }
 
     /// Stops all daemons; returns when they have exited.
     pub async fn stop(&mut self) {
-        for node in &self.nodes {
-            interrupt(&node.child);
+        for pid in self.nodes.iter().filter_map(|n| to_pid(n.child.id()?)) {
+            // the process may have exited already
+            let _ = kill_process(pid, Signal::INT);
         }
         for node in &mut self.nodes {
             if tokio::time::timeout(STOP_DEADLINE, node.child.wait())
@@ -367,13 +334,6 @@ async fn ring_is_settled(client: &Client, targets: &[Target]) -> Gate {
 
 fn to_pid(id: u32) -> Option<Pid> {
     i32::try_from(id).ok().and_then(Pid::from_raw)
-}
-
-fn interrupt(child: &Child) {
-    if let Some(pid) = child.id().and_then(to_pid) {
-        // the process may have exited already
-        let _ = kill_process(pid, Signal::INT);
-    }
 }
 
 fn spawn(

@@ -75,7 +75,10 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
             settings.top = Some(top.prefix);
             Box::pin(tui::runtime::run(settings)).await
         }
-        Some(args::Verb::Demo(demo)) => Box::pin(demo::run(&cli.common, demo)).await,
+        Some(args::Verb::Demo(demo)) => {
+            let ended = Box::pin(demo::run(&cli.common, demo)).await;
+            ended.unwrap_or_else(|error| error.report().into())
+        }
         Some(args::Verb::Open(args)) => Box::pin(tui::viewer::open(&args.file, &cli.common)).await,
         Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, &verb).await,
         Some(args::Verb::Init(args)) => end(verbs::init::run(&args), false),
