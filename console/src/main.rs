@@ -64,11 +64,8 @@ fn main() -> ExitCode {
 async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
     match cli.verb {
         None => {
-            Box::pin(tui::runtime::run(config::Settings::new(
-                &cli.common,
-                warnings,
-            )))
-            .await
+            let settings = config::Settings::new(&cli.common, warnings);
+            Box::pin(tui::runtime::run(settings)).await
         }
         Some(args::Verb::Batch(args::BatchVerb::Top(top))) if top.opens_dashboard() => {
             let mut settings = config::Settings::new(&cli.common, warnings);

@@ -79,10 +79,6 @@ pub fn cut_off() -> Option<&'static str> {
     CUT_OFF.get().map(String::as_str)
 }
 
-fn write(text: &[u8]) {
-    queue::submit(text, write_now);
-}
-
 fn write_now(text: &[u8]) {
     let mut out = std::io::stdout().lock();
     match out.write_all(text).and_then(|()| out.flush()) {
@@ -97,22 +93,22 @@ fn write_now(text: &[u8]) {
 /// Lines of a table or message, escaped.
 pub fn print_lines(lines: impl IntoIterator<Item = String>) {
     for line in lines {
-        write((printable(&line) + "\n").as_bytes());
+        print_bytes((printable(&line) + "\n").as_bytes());
     }
 }
 
 /// User data: unchanged to a file or a pipe, escaped on a terminal.
 pub fn print_text(text: &str) {
     if std::io::stdout().is_terminal() {
-        write(escape(text, "\n\t").as_bytes());
+        print_bytes(escape(text, "\n\t").as_bytes());
     } else {
-        write(text.as_bytes());
+        print_bytes(text.as_bytes());
     }
 }
 
-/// User data, unchanged.
+/// Writes to standard output, unchanged.
 pub fn print_bytes(bytes: &[u8]) {
-    write(bytes);
+    queue::submit(bytes, write_now);
 }
 
 /// Replaces the last line of the terminal, which must not end; empty text removes it.

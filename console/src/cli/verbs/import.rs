@@ -59,9 +59,9 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
 
 /// Returns whether everything that can be imported was.
 fn report_skipped(skipped: &Skipped) -> bool {
-    let count = |n: u64| format::plural(usize::try_from(n).unwrap_or(usize::MAX), "key");
+    let count = |n: usize| format::plural(n, "key");
     if skipped.leases > 0 {
-        let keys = count(skipped.leases);
+        let keys = count(skipped.leases as usize);
         report!(
             "left out {keys} with a lease or a session, which would never expire; --with-leases imports them"
         );
@@ -83,13 +83,10 @@ fn report_skipped(skipped: &Skipped) -> bool {
         report!("left out {key:?}, because it is not UTF-8");
     }
     if skipped.keys.len() > NAMED {
-        report!(
-            "left out {} that are not UTF-8",
-            count(skipped.keys.len() as u64)
-        );
+        report!("left out {} that are not UTF-8", count(skipped.keys.len()));
     }
     for (why, keys) in &skipped.unsupported {
-        report!("left out {}, because {why}:", count(keys.len() as u64));
+        report!("left out {}, because {why}:", count(keys.len()));
         for key in keys.iter().take(NAMED) {
             report!("  {key:?}");
         }

@@ -64,7 +64,7 @@ fn listed(keys: &KeysResponse) -> Vec<String> {
     let mut table = Table::left_aligned(&["NODE", "PRIMARY", "OTHERS", "VERIFIES", ""]);
     for node in &keys.nodes {
         let message = node.message.clone().unwrap_or_default();
-        let cells = match &node.keyring {
+        let [primary, others, verifies] = match &node.keyring {
             Some(ring) => {
                 let others = ring.keys.iter().filter(|key| **key != ring.primary);
                 let others: Vec<&str> = others.map(String::as_str).collect();
@@ -78,7 +78,6 @@ fn listed(keys: &KeysResponse) -> Vec<String> {
             }
             None => ["-".to_owned(), String::new(), String::new()],
         };
-        let [primary, others, verifies] = cells;
         table.row([node.node_id.to_string(), primary, others, verifies, message]);
     }
     let mut lines = table.lines();

@@ -53,12 +53,8 @@ pub async fn restart(client: &Client, node: &NodeId, args: &RestartArgs) -> Resu
 }
 
 pub async fn dismiss(client: &Client, args: &RestartArgs) -> Result<Exit> {
-    let members = Collector::new(client)
-        .addresses()
-        .await?
-        .targets
-        .into_iter();
-    let nodes: Vec<NodeId> = members.map(|member| member.id).collect();
+    let members = Collector::new(client).addresses().await?.targets;
+    let nodes: Vec<NodeId> = members.into_iter().map(|member| member.id).collect();
     if nodes.is_empty() {
         return Err(CliError::refused(
             "no node that answers has joined a cluster",
