@@ -87,7 +87,8 @@ impl Cli {
         let words = with_format_after_verb(std::env::args_os().collect());
         let matches = matches_of(&words)?;
         let mut cli = Self::from_arg_matches(&matches)?;
-        let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let source = |id: &str| matches.value_source(id);
+        let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
         let refused = |why: String| Self::command().error(ErrorKind::ValueValidation, why);
         match (is_flag("endpoints"), is_flag("cluster")) {
             (true, true) => {
@@ -104,36 +105,25 @@ impl Cli {
             Some(Verb::Batch(verb)) if !verb.is_local() => Purpose::Verb,
             Some(_) => Purpose::Local,
         };
-        let used = cli
-            .common
-            .use_cluster(purpose, |id| matches.value_source(id));
-        used.map_err(refused)?;
-        let spelt = cli
-            .common
-            .check_spelling(purpose, |id| matches.value_source(id));
-        spelt.map_err(refused)?;
+        let common = &mut cli.common;
+        common.use_cluster(purpose, source).map_err(refused)?;
+        common.check_spelling(purpose, source).map_err(refused)?;
         if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
-            let named = cli.common.take_named(&mut args.losing).map_err(refused)?;
-            args.losing_access = named;
-            let named = cli.common.take_named(&mut args.into).map_err(refused)?;
-            args.into_access = named;
+            args.losing_access = common.take_named(&mut args.losing).map_err(refused)?;
+            args.into_access = common.take_named(&mut args.into).map_err(refused)?;
         }
         Ok(cli)
     }
 
     /// Checks what a single argument cannot tell.
-    fn checked(self) -> Result<Self, clap::Error> {
+    fn checked(mut self) -> Result<Self, clap::Error> {
         if let Some(Verb::Batch(BatchVerb::Restart(args))) = &self.verb
             && !(args.clean || args.rolling || args.finish || args.abort || args.dismiss)
             && args.node.is_none()
         {
             return Err(Self::command().error(ErrorKind::MissingRequiredArgument, HOW_TO_RESTART));
         }
-        self.without_empty_endpoints()
-    }
-
-    /// A trailing comma is allowed.
-    fn without_empty_endpoints(mut self) -> Result<Self, clap::Error> {
+        // a trailing comma is allowed
         self.common.endpoints.retain(|e| !e.is_empty());
         if self.common.endpoints.is_empty() {
             let why = "no endpoint is given by --endpoint or RINGMASTER_ENDPOINTS";

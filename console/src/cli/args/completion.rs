@@ -138,13 +138,11 @@ fn target(words: &[String], clusters: &Clusters) -> (Vec<String>, Access) {
     let value = |flags: &[&str]| {
         words.iter().enumerate().find_map(|(at, word)| {
             let (flag, value) = word.split_once('=').unwrap_or((word, ""));
-            let next = || words.get(at + 1).cloned();
-            let is_flag = flags.contains(&flag);
-            is_flag.then(|| {
-                Some(value.to_owned())
-                    .filter(|v| !v.is_empty())
-                    .or_else(next)
-            })?
+            match value {
+                _ if !flags.contains(&flag) => None,
+                "" => words.get(at + 1).cloned(),
+                _ => Some(value.to_owned()),
+            }
         })
     };
     let set = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
@@ -153,15 +151,15 @@ fn target(words: &[String], clusters: &Clusters) -> (Vec<String>, Access) {
     let ca_file = value(&["--ca-file"]);
     let token_file = value(&["--token-file"]);
     if given.is_none()
-        && let Some(mut cluster) = cluster.and_then(|name| clusters.get(&name).cloned())
+        && let Some(cluster) = cluster.and_then(|name| clusters.get(&name).cloned())
     {
         let own = cluster.access;
-        cluster.access = Access {
+        let access = Access {
             ca_file: ca_file.map(Into::into).or(own.ca_file),
             https: own.https,
             token_file: token_file.map(Into::into).or(own.token_file),
         };
-        return (cluster.endpoints, cluster.access);
+        return (cluster.endpoints, access);
     }
     let text = given.or_else(|| set("RINGMASTER_ENDPOINTS"));
     let text = text.unwrap_or_else(|| ENDPOINTS_DEFAULT.to_owned());
