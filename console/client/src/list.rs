@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
+use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
     Client, Error, Result,
@@ -31,8 +32,36 @@ impl Client {
     ///
     /// Nodes before 0.3.0 list no folders. If all endpoints are that old, the error is [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
     pub fn list_folder(&self, prefix: &str, delimiters: &[&str]) -> Children {
-        let delimiters: Vec<String> = delimiters.iter().map(|&d| d.to_owned()).collect();
-        let first = Some((self.clone(), prefix.to_owned(), delimiters, None::<String>));
+        let delimiters = delimiters.iter().map(|&d| d.to_owned()).collect();
+        let pages = self.listing(prefix, delimiters, None).map_ok(|page| {
+            let keys = page.keys.into_iter().map(Listed::Key);
+            let folders = page.folders.into_iter().map(|f| Listed::Folder(f.prefix));
+            let mut listed: Vec<_> = keys.chain(folders).collect();
+            listed.sort_by(|a, b| a.name().cmp(b.name()));
+            stream::iter(listed).map(Ok)
+        });
+        let pages = pages.map_err(Error::without_effect);
+        Children(pages.try_flatten().fuse().boxed())
+    }
+
+    /// See [`crate::admin`].
+    #[doc(hidden)]
+    pub fn pages(
+        &self,
+        prefix: &str,
+        cursor: Option<String>,
+    ) -> BoxStream<'static, Result<Vec<String>>> {
+        let pages = self.listing(prefix, Vec::new(), cursor);
+        pages.map_ok(|page| page.keys).boxed()
+    }
+
+    fn listing(
+        &self,
+        prefix: &str,
+        delimiters: Vec<String>,
+        cursor: Option<String>,
+    ) -> BoxStream<'static, Result<ListResponse>> {
+        let first = Some((self.clone(), prefix.to_owned(), delimiters, cursor));
         let pages = stream::try_unfold(first, |next| async move {
             let Some((client, prefix, delimiters, cursor)) = next else {
                 return Ok(None);
@@ -45,45 +74,9 @@ impl Client {
                 ..ListQuery::default()
             };
             let page = client.read(|node| node.list(query)).await?;
-            let folders = page.folders.into_iter().map(|f| Listed::Folder(f.prefix));
-            let mut listed: Vec<_> = page
-                .keys
-                .into_iter()
-                .map(Listed::Key)
-                .chain(folders)
-                .collect();
-            listed.sort_by(|a, b| a.name().cmp(b.name()));
-            let next = page
-                .cursor
-                .map(|cursor| (client, prefix, delimiters, Some(cursor)));
-            Ok(Some((stream::iter(listed).map(Ok), next)))
-        });
-        Children(
-            pages
-                .map_err(Error::without_effect)
-                .try_flatten()
-                .fuse()
-                .boxed(),
-        )
-    }
-
-    /// See [`crate::admin`].
-    #[doc(hidden)]
-    pub fn pages(
-        &self,
-        prefix: &str,
-        cursor: Option<String>,
-    ) -> BoxStream<'static, Result<Vec<String>>> {
-        let first = Some((self.clone(), prefix.to_owned(), cursor));
-        let pages = stream::try_unfold(first, |next| async move {
-            let Some((client, prefix, cursor)) = next else {
-                return Ok(None);
-            };
-            let page = client
-                .read(|node| node.keys(&prefix, PAGE_MAX, cursor.as_deref()))
-                .await?;
-            let next = page.cursor.map(|cursor| (client, prefix, Some(cursor)));
-            Ok(Some((page.keys, next)))
+            let cursor = page.cursor.clone();
+            let next = cursor.map(|cursor| (client, prefix, delimiters, Some(cursor)));
+            Ok(Some((page, next)))
         });
         pages.boxed()
     }
