@@ -213,6 +213,13 @@ fn json(method: Method, path: &str, body: &impl Serialize) -> Result<Request> {
     })
 }
 
+fn path(route: &str, parameters: &[(&str, Option<impl AsRef<str>>)]) -> String {
+    let given = parameters
+        .iter()
+        .filter_map(|(name, value)| Some(format!("{name}={}", encode(value.as_ref()?.as_ref()))));
+    format!("{route}?{}", given.collect::<Vec<_>>().join("&"))
+}
+
 /// Percent-encodes a key or a query value.
 fn encode(text: &str) -> String {
     utf8_percent_encode(text, ENCODED).to_string()

@@ -201,10 +201,7 @@ impl Node<'_> {
             Order::Refill(body) => ("refill", json!(body), Some(Feature::REFILL)),
         };
         let response = self.post(&format!("/api/v1/admin/{verb}"), &body).await;
-        match feature {
-            Some(feature) => self.using(feature, response).await,
-            None => response,
-        }
+        self.using_any(feature, response).await
     }
 
     pub async fn clear_gossip(self) -> Result<ClearGossipResponse> {
@@ -231,9 +228,7 @@ impl Node<'_> {
 
     /// Succeeds also if the cluster has them already.
     pub async fn enable_redis_databases(self) -> Result<DatabasesResponse> {
-        let response = self
-            .post("/api/v1/admin/redis-databases", &serde_json::json!({}))
-            .await;
+        let response = self.post("/api/v1/admin/redis-databases", &json!({})).await;
         self.using(Feature::DATABASES, response).await
     }
 

@@ -24,7 +24,7 @@ use ringmaster_shared::{
 };
 use serde::de::DeserializeOwned;
 
-use super::{Node, PATIENT_TIMEOUT, encode, get, json};
+use super::{Node, PATIENT_TIMEOUT, encode, get, json, path};
 use crate::{
     Consistency, Error, ErrorCode, Expiry, Result,
     expiry::time_left,
@@ -322,28 +322,22 @@ impl Node<'_> {
 
     /// A page of the keys and folders with a prefix.
     pub async fn list(self, query: ListQuery<'_>) -> Result<ListResponse> {
-        let mut parameters = vec![format!(
-            "prefix={}&limit={}",
-            encode(query.prefix),
-            query.limit
-        )];
-        parameters.extend(
-            query
-                .delimiters
-                .iter()
-                .map(|d| format!("delimiter={}", encode(d))),
-        );
-        parameters.extend(query.counts.then(|| "counts=true".to_owned()));
-        parameters.extend(query.sizes.then(|| "sizes=true".to_owned()));
-        parameters.extend(query.partial.then(|| "partial=true".to_owned()));
-        parameters.extend(
-            query
-                .cursor
-                .map(|cursor| format!("cursor={}", encode(cursor))),
-        );
-        let path = format!("/api/v1/data?{}", parameters.join("&"));
+        let limit = query.limit.to_string();
+        let mut parameters = vec![
+            ("prefix", Some(query.prefix)),
+            ("limit", Some(limit.as_str())),
+        ];
+        for delimiter in query.delimiters {
+            parameters.push(("delimiter", Some(delimiter.as_str())));
+        }
+        parameters.extend([
+            ("counts", query.counts.then_some("true")),
+            ("sizes", query.sizes.then_some("true")),
+            ("partial", query.partial.then_some("true")),
+            ("cursor", query.cursor),
+        ]);
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
-        let response = patient.call(get(path)).await;
+        let response = patient.call(get(path("/api/v1/data", &parameters))).await;
         let feature = match query {
             ListQuery { partial: true, .. } => Feature::PARTIAL_LISTING,
             // one release has added these three

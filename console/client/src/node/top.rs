@@ -7,7 +7,7 @@ use ringmaster_shared::api::{
     top::{TopQuery, TopResponse},
 };
 
-use super::{Node, PATIENT_TIMEOUT, encode, get};
+use super::{Node, PATIENT_TIMEOUT, encode, get, path};
 use crate::Result;
 
 impl Node<'_> {
@@ -65,11 +65,4 @@ impl Node<'_> {
         let response = patient.call(get(path("/api/v1/locks", &parameters))).await;
         self.using(Feature::LOCKS, response).await
     }
-}
-
-fn path(route: &str, parameters: &[(&str, Option<impl AsRef<str>>)]) -> String {
-    let given = parameters
-        .iter()
-        .filter_map(|(name, value)| Some(format!("{name}={}", encode(value.as_ref()?.as_ref()))));
-    format!("{route}?{}", given.collect::<Vec<_>>().join("&"))
 }
