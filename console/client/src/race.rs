@@ -64,15 +64,9 @@ impl<A: AsRef<str> + Clone> Race<A> {
 
     /// Times out silent endpoints, and starts the next one if it is due.
     pub fn advance(&mut self, now_ms: u64, next_id: &mut TryId) -> Vec<RaceStep<A>> {
-        let timeout_ms = self.timeout_ms;
-        let is_late = |t: &Try<A>| now_ms >= t.started_ms.saturating_add(timeout_ms);
-        let (late, running) = std::mem::take(&mut self.running)
-            .into_iter()
-            .partition(is_late);
-        self.running = running;
-        let late: Vec<Try<A>> = late;
+        let is_late = |t: &mut Try<A>| now_ms >= t.started_ms.saturating_add(self.timeout_ms);
+        let late = self.running.extract_if(.., is_late);
         let mut steps: Vec<RaceStep<A>> = late
-            .into_iter()
             .map(|Try { id, address, .. }| RaceStep::TimedOut { id, address })
             .collect();
         if self.running.is_empty()
