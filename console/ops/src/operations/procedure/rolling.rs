@@ -31,7 +31,6 @@ pub const PAUSE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
-    pub cluster_id: String,
     /// In this order, one at a time.
     pub order: Vec<Target>,
 }
@@ -69,12 +68,12 @@ pub(super) fn describe_pause(pause: Duration) -> String {
 pub fn plan(cluster: &Cluster, only_outdated: bool) -> Result<Plan, Refusal> {
     preflight(cluster, None)?;
     let mut roster = cluster.roster();
-    let Some(first) = cluster.statuses().next() else {
+    if cluster.statuses().next().is_none() {
         return Err(Refusal(match roster.first() {
             Some((_, Err(why))) => format!("no member answers: {why}"),
             _ => cluster.no_cluster_message(),
         }));
-    };
+    }
     roster.retain(|(_, own)| !only_outdated || own.is_ok_and(|own| awaits_restart(&own.node)));
     if roster.is_empty() {
         let why =
@@ -82,7 +81,6 @@ pub fn plan(cluster: &Cluster, only_outdated: bool) -> Result<Plan, Refusal> {
         return Err(Refusal(why.to_owned()));
     }
     let plan = Plan {
-        cluster_id: first.cluster.cluster_id.clone(),
         order: roster.into_iter().map(|(target, _)| target).collect(),
     };
     if let Some(why) = unsettled(cluster).as_ref().and_then(Gate::why) {
