@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use ringmaster_shared::{
-    api::{health::StatusResponse, membership::MembersResponse},
+    api::{health::StatusResponse, membership::MembersResponse, ring::ClusterResponse},
     id::{Generation, NodeId},
     member::{Lifecycle, MemberStatus},
     quorum::partition_counts,
@@ -213,23 +213,19 @@ pub fn is_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Gate {
             Ok(view) => view,
             Err(why) => return Gate::Waiting(format!("{}: {why}", target.id)),
         };
-        match view.members.cluster_members.get(node) {
-            Some(m)
-                if m.status == MemberStatus::Alive
-                    && m.lifecycle == Lifecycle::Serving
-                    && m.generation > old => {}
-            Some(m) if m.generation <= old => {
-                return Gate::Waiting(format!("{} has not seen the restart of {node}", target.id));
-            }
-            Some(m) => {
-                let what = if m.status == MemberStatus::Alive {
-                    m.lifecycle.as_str()
-                } else {
-                    m.status.as_str()
-                };
-                return Gate::Waiting(format!("{} sees {node} as {what}", target.id));
-            }
-            None => return Gate::Waiting(format!("{} does not list {node}", target.id)),
+        let Some(m) = view.members.cluster_members.get(node) else {
+            return Gate::Waiting(format!("{} does not list {node}", target.id));
+        };
+        if m.generation <= old {
+            return Gate::Waiting(format!("{} has not seen the restart of {node}", target.id));
+        }
+        if seen_serving(view, node).is_none() {
+            let what = if m.status == MemberStatus::Alive {
+                m.lifecycle.as_str()
+            } else {
+                m.status.as_str()
+            };
+            return Gate::Waiting(format!("{} sees {node} as {what}", target.id));
         }
         if let Some(n) = view.status.storage.hints_owed.get(node).filter(|n| **n > 0) {
             let hints = format::plural(*n as usize, "hint");
@@ -249,23 +245,21 @@ pub fn is_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Gate {
     ))
 }
 
+/// The generation of `node`, if this view has it alive and serving.
+fn seen_serving(view: &ClusterResponse, node: &NodeId) -> Option<Generation> {
+    let member = view.members.cluster_members.get(node)?;
+    let serves = member.status == MemberStatus::Alive && member.lifecycle == Lifecycle::Serving;
+    serves.then_some(member.generation)
+}
+
 /// How far `node` has come since its order to restart.
 pub fn stage(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Stage {
-    let is_seen = || {
-        snapshot.members().all(|(_, view)| {
-            let member = view.ok().and_then(|v| v.members.cluster_members.get(node));
-            member.is_some_and(|m| {
-                m.status == MemberStatus::Alive
-                    && m.lifecycle == Lifecycle::Serving
-                    && m.generation > old
-            })
-        })
-    };
+    let sees_it = |view: &ClusterResponse| seen_serving(view, node).is_some_and(|new| new > old);
     match snapshot.status_of(node).map(|status| &status.node) {
         Some(own) if own.generation <= old => Stage::Stop,
         Some(own) if own.lifecycle == Lifecycle::Serving => {
             let has_hints = pending_hints(snapshot.statuses()).any(|(_, to, _)| to == node);
-            if has_hints && is_seen() {
+            if has_hints && snapshot.members().all(|(_, view)| view.is_ok_and(sees_it)) {
                 Stage::Hints
             } else {
                 Stage::Seen
