@@ -86,12 +86,9 @@ impl Record {
     pub fn close(&mut self, state: StepState, detail: String) {
         let elapsed_ms = self.step_started.elapsed().as_millis() as u64;
         if let Some(step) = self.under_way() {
-            *step = StepView {
-                title: step.title.clone(),
-                state,
-                detail,
-                elapsed_ms,
-            };
+            step.state = state;
+            step.detail = detail;
+            step.elapsed_ms = elapsed_ms;
         }
         if let (StepState::Failed, Some(lanes)) = (state, &mut self.progress.lanes) {
             lanes.fail(Timestamp::now());

@@ -29,17 +29,11 @@ pub fn none_stops(snapshot: &Snapshot) -> Gate {
 
 /// Every node serves.
 pub fn all_serve(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
-    for (id, status) in statuses {
-        match status {
-            Err(why) => return Gate::Waiting(format!("{id}: {why}")),
-            Ok(s) => {
-                if let Some(gate) = not_serving(id, s) {
-                    return gate;
-                }
-            }
-        }
-    }
-    Gate::Met(format!("all {} serve", statuses.len()))
+    let unmet = statuses.iter().find_map(|(id, status)| match status {
+        Err(why) => Some(Gate::Waiting(format!("{id}: {why}"))),
+        Ok(s) => not_serving(id, s),
+    });
+    unmet.unwrap_or_else(|| Gate::Met(format!("all {} serve", statuses.len())))
 }
 
 /// The barrier: every node is in standby.
@@ -154,10 +148,8 @@ pub fn started(id: &NodeId, status: &Result<StatusResponse, String>) -> Gate {
 /// Every started node sees exactly the started nodes, all alive, with one digest.
 pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
     // a node that died will not agree, so the restart ends without waiting for the timeout
-    for (silent, why) in views
-        .iter()
-        .filter_map(|(id, view)| Some((id, view.as_ref().err()?)))
-    {
+    for (silent, view) in views {
+        let Err(why) = view else { continue };
         let mut seen = views
             .iter()
             .filter_map(|(_, view)| view.as_ref().ok()?.cluster_members.get(silent));
@@ -218,12 +210,12 @@ pub fn seen_up(views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
 /// every partition has a quorum.
 pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     // checked first: while a node recovers its data, the others may have no quorum
-    let working = statuses.iter().find_map(|(id, status)| {
-        let status = status.as_ref().ok()?;
-        is_progressing(status).then(|| Gate::not_yet(id, status))
-    });
-    if let Some(gate) = working {
-        return gate;
+    for (id, status) in statuses {
+        if let Ok(status) = status
+            && is_progressing(status)
+        {
+            return Gate::not_yet(id, status);
+        }
     }
     let mut epochs = Vec::new();
     for (id, status) in statuses {

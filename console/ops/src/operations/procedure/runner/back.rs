@@ -127,26 +127,22 @@ async fn start_node(
     let id = &target.id;
     loop {
         let status = target.node(orders).status().await;
-        let status = status.map(|s| (s.node.lifecycle, s.node.generation, s));
-        let seen = status.as_ref().ok().map(|(lifecycle, ..)| *lifecycle);
+        let seen = status.as_ref().ok().map(|status| status.node.lifecycle);
         let gate = match status {
-            Ok((Lifecycle::Standby, _, status)) => {
+            Ok(status) if seen == Some(Lifecycle::Standby) => {
                 let has_no_cluster = status.cluster.cluster_id.is_empty();
                 let seeds = has_no_cluster.then(|| others.clone());
                 let order = Order::Start(StartOrder { seeds });
-                let answer = target.node(orders).order(&order).await;
-                match answer.map(|a| a.message) {
-                    Ok(message) => return with_node_id(id, &message),
+                match target.node(orders).order(&order).await {
+                    Ok(answer) => return with_node_id(id, &answer.message),
                     Err(e) if is_taken_over(&e) => return format!("{id}: {}", e.why()),
                     Err(e) => Gate::Waiting(e.to_string()),
                 }
             }
-            Ok((lifecycle, generation, _))
-                if generation > old && lifecycle != Lifecycle::Draining =>
-            {
-                return format!("{id}: is {} again", lifecycle.as_str());
+            Ok(status) if status.node.generation > old && seen != Some(Lifecycle::Draining) => {
+                return format!("{id}: is {} again", status.node.lifecycle.as_str());
             }
-            Ok((_, _, status)) => Gate::unmet(
+            Ok(status) => Gate::unmet(
                 is_progressing(&status),
                 format!("still {}", describe_state(&status)),
             ),

@@ -59,12 +59,7 @@ impl Runner {
         self.open(0).await?;
         self.record.close(
             StepState::Done,
-            format!(
-                "{} of {} answer, epoch {}",
-                plan.order.len(),
-                plan.order.len(),
-                plan.epoch
-            ),
+            format!("{0} of {0} answer, epoch {1}", plan.order.len(), plan.epoch),
         );
         let result = self.clean_steps(&plan).await;
         if let Err(stop) = &result {
@@ -99,7 +94,7 @@ impl Runner {
         let all: Vec<NodeId> = plan.order.iter().map(|t| t.id.clone()).collect();
         self.open(1).await?;
         let orders = self.orders()?;
-        let order = Order::Standby(standby());
+        let order = standby();
         self.holds = StandbyRenewal::new(self.began.elapsed(), HOLD);
         for target in &plan.order {
             self.check()?;
@@ -228,29 +223,20 @@ impl Runner {
     pub(super) async fn renew_holds(&mut self, waiting: &[Target]) {
         let Some(lease) = &self.lease else { return };
         let waiting = waiting.iter().filter(|t| lease.is_unknown_to(&t.id));
-        let waiting: Vec<Target> = waiting.cloned().collect();
+        let mut waiting: Vec<Target> = waiting.cloned().collect();
         if waiting.is_empty() || !self.holds.due(self.began.elapsed()) {
             return;
         }
-        let order = Order::Standby(standby());
+        let order = standby();
         let statuses = ask_each(&self.client, &waiting, Node::status).await;
-        let held = waiting
-            .iter()
-            .zip(statuses)
-            .filter_map(|(target, (_, status))| {
-                (status.ok()?.node.lifecycle == Lifecycle::Standby).then_some(target)
-            });
-        let held: Vec<&Target> = held.collect();
-        let failed = join_all(held.iter().map(|target| async {
-            let answer = target.node(&self.client).order(&order).await;
-            let why = answer.err()?;
-            Some(format!(
-                "{}: its standby was not extended: {why}",
-                target.id
-            ))
-        }));
-        for line in failed.await.into_iter().flatten() {
-            self.record.log(&line);
+        let held = gates::in_standby(&statuses);
+        waiting.retain(|target| held.contains(&target.id));
+        let answers = ask_each(&self.client, &waiting, |node| node.order(&order)).await;
+        for (id, answer) in answers {
+            if let Err(why) = answer {
+                self.record
+                    .log(&format!("{id}: its standby was not extended: {why}"));
+            }
         }
     }
 
@@ -271,9 +257,9 @@ impl Runner {
     }
 }
 
-fn standby() -> StandbyOrder {
-    StandbyOrder {
+fn standby() -> Order {
+    Order::Standby(StandbyOrder {
         hold_seconds: Some(HOLD_SECONDS),
         reason: Some("clean restart".to_owned()),
-    }
+    })
 }
