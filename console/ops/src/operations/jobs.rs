@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ringmaster_client::{Client, Error as ClientError, admin::Node};
+use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::{
     api::background::{BackgroundStatus, JobProgress},
     id::NodeId,
@@ -34,7 +34,11 @@ pub struct NodeJobs {
 /// With `share`, each member first gets that share.
 pub async fn of_members(client: &Client, share: Option<u8>) -> Result<Vec<NodeJobs>, ClientError> {
     let jobs = async |target: Target| {
-        let answer = of_node(target.node(client), share).await;
+        let node = target.node(client);
+        let answer = match share {
+            Some(share) => node.set_background_share(share).await.map(Some),
+            None => node.status().await.map(|status| status.background),
+        };
         let is_foreign = answer.as_ref().is_err_and(ClientError::is_foreign);
         let answer = answer.map_err(|error| error.to_string());
         let answer = answer.and_then(|found| found.ok_or_else(|| TOO_OLD.to_owned()));
@@ -47,16 +51,6 @@ pub async fn of_members(client: &Client, share: Option<u8>) -> Result<Vec<NodeJo
     };
     let targets = Collector::new(client).addresses().await?.targets;
     Ok(join_all(targets.into_iter().map(jobs)).await)
-}
-
-async fn of_node(
-    node: Node<'_>,
-    share: Option<u8>,
-) -> Result<Option<BackgroundStatus>, ClientError> {
-    match share {
-        Some(share) => node.set_background_share(share).await.map(Some),
-        None => Ok(node.status().await?.background),
-    }
 }
 
 /// `120 of 256 partitions, about 40 s left`
