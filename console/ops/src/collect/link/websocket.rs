@@ -3,10 +3,7 @@
 //! It passes every frame to the driver with the ID of its try; the state machine decides whether that
 //! try counts.
 
-use std::{
-    ops::ControlFlow,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use futures_util::{SinkExt, StreamExt};
 use ringmaster_client::{
@@ -96,67 +93,49 @@ async fn read(id: TryId, mut socket: Socket, seen: &mpsc::Sender<TaskReport>) ->
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let started = Instant::now();
     loop {
-        tokio::select! {
-            message = socket.next() => {
-                let Some(message) = message else {
-                    return "closed".to_owned();
-                };
-                match take(id, message, started, seen).await {
-                    ControlFlow::Continue(()) => {}
-                    ControlFlow::Break(reason) => return reason,
-                }
-            }
+        let step = tokio::select! {
+            message = socket.next() => take(id, message, started, seen).await,
             _ = pings.tick() => {
                 let sent_us = started.elapsed().as_micros() as u64;
                 let ping = Message::Ping(sent_us.to_be_bytes().to_vec().into());
-                if let Err(reason) = send(&mut socket, ping).await {
-                    return reason;
-                }
+                send(&mut socket, ping).await
             }
+        };
+        if let Err(reason) = step {
+            return reason;
         }
     }
 }
 
+/// An error is the reason why the connection ends.
 async fn take(
     id: TryId,
-    message: Result<Message, tungstenite::Error>,
+    message: Option<Result<Message, tungstenite::Error>>,
     started: Instant,
     seen: &mpsc::Sender<TaskReport>,
-) -> ControlFlow<String> {
-    let report = match message {
-        Ok(Message::Text(text)) => match serde_json::from_str::<Frame>(&text) {
-            Ok(frame) => TaskReport::Frame {
-                id,
-                frame: Box::new(frame),
-            },
-            Err(e) => return ControlFlow::Break(format!("invalid frame: {e}")),
-        },
-        Ok(Message::Pong(payload)) => {
+) -> Result<(), String> {
+    let report = match message.ok_or("closed")?.map_err(|e| sentence(&e))? {
+        Message::Text(text) => {
+            let frame = serde_json::from_str::<Box<Frame>>(&text);
+            let frame = frame.map_err(|e| format!("invalid frame: {e}"))?;
+            TaskReport::Frame { id, frame }
+        }
+        Message::Pong(payload) => {
             let Ok(sent_us) = <[u8; 8]>::try_from(&payload[..]).map(u64::from_be_bytes) else {
-                return ControlFlow::Continue(());
+                return Ok(());
             };
             let now_us = started.elapsed().as_micros() as u64;
             let rtt_ms = now_us.saturating_sub(sent_us) / 1000;
             TaskReport::Pong { id, rtt_ms }
         }
-        Ok(Message::Close(frame)) => {
-            let reason = frame.map(|f| f.reason.to_string()).unwrap_or_default();
-            let reason = if reason.is_empty() {
-                "closed by the node".to_owned()
-            } else {
-                format!("closed by the node: {reason}")
-            };
-            return ControlFlow::Break(reason);
+        Message::Close(Some(frame)) if !frame.reason.is_empty() => {
+            return Err(format!("closed by the node: {}", frame.reason));
         }
-        Ok(Message::Binary(_) | Message::Ping(_) | Message::Frame(_)) => {
-            return ControlFlow::Continue(());
-        }
-        Err(e) => return ControlFlow::Break(sentence(&e)),
+        Message::Close(_) => return Err("closed by the node".to_owned()),
+        Message::Binary(_) | Message::Ping(_) | Message::Frame(_) => return Ok(()),
     };
-    match seen.send(report).await {
-        Ok(()) => ControlFlow::Continue(()),
-        Err(_) => ControlFlow::Break("the console has ended".to_owned()),
-    }
+    let sent = seen.send(report).await;
+    sent.map_err(|_| "the console has ended".to_owned())
 }
 
 fn sentence(error: &tungstenite::Error) -> String {
