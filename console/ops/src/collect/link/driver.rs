@@ -289,7 +289,8 @@ impl<M: From<Update>> Driver<M> {
     }
 
     async fn frame(&mut self, id: TryId, frame: Box<Frame>) -> Result<(), Gone> {
-        if let Some(Err(reason)) = status_of(&frame).map(|status| self.check_cluster(status)) {
+        let (status, members, ring) = parts_of(&frame);
+        if let Some(Err(reason)) = status.map(|status| self.check_cluster(status)) {
             return self.end_feed(id, reason).await;
         }
         let seq = frame.seq;
@@ -297,32 +298,32 @@ impl<M: From<Update>> Driver<M> {
             FrameBody::Snapshot(_) => FrameKind::Snapshot { seq },
             _ => FrameKind::Other { seq },
         };
-        let alone = status_of(&frame).map(sees_only_itself);
+        let alone = status.map(sees_only_itself);
         self.input(Input::Frame { id, kind, alone }).await?;
         if !self.link.is_live(id) {
             return Ok(());
         }
         self.has_met_feed_limit = false;
-        if let Some(ring) = ring_of(&frame) {
+        if let Some(ring) = ring {
             self.ring.clone_from(&ring.nodes);
         }
-        let addresses = members_of(&frame).map(|members| member_addresses(members, &self.ring));
+        let addresses = members.map(|members| member_addresses(members, &self.ring));
         // a node that sees only itself knows the other members from the ring
-        let members = if self.link.is_isolated() {
-            ring_of(&frame).map(ring_members)
+        let learned = if self.link.is_isolated() {
+            ring.map(ring_members)
         } else {
             addresses.map(Input::Members)
         };
-        if let Some(members) = members {
-            self.input(members).await?;
+        if let Some(learned) = learned {
+            self.input(learned).await?;
         }
-        if let Some(members) = members_of(&frame) {
+        if let Some(members) = members {
             self.ask_changed(members);
         }
-        if let Some(status) = status_of(&frame) {
+        if let Some(status) = status {
             self.ask_after_restart(status);
         }
-        if let Some(ring) = ring_of(&frame) {
+        if let Some(ring) = ring {
             self.fetch_table_if_missing(ring);
         }
         self.send(Update::Report(Report::Frame(frame))).await
@@ -417,26 +418,16 @@ fn ring_members(ring: &RingResponse) -> Input {
     Input::RingMembers(ring.nodes.iter().map(|n| n.address.clone()).collect())
 }
 
-fn ring_of(frame: &Frame) -> Option<&RingResponse> {
+fn parts_of(
+    frame: &Frame,
+) -> (
+    Option<&StatusResponse>,
+    Option<&MembersResponse>,
+    Option<&RingResponse>,
+) {
     match &frame.body {
-        FrameBody::Snapshot(s) => Some(&s.ring),
-        FrameBody::Delta(d) => d.ring.as_ref(),
-        _ => None,
-    }
-}
-
-fn status_of(frame: &Frame) -> Option<&StatusResponse> {
-    match &frame.body {
-        FrameBody::Snapshot(s) => Some(&s.status),
-        FrameBody::Delta(d) => d.status.as_ref(),
-        _ => None,
-    }
-}
-
-fn members_of(frame: &Frame) -> Option<&MembersResponse> {
-    match &frame.body {
-        FrameBody::Snapshot(s) => Some(&s.members),
-        FrameBody::Delta(d) => d.members.as_ref(),
-        _ => None,
+        FrameBody::Snapshot(s) => (Some(&s.status), Some(&s.members), Some(&s.ring)),
+        FrameBody::Delta(d) => (d.status.as_ref(), d.members.as_ref(), d.ring.as_ref()),
+        _ => (None, None, None),
     }
 }
