@@ -7,7 +7,7 @@ use ringmaster_client::{
 use ringmaster_shared::id::Generation;
 use tokio::sync::mpsc;
 
-use super::seen::{NewEvents, TaskReport};
+use super::seen::TaskReport;
 use crate::{
     cluster::{Report, link::ClusterIds},
     collect::collector::survey::timed_status,
@@ -37,17 +37,15 @@ pub(super) async fn ask(
 ) {
     let mut report = Box::new(timed_status(&client, &address).await);
     report.interval_ms = interval_ms;
+    let node = client.node(&address);
     let mut events = None;
     let own = report.result.as_ref().ok();
     let own = own.filter(|status| wanted.cluster_ids.includes(&status.cluster.cluster_id));
     if let Some(status) = own {
-        let new = client
-            .node(&address)
-            .events(status.node.generation, wanted.mark)
-            .await;
-        events = new.ok().map(|(events, mark)| NewEvents { events, mark });
+        let new = node.events(status.node.generation, wanted.mark);
+        events = new.await.ok();
         if let Some(which) = wanted.observe
-            && let Ok(observations) = client.node(&address).observations(which).await
+            && let Ok(observations) = node.observations(which).await
         {
             let report = Report::Observations {
                 observations: Box::new(observations),
@@ -63,7 +61,7 @@ pub(super) async fn ask(
         return;
     };
     if wanted.observe.is_some() && wanted.without_figures != Some(generation) {
-        match client.node(&address).figures().await {
+        match node.figures().await {
             Ok(figures) => {
                 let report = Report::Figures {
                     figures: Box::new(figures),
@@ -78,7 +76,7 @@ pub(super) async fn ask(
         }
     }
     if wanted.history {
-        let history = match client.node(&address).history().await {
+        let history = match node.history().await {
             Ok(history) => Some(Box::new(history)),
             Err(error) if error.is_unsupported() => None,
             Err(_) => return,

@@ -38,7 +38,8 @@ pub(super) enum TaskReport {
     /// The result of a direct status request.
     Asked {
         report: Box<NodeReport>,
-        events: Option<NewEvents>,
+        /// The events since the last request, and the mark for the next one.
+        events: Option<(Vec<Event>, EventMark)>,
     },
     Observed(Report),
     /// This process of the connected node is too old to report the figures of all members.
@@ -50,11 +51,4 @@ pub(super) enum TaskReport {
     },
     /// The ring with its table, if it could be fetched.
     Table(Option<Box<RingResponse>>),
-}
-
-/// Events since the last request.
-#[derive(Debug)]
-pub(super) struct NewEvents {
-    pub(super) events: Vec<Event>,
-    pub(super) mark: EventMark,
 }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use ringmaster_client::admin::ObservationScope;
+use ringmaster_client::admin::{EventMark, ObservationScope};
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse},
+    event::Event,
     load_history::STEP_S,
 };
 use tokio::time::sleep;
@@ -15,7 +16,6 @@ use crate::{
     collect::link::{
         Input, LARGE_FROM,
         ask::{Wanted, ask},
-        seen::NewEvents,
     },
 };
 
@@ -112,7 +112,7 @@ impl<M: From<Update>> Driver<M> {
     pub(super) async fn asked(
         &mut self,
         report: NodeReport,
-        events: Option<NewEvents>,
+        events: Option<(Vec<Event>, EventMark)>,
     ) -> Result<(), Gone> {
         let address = report.address.clone();
         self.asking.remove(&address);
@@ -124,7 +124,7 @@ impl<M: From<Update>> Driver<M> {
         if result.is_err() {
             self.without_gap.remove(&address);
         }
-        if let Some(NewEvents { events, mark }) = events.filter(|_| result.is_ok()) {
+        if let Some((events, mark)) = events.filter(|_| result.is_ok()) {
             self.event_marks.insert(address.clone(), mark);
             if !events.is_empty() {
                 self.send(Update::Report(Report::Events(events))).await?;
