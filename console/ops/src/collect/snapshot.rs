@@ -209,17 +209,10 @@ impl Snapshot {
                 node.own_members = Some(view.members.clone());
             }
         }
-        for Answer {
-            address,
-            is_endpoint,
-            view,
-        } in &self.answers
-        {
-            if let Ok(ClusterResponse { status, .. }) = view
-                && (*is_endpoint || cluster.is_foreign(status))
-                && self
-                    .answering()
-                    .all(|(member, _)| member.address != *address)
+        for answer in &self.answers {
+            if let Ok(ClusterResponse { status, .. }) = &answer.view
+                && (answer.is_endpoint || cluster.is_foreign(status))
+                && self.answering().all(|(t, _)| t.address != answer.address)
             {
                 let known = Known {
                     value: status.clone(),
@@ -227,7 +220,7 @@ impl Snapshot {
                     received_ms: 0,
                     interval_ms: ROUND_INTERVAL_MS,
                 };
-                cluster.outsiders.insert(address.clone(), known);
+                cluster.outsiders.insert(answer.address.clone(), known);
             }
         }
         cluster

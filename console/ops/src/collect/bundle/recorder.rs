@@ -52,7 +52,11 @@ impl Recorder {
 
     /// An error for each member whose address a node of another cluster has taken. The bundle gets only its status.
     pub fn foreign(&self) -> Vec<ClientError> {
-        self.survey.foreign()
+        let errors = self.survey.reports.iter().filter_map(|report| {
+            let member = self.survey.snapshot.target_at(&report.address)?;
+            member.check(report.result.as_ref().ok()?).err()
+        });
+        errors.filter(ClientError::is_foreign).collect()
     }
 
     /// The members, and the other nodes that answered at an endpoint.

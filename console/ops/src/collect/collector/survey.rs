@@ -39,15 +39,6 @@ impl Survey {
         let addresses: Vec<String> = own.map(|report| report.address.clone()).collect();
         viewer.responding_at(&addresses).address
     }
-
-    /// An error for each member whose address a node of another cluster has taken.
-    pub(crate) fn foreign(&self) -> Vec<ClientError> {
-        let errors = self.reports.iter().filter_map(|report| {
-            let member = self.snapshot.target_at(&report.address)?;
-            member.check(report.result.as_ref().ok()?).err()
-        });
-        errors.filter(ClientError::is_foreign).collect()
-    }
 }
 
 impl Collector {
