@@ -246,7 +246,7 @@ pub fn is_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Gate {
 }
 
 /// The generation of `node`, if this view has it alive and serving.
-fn seen_serving(view: &ClusterResponse, node: &NodeId) -> Option<Generation> {
+pub(super) fn seen_serving(view: &ClusterResponse, node: &NodeId) -> Option<Generation> {
     let member = view.members.cluster_members.get(node)?;
     let serves = member.status == MemberStatus::Alive && member.lifecycle == Lifecycle::Serving;
     serves.then_some(member.generation)

@@ -9,7 +9,12 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
 };
 
-use super::{Gate, gate_timeout::GateTimeout, rolling::not_back, runner::poll_pause};
+use super::{
+    Gate,
+    gate_timeout::GateTimeout,
+    rolling::{not_back, seen_serving},
+    runner::poll_pause,
+};
 use crate::{
     collect::{Collector, Snapshot},
     operations::order::NodeOrder,
@@ -63,13 +68,13 @@ fn is_back(before: &Snapshot, now: &Snapshot, node: &NodeId) -> Gate {
     if let Some(gate) = not_back(now, node, old) {
         return gate;
     }
-    let alive = |view: &ClusterResponse| {
-        let member = view.members.cluster_members.get(node)?;
-        (member.status == MemberStatus::Alive).then_some((member.lifecycle, member.generation))
+    let is_alive = |view: &ClusterResponse| {
+        let member = view.members.cluster_members.get(node);
+        member.is_some_and(|m| m.status == MemberStatus::Alive)
     };
     for (peer, view) in now.answering() {
-        let saw_it = before.view_of(peer).ok().and_then(alive).is_some();
-        let sees_it = matches!(alive(view), Some((Lifecycle::Serving, new)) if new > old);
+        let saw_it = before.view_of(peer).is_ok_and(is_alive);
+        let sees_it = seen_serving(view, node).is_some_and(|new| new > old);
         if saw_it && !sees_it {
             return Gate::Waiting(format!("{} does not see {node} serving", peer.id));
         }
@@ -105,10 +110,7 @@ fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
         return gate;
     }
     let is_unaware = |view: &ClusterResponse| {
-        let member = view.members.cluster_members.get(node);
-        let sees_it = member
-            .is_some_and(|m| (m.status, m.lifecycle) == (MemberStatus::Alive, Lifecycle::Serving));
-        view.status.node.lifecycle == Lifecycle::Serving && !sees_it
+        view.status.node.lifecycle == Lifecycle::Serving && seen_serving(view, node).is_none()
     };
     match now.answering().find(|(_, view)| is_unaware(view)) {
         Some((peer, _)) if waited < SEEN_WITHIN => {
