@@ -8,50 +8,34 @@ pub mod history;
 mod quorum_summary;
 mod quorum_watch;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use ringd_base::{lifecycle::LifecycleState, list, plural::plural};
+use ringd_base::{list, plural::plural};
 use ringd_gossip::MemberView;
 use ringmaster_shared::{
-    api::{
-        background::{BackgroundStatus, JobState},
-        health::ProblemCode,
-    },
+    api::{background::JobState, health::ProblemCode},
     event::Severity,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
-    topology::{Step, Topology},
+    topology::Step,
 };
 
-use crate::{access::AccessSnapshot, status::paths::FailedPath};
+use super::view::{NodeSnapshot, StoreSnapshot};
 
 pub use quorum_summary::QuorumSummary;
 pub use quorum_watch::{QuorumChange, QuorumWatch, SETTLE_MS};
 
 pub struct HealthInput<'a> {
     pub node_id: &'a NodeId,
-    pub lifecycle: &'a LifecycleState,
-    pub topology: Option<&'a Topology>,
+    pub look: &'a NodeSnapshot,
+    /// Empty before the store is open.
+    pub store: &'a StoreSnapshot,
     /// Passed in to be computed once per topology.
     pub topology_digest: u64,
     /// This node included.
     pub members: &'a [MemberView],
-    pub failed_paths: &'a HashMap<NodeId, FailedPath>,
     pub quorum: &'a QuorumSummary,
-    pub pending_hints: &'a BTreeMap<NodeId, u64>,
-    pub poisoned: Option<&'a str>,
-    /// Why this node takes no writes.
-    pub read_only: Option<&'a str>,
-    /// Client requests were refused within the last seconds.
-    pub overloaded: bool,
-    pub background: &'a BackgroundStatus,
-    /// Why re-replication of lost data needs a decision of the operator.
-    pub refill_blocked: Option<&'a str>,
-    /// Why this node abstains from ring changes.
-    pub votes_forgotten: Option<&'a str>,
-    pub access: &'a AccessSnapshot,
-    pub now: Timestamp,
 }
 
 /// A problem without its duration, which [`history`] adds.
@@ -106,14 +90,14 @@ fn finding(code: ProblemCode, severity: Severity, message: String) -> Finding {
 
 fn of_this_node(input: &HealthInput) -> Vec<Finding> {
     let mut found = Vec::new();
-    if let Some(why) = input.poisoned {
+    if let Some(why) = &input.store.poisoned {
         found.push(finding(
             ProblemCode::StorageStopped,
             Severity::Error,
             format!("storage of {} stopped: {why}", input.node_id),
         ));
     }
-    if let Some(why) = input.read_only {
+    if let Some(why) = &input.store.stats.read_only {
         found.push(Finding {
             subject: Some(input.node_id.clone()),
             ..finding(
@@ -123,30 +107,26 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
             )
         });
     }
-    if let Some(why) = input.refill_blocked {
+    if let Some(why) = &input.look.refill_blocked {
         found.push(Finding {
             subject: Some(input.node_id.clone()),
-            ..finding(ProblemCode::RefillBlocked, Severity::Error, why.to_owned())
+            ..finding(ProblemCode::RefillBlocked, Severity::Error, why.clone())
         });
     }
-    if let Some(why) = input.votes_forgotten {
+    if let Some(why) = &input.look.votes_forgotten {
         found.push(Finding {
             subject: Some(input.node_id.clone()),
-            ..finding(
-                ProblemCode::VotesForgotten,
-                Severity::Warning,
-                why.to_owned(),
-            )
+            ..finding(ProblemCode::VotesForgotten, Severity::Warning, why.clone())
         });
     }
-    if input.overloaded {
+    if input.look.overloaded {
         let message = format!(
             "{} is overloaded; some client requests are refused with 429",
             input.node_id
         );
         found.push(finding(ProblemCode::Overloaded, Severity::Warning, message));
     }
-    let (code, severity) = match input.lifecycle.lifecycle {
+    let (code, severity) = match input.look.lifecycle.lifecycle {
         Lifecycle::Serving => return found,
         Lifecycle::Candidate => (ProblemCode::NodeCandidate, Severity::Info),
         Lifecycle::Joining => (ProblemCode::NodeJoining, Severity::Warning),
@@ -155,7 +135,7 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
         Lifecycle::Standby => (ProblemCode::NodeStandby, Severity::Warning),
         Lifecycle::Stopped => (ProblemCode::NodeStopped, Severity::Warning),
     };
-    let message = input.lifecycle.sentence(input.node_id);
+    let message = input.look.lifecycle.sentence(input.node_id);
     found.push(Finding {
         subject: Some(input.node_id.clone()),
         ..finding(code, severity, message)
@@ -164,7 +144,7 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
 }
 
 fn of_jobs(input: &HealthInput) -> Option<Finding> {
-    let jobs = input.background.jobs.iter();
+    let jobs = input.look.background.jobs.iter();
     let failed = jobs.filter(|(_, job)| job.state == JobState::Failed);
     let failed: Vec<&String> = failed.map(|(name, _)| name).collect();
     (!failed.is_empty()).then(|| {
@@ -194,7 +174,7 @@ fn of_member(input: &HealthInput, member: &MemberView) -> Option<Finding> {
     if id == input.node_id {
         return None;
     }
-    let in_ring = input.topology.is_some_and(|t| t.contains(id));
+    let in_ring = input.look.topology.as_ref().is_some_and(|t| t.contains(id));
     let (code, severity, message) = match member.state.status {
         MemberStatus::Dead => (
             ProblemCode::MemberDead,
@@ -235,7 +215,7 @@ fn of_member(input: &HealthInput, member: &MemberView) -> Option<Finding> {
 /// Gossip needs a moment to notice that a process has ended.
 fn of_path(input: &HealthInput, member: &MemberView) -> Option<Finding> {
     let id = &member.state.id;
-    let failed = input.failed_paths.get(id)?;
+    let failed = input.look.failed_paths.get(id)?;
     let what = if failed.stops_requests() {
         "requests"
     } else {
@@ -252,7 +232,7 @@ fn of_path(input: &HealthInput, member: &MemberView) -> Option<Finding> {
 
 /// Different epochs are normal for a moment; two topologies of one epoch are always an error.
 fn of_epoch(input: &HealthInput, member: &MemberView) -> Option<Finding> {
-    let mine = input.topology?;
+    let mine = input.look.topology.as_ref()?;
     let (id, theirs) = (&member.state.id, member.state.ring);
     if id == input.node_id || theirs.epoch == 0 || !member.state.status.is_reachable() {
         return None;
@@ -286,7 +266,7 @@ fn of_epoch(input: &HealthInput, member: &MemberView) -> Option<Finding> {
 }
 
 fn of_ring(input: &HealthInput) -> Vec<Finding> {
-    let Some(topology) = input.topology else {
+    let Some(topology) = &input.look.topology else {
         return Vec::new();
     };
     let mut found = Vec::new();
@@ -326,6 +306,7 @@ fn of_ring(input: &HealthInput) -> Vec<Finding> {
 
 fn of_hints(input: &HealthInput) -> Vec<Finding> {
     input
+        .store
         .pending_hints
         .iter()
         .filter(|(_, n)| **n > 0)
@@ -342,12 +323,13 @@ fn of_hints(input: &HealthInput) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{collections::BTreeMap, sync::Arc};
 
     use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::{
         member::RingStamp,
         quorum::{ClusterHealth, PartitionCounts, partition_counts},
+        topology::Topology,
     };
     use test_base::ids::id;
 
@@ -357,23 +339,16 @@ mod tests {
         let available = available(members);
         let input = HealthInput {
             node_id: &id("a"),
-            lifecycle: &LifecycleState::new(Lifecycle::Serving, None),
-            topology,
+            look: &crate::testing::look(topology.cloned(), None),
+            store: &StoreSnapshot {
+                pending_hints: BTreeMap::from([(id("b"), 0), (id("c"), 2)]),
+                ..StoreSnapshot::default()
+            },
             topology_digest: topology.map_or(0, Topology::digest),
             members,
-            failed_paths: &HashMap::new(),
             quorum: &topology
                 .map(|t| QuorumSummary::new(t, &available, partition_counts(t, &available)))
                 .unwrap_or_default(),
-            pending_hints: &BTreeMap::from([(id("b"), 0), (id("c"), 2)]),
-            poisoned: None,
-            read_only: None,
-            overloaded: false,
-            background: &BackgroundStatus::default(),
-            refill_blocked: None,
-            votes_forgotten: None,
-            access: &AccessSnapshot::default(),
-            now: Timestamp::UNIX_EPOCH,
         };
         findings(&input).iter().map(|f| f.code.as_str()).collect()
     }

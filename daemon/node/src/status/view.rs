@@ -256,21 +256,11 @@ fn status(
     let store = look.store.as_ref().unwrap_or(&none);
     let found = findings(&HealthInput {
         node_id: &facts.id,
-        lifecycle: &look.lifecycle,
-        topology: look.topology.as_deref(),
+        look,
+        store,
         topology_digest: ring.map_or(0, |r| r.digest),
         members,
-        failed_paths: &look.failed_paths,
         quorum,
-        pending_hints: &store.pending_hints,
-        poisoned: store.poisoned.as_deref(),
-        read_only: store.stats.read_only.as_deref(),
-        overloaded: look.overloaded,
-        background: &look.background,
-        refill_blocked: look.refill_blocked.as_deref(),
-        votes_forgotten: look.votes_forgotten.as_deref(),
-        access: &look.access,
-        now: look.now,
     });
     StatusResponse {
         node: node_status(facts, look, quorum),

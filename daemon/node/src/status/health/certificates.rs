@@ -15,7 +15,7 @@ use super::{Finding, HealthInput, finding};
 const NOT_LOADED_AFTER_MS: u64 = 30_000;
 
 pub(super) fn findings(input: &HealthInput) -> Vec<Finding> {
-    let (access, id) = (input.access, input.node_id);
+    let (access, id) = (&input.look.access, input.node_id);
     let mut found = Vec::new();
     if access.listens_to_network && !access.status.enforced {
         let message = format!(
@@ -31,8 +31,8 @@ pub(super) fn findings(input: &HealthInput) -> Vec<Finding> {
             ..finding(ProblemCode::FileNotLoaded, Severity::Warning, message)
         });
     }
-    found.extend(of_chain(id, &access.status.chain, input.now));
-    found.extend(of_tokens(&access.status.expiring_tokens, input.now));
+    found.extend(of_chain(id, &access.status.chain, input.look.now));
+    found.extend(of_tokens(&access.status.expiring_tokens, input.look.now));
     for finding in &mut found {
         finding.subject = Some(id.clone());
     }
