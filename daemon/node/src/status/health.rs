@@ -88,45 +88,39 @@ fn finding(code: ProblemCode, severity: Severity, message: String) -> Finding {
     }
 }
 
+impl Finding {
+    fn about(self, node: &NodeId) -> Self {
+        let subject = Some(node.clone());
+        Self { subject, ..self }
+    }
+}
+
 fn of_this_node(input: &HealthInput) -> Vec<Finding> {
+    let (id, look, store) = (input.node_id, input.look, input.store);
     let mut found = Vec::new();
-    if let Some(why) = &input.store.poisoned {
+    if let Some(why) = &store.poisoned {
+        let message = format!("storage of {id} stopped: {why}");
         found.push(finding(
             ProblemCode::StorageStopped,
             Severity::Error,
-            format!("storage of {} stopped: {why}", input.node_id),
+            message,
         ));
     }
-    if let Some(why) = &input.store.stats.read_only {
-        found.push(Finding {
-            subject: Some(input.node_id.clone()),
-            ..finding(
-                ProblemCode::StorageReadOnly,
-                Severity::Error,
-                format!("{} takes no writes: {why}", input.node_id),
-            )
-        });
+    if let Some(why) = &store.stats.read_only {
+        let message = format!("{id} takes no writes: {why}");
+        found.push(finding(ProblemCode::StorageReadOnly, Severity::Error, message).about(id));
     }
-    if let Some(why) = &input.look.refill_blocked {
-        found.push(Finding {
-            subject: Some(input.node_id.clone()),
-            ..finding(ProblemCode::RefillBlocked, Severity::Error, why.clone())
-        });
+    if let Some(why) = &look.refill_blocked {
+        found.push(finding(ProblemCode::RefillBlocked, Severity::Error, why.clone()).about(id));
     }
-    if let Some(why) = &input.look.votes_forgotten {
-        found.push(Finding {
-            subject: Some(input.node_id.clone()),
-            ..finding(ProblemCode::VotesForgotten, Severity::Warning, why.clone())
-        });
+    if let Some(why) = &look.votes_forgotten {
+        found.push(finding(ProblemCode::VotesForgotten, Severity::Warning, why.clone()).about(id));
     }
-    if input.look.overloaded {
-        let message = format!(
-            "{} is overloaded; some client requests are refused with 429",
-            input.node_id
-        );
+    if look.overloaded {
+        let message = format!("{id} is overloaded; some client requests are refused with 429");
         found.push(finding(ProblemCode::Overloaded, Severity::Warning, message));
     }
-    let (code, severity) = match input.look.lifecycle.lifecycle {
+    let (code, severity) = match look.lifecycle.lifecycle {
         Lifecycle::Serving => return found,
         Lifecycle::Candidate => (ProblemCode::NodeCandidate, Severity::Info),
         Lifecycle::Joining => (ProblemCode::NodeJoining, Severity::Warning),
@@ -135,11 +129,7 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
         Lifecycle::Standby => (ProblemCode::NodeStandby, Severity::Warning),
         Lifecycle::Stopped => (ProblemCode::NodeStopped, Severity::Warning),
     };
-    let message = input.look.lifecycle.sentence(input.node_id);
-    found.push(Finding {
-        subject: Some(input.node_id.clone()),
-        ..finding(code, severity, message)
-    });
+    found.push(finding(code, severity, look.lifecycle.sentence(id)).about(id));
     found
 }
 
@@ -152,10 +142,7 @@ fn of_jobs(input: &HealthInput) -> Option<Finding> {
         let message = format!(
             "{id} runs without {names} after a panic; restart the node, and report the bug with its log"
         );
-        Finding {
-            subject: Some(id.clone()),
-            ..finding(ProblemCode::JobFailed, Severity::Error, message)
-        }
+        finding(ProblemCode::JobFailed, Severity::Error, message).about(id)
     })
 }
 
@@ -206,9 +193,8 @@ fn of_member(input: &HealthInput, member: &MemberView) -> Option<Finding> {
         _ => return None,
     };
     Some(Finding {
-        subject: Some(id.clone()),
         since: Some(member.status_since),
-        ..finding(code, severity, message)
+        ..finding(code, severity, message).about(id)
     })
 }
 
@@ -223,10 +209,9 @@ fn of_path(input: &HealthInput, member: &MemberView) -> Option<Finding> {
     };
     let message = format!("{what} do not reach {id}: {}", failed.failure.why);
     (member.state.status == MemberStatus::Alive).then(|| Finding {
-        subject: Some(id.clone()),
         since: Some(failed.since),
         after_ms: 3_000,
-        ..finding(ProblemCode::PathCut, Severity::Warning, message)
+        ..finding(ProblemCode::PathCut, Severity::Warning, message).about(id)
     })
 }
 
@@ -259,9 +244,8 @@ fn of_epoch(input: &HealthInput, member: &MemberView) -> Option<Finding> {
         )
     };
     Some(Finding {
-        subject: Some(id.clone()),
         after_ms: 5_000,
-        ..finding(ProblemCode::EpochDisagrees, severity, message)
+        ..finding(ProblemCode::EpochDisagrees, severity, message).about(id)
     })
 }
 
@@ -272,17 +256,13 @@ fn of_ring(input: &HealthInput) -> Vec<Finding> {
     let mut found = Vec::new();
     for member in &topology.members {
         if !input.members.iter().any(|m| m.state.id == member.id) {
-            found.push(Finding {
-                subject: Some(member.id.clone()),
-                ..finding(
-                    ProblemCode::MemberUnseen,
-                    Severity::Error,
-                    format!(
-                        "{} at {} belongs to the ring, but nothing was heard of it since this node started",
-                        member.id, member.address
-                    ),
-                )
-            });
+            let message = format!(
+                "{} at {} belongs to the ring, but nothing was heard of it since this node started",
+                member.id, member.address
+            );
+            found.push(
+                finding(ProblemCode::MemberUnseen, Severity::Error, message).about(&member.id),
+            );
         }
     }
     if let Some(change) = &topology.transition {
@@ -310,13 +290,9 @@ fn of_hints(input: &HealthInput) -> Vec<Finding> {
         .pending_hints
         .iter()
         .filter(|(_, n)| **n > 0)
-        .map(|(id, n)| Finding {
-            subject: Some(id.clone()),
-            ..finding(
-                ProblemCode::HintsOwed,
-                Severity::Info,
-                format!("{} pending for {id}", plural(n, "hint")),
-            )
+        .map(|(id, n)| {
+            let message = format!("{} pending for {id}", plural(n, "hint"));
+            finding(ProblemCode::HintsOwed, Severity::Info, message).about(id)
         })
         .collect()
 }
