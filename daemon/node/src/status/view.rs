@@ -265,19 +265,7 @@ fn status(
     StatusResponse {
         node: node_status(facts, look, quorum),
         storage: storage_status(store),
-        replication: ReplicationStatus {
-            current_node: facts.id.clone(),
-            // a node that is alone still belongs to a larger ring
-            total_nodes: members_response.total_members.max(
-                look.topology
-                    .as_ref()
-                    .map_or(0, |t| t.settled_members().count()),
-            ),
-            alive_nodes: members_response.alive_members,
-            quorum_available: counts.total > 0 && counts.unavailable == 0,
-            partitions: counts,
-            ..replication(facts, look)
-        },
+        replication: replication(facts, look, members_response, counts),
         cluster: ClusterStatus {
             cluster_id: members_response.cluster_id.clone(),
             health: counts.health(),
@@ -380,8 +368,12 @@ fn storage_status(store: &StoreSnapshot) -> StorageStatus {
     }
 }
 
-/// Only what follows from the ring; the caller fills in which nodes answer.
-fn replication(facts: &NodeFacts, look: &NodeSnapshot) -> ReplicationStatus {
+fn replication(
+    facts: &NodeFacts,
+    look: &NodeSnapshot,
+    members: &MembersResponse,
+    counts: PartitionCounts,
+) -> ReplicationStatus {
     let (factor, settled) = look
         .topology
         .as_ref()
@@ -391,11 +383,12 @@ fn replication(facts: &NodeFacts, look: &NodeSnapshot) -> ReplicationStatus {
     ReplicationStatus {
         replication_factor: factor,
         quorum_size: quorum_size(usize::from(factor), settled),
-        total_nodes: 0,
-        alive_nodes: 0,
-        quorum_available: false,
+        // a node that is alone still belongs to a larger ring
+        total_nodes: members.total_members.max(settled),
+        alive_nodes: members.alive_members,
+        quorum_available: counts.total > 0 && counts.unavailable == 0,
         current_node: facts.id.clone(),
-        partitions: PartitionCounts::default(),
+        partitions: counts,
         copying: look.copying,
         refused_per_s: look.refused_per_s,
         failures: look.failures.clone(),
