@@ -474,14 +474,9 @@ fn no_ring() -> RingResponse {
 
 /// The ring without the parts that grow with the number of partitions.
 pub fn without_table(ring: &RingResponse) -> RingResponse {
-    let mut ring = RingResponse {
-        table: Vec::new(),
-        ring: RingSummary {
-            ring: Vec::new(),
-            ..ring.ring.clone()
-        },
-        ..ring.clone()
-    };
+    let mut ring = ring.clone();
+    ring.table = Vec::new();
+    ring.ring.ring = Vec::new();
     if let Some(change) = &mut ring.transition {
         change.target = Vec::new();
     }

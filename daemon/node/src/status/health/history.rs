@@ -37,18 +37,14 @@ pub struct KnownRing {
 
 impl HealthHistory {
     pub fn ring(&mut self, topology: &Arc<Topology>) -> KnownRing {
-        match &self.ring {
-            Some(known) if Arc::ptr_eq(&known.topology, topology) => known.clone(),
-            _ => {
-                let known = KnownRing {
-                    topology: topology.clone(),
-                    digest: topology.digest(),
-                    response: Arc::new(ring_response(topology)),
-                };
-                self.ring = Some(known.clone());
-                known
-            }
-        }
+        let known = self.ring.take();
+        let known = known.filter(|known| Arc::ptr_eq(&known.topology, topology));
+        let known = known.unwrap_or_else(|| KnownRing {
+            topology: topology.clone(),
+            digest: topology.digest(),
+            response: Arc::new(ring_response(topology)),
+        });
+        self.ring.insert(known).clone()
     }
 
     /// Like [`available`], without nodes that went into draining before they recovered their data.
