@@ -236,7 +236,7 @@ impl Admission {
                 Some(std::mem::take(&mut refusals.unreported))
             }
         };
-        let full = sentence(refusal);
+        let full = refusal.to_string();
         if let Some(count) = due {
             self.report(count, &full);
         }
@@ -255,21 +255,6 @@ impl Admission {
         });
         let (code, severity) = (EventCode::Overloaded, Severity::Warning);
         self.events.emit(code, severity, None, message, details);
-    }
-}
-
-fn sentence(refusal: AdmissionRefusal) -> String {
-    match refusal {
-        AdmissionRefusal::Small { limit } => {
-            format!("{limit} requests are in flight, as many as can be answered in time now")
-        }
-        AdmissionRefusal::Large { limit } => format!(
-            "{} KiB of large values are being written, as many as can be stored in time now",
-            limit / 1024
-        ),
-        AdmissionRefusal::Requests { limit } => {
-            format!("{limit} data requests are in flight, as many as are allowed")
-        }
     }
 }
 

@@ -126,13 +126,16 @@ impl Cost {
 }
 
 /// The limit that was reached.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AdmissionRefusal {
     /// The current limit of small operations.
+    #[error("{limit} requests are in flight, as many as can be answered in time now")]
     Small { limit: usize },
     /// The current limit of large values, in bytes.
+    #[error("{} KiB of large values are being written, as many as can be stored in time now", .limit / 1024)]
     Large { limit: usize },
     /// The configured maximum of requests.
+    #[error("{limit} data requests are in flight, as many as are allowed")]
     Requests { limit: usize },
 }
 
