@@ -33,17 +33,9 @@ const KEPT: usize = 64;
 const ADDRESSES: usize = 8;
 
 /// Numbers of datagrams that arrived on this node's port before gossip reads it.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct ReceivedDatagrams {
     numbers: Arc<watch::Sender<VecDeque<u64>>>,
-}
-
-impl Default for ReceivedDatagrams {
-    fn default() -> Self {
-        Self {
-            numbers: Arc::new(watch::Sender::new(VecDeque::new())),
-        }
-    }
 }
 
 impl ReceivedDatagrams {
