@@ -185,16 +185,8 @@ impl Config {
             let why = "--copy does not go with --discovery-service: the copy would register beside the original; name the other copies with --seed-node";
             return Err(Failure::Usage(why.into()));
         }
-        Ok(Self {
-            start_flags: start_flags::of(
-                layers,
-                &start_flags::Paths {
-                    data_dir: &data_dir,
-                    keyring_file: keyring_file.as_deref(),
-                    tls_dir: tls_dir.as_deref(),
-                    tokens_file: tokens_file.as_deref(),
-                },
-            ),
+        let mut config = Self {
+            start_flags: Vec::new(),
             is_in_image: layers.is_in_image,
             node_id,
             port,
@@ -242,7 +234,9 @@ impl Config {
                 hint_max_age: layers.required("storage.hint_max_age", duration::parse)?,
                 tombstone_grace: layers.required("storage.tombstone_grace", grace)?,
             },
-        })
+        };
+        config.start_flags = start_flags::of(layers, &config);
+        Ok(config)
     }
 }
 

@@ -5,24 +5,17 @@ use std::path::Path;
 use ringd_base::duration::{self, in_words};
 
 use super::{
+    Config,
     layers::{Given, Layers, Origin},
     settings::{SETTINGS, Setting},
     spelling::{boolean, size},
 };
 use crate::discovery::Service;
 
-/// Resolved already.
-pub struct Paths<'a> {
-    pub data_dir: &'a Path,
-    pub keyring_file: Option<&'a Path>,
-    pub tls_dir: Option<&'a Path>,
-    pub tokens_file: Option<&'a Path>,
-}
-
 /// The config file, and settings from all other sources: a flag would win over later changes of the file. Paths are
 /// absolute, so that the flags work in any directory. Seeds and `--adopt` are left out: the node knows its members by
 /// now, and the operator names a seed that runs.
-pub fn of(layers: &Layers, paths: &Paths<'_>) -> Vec<String> {
+pub fn of(layers: &Layers, resolved: &Config) -> Vec<String> {
     let config = layers.file.as_deref();
     let config = config.map(|file| format!("--config={}", absolute(file)));
     let left_out = ["seed_node", "seed_nodes", "adopt"];
@@ -36,10 +29,10 @@ pub fn of(layers: &Layers, paths: &Paths<'_>) -> Vec<String> {
         }
         let given = given.map(|g| g.text.trim().to_owned());
         let text = match s.key {
-            "data_dir" => absolute(paths.data_dir),
-            "gossip.keyring_file" => absolute(paths.keyring_file?),
-            "tls_dir" => absolute(paths.tls_dir?),
-            "tokens_file" => absolute(paths.tokens_file?),
+            "data_dir" => absolute(&resolved.data_dir),
+            "gossip.keyring_file" => absolute(resolved.encryption.keyring_file.as_deref()?),
+            "tls_dir" => absolute(resolved.access.tls_dir.as_deref()?),
+            "tokens_file" => absolute(resolved.access.tokens_file.as_deref()?),
             // the form that needs no quotes in a shell
             "discovery_service" => given?.parse::<Service>().ok()?.to_string(),
             "allowed_hosts" => {
@@ -94,7 +87,7 @@ mod tests {
     use std::io::Write;
 
     use super::*;
-    use crate::config::{Config, environment::Environment, tests::config};
+    use crate::config::{environment::Environment, tests::config};
 
     #[test]
     fn start_flags_are_what_was_set_with_absolute_paths() {
