@@ -220,20 +220,7 @@ impl Config {
                 enforce: layers.optional("enforce_access", boolean)?,
             },
             limits: limits(layers)?,
-            storage: StorageConfig {
-                cache_bytes: layers
-                    .optional("storage.cache_bytes", |t| bytes(t, 1 << 20, BYTES_MAX))?,
-                segment_bytes: layers
-                    .required("storage.segment_bytes", |t| bytes(t, 1 << 16, BYTES_MAX))?,
-                hint_bytes_max: layers
-                    .required("storage.hint_bytes", |t| bytes(t, 0, BYTES_MAX))?,
-                reserve_bytes: layers
-                    .required("storage.reserve_bytes", |t| bytes(t, 0, BYTES_MAX))?,
-                min_free_bytes: layers
-                    .required("storage.min_free_bytes", |t| bytes(t, 0, BYTES_MAX))?,
-                hint_max_age: layers.required("storage.hint_max_age", duration::parse)?,
-                tombstone_grace: layers.required("storage.tombstone_grace", grace)?,
-            },
+            storage: storage(layers)?,
         };
         config.start_flags = start_flags::of(layers, &config);
         Ok(config)
@@ -324,29 +311,39 @@ fn verify(layers: &Layers) -> Result<Verify, Failure> {
 fn limits(layers: &Layers) -> Result<Limits, Failure> {
     let time = |key| layers.required(key, duration::parse);
     let count = |key| layers.required(key, |t| whole(t, 1, 1_000_000));
+    let size = |key, least, most| layers.required(key, |t| bytes(t, least, most));
     Ok(Limits {
         connections: count("limits.connections")? as usize,
         requests: count("limits.requests")? as usize,
         feeds: count("limits.feeds")? as usize,
         watches: WatchLimits {
             watchers: count("limits.watchers")? as usize,
-            bytes: layers.required("limits.watch_bytes", |t| bytes(t, 1 << 20, BYTES_MAX))?
-                as usize,
+            bytes: size("limits.watch_bytes", 1 << 20, BYTES_MAX)? as usize,
             read_timeout: time("limits.request_timeout")?,
         },
         threads: layers
             .optional("limits.threads", |t| whole(t, 1, 512))?
             .map(|n| n as usize),
         background_share: layers.required("limits.background_share", |t| whole(t, 1, 100))? as u8,
-        value_bytes: layers.required("limits.value_bytes", |t| bytes(t, 1, VALUE_BYTES_MAX))?
-            as usize,
-        body_bytes_total: layers
-            .required("limits.body_bytes_total", |t| bytes(t, 32 << 20, BYTES_MAX))?
-            as usize,
+        value_bytes: size("limits.value_bytes", 1, VALUE_BYTES_MAX)? as usize,
+        body_bytes_total: size("limits.body_bytes_total", 32 << 20, BYTES_MAX)? as usize,
         header_timeout: time("limits.header_timeout")?,
         body_timeout: time("limits.body_timeout")?,
         request_timeout: time("limits.request_timeout")?,
         drain_timeout: time("limits.drain_timeout")?,
+    })
+}
+
+fn storage(layers: &Layers) -> Result<StorageConfig, Failure> {
+    let size = |key, least| layers.required(key, |t| bytes(t, least, BYTES_MAX));
+    Ok(StorageConfig {
+        cache_bytes: layers.optional("storage.cache_bytes", |t| bytes(t, 1 << 20, BYTES_MAX))?,
+        segment_bytes: size("storage.segment_bytes", 1 << 16)?,
+        hint_bytes_max: size("storage.hint_bytes", 0)?,
+        reserve_bytes: size("storage.reserve_bytes", 0)?,
+        min_free_bytes: size("storage.min_free_bytes", 0)?,
+        hint_max_age: layers.required("storage.hint_max_age", duration::parse)?,
+        tombstone_grace: layers.required("storage.tombstone_grace", grace)?,
     })
 }
 
