@@ -4,11 +4,7 @@
 //! node would found a cluster of its own. Unknown variables are reported, except those that
 //! Kubernetes sets by itself for a service whose name begins with `ringd`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ffi::OsString,
-    path::PathBuf,
-};
+use std::{collections::BTreeSet, ffi::OsString, path::PathBuf};
 
 use ringd_base::failure::Failure;
 use ringmaster_shared::variables;
@@ -53,8 +49,6 @@ impl Environment {
         variables: impl IntoIterator<Item = (OsString, OsString)>,
         home: Option<PathBuf>,
     ) -> Result<Self, Failure> {
-        let known: BTreeMap<String, &Setting> =
-            SETTINGS.iter().map(|s| (s.variable(), s)).collect();
         let mut this = Self {
             home,
             ..Self::default()
@@ -66,21 +60,21 @@ impl Environment {
             let text = value
                 .into_string()
                 .map_err(|_| Failure::Usage(format!("{name} is not UTF-8 text")))?;
-            this.add(name, text, &known);
+            this.add(name, text);
         }
         this.service_links.sort();
         this.unknown.sort();
         Ok(this)
     }
 
-    fn add(&mut self, name: &str, text: String, known: &BTreeMap<String, &'static Setting>) {
+    fn add(&mut self, name: &str, text: String) {
         if variables::is_service_link(name, &text) {
             self.service_links.push(name.to_owned());
         } else if name == CONFIG {
             self.config = Some(text);
         } else if name == IN_IMAGE {
             self.is_in_image = text == "1";
-        } else if let Some(setting) = known.get(name) {
+        } else if let Some(setting) = SETTINGS.iter().find(|s| s.variable() == name) {
             if text.is_empty() {
                 self.empty.insert(name.to_owned());
                 return;
