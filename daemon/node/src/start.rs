@@ -316,47 +316,21 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     });
     node.enter(Stage::Running(running.clone()));
     first_quorum::spawn(node, &running);
-    node.spawn_worker(
-        "lifecycle_announcement",
-        announce::lifecycle_in_gossip(node.clone(), running.clone()),
-    );
-    node.spawn_worker(
-        "ring_announcement",
-        announce::ring(node.clone(), running.clone()),
-    );
-    node.spawn_worker("departure", departure::watch(node.clone(), running.clone()));
-    node.spawn_worker(
-        "directory_check",
-        duplicates::watch_directory(node.clone(), running.clone()),
-    );
-    node.spawn_worker(
-        "introduction",
-        duplicates::keep_introducing(node.clone(), running.clone()),
-    );
-    node.spawn_worker(
-        "duplicate_names",
-        duplicates::resolve_contests(node.clone(), running.clone()),
-    );
-    node.spawn_worker(
-        "remembered_members",
-        remembered::persist(node.clone(), running.clone()),
-    );
-    node.spawn_worker(
-        "figures",
-        figures::keep_current(node.clone(), running.clone()),
-    );
-    node.spawn_worker("path_probes", prober::run(node.clone(), running.clone()));
-    node.spawn_worker("formation", formed::wait(node.clone(), running.clone()));
-    node.spawn_worker(
-        "limits",
-        crate::usage::limits::exchange::run(node.clone(), running.clone()),
-    );
+    let workers = Workers(node, &running);
+    workers.spawn("lifecycle_announcement", announce::lifecycle_in_gossip);
+    workers.spawn("ring_announcement", announce::ring);
+    workers.spawn("departure", departure::watch);
+    workers.spawn("directory_check", duplicates::watch_directory);
+    workers.spawn("introduction", duplicates::keep_introducing);
+    workers.spawn("duplicate_names", duplicates::resolve_contests);
+    workers.spawn("remembered_members", remembered::persist);
+    workers.spawn("figures", figures::keep_current);
+    workers.spawn("path_probes", prober::run);
+    workers.spawn("formation", formed::wait);
+    workers.spawn("limits", crate::usage::limits::exchange::run);
     node.spawn_worker("past_load", crate::usage::past::run(node.clone()));
-    node.spawn_worker("reachability", reached::wait(node.clone(), running.clone()));
-    node.spawn_worker(
-        "cluster_merge",
-        auto_merge::watch_foreign(node.clone(), running.clone()),
-    );
+    workers.spawn("reachability", reached::wait);
+    workers.spawn("cluster_merge", auto_merge::watch_foreign);
     let message = format!(
         "{} runs at {} (version {}, generation {})",
         node.facts.id, node.facts.address, node.facts.build.version, node.facts.generation
@@ -365,6 +339,19 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     let (details, id) = (Details::NodeStarted { version }, Some(&node.facts.id));
     node.events.report(&details, Severity::Info, id, message);
     running
+}
+
+/// Spawns the tasks that take the node and its running parts.
+struct Workers<'a>(&'a SharedNode, &'a Arc<Running>);
+
+impl Workers<'_> {
+    fn spawn<F>(&self, name: &'static str, task: impl FnOnce(SharedNode, Arc<Running>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let Self(node, running) = *self;
+        node.spawn_worker(name, task(node.clone(), running.clone()));
+    }
 }
 
 /// A warning when this node's generation is ahead of its clock. Generations never decrease, so either
