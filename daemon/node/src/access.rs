@@ -138,9 +138,9 @@ impl Access {
         }
         let ca_key = self
             .certificates
-            .iter()
-            .map(|files| files.path.join("ca.key"));
-        for key in ca_key.filter(|key| key.exists()) {
+            .as_ref()
+            .map(|dir| dir.path.join("ca.key"));
+        if let Some(key) = ca_key.filter(|key| key.exists()) {
             let key = key.display();
             warnings.push(format!(
                 "{key} can make certificates for any node: keep it offline"
@@ -226,10 +226,10 @@ impl Access {
         let Some(login) = &self.login else { return };
         login.tokens.load().revoke_expired(Timestamp::now());
         let read = ringd_base::permissions::read(&login.file.path).map_err(|e| {
-            let why = login.file.error(&e);
+            let why = file_error(&login.file.path, &e);
             format!("{why}; removed tokens stay valid, and the next start will fail")
         });
-        let load = |bytes: &Vec<u8>| login.file.parse(bytes);
+        let load = |bytes: &Vec<u8>| parse_tokens(&login.file.path, bytes);
         let new = login
             .file
             .renewal
@@ -245,10 +245,10 @@ impl Access {
 
 impl Login {
     fn open(path: &Path) -> Result<Self, Failure> {
-        let watched = Watched::new(path, Vec::new());
         let unusable = |why: String| Failure::Usage(format!("--tokens-file: {why}"));
-        let bytes = ringd_base::permissions::read(path).map_err(|e| unusable(watched.error(&e)))?;
-        let tokens = watched.parse(&bytes).map_err(unusable)?;
+        let bytes =
+            ringd_base::permissions::read(path).map_err(|e| unusable(file_error(path, &e)))?;
+        let tokens = parse_tokens(path, &bytes).map_err(unusable)?;
         Ok(Self {
             tokens: ArcSwap::from_pointee(tokens),
             file: Watched::new(path, bytes),
@@ -268,25 +268,23 @@ impl<C: PartialEq> Watched<C> {
     fn not_loaded(&self) -> Option<NotLoaded> {
         self.renewal.lock().not_loaded.clone()
     }
-
-    fn error(&self, why: &dyn std::fmt::Display) -> String {
-        format!("{} cannot be used: {why}", self.path.display())
-    }
 }
 
-impl Watched<Vec<u8>> {
-    fn parse(&self, bytes: &[u8]) -> Result<Tokens, String> {
-        use std::os::unix::fs::MetadataExt;
-        let found = std::fs::metadata(&self.path).map_err(|e| self.error(&e))?;
-        if found.mode() & 0o022 != 0 {
-            let why = "other users could add a token (run chmod go-w on it)";
-            return Err(self.error(&why));
-        }
-        let text = text::decode(bytes).map_err(|e| self.error(&e))?;
-        let written = Timestamp::from_second(found.mtime()).unwrap_or_default();
-        // the file may come from a machine whose clock is ahead
-        Tokens::parse(text, written.min(Timestamp::now())).map_err(|e| self.error(&e))
+fn file_error(path: &Path, why: &dyn std::fmt::Display) -> String {
+    format!("{} cannot be used: {why}", path.display())
+}
+
+fn parse_tokens(path: &Path, bytes: &[u8]) -> Result<Tokens, String> {
+    use std::os::unix::fs::MetadataExt;
+    let found = std::fs::metadata(path).map_err(|e| file_error(path, &e))?;
+    if found.mode() & 0o022 != 0 {
+        let why = "other users could add a token (run chmod go-w on it)";
+        return Err(file_error(path, &why));
     }
+    let text = text::decode(bytes).map_err(|e| file_error(path, &e))?;
+    let written = Timestamp::from_second(found.mtime()).unwrap_or_default();
+    // the file may come from a machine whose clock is ahead
+    Tokens::parse(text, written.min(Timestamp::now())).map_err(|e| file_error(path, &e))
 }
 
 fn without_tls(config: &Config, was_enforced: bool) -> Option<Failure> {
