@@ -116,8 +116,7 @@ impl Handler for Dispatch {
                 after,
                 max_bytes,
             } => {
-                let scan = self
-                    .0
+                let scan = node
                     .replica
                     .serve_paced_scan(epoch, partition, after, max_bytes);
                 for_caller(caller, Box::pin(scan).await)
@@ -378,18 +377,15 @@ fn refusal(
     // a node without a cluster may only read cluster state and ask to join
     let is_open_to_all =
         matches!(request, Request::Ping | Request::Formation(_)) || lists_all_members(request);
+    // the caller would take the answer for a sign of life of the old process with this ID
+    let is_ping_of_member = caller.cluster.is_some() && matches!(request, Request::Ping);
     match (ours, &caller.cluster) {
         (Some(ours), Some(theirs)) if ours != theirs => Some(refused(
             RefusalCode::WrongCluster,
             format!("this node belongs to cluster {ours}, not {theirs}"),
         )),
-        // the caller would take the answer for a sign of life of the old process with this ID
-        (None, Some(_)) if matches!(request, Request::Ping) => Some(refused(
-            RefusalCode::NotServing,
-            JoinRefusal::NoCluster.to_string(),
-        )),
         (Some(_), Some(_)) => None,
-        _ if is_open_to_all => None,
+        _ if is_open_to_all && !is_ping_of_member => None,
         (Some(ours), None) => Some(refused(
             RefusalCode::WrongCluster,
             format!(
