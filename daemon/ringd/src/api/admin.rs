@@ -204,10 +204,10 @@ pub async fn adopt(
         () = stops(&node) => return Err(conflict(&node, STOPPING)),
     };
     checked.map_err(|declined| match declined {
-        Declined::No(why) => ApiError::new(ErrorCode::Conflict, why),
+        Declined::No(why) => ApiError::conflict(why),
         Declined::NotNow(why) => {
             let sentence = format!("no seed said which cluster it belongs to: {why}");
-            ApiError::new(ErrorCode::Conflict, sentence).retry_after(5)
+            ApiError::conflict(sentence).retry_after(5)
         }
     })?;
     starts_again(&node, &api).await?;
@@ -248,7 +248,7 @@ pub async fn clear_gossip(
         (forgotten, identity.remembered().len())
     })
     .await
-    .map_err(|e| ApiError::new(ErrorCode::Internal, e.to_string()))?;
+    .map_err(|e| ApiError::internal(e.to_string()))?;
     if left > 0 {
         let why =
             "the identity file cannot be written, so nothing was deleted; the log has the reason";
@@ -350,7 +350,7 @@ fn standby_only(node: &Node, verb: &str) -> ApiResult<()> {
 
 fn conflict(node: &Node, what: &str) -> ApiError {
     let lifecycle = node.lifecycle.get().as_str();
-    ApiError::new(ErrorCode::Conflict, format!("{} {what}", node.facts.id))
+    ApiError::conflict(format!("{} {what}", node.facts.id))
         .details(serde_json::json!({"lifecycle": lifecycle}))
 }
 

@@ -16,7 +16,7 @@ use ringmaster_shared::{error::ErrorCode, json_text::rejection_reason, text};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::error::{ApiError, ApiResult, abridged};
+use super::error::{ApiError, ApiResult, abridged, unwritable};
 
 /// Largest body of an operator's command, bytes.
 pub const ORDER_BYTES_MAX: usize = 64 * 1024;
@@ -77,12 +77,7 @@ fn is_uncounted(response: &Response) -> bool {
 
 async fn whole(response: Response) -> ApiResult<(Parts, Bytes)> {
     let (parts, body) = response.into_parts();
-    let bytes = body.collect().await.map_err(|e| {
-        ApiError::new(
-            ErrorCode::Internal,
-            format!("the answer cannot be written: {e}"),
-        )
-    })?;
+    let bytes = body.collect().await.map_err(unwritable)?;
     Ok((parts, bytes.to_bytes()))
 }
 

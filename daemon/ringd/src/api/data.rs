@@ -44,7 +44,7 @@ use self::{
 use super::{
     accept,
     body::{self, Media},
-    error::{ApiError, ApiResult},
+    error::{ApiError, ApiResult, unwritable},
     openapi::RawBytes,
     query::{NoParameters, Query},
     recording::note_delay,
@@ -142,12 +142,7 @@ pub fn read_response(
     let token = service.token(key, &outcome.record.clock);
     let answer = value::read_answer(key, token, outcome, head, |value| service.time_left(value))?;
     let body = serde_json::to_string(&answer).and_then(|text| serde_json::from_str(&text));
-    body.map_err(|e| {
-        ApiError::new(
-            ErrorCode::Internal,
-            format!("the answer cannot be written: {e}"),
-        )
-    })
+    body.map_err(unwritable)
 }
 
 fn read_answer(

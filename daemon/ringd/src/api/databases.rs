@@ -4,8 +4,8 @@ use axum::{Json, extract::State};
 use ringd_node::SharedNode;
 use ringd_replication::coordinator::ListRequest;
 use ringmaster_shared::{
-    api::admin::DatabasesResponse, database::RESERVED_PREFIX, error::ErrorCode,
-    event::AdminCommand, topology::Topology,
+    api::admin::DatabasesResponse, database::RESERVED_PREFIX, event::AdminCommand,
+    topology::Topology,
 };
 
 use super::{
@@ -29,7 +29,7 @@ pub async fn enable(
     let mut epoch = base.epoch;
     if changed {
         if let Some(why) = obstacle(&node, &base).await? {
-            return Err(ApiError::new(ErrorCode::Conflict, why));
+            return Err(ApiError::conflict(why));
         }
         let next = Topology {
             epoch: epoch + 1,

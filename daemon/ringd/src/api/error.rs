@@ -1,7 +1,7 @@
 //! The one error format. A handler returns an [`ApiError`]; `framing` renders it, because only
 //! there the request's id is known.
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use axum::{
     body::Body,
@@ -63,6 +63,14 @@ impl ApiError {
 
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::BadRequest, message)
+    }
+
+    pub fn conflict(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Conflict, message)
+    }
+
+    pub fn internal(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Internal, message)
     }
 
     #[must_use]
@@ -223,6 +231,10 @@ pub fn abridged(message: &str) -> String {
         (Some(from), Some(to)) if from < to => format!("{}…{}", &message[..from], &message[to..]),
         _ => message.to_owned(),
     }
+}
+
+pub fn unwritable(error: impl Display) -> ApiError {
+    ApiError::internal(format!("the answer cannot be written: {error}"))
 }
 
 /// The parts of the node, or the error of one that does not run yet.

@@ -116,10 +116,9 @@ pub async fn around<F: Future<Output = Response>>(
     .await;
     let response = answer.unwrap_or_else(|_| {
         tracing::error!("a bug: {method} {route} panicked (request {request_id})");
-        ApiError::new(
-            ErrorCode::Internal,
-            format!("a bug in ringd; its log says more about request {request_id}"),
-        )
+        ApiError::internal(format!(
+            "a bug in ringd; its log says more about request {request_id}"
+        ))
         .into_response()
     });
     let waited = response

@@ -13,7 +13,6 @@ use ringd_node::{
 use ringd_rpc::frames::Fingerprint;
 use ringmaster_shared::{
     api::keys::{KeyOperation, KeysChanged, KeysOrder, KeysResponse, NodeKeys},
-    error::ErrorCode,
     event::AdminCommand,
 };
 use zeroize::Zeroizing;
@@ -74,18 +73,18 @@ pub async fn change(
             "{} has no keyring, and a key must not be sent unencrypted: start all nodes with gossip.keyring_file first (docs/operations/gossip-encryption.md)",
             node.facts.id
         );
-        return Err(ApiError::new(ErrorCode::Conflict, why));
+        return Err(ApiError::conflict(why));
     };
     let key = change.about();
     let keyrings = api.keyrings.recent(keys::query_keyrings(&node)).await;
     if let Some(why) = keys::objection(&keyrings, operation, key) {
-        return Err(ApiError::new(ErrorCode::Conflict, why));
+        return Err(ApiError::conflict(why));
     }
     let summary = format!("{} gossip key {key}", operation.as_str());
     log_request(&node, AdminCommand::ChangeKeys, &summary);
     let carried =
         keys::change_everywhere(node.clone(), encryption.clone(), keyrings.to_vec(), change).await;
-    let nodes = carried.map_err(|e| ApiError::new(ErrorCode::Internal, format!("{e:#}")))?;
+    let nodes = carried.map_err(|e| ApiError::internal(format!("{e:#}")))?;
     Ok(Json(KeysChanged {
         current_node: node.facts.id.clone(),
         operation,

@@ -96,7 +96,7 @@ fn check(order: &LimitOrder) -> ApiResult<()> {
 fn apply(node: &SharedNode, order: LimitOrder) -> ApiResult<()> {
     let is_removal = order.seconds == 0;
     let limit = exchange::change(node, order, login::token_name());
-    let limit = limit.map_err(|why| ApiError::new(ErrorCode::Conflict, why))?;
+    let limit = limit.map_err(ApiError::conflict)?;
     let what = limit.selector.describe(false);
     let summary = if is_removal {
         format!("remove the limit of {what}")

@@ -10,7 +10,6 @@ use ringmaster_shared::{
         },
         ring::PlanResponse,
     },
-    error::ErrorCode,
     event::AdminCommand,
 };
 
@@ -81,16 +80,12 @@ pub async fn join(
     let summary = format!("exchange members with {address}");
     log_request(&node, AdminCommand::ExchangeMembers, &summary);
     let found = gossip.contact(&address).await.map_err(|e| {
-        ApiError::new(
-            ErrorCode::Conflict,
-            format!("cannot exchange members with {address}: {e:#}"),
-        )
+        ApiError::conflict(format!("cannot exchange members with {address}: {e:#}"))
     })?;
     if let Some(wanted) = order.node_id.filter(|wanted| *wanted != found) {
-        return Err(ApiError::new(
-            ErrorCode::Conflict,
-            format!("{address} is {found}, not {wanted}"),
-        ));
+        return Err(ApiError::conflict(format!(
+            "{address} is {found}, not {wanted}"
+        )));
     }
     Ok(Json(JoinResponse {
         contacted: address,

@@ -9,7 +9,6 @@ use ringmaster_shared::{
     api::procedure::{
         HEADER_PROCEDURE, LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, LeaseResponse, Procedure,
     },
-    error::ErrorCode,
     event::{AdminCommand, LastStep},
 };
 
@@ -108,7 +107,7 @@ pub(super) fn admit(node: &Node, headers: &HeaderMap) -> ApiResult<bool> {
 
 fn refused(node: &Node, refusal: &LeaseRefusal) -> ApiError {
     let message = format!("{} {refusal}", node.facts.id);
-    let error = ApiError::new(ErrorCode::Conflict, message);
+    let error = ApiError::conflict(message);
     match refusal {
         LeaseRefusal::Held(holder) => error.detail("procedure", serde_json::json!(holder)),
         LeaseRefusal::Expired => error,

@@ -186,11 +186,10 @@ pub(super) fn not_committed(error: &RingChangeError, base: Epoch) -> ApiError {
             .retry_after(1)
     };
     match error {
-        RingChangeError::Overtaken { now } => ApiError::new(
-            ErrorCode::Conflict,
-            format!("{error}; look at the ring and plan again"),
-        )
-        .details(json!({ "base_epoch": base, "current_epoch": now })),
+        RingChangeError::Overtaken { now } => {
+            ApiError::conflict(format!("{error}; look at the ring and plan again"))
+                .details(json!({ "base_epoch": base, "current_epoch": now }))
+        }
         RingChangeError::NotRunning => no_quorum("none"),
         RingChangeError::NoMajority(_) => no_quorum("unknown"),
     }
@@ -202,11 +201,11 @@ fn refusal(error: PlanError) -> ApiError {
         PlanError::Damaged => ApiError::bad_request(message),
         PlanError::OtherCluster { ours, theirs } => ApiError::new(ErrorCode::WrongCluster, message)
             .details(json!({ "cluster_id": ours, "plan_cluster_id": theirs })),
-        PlanError::Outdated { planned, current } => ApiError::new(ErrorCode::Conflict, message)
+        PlanError::Outdated { planned, current } => ApiError::conflict(message)
             .details(json!({ "base_epoch": planned, "current_epoch": current })),
-        PlanError::Different => ApiError::new(ErrorCode::Conflict, message),
+        PlanError::Different => ApiError::conflict(message),
         PlanError::Obstacles(obstacles) => {
-            ApiError::new(ErrorCode::Conflict, message).details(json!({ "obstacles": obstacles }))
+            ApiError::conflict(message).details(json!({ "obstacles": obstacles }))
         }
     }
 }

@@ -46,7 +46,7 @@ use super::{
 };
 use crate::api::{
     body::{BufferedBody, outline},
-    error::{ApiError, ApiResult},
+    error::{ApiError, ApiResult, unwritable},
     login::{self, Permit},
     query::{NoParameters, Query},
     recording::BatchKeys,
@@ -507,10 +507,7 @@ impl<'a> Batch<'a> {
 }
 
 fn shown<T: Serialize>(answer: &T) -> Answer {
-    to_raw_value(answer).map_err(|e| {
-        let why = format!("the answer cannot be written: {e}");
-        ApiError::new(ErrorCode::Internal, why)
-    })
+    to_raw_value(answer).map_err(unwritable)
 }
 
 #[cfg(test)]

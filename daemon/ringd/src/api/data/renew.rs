@@ -13,7 +13,6 @@ use ringd_node::SharedNode;
 use ringd_replication::coordinator::Condition;
 use ringmaster_shared::{
     api::expiry::{RenewRequest, RenewResponse},
-    error::ErrorCode,
     key::Key,
     time,
 };
@@ -95,10 +94,7 @@ pub async fn renewed(
         .await?;
     let result = outcome.record.presence().deadline().zip(outcome.fence);
     let (deadline, fence) = result.ok_or_else(|| {
-        ApiError::new(
-            ErrorCode::Internal,
-            "a bug in ringd: a renewal has ended without a deadline",
-        )
+        ApiError::internal("a bug in ringd: a renewal has ended without a deadline")
     })?;
     Ok(RenewAnswer {
         left: TimeLeft::until(service.coordinator(), deadline),

@@ -123,10 +123,7 @@ impl<'a> DataService<'a> {
                 .is_some_and(|t| t.accepts_format_6)
         };
         if value.is_some_and(Value::is_collection) && !is_accepted() {
-            return Err(ApiError::new(
-                ErrorCode::Conflict,
-                collection::NOT_YET_ACCEPTED,
-            ));
+            return Err(ApiError::conflict(collection::NOT_YET_ACCEPTED));
         }
         Ok(())
     }

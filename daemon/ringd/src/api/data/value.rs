@@ -35,7 +35,7 @@ use self::parsable::Parsable;
 use super::lifetime::{Lifetime, TimeLeft};
 use crate::api::{
     body::{bad_json, invalid, object},
-    error::{ApiError, ApiResult},
+    error::{ApiError, ApiResult, unwritable},
 };
 
 /// Enough for a usual response without its key, value and context.
@@ -116,12 +116,8 @@ fn decoded(value: &RawValue) -> Option<Vec<u8>> {
 
 /// The JSON form of a stored value.
 pub fn shown(value: &Value) -> ApiResult<Cow<'_, RawValue>> {
-    let broken = |e: serde_json::Error| {
-        ApiError::new(
-            ErrorCode::Internal,
-            format!("a stored value is not JSON: {e}"),
-        )
-    };
+    let broken =
+        |e: serde_json::Error| ApiError::internal(format!("a stored value is not JSON: {e}"));
     let text = match value.value_type() {
         ValueType::Json => {
             let text = serde_json::from_slice(value.bytes());
@@ -234,12 +230,7 @@ impl ReadAnswer<'_> {
 fn json_response(answer: &impl Serialize, long_fields: [&str; 3]) -> ApiResult<Response> {
     let long_bytes: usize = long_fields.map(str::len).iter().sum();
     let mut text = Vec::with_capacity(long_bytes + OTHER_FIELDS_BYTES);
-    serde_json::to_writer(&mut text, answer).map_err(|e| {
-        ApiError::new(
-            ErrorCode::Internal,
-            format!("the answer cannot be written: {e}"),
-        )
-    })?;
+    serde_json::to_writer(&mut text, answer).map_err(unwritable)?;
     let mut response = Response::new(Body::from(text));
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(header::CONTENT_TYPE, json);

@@ -166,7 +166,7 @@ impl BlockingRead<'_> {
 fn outcome(state: &KeyState) -> ApiResult<&ReadOutcome> {
     let Content::Read(outcome) = &state.content else {
         let why = "a bug in ringd: a blocking read got the event of a stream";
-        return Err(ApiError::new(ErrorCode::Internal, why));
+        return Err(ApiError::internal(why));
     };
     Ok(outcome)
 }
