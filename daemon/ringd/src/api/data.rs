@@ -23,7 +23,7 @@ use axum::{
 };
 use jiff::Timestamp;
 use ringd_node::SharedNode;
-use ringd_replication::coordinator::{Condition, ReadOutcome, WriteRequest};
+use ringd_replication::coordinator::{Condition, ReadOutcome, WriteRequest, value_of};
 use ringmaster_shared::{
     api::data::{
         Consistency, DeleteRequest, PutRequest, ReadResponse, ReplicasResponse, WriteResponse,
@@ -136,7 +136,7 @@ pub fn read_response(
     key: &Key,
     outcome: &ReadOutcome,
 ) -> ApiResult<Option<ReadResponse>> {
-    let Some(head) = outcome.record.winner().and_then(|s| s.value.as_ref()) else {
+    let Some(head) = value_of(&outcome.record) else {
         return Ok(None);
     };
     let token = service.token(key, &outcome.record.clock);
@@ -151,8 +151,7 @@ fn read_answer(
     headers: &HeaderMap,
     outcome: &ReadOutcome,
 ) -> ApiResult<Response> {
-    let head = outcome.record.winner().and_then(|s| s.value.as_ref());
-    let Some(head) = head else {
+    let Some(head) = value_of(&outcome.record) else {
         return Err(absent(service, key, outcome));
     };
     let token = service.token(key, &outcome.record.clock);

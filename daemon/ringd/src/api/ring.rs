@@ -20,7 +20,6 @@ use ringmaster_shared::{
     error::ErrorCode,
     event::{AdminCommand, EventCode},
     id::{Epoch, NodeId},
-    key::Key,
     member::RingStamp,
     topology::Topology,
 };
@@ -30,6 +29,7 @@ use serde_json::json;
 use super::{
     admin_body::AdminBody,
     audit::log_request_of,
+    data::key,
     error::{ApiError, ApiResult, not_serving},
     query::{NoParameters, Query},
 };
@@ -55,7 +55,7 @@ pub async fn locate(
     State(node): State<SharedNode>,
     Query(which): Query<Which>,
 ) -> ApiResult<Json<LocateResponse>> {
-    let key = Key::new(&which.key).map_err(|e| ApiError::new(ErrorCode::BadKey, e.to_string()))?;
+    let key = key::parse(&which.key)?;
     let look = node.snapshot();
     let Some(topology) = look.topology.clone() else {
         return Err(not_serving(&node));

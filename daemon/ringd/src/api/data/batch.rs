@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use ringd_base::time::unix_ms;
 use ringd_node::{Node, SharedNode, access::tokens::Need};
 use ringd_replication::coordinator::{
-    Condition, ReadOutcome, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, batch_parts,
+    Condition, ReadOutcome, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, batch_parts, value_of,
 };
 use ringmaster_shared::{
     api::{
@@ -371,16 +371,11 @@ impl<'a> Batch<'a> {
                 // boxed, because its state would enlarge the futures of all keys
                 None => Box::pin(self.service.read(&key, self.level)).await?,
             };
-            let head = outcome.record.winner().and_then(|s| s.value.as_ref());
+            let head = value_of(&outcome.record);
             let value = head.ok_or_else(|| absent(&self.service, &key, &outcome))?;
             let token = self.service.token(&key, &outcome.record.clock);
-            shown(&value::read_answer(
-                &key,
-                token,
-                &outcome,
-                value,
-                |value| self.service.time_left(value),
-            )?)
+            let left = |value: &Value| self.service.time_left(value);
+            shown(&value::read_answer(&key, token, &outcome, value, left)?)
         };
         let answer = answer.await;
         self.result(text, answer)

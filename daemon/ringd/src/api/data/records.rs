@@ -8,7 +8,7 @@ use axum::{
 use jiff::Timestamp;
 use ringd_base::{jobs::Job, time::timestamp_of_ms};
 use ringd_node::{SharedNode, access::tokens::Need};
-use ringd_replication::replica::paced_scans::exempt_if_trivial;
+use ringd_replication::{coordinator::value_of, replica::paced_scans::exempt_if_trivial};
 use ringmaster_shared::{
     api::data::RecordsResponse,
     id::PartitionId,
@@ -92,16 +92,10 @@ pub async fn records(
         .records(page.partition, page.after, max_bytes, timeout);
     let found = reading.await?;
     drop(slot);
-    let winner_is_wanted = |record: &Record| {
-        record
-            .winner()
-            .and_then(|s| s.value.as_ref())
-            .is_some_and(is_wanted)
-    };
     let records = found
         .records
         .into_iter()
-        .filter(|(_, record)| winner_is_wanted(record));
+        .filter(|(_, record)| value_of(record).is_some_and(is_wanted));
     let answer = RecordsAnswer {
         records: records
             .map(|(key, record)| answer(key, &record, is_wanted))

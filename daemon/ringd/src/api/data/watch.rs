@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::{events::Format, watching::Interruptions};
-use super::{key, service::DataService};
+use super::{key, lifetime::milliseconds, service::DataService};
 use crate::api::{
     error::{ApiError, ApiResult},
     login,
@@ -205,7 +205,7 @@ impl Events {
             Ok(Event::Synced { digest, age }) => WatchEvent::Synced {
                 id: self.ids.zip(digest).map(|(ids, digest)| ids.text(digest)),
                 // rounded up, because it is a promise
-                age_ms: u64::try_from(age.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
+                age_ms: milliseconds(age.as_nanos()),
             },
             Ok(Event::Stale(lag)) => WatchEvent::Stale {
                 error: lag.to_string(),
