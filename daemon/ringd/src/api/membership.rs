@@ -1,7 +1,7 @@
 //! `/gossip/*`.
 
 use axum::{Json, extract::State, http::StatusCode};
-use ringd_node::{Node, SharedNode};
+use ringd_node::SharedNode;
 use ringmaster_shared::{
     api::{
         membership::{
@@ -41,16 +41,12 @@ pub async fn gossip_status(
             gossip_status: running.gossip.status(),
             config: running.gossip.config_info(),
         },
-        None => silent(&node),
+        // the engine is not running: standby, or no cluster yet
+        None => GossipStatusResponse {
+            gossip_status: GossipStatus::silent(node.facts.id.clone()),
+            config: node.config.gossip.in_words(1),
+        },
     })
-}
-
-/// The engine is not running: standby, or no cluster yet.
-fn silent(node: &Node) -> GossipStatusResponse {
-    GossipStatusResponse {
-        gossip_status: GossipStatus::silent(node.facts.id.clone()),
-        config: node.config.gossip.in_words(1),
-    }
 }
 
 /// The updates that are being spread.

@@ -45,12 +45,12 @@ use super::{
     value,
 };
 use crate::api::{
-    body::{BufferedBody, outline},
+    body::{self, outline},
     error::{ApiError, ApiResult, unwritable},
     login::{self, Permit},
     query::{NoParameters, Query},
     recording::BatchKeys,
-    state::{Api, SharedApi},
+    state::SharedApi,
 };
 
 /// Only reads, although it is a POST.
@@ -156,14 +156,10 @@ pub async fn get(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Response> {
-    let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::new(
-        DataService::open(&node)?,
-        level.consistency,
-        &headers,
-        permit.as_deref(),
-    );
-    let wanted: BatchGetRequest = parsed(&headers, &held)?;
+    let held = api.bodies.read(&headers, body, body_max(&node)).await?;
+    let service = DataService::open(&node)?;
+    let batch = Batch::new(service, level.consistency, &headers, permit.as_deref());
+    let wanted: BatchGetRequest = body::parse(&headers, &held.bytes)?;
     bounded(wanted.keys.len())?;
     batch.admit(wanted.keys.iter(), false)?;
     let together = batch.read_together(&wanted.keys).await;
@@ -195,12 +191,12 @@ pub async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Response> {
-    let held = body_of((&node, &api), &headers, body).await?;
+    let held = api.bodies.read(&headers, body, body_max(&node)).await?;
     let service = DataService::open_to_write(&node).await?;
     let mut batch = Batch::new(service, parameters.consistency, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     lifetime::refuse_in_batch(&headers)?;
-    let wanted: PutBody = parsed(&headers, &held)?;
+    let wanted: PutBody = body::parse(&headers, &held.bytes)?;
     let entries = wanted.entries.into_iter();
     let changes = entries.map(|e| Change {
         key: e.key,
@@ -227,11 +223,11 @@ pub async fn delete(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Response> {
-    let held = body_of((&node, &api), &headers, body).await?;
+    let held = api.bodies.read(&headers, body, body_max(&node)).await?;
     let service = DataService::open_to_write(&node).await?;
     let mut batch = Batch::new(service, level.consistency, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
-    let wanted: BatchDeleteRequest = parsed(&headers, &held)?;
+    let wanted: BatchDeleteRequest = body::parse(&headers, &held.bytes)?;
     let changes = wanted.entries.into_iter().map(|e| Change {
         key: e.key,
         value: None,
@@ -256,15 +252,11 @@ pub async fn renew(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Response> {
-    let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::new(
-        DataService::open(&node)?,
-        Consistency::Quorum,
-        &headers,
-        permit.as_deref(),
-    );
+    let held = api.bodies.read(&headers, body, body_max(&node)).await?;
+    let service = DataService::open(&node)?;
+    let batch = Batch::new(service, Consistency::Quorum, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
-    let wanted: BatchRenewRequest = parsed(&headers, &held)?;
+    let wanted: BatchRenewRequest = body::parse(&headers, &held.bytes)?;
     bounded(wanted.entries.len())?;
     batch.admit(wanted.entries.iter().map(|entry| &entry.key), true)?;
     let results = stream::iter(wanted.entries)
@@ -275,21 +267,9 @@ pub async fn renew(
     held.answer(whole(results)).await
 }
 
-async fn body_of(
-    (node, api): (&Node, &Api),
-    headers: &HeaderMap,
-    body: Body,
-) -> ApiResult<BufferedBody> {
-    api.bodies.read(headers, body, body_max(node)).await
-}
-
 /// Largest body of any data request.
 pub fn body_max(node: &Node) -> usize {
     BATCH_BYTES_MAX.max(put_body_max(node.config.limits.value_bytes))
-}
-
-fn parsed<'a, T: Deserialize<'a>>(headers: &HeaderMap, held: &'a BufferedBody) -> ApiResult<T> {
-    crate::api::body::parse(headers, &held.bytes)
 }
 
 fn bounded(keys: usize) -> ApiResult<()> {
@@ -335,7 +315,6 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// For each text: its key and what was read, unless the key has to be read alone.
     fn admit<'k>(
         &self,
         keys: impl Iterator<Item = &'k String>,
@@ -345,6 +324,7 @@ impl<'a> Batch<'a> {
         crate::api::recording::admit_batch(&self.node.recorder, request, keys, may_keep_lock)
     }
 
+    /// For each text: its key and what was read, unless the key has to be read alone.
     async fn read_together(&self, texts: &[String]) -> Vec<ApiResult<Read>> {
         let allowed = |text: &String| {
             let key = key::parse(text)?;

@@ -130,11 +130,7 @@ impl<'a> DataService<'a> {
 
     /// An admission slot for a read.
     pub fn admission_slot(&self) -> ApiResult<AdmissionSlot> {
-        self.enter(0)
-    }
-
-    fn enter(&self, bytes: usize) -> ApiResult<AdmissionSlot> {
-        Ok(self.node.admission.enter(bytes)?)
+        Ok(self.node.admission.enter(0)?)
     }
 
     pub async fn read(&self, key: &Key, level: Consistency) -> ApiResult<ReadOutcome> {
@@ -161,7 +157,7 @@ impl<'a> DataService<'a> {
             ));
         }
         let bytes = request.value.as_ref().map_or(0, Value::len);
-        let slot = self.enter(bytes)?;
+        let slot = self.node.admission.enter(bytes)?;
         let began = Instant::now();
         let key = request.key.clone();
         // the slot is taken until the write has ended, even if the client disconnects before
@@ -181,7 +177,7 @@ impl<'a> DataService<'a> {
         update: Arc<dyn Update>,
         bytes: usize,
     ) -> ApiResult<Updated> {
-        let (slot, began) = (self.enter(bytes)?, Instant::now());
+        let (slot, began) = (self.node.admission.enter(bytes)?, Instant::now());
         let outcome = self.update_admitted(key, update).await;
         // the chain of a large value is slow on an idle node too
         let is_large =
