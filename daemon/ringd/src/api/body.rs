@@ -107,6 +107,10 @@ impl BodyBudget {
         }
     }
 
+    fn take(&self, kibibytes: u32) -> Option<OwnedSemaphorePermit> {
+        self.budget.clone().try_acquire_many_owned(kibibytes).ok()
+    }
+
     /// Lets a share cover so many bytes. Without room, it returns `false` and changes nothing.
     pub fn resize(&self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
         let (held, wanted) = (
@@ -120,11 +124,7 @@ impl BodyBudget {
                 .and_then(|mut all| all.split(wanted));
             return true;
         }
-        let Ok(mut all) = self
-            .budget
-            .clone()
-            .try_acquire_many_owned((wanted - held) as u32)
-        else {
+        let Some(mut all) = self.take((wanted - held) as u32) else {
             return false;
         };
         if let Some(earlier) = share.take() {
@@ -170,10 +170,8 @@ impl BodyBudget {
         // without a length, the largest size allowed
         let share = announced.unwrap_or(max_bytes as u64).div_ceil(1024).max(1) as u32;
         let share = self
-            .budget
-            .clone()
-            .try_acquire_many_owned(share)
-            .map_err(|_| busy("the memory for request bodies is full").close())?;
+            .take(share)
+            .ok_or_else(|| busy("the memory for request bodies is full").close())?;
         let whole = Limited::new(body, max_bytes).collect();
         match tokio::time::timeout(self.deadline, whole).await {
             Ok(Ok(bytes)) => Ok(BufferedBody {
@@ -201,13 +199,9 @@ impl BodyBudget {
         }
         let (parts, bytes) = whole(response).await?;
         let share = bytes.len().div_ceil(1024) as u32;
-        let share = self
-            .budget
-            .clone()
-            .try_acquire_many_owned(share)
-            .map_err(|_| {
-                busy("the memory for responses is full of those that clients have not read")
-            })?;
+        let share = self.take(share).ok_or_else(|| {
+            busy("the memory for responses is full of those that clients have not read")
+        })?;
         Ok(counted(parts, bytes, share))
     }
 
