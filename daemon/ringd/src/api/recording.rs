@@ -89,12 +89,15 @@ pub fn note_delay(
 /// The client of a request that a handler has.
 pub fn client_of(request: &Parts) -> ClientId {
     let token = request.extensions.get::<Permit>().and_then(Permit::token);
-    let client = Client {
+    client_in(&request.headers, token.map(Arc::as_ref)).id()
+}
+
+fn client_in<'a>(headers: &'a HeaderMap, token: Option<&'a Token>) -> Client<'a> {
+    Client {
         token: token.map_or("", |token| &token.name),
-        address: address(&request.headers),
-        agent: agent(request.headers.get(header::USER_AGENT)),
-    };
-    client.id()
+        address: address(headers),
+        agent: agent(headers.get(header::USER_AGENT)),
+    }
 }
 
 /// Counts a batch against the limits of prefixes, once its keys are known.
@@ -108,22 +111,12 @@ pub fn admit_batch<'k>(
         return Ok(());
     }
     let token = permit.and_then(Permit::token).map(Arc::as_ref);
-    let client = Client {
-        token: token.map_or("", |token| &token.name),
-        address: address(headers),
-        agent: agent(headers.get(header::USER_AGENT)),
-    };
     let keys: Vec<&str> = keys.map(String::as_str).collect();
-    limits::admit(
-        recorder,
-        token,
-        client,
-        &keys,
-        Kind {
-            may_keep_lock,
-            only_prefixes: true,
-        },
-    )
+    let kind = Kind {
+        may_keep_lock,
+        only_prefixes: true,
+    };
+    limits::admit(recorder, token, client_in(headers, token), &keys, kind)
 }
 
 /// Names the client in the headers of a request that this node forwards.
@@ -229,20 +222,12 @@ impl Arrival {
         if !recorder.limits.has_any() {
             return Ok(());
         }
-        let (key, kind) = (
-            self.key(),
-            Kind {
-                may_keep_lock,
-                only_prefixes: false,
-            },
-        );
-        limits::admit(
-            recorder,
-            self.token.as_deref(),
-            client,
-            key.as_deref().as_slice(),
-            kind,
-        )
+        let (key, token) = (self.key(), self.token.as_deref());
+        let kind = Kind {
+            may_keep_lock,
+            only_prefixes: false,
+        };
+        limits::admit(recorder, token, client, key.as_deref().as_slice(), kind)
     }
 
     /// The key or prefix in the URI.
