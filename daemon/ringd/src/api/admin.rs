@@ -28,11 +28,10 @@ use super::{
     audit::{log_request, reason},
     error::{ApiError, ApiResult, running},
     procedure,
-    query::{NoParameters, Query},
+    query::NoQuery,
 };
 use crate::api::state::{Api, SharedApi};
 
-type NoQuery = Query<NoParameters>;
 type Accepted = ApiResult<(StatusCode, Json<OrderResponse>)>;
 
 /// Seeds that one merge request may name.

@@ -22,11 +22,9 @@ use super::{
     admin_body::AdminBody,
     audit::log_request,
     error::{ApiError, ApiResult},
-    query::{NoParameters, Query},
+    query::NoQuery,
 };
 use crate::api::state::SharedApi;
-
-type NoQuery = Query<NoParameters>;
 
 /// The fingerprints of the gossip keys on each node.
 #[utoipa::path(get, path = "/api/v1/gossip/keys", operation_id = "gossip_keys", tag = "operating", security(("token" = ["observe"])),
@@ -134,7 +132,10 @@ mod tests {
     use test_base::ids::id;
 
     use super::*;
-    use crate::api::state::ApiState;
+    use crate::api::{
+        query::{NoParameters, Query},
+        state::ApiState,
+    };
 
     /// Otherwise each of many concurrent requests would query all members again.
     #[tokio::test]

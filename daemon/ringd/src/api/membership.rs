@@ -17,10 +17,8 @@ use super::{
     admin_body::AdminBody,
     audit::log_request,
     error::{ApiError, ApiResult, running},
-    query::{NoParameters, Query},
+    query::NoQuery,
 };
-
-type NoQuery = Query<NoParameters>;
 
 /// All members as this node sees them.
 #[utoipa::path(get, path = "/gossip/members", tag = "membership", security(("token" = ["observe"])),

@@ -21,6 +21,8 @@ pub struct Query<T>(pub T);
 #[serde(deny_unknown_fields)]
 pub struct NoParameters {}
 
+pub type NoQuery = Query<NoParameters>;
+
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     type Rejection = ApiError;
 

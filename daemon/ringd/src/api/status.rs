@@ -27,11 +27,9 @@ use super::{
     accept,
     error::{ApiError, ApiResult, not_in},
     login::Permit,
-    query::{NoParameters, Query},
+    query::NoQuery,
     state::SharedApi,
 };
-
-type NoQuery = Query<NoParameters>;
 
 /// The process answers.
 #[utoipa::path(get, path = "/healthz", tag = "health", security(()),
