@@ -151,10 +151,7 @@ pub async fn start(
     headers: HeaderMap,
     OptionalBody(order): OptionalBody<StartOrder>,
 ) -> Accepted {
-    for seed in order.seeds.iter().flatten() {
-        ringd_base::address::check_address(seed)
-            .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
-    }
+    check_seeds(order.seeds.as_deref().unwrap_or_default())?;
     procedure::admit(&node, &headers)?;
     standby_only(&node, "told to start")?;
     let how = match &order.seeds {
@@ -177,10 +174,7 @@ pub async fn adopt(
     headers: HeaderMap,
     AdminBody(order): AdminBody<AdoptOrder>,
 ) -> Accepted {
-    for seed in &order.seeds {
-        ringd_base::address::check_address(seed)
-            .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
-    }
+    check_seeds(&order.seeds)?;
     let config = &node.config;
     let others = seeds::without_self(&order.seeds, &config.advertise, config.bind, config.port);
     if others.is_empty() || others.len() > ADOPT_SEEDS_MAX {
@@ -216,6 +210,14 @@ pub async fn adopt(
     let adopt = Some(others);
     give(&node, Order::Restart { why, adopt })?;
     Ok(done(&node, StatusCode::ACCEPTED, &message))
+}
+
+fn check_seeds(seeds: &[String]) -> ApiResult<()> {
+    for seed in seeds {
+        ringd_base::address::check_address(seed)
+            .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
+    }
+    Ok(())
 }
 
 /// Returns when this node begins to stop.

@@ -43,31 +43,28 @@ pub async fn healthz(_: NoQuery) -> &'static str {
     responses((status = 200, description = "Requests may be sent here", body = String),
               (status = 503, description = "The node does not serve")))]
 pub async fn readyz(State(node): State<SharedNode>, _: NoQuery) -> ApiResult<&'static str> {
-    if node.lifecycle.get() == Lifecycle::Serving {
-        if node.lacks_all_quorums() {
-            let message = "this node reaches no quorum for any key; ask another node";
-            return Err(ApiError::new(ErrorCode::QuorumNotMet, message).retry_after(1));
+    if node.lifecycle.get() != Lifecycle::Serving {
+        let mut state = node.lifecycle.state();
+        if node.access.is_enforced() {
+            // it may name addresses, and this path needs no token
+            state.waiting_for = None;
         }
-        if ringd_node::membership::departure::is_leaving(&node) {
-            let message = "this node is leaving the ring; ask another node";
-            return Err(ApiError::new(ErrorCode::NotServing, message).retry_after(1));
-        }
-        if node.awaits_replicas() {
-            let message = "the cluster is forming, and not all replicas are in the ring yet";
-            return Err(ApiError::new(ErrorCode::NotServing, message).retry_after(1));
-        }
-        if node.awaits_members() {
-            let message = "this node has just started, and not all members reach it by its advertised name yet; ask another node";
-            return Err(ApiError::new(ErrorCode::NotServing, message).retry_after(1));
-        }
+        return Err(not_in(&node, &state));
+    }
+    if node.lacks_all_quorums() {
+        let message = "this node reaches no quorum for any key; ask another node";
+        return Err(ApiError::new(ErrorCode::QuorumNotMet, message).retry_after(1));
+    }
+    let message = if ringd_node::membership::departure::is_leaving(&node) {
+        "this node is leaving the ring; ask another node"
+    } else if node.awaits_replicas() {
+        "the cluster is forming, and not all replicas are in the ring yet"
+    } else if node.awaits_members() {
+        "this node has just started, and not all members reach it by its advertised name yet; ask another node"
+    } else {
         return Ok("ready\n");
-    }
-    let mut state = node.lifecycle.state();
-    if node.access.is_enforced() {
-        // it may name addresses, and this path needs no token
-        state.waiting_for = None;
-    }
-    Err(not_in(&node, &state))
+    };
+    Err(ApiError::new(ErrorCode::NotServing, message).retry_after(1))
 }
 
 const OPENMETRICS: &str = "application/openmetrics-text";
