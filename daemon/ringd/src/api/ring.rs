@@ -57,9 +57,7 @@ pub async fn locate(
 ) -> ApiResult<Json<LocateResponse>> {
     let key = key::parse(&which.key)?;
     let look = node.snapshot();
-    let Some(topology) = look.topology.clone() else {
-        return Err(not_serving(&node));
-    };
+    let topology = look.topology.clone().ok_or_else(|| not_serving(&node))?;
     let members = look.members(&node.facts, RingStamp::default());
     Ok(Json(view::locate(&look, &topology, &members, &key)))
 }
@@ -81,9 +79,7 @@ impl RingSnapshot {
                 Some((id, own.transfer_room_bytes.or(own.disk_free_bytes)?))
             });
         let look = node.snapshot();
-        let Some(topology) = look.topology.clone() else {
-            return Err(not_serving(node));
-        };
+        let topology = look.topology.clone().ok_or_else(|| not_serving(node))?;
         let members = look.members(&node.facts, RingStamp::default());
         Ok(Self {
             topology,

@@ -1,6 +1,6 @@
 //! The command line, built from the table of settings; clap's errors become one sentence.
 
-use std::{collections::BTreeMap, ffi::OsString, fmt::Write, sync::LazyLock};
+use std::{collections::BTreeMap, ffi::OsString, sync::LazyLock};
 
 use clap::{
     Arg, ArgAction, ArgMatches, Command, ValueHint,
@@ -144,10 +144,8 @@ fn command() -> Command {
 }
 
 fn arg(setting: &'static Setting, flag: &'static str) -> Arg {
-    let mut default = String::new();
-    if let Some(value) = setting.default {
-        let _ = write!(default, " [default: {value}]"); // a String takes everything
-    }
+    let default = setting.default.map(|value| format!(" [default: {value}]"));
+    let default = default.unwrap_or_default();
     let arg = Arg::new(setting.key)
         .long(flag)
         .value_name(setting.value_name)

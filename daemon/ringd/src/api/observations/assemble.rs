@@ -106,12 +106,11 @@ impl Survey {
         let answered: BTreeSet<NodeId> = answers.iter().map(|a| a.node_id.clone()).collect();
         let late = chosen.asked.into_iter().filter(|id| !answered.contains(id));
         let late = late.map(|id| (id, "no answer in time; others were slow as well"));
-        for (node_id, why) in late.collect::<Vec<_>>().into_iter().chain(chosen.silent) {
-            let told = Err(why.to_owned());
+        for (node_id, why) in late.chain(chosen.silent) {
             answers.push(ObserverAnswer {
                 node_id,
                 at,
-                view: told,
+                view: Err(why.to_owned()),
             });
         }
         answers.push(ObserverAnswer {
