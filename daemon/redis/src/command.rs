@@ -8,7 +8,7 @@ mod sorted_set;
 
 use bytes::Bytes;
 
-pub use self::parse::{Parsed, parse};
+pub use self::parse::parse;
 use self::{
     hash::HashCommand,
     lifetime::{ExpireIf, Lifetime},

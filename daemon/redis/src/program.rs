@@ -10,7 +10,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    command::{Command, Parsed},
+    command::Command,
     entry::Entry,
     environment::Environment,
     error::{Error, Result},
@@ -245,22 +245,16 @@ impl Program {
 }
 
 impl Step {
-    /// With the keys that it names.
-    pub fn of(parsed: Parsed, nonce: Nonce) -> (Self, Vec<Key>) {
-        match parsed {
-            Parsed::Reply(reply) => (Self::Reply(reply), Vec::new()),
-            Parsed::Time => (Self::Time(nonce), Vec::new()),
-            Parsed::OnKeys(command, keys) => (Self::Command(command, keys.len()), keys),
-        }
-    }
-
-    fn run(&self, environment: &mut Environment) -> Result<Reply> {
-        let result = match self {
+    pub fn apply(&self, environment: &mut Environment) -> Result<Reply> {
+        match self {
             Self::Reply(reply) => Ok(reply.clone()),
             Self::Time(nonce) => Ok(nonce.time(environment.now)),
             Self::Command(command, times) => command.apply_repeatedly(*times, environment),
             Self::Script(call) => call.run(environment),
-        };
-        result.or_else(Error::into_reply)
+        }
+    }
+
+    fn run(&self, environment: &mut Environment) -> Result<Reply> {
+        self.apply(environment).or_else(Error::into_reply)
     }
 }

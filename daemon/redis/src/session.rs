@@ -346,6 +346,6 @@ impl Port {
             let keys = call.key.iter().cloned().collect();
             return Ok((Step::Script(call), keys));
         }
-        Ok(Step::of(command::parse(name, arguments, keyspace)?, nonce))
+        command::parse(name, arguments, keyspace, nonce)
     }
 }

@@ -14,24 +14,23 @@ use crate::{
     error::{Error, Result},
     keyspace::Keyspace,
     number::{Amount, float, integer},
+    program::{Nonce, Step},
     reply::Reply,
     table::keyword,
 };
 
-pub enum Parsed {
-    /// The command needs no key.
-    Reply(Reply),
-    Time,
-    OnKeys(Command, Vec<Key>),
-}
-
-/// `name` and `arguments` come from [`look_up`](crate::table::look_up).
-pub fn parse(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<Parsed> {
+/// Also returns the keys that the command names. `name` and `arguments` come from [`look_up`](crate::table::look_up).
+pub fn parse(
+    name: &str,
+    arguments: &[Bytes],
+    keyspace: &Keyspace,
+    nonce: Nonce,
+) -> Result<(Step, Vec<Key>)> {
     let reply = match (name, arguments) {
         ("PING", []) => Reply::status("PONG"),
         ("PING" | "ECHO", [text]) => Reply::Bulk(text.clone()),
         ("PING", _) => return Err(Error::arity(name)),
-        ("TIME", _) => return Ok(Parsed::Time),
+        ("TIME", _) => return Ok((Step::Time(nonce), Vec::new())),
         ("SELECT", _) => {
             let mut next = *keyspace;
             next.select(arguments)?;
@@ -42,10 +41,10 @@ pub fn parse(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<Par
         }
         _ => return on_keys(name, arguments, keyspace),
     };
-    Ok(Parsed::Reply(reply))
+    Ok((Step::Reply(reply), Vec::new()))
 }
 
-fn on_keys(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<Parsed> {
+fn on_keys(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<(Step, Vec<Key>)> {
     let (command, keys) = match (name, arguments) {
         ("MGET", _) => (Command::GetEach, arguments.len()),
         ("EXISTS", _) => (Command::Exists, arguments.len()),
@@ -61,7 +60,8 @@ fn on_keys(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<Parse
         keyspace.check_size(set.value.len())?;
     }
     let keys = arguments.iter().take(keys).map(|word| keyspace.key(word));
-    Ok(Parsed::OnKeys(command, keys.collect::<Result<_>>()?))
+    let keys: Vec<Key> = keys.collect::<Result<_>>()?;
+    Ok((Step::Command(command, keys.len()), keys))
 }
 
 fn on_one_key(name: &str, after_key: &[Bytes]) -> Result<Command> {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Arguments, Builtin, Library, Values};
 use crate::{
-    command::{self, Parsed},
+    command,
     environment::check_limit,
     error::{Error, Result},
     number::{EXACT_DIGITS, format_number},
@@ -59,16 +59,11 @@ fn command(lua: &mut Interpreter<'_>, given: &Arguments) -> Result<Reply> {
     };
     let words: Vec<Bytes> = given.values.iter().map(word).collect::<Result<_>>()?;
     let (name, arguments) = look_up(&words)?;
-    match command::parse(name, arguments, &lua.environment.keyspace)? {
-        Parsed::Reply(reply) => Ok(reply),
-        Parsed::Time => Ok(lua.call.nonce.time(lua.environment.now)),
-        Parsed::OnKeys(command, keys)
-            if keys.iter().all(|key| Some(key) == lua.call.key.as_ref()) =>
-        {
-            command.apply_repeatedly(keys.len(), lua.environment)
-        }
-        Parsed::OnKeys(..) => Err(Error::lacking("scripts that use another key than KEYS[1]")),
+    let (step, keys) = command::parse(name, arguments, &lua.environment.keyspace, lua.call.nonce)?;
+    if keys.iter().any(|key| Some(key) != lua.call.key.as_ref()) {
+        return Err(Error::lacking("scripts that use another key than KEYS[1]"));
     }
+    step.apply(lua.environment)
 }
 
 /// A message of one word gets the code `ERR`.
