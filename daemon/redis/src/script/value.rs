@@ -85,11 +85,7 @@ impl Operator {
     pub fn apply(self, left: &Lua, right: &Lua) -> Result<Lua> {
         Ok(match self {
             Self::Concat => {
-                let text = |value: &Lua| {
-                    value
-                        .to_bytes(STRING_DIGITS)
-                        .ok_or_else(|| value.misuse("concatenate"))
-                };
+                let text = |value: &Lua| value.text_operand("concatenate");
                 Lua::String([text(left)?, text(right)?].concat().into())
             }
             Self::Equal => Lua::Boolean(left == right),
@@ -154,6 +150,12 @@ impl Lua {
     pub fn operand(&self) -> Result<f64> {
         self.to_number()
             .ok_or_else(|| self.misuse("perform arithmetic on"))
+    }
+
+    /// `action` names the operation in the error.
+    pub fn text_operand(&self, action: &str) -> Result<Bytes> {
+        self.to_bytes(STRING_DIGITS)
+            .ok_or_else(|| self.misuse(action))
     }
 
     pub fn to_bytes(&self, digits: i32) -> Option<Bytes> {

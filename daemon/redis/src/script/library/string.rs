@@ -11,7 +11,7 @@ use crate::{
     error::{Error, Result},
     script::{
         interpreter::{Closure, Interpreter, first},
-        value::{Lua, STRING_DIGITS},
+        value::Lua,
     },
 };
 
@@ -153,10 +153,7 @@ fn substitute(lua: &mut Interpreter<'_>, given: &Arguments) -> Values {
         for part in &parts {
             let part = if part.is_true() { part } else { &whole };
             lua.environment.count_bytes(part.size())?;
-            result.extend(
-                part.to_bytes(STRING_DIGITS)
-                    .ok_or_else(|| part.misuse("substitute"))?,
-            );
+            result.extend(part.text_operand("substitute")?);
         }
     }
     result.extend_from_slice(&subject[copied..]);

@@ -9,7 +9,7 @@ use crate::{
     error::Result,
     script::{
         interpreter::{Interpreter, first},
-        value::{Lua, Operator, STRING_DIGITS},
+        value::{Lua, Operator},
     },
 };
 
@@ -56,10 +56,7 @@ fn concat(lua: &mut Interpreter<'_>, given: &Arguments) -> Values {
     let mut texts = Vec::new();
     for item in items(lua, given, 2)? {
         lua.environment.count_bytes(item.size() + separator.len())?;
-        texts.push(
-            item.to_bytes(STRING_DIGITS)
-                .ok_or_else(|| item.misuse("concatenate"))?,
-        );
+        texts.push(item.text_operand("concatenate")?);
     }
     Ok(vec![Lua::text(texts.join(&separator[..]))])
 }
