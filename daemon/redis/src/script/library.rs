@@ -10,8 +10,6 @@ mod redis;
 mod string;
 mod table;
 
-use std::fmt;
-
 use bytes::Bytes;
 
 pub use self::{redis::to_reply, string::STRING};
@@ -24,8 +22,10 @@ use crate::error::{Error, Result};
 type Values = Result<Vec<Lua>>;
 
 /// A name and its function.
+#[derive(Debug)]
 pub struct Builtin(&'static str, fn(&mut Interpreter<'_>, &Arguments) -> Values);
 
+#[derive(Debug)]
 pub struct Library {
     name: &'static str,
     functions: &'static [Builtin],
@@ -61,24 +61,18 @@ impl Builtin {
     }
 }
 
-/// Both exist once, so their addresses tell them apart.
-macro_rules! by_address {
-    ($type:ty, $name:tt) => {
-        impl PartialEq for $type {
-            fn eq(&self, other: &Self) -> bool {
-                std::ptr::eq(self, other)
-            }
-        }
-
-        impl fmt::Debug for $type {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(self.$name)
-            }
-        }
-    };
+/// Each builtin and library exists once, so its address identifies it.
+impl PartialEq for Builtin {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
 }
-by_address!(Builtin, 0);
-by_address!(Library, name);
+
+impl PartialEq for Library {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
 
 /// Of one call. The first has the position 0.
 pub struct Arguments {
