@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use ringmaster_shared::{
-    collection,
     database::{self, RESERVED_PREFIX},
     key::{KEY_MAX_BYTES, Key},
 };
@@ -100,18 +99,5 @@ impl Keyspace {
             ));
         }
         Ok(())
-    }
-
-    pub fn check_collections(&self) -> Result<()> {
-        let refusal = || {
-            Error::unsupported(
-                "hashes and sorted sets until the rollback window ends",
-                collection::NOT_YET_ACCEPTED,
-            )
-        };
-        self.abilities
-            .has_collections
-            .then_some(())
-            .ok_or_else(refusal)
     }
 }
