@@ -6,8 +6,6 @@
 mod control;
 pub mod facts;
 
-use std::sync::Arc;
-
 use ringmaster_shared::{api::health::WaitingCause, id::NodeId, member::Lifecycle};
 use tokio::sync::watch;
 
@@ -16,7 +14,7 @@ pub use control::Control;
 /// Cheap handle.
 #[derive(Clone)]
 pub struct LifecycleHandle {
-    state: Arc<watch::Sender<LifecycleState>>,
+    state: watch::Sender<LifecycleState>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,10 +52,8 @@ impl LifecycleState {
 
 impl LifecycleHandle {
     pub fn new(lifecycle: Lifecycle) -> Self {
-        let (state, _) = watch::channel(LifecycleState::new(lifecycle, None));
-        Self {
-            state: Arc::new(state),
-        }
+        let state = watch::Sender::new(LifecycleState::new(lifecycle, None));
+        Self { state }
     }
 
     pub fn get(&self) -> Lifecycle {
