@@ -7,7 +7,7 @@ use std::{
     collections::VecDeque,
     fs::{self, File, OpenOptions},
     io::{self, Write},
-    path::{Path, PathBuf},
+    path::Path,
     sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel},
     thread,
     time::Duration,
@@ -87,11 +87,8 @@ fn write_all(dir: &Path, jobs: &Receiver<Job>) {
                 continue;
             }
         };
-        let written = match file.take() {
-            Some(current) => current.append(&line),
-            None => CurrentFile::open(dir).and_then(|current| current.append(&line)),
-        };
-        match written {
+        let current = file.take().map_or_else(|| CurrentFile::open(dir), Ok);
+        match current.and_then(|current| current.append(dir, &line)) {
             Ok(current) => {
                 file = Some(current);
                 failed = false;
@@ -106,7 +103,6 @@ fn write_all(dir: &Path, jobs: &Receiver<Job>) {
 }
 
 struct CurrentFile {
-    dir: PathBuf,
     file: File,
     bytes: u64,
 }
@@ -123,17 +119,13 @@ impl CurrentFile {
             // ends a line that a crash has cut
             file.write_all(b"\n")?;
         }
-        Ok(Self {
-            dir: dir.to_owned(),
-            file,
-            bytes,
-        })
+        Ok(Self { file, bytes })
     }
 
-    fn append(mut self, line: &[u8]) -> io::Result<Self> {
+    fn append(mut self, dir: &Path, line: &[u8]) -> io::Result<Self> {
         if self.bytes + line.len() as u64 > FILE_BYTES_MAX {
-            fs::rename(self.dir.join(FILE_NAME), self.dir.join(FULL_NAME))?;
-            self = Self::open(&self.dir)?;
+            fs::rename(dir.join(FILE_NAME), dir.join(FULL_NAME))?;
+            self = Self::open(dir)?;
         }
         self.file.write_all(line)?;
         self.bytes += line.len() as u64;
