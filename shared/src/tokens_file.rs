@@ -94,10 +94,10 @@ fn entry(name: &str, table: Value) -> Result<Entry, &'static str> {
                 rights.operate = value.as_bool().ok_or("operate has to be true or false")?;
             }
             "read" => {
-                rights.read = prefixes(value).ok_or("read has to be a list of prefixes")?;
+                rights.read = prefixes(&value).ok_or("read has to be a list of prefixes")?;
             }
             "write" => {
-                rights.write = prefixes(value).ok_or("write has to be a list of prefixes")?;
+                rights.write = prefixes(&value).ok_or("write has to be a list of prefixes")?;
             }
             "expires" => {
                 let end = value.as_datetime().and_then(end_of_day);
@@ -125,15 +125,9 @@ fn hash(text: &str) -> Option<Hash> {
     Some(hash)
 }
 
-fn prefixes(value: Value) -> Option<Vec<String>> {
-    let Value::Array(prefixes) = value else {
-        return None;
-    };
-    let prefixes = prefixes.into_iter().map(|prefix| match prefix {
-        Value::String(prefix) => Some(prefix),
-        _ => None,
-    });
-    prefixes.collect()
+fn prefixes(value: &Value) -> Option<Vec<String>> {
+    let text = |prefix: &Value| prefix.as_str().map(str::to_owned);
+    value.as_array()?.iter().map(text).collect()
 }
 
 /// Midnight (UTC) after the day.
