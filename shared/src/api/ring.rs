@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// `GET /api/v1/ring`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RingResponse {
     pub ring: RingSummary,
     pub nodes: Vec<RingNode>,
@@ -34,7 +34,7 @@ pub struct RingResponse {
     pub has_redis_databases: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RingSummary {
     pub physical_nodes: usize,
     /// Number of replicas of all partitions.

@@ -25,7 +25,7 @@ use ringmaster_shared::{
         },
         membership::{MemberInfo, MembersResponse},
         procedure::ProcedureStatus,
-        ring::{LocateResponse, LocatedReplica, RingResponse, RingSummary},
+        ring::{LocateResponse, LocatedReplica, RingResponse},
     },
     id::{ClusterId, Generation, NodeId},
     key::Key,
@@ -234,7 +234,7 @@ pub fn build(facts: &NodeFacts, look: &NodeSnapshot, history: &mut HealthHistory
     Views {
         status,
         members: members_response,
-        ring: ring.map_or_else(|| Arc::new(no_ring()), |r| r.response),
+        ring: ring.map(|r| r.response).unwrap_or_default(),
         quorum,
         aged: false,
     }
@@ -447,28 +447,6 @@ fn member_info(m: &MemberView, processes: &BTreeMap<NodeId, ProcessInfo>) -> Mem
         accusers: m.evidence.accusers.clone(),
         reason: m.reason(),
         process: processes.get(&m.state.id).filter(|_| !is_alive).cloned(),
-    }
-}
-
-/// What `/api/v1/ring` returns before there is a ring.
-fn no_ring() -> RingResponse {
-    RingResponse {
-        ring: RingSummary {
-            physical_nodes: 0,
-            virtual_nodes: 0,
-            replicas: 0,
-            partitions: 0,
-            ring: Vec::new(),
-        },
-        nodes: Vec::new(),
-        epoch: 0,
-        digest: String::new(),
-        table: Vec::new(),
-        transition: None,
-        accepts_deadlines: false,
-        accepts_anchors: false,
-        accepts_format_6: false,
-        has_redis_databases: false,
     }
 }
 
