@@ -62,6 +62,22 @@ pub struct Inside {
     pub text: Rect,
 }
 
+impl Inside {
+    /// Draws a scroll bar on the border beside `rows`, which show `total` rows from `top`.
+    pub fn scroll_bar(self, view: &View, buf: &mut Buffer, rows: Rect, top: usize, total: usize) {
+        let track = Rect::new(self.full.right(), rows.y, 1, rows.height);
+        widget::scroll_bar(buf, track, top, total, &view.theme);
+    }
+
+    /// Fills `rows` with the lines from `top`, and draws their scroll bar.
+    pub fn scrolled(self, view: &View, buf: &mut Buffer, rows: Rect, lines: &[Line], top: usize) {
+        for (line, row) in lines.iter().skip(top).zip(rows.rows()) {
+            widget::draw_line(buf, row, line);
+        }
+        self.scroll_bar(view, buf, rows, top, lines.len());
+    }
+}
+
 impl<'a> Panel<'a> {
     /// Spans without a style get that of a title.
     pub fn new(title: impl Into<Line<'a>>) -> Self {

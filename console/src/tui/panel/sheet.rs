@@ -9,13 +9,7 @@ use ratatui::{
 use ringmaster_ops::format;
 
 use super::Inside;
-use crate::tui::{
-    scroll::Scroll,
-    target::Target,
-    theme::Theme,
-    view::View,
-    widget::{self, cells},
-};
+use crate::tui::{scroll::Scroll, target::Target, theme::Theme, view::View, widget};
 
 /// The list in which a click finds a command, by its number.
 pub const COMMANDS: &str = "commands";
@@ -112,16 +106,7 @@ impl Sheet {
                 widget::select(buf, row, &self.theme);
             }
         }
-        widget::scroll_bar(buf, track(inside), top, total, &self.theme);
-    }
-}
-
-/// The right border of a panel, for its scroll bar.
-pub fn track(inside: Inside) -> Rect {
-    Rect {
-        x: inside.full.right(),
-        width: cells(usize::from(!inside.full.is_empty())),
-        ..inside.full
+        inside.scroll_bar(view, buf, inside.text, top, total);
     }
 }
 

@@ -35,7 +35,7 @@ use super::interface::{
 use crate::tui::{
     context::{PromptKind, Tone},
     message::{DataAnswer, DataOp, DataRequest},
-    scroll::Scroll,
+    scroll::{Scroll, Window},
 };
 use browser::Browser;
 use cursor::Focus;
@@ -107,8 +107,8 @@ pub struct Data {
     pub log: VecDeque<DataLine>,
     pub shows_log: bool,
     pub scroll: Scroll,
-    /// The first rows of the tree, the list and the edited text at the last draw.
-    tops: [Cell<usize>; 3],
+    /// Of the tree, the list and the edited text.
+    windows: [Window; 3],
     /// The lines by which a page scrolls the value at the last draw; 0 if all of it fits.
     value_page: Cell<usize>,
 }

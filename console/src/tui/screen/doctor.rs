@@ -21,7 +21,7 @@ use crate::tui::{
     panel::{
         Panel,
         finding::steps::mark,
-        sheet::{COMMANDS, paragraph, track},
+        sheet::{COMMANDS, paragraph},
     },
     widget::{self, cells},
 };
@@ -180,5 +180,5 @@ fn draw_list(view: &View, buf: &mut Buffer, area: Rect, items: &[Vec<Line>], sel
             widget::select(buf, place, &view.theme);
         }
     }
-    widget::scroll_bar(buf, track(inside), top, rows.len(), &view.theme);
+    inside.scroll_bar(view, buf, inside.full, top, rows.len());
 }

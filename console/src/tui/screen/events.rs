@@ -7,10 +7,7 @@ mod explanation;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    cell::{Cell, RefCell},
-    rc::Rc,
-};
+use std::{cell::RefCell, rc::Rc};
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_ops::{
@@ -28,9 +25,8 @@ use crate::tui::{
     panel::{
         Panel,
         events::{Look, Row, entries, filter_figure, until},
-        sheet::track,
     },
-    scroll::Scroll,
+    scroll::{Scroll, Window},
     widget::{self, Rows},
 };
 
@@ -59,8 +55,7 @@ pub struct Events {
     /// `None`: the newest.
     selected: Option<Selected>,
     open: Vec<Anchor>,
-    /// The first row of the last frame. It moves only when the selection leaves the panel.
-    top: Cell<usize>,
+    window: Window,
     detail: Scroll,
     is_detail_focused: bool,
     matching: Matching,
@@ -292,19 +287,9 @@ impl Events {
         let look = Look::of(view, rows, true);
         let room = usize::from(inside.full.height).max(1);
         // an opened entry shows its steps
-        let steps = rows[at..]
-            .iter()
-            .skip(1)
-            .take_while(|row| row.step.is_some());
-        let last = at
-            + if rows[at].step.is_none() {
-                steps.count()
-            } else {
-                0
-            };
-        let top = self.top.get().max((last + 1).saturating_sub(room)).min(at);
-        let top = top.min(rows.len().saturating_sub(room));
-        self.top.set(top);
+        let is_step = |row: &&Row| row.step.is_some() && rows[at].step.is_none();
+        let end = at + 1 + rows[at + 1..].iter().take_while(is_step).count();
+        let top = self.window.showing(at..end, rows.len(), room).start;
         let places = inside.full.rows().zip(inside.text.rows());
         for ((index, row), (full, text)) in rows.iter().enumerate().skip(top).zip(places) {
             row.draw(view, buf, widget::beside(text, 1)[1], look);
@@ -322,7 +307,7 @@ impl Events {
                 widget::select(buf, full, theme);
             }
         }
-        widget::scroll_bar(buf, track(inside), top, rows.len(), theme);
+        inside.scroll_bar(view, buf, inside.full, top, rows.len());
     }
 }
 

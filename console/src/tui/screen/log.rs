@@ -23,7 +23,7 @@ use crate::tui::{
     panel::{
         Panel,
         events::{filter_figure, until},
-        sheet::{paragraph, track},
+        sheet::paragraph,
     },
     theme::Tone,
     widget::{self, Rows},
@@ -182,7 +182,7 @@ impl Screen for Log {
             rows.line(buf, &Line::styled("No line matches.", view.theme.quiet()));
         }
         let top = shown.len().saturating_sub(room + back);
-        widget::scroll_bar(buf, track(inside), top, shown.len(), &view.theme);
+        inside.scroll_bar(view, buf, inside.full, top, shown.len());
         let page = shown.into_iter().rev().skip(back).take(room);
         rows.fill_upwards(buf, page.map(|line| lines(view, line, width)));
     }
@@ -260,7 +260,7 @@ fn draw_nodes(view: &View, buf: &mut Buffer, area: Rect, shown: &NodeId) {
             widget::select(buf, place, &view.theme);
         }
     }
-    widget::scroll_bar(buf, track(inside), top, rows.len(), &view.theme);
+    inside.scroll_bar(view, buf, inside.full, top, rows.len());
 }
 
 fn figure(state: &Log, log: &NodeLog, shown: usize) -> String {

@@ -2,7 +2,6 @@
 
 mod copies;
 mod draw;
-mod follow;
 pub mod restart;
 pub mod ring_change;
 pub mod takeover;
@@ -18,9 +17,8 @@ use ringmaster_shared::api::procedure::ProcedureStatus;
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
 };
-use crate::tui::scroll::Scroll;
+use crate::tui::scroll::{Follow, Scroll};
 use copies::CopiesLog;
-use follow::Follow;
 use ring_change::{ChangeState, Choosing, Run, ShownPlan};
 
 #[rustfmt::skip]

@@ -10,8 +10,6 @@ mod replicas;
 mod tree;
 mod value;
 
-use std::{cell::Cell, ops::Range};
-
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::format;
 use ringmaster_shared::api::contents;
@@ -97,25 +95,6 @@ fn shown<'a>(view: &View, data: &'a Data) -> Option<&'a Answered> {
         .or(data.answer.as_ref().filter(|_| lingers))
 }
 
-/// The rows that fit. They move only when the cursor would leave them.
-fn window(top: &Cell<usize>, cursor: usize, total: usize, height: u16) -> Range<usize> {
-    let height = usize::from(height);
-    // a row stays in view on both sides, wherever arriving rows have moved the cursor
-    let margin = usize::from(height > 2);
-    let from = top
-        .get()
-        .max((cursor + 1 + margin).saturating_sub(height))
-        .min(cursor.saturating_sub(margin));
-    let from = from.min(total.saturating_sub(height));
-    top.set(from);
-    from..total.min(from + height)
-}
-
-/// The right border beside these rows.
-fn track(rows: Rect) -> Rect {
-    Rect::new(rows.right(), rows.y, rows.width.min(1), rows.height)
-}
-
 fn count_text((count, at_least): Count) -> String {
     format!(
         "{}{}",
@@ -159,20 +138,4 @@ fn short(name: &str, width: usize) -> String {
     let start = format::truncate(&name, width / 2, "");
     let end = widget::name_end(&name, width - format::width(&start));
     start + &end
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn both_neighbours_of_the_cursor_are_shown_after_any_earlier_position() {
-        for top in 0..400 {
-            let shown = window(&Cell::new(top), 100, 400, 30);
-            assert!(
-                shown.contains(&99) && shown.contains(&101),
-                "{top}: {shown:?}"
-            );
-        }
-    }
 }

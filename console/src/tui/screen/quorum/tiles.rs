@@ -210,8 +210,7 @@ impl Tiles {
             }
         }
         if self.rows.len() > page {
-            let track = Rect::new(self.area.right() - 1, body.y, 1, body.height);
-            widget::scroll_bar(buf, track, top, self.rows.len(), &view.theme);
+            inside.scroll_bar(view, buf, body, top, self.rows.len());
         }
     }
 

@@ -10,7 +10,7 @@ use ratatui::{
 };
 use ringmaster_ops::{data::watch::batches::Liveness, format};
 
-use super::{count_text, distinct, short, size_text, track, window};
+use super::{count_text, distinct, short, size_text};
 use crate::tui::{
     action::Action,
     panel::{KeyHint, Panel},
@@ -161,16 +161,14 @@ pub fn draw(
     widget::draw_right(buf, for_expires, &expires, 0);
 
     let cursor = data.row();
-    let is_near_end = cursor.unwrap_or_else(|row| row) + usize::from(text.height) >= rows.len();
+    let at = cursor.unwrap_or_else(|row| row);
+    let is_near_end = at + usize::from(text.height) >= rows.len();
     let note = notes(view, data, is_near_end, text.width.into());
+    let mut below = Rows::new(text);
     let [text, _] = above(text, text.height.saturating_sub(cells(note.len())));
-    let shown = window(
-        &data.tops[1],
-        cursor.unwrap_or_else(|row| row),
-        rows.len(),
-        text.height,
-    );
-    for (index, place) in shown.clone().zip(text.rows()) {
+    let shown = data.windows[1].around(at, rows.len(), text.height);
+    let places = inside.full.rows().skip(1).zip(text.rows());
+    for (index, (full, place)) in shown.clone().zip(places) {
         let Some(row) = rows.get(index) else { break };
         let [place, for_mark] = beside(place, place.width.saturating_sub(MARK_WIDTH));
         let mark = match data.live.mark(row.name(), view.ctx.now_ms) {
@@ -218,11 +216,6 @@ pub fn draw(
             (None, _) => name(view, rows, index, &browser.folder, room, style),
         };
         widget::draw_ends(buf, place, name, &amount);
-        let full = Rect {
-            y: place.y,
-            height: 1,
-            ..inside.full
-        };
         if is_selected && is_focused {
             widget::select(buf, full, theme);
         } else if is_selected {
@@ -230,16 +223,12 @@ pub fn draw(
         }
         view.ctx.targets.add(full, Target::Item(LIST, index));
     }
-    let below = Rect {
-        y: text.y + cells(shown.len()),
-        height: cells(note.len()),
-        ..text
-    };
-    Rows::new(below.intersection(inside.text)).lines(buf, note);
+    below.skip(cells(shown.len()));
+    below.lines(buf, note);
     if rows.len() > shown.len() {
         // the head and the note lie beside the track too
         let total = rows.len() + usize::from(inside.full.height) - shown.len();
-        widget::scroll_bar(buf, track(inside.full), shown.start, total, theme);
+        inside.scroll_bar(view, buf, inside.full, shown.start, total);
     }
 }
 

@@ -8,7 +8,7 @@ use ratatui::{
 use ringmaster_ops::format;
 use ringmaster_shared::api::contents::Size;
 
-use super::{count_text, distinct, size_text, track, window};
+use super::{count_text, distinct, size_text};
 use crate::tui::{
     action::Action,
     panel::Panel,
@@ -55,14 +55,10 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: 
     let cursor = tree
         .iter()
         .position(|branch| branch.prefix == data.browser.folder);
-    let shown = window(
-        &data.tops[0],
-        cursor.unwrap_or(0),
-        tree.len(),
-        inside.full.height,
-    );
+    let shown = data.windows[0].around(cursor.unwrap_or(0), tree.len(), inside.full.height);
     let width = usize::from(inside.text.width);
-    for (index, row) in shown.clone().zip(inside.full.rows()) {
+    let places = inside.full.rows().zip(inside.text.rows());
+    for (index, (row, text)) in shown.clone().zip(places) {
         let branch = tree[index];
         let is_listed = cursor == Some(index);
         let [name_style, count_style] = match (is_listed, &data.browser.search) {
@@ -93,16 +89,11 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: 
         let neighbours: Vec<&str> = both.filter_map(|at| Some(tree.get(at)?.name)).collect();
         let name = Span::styled(distinct(name, &neighbours, room), name_style);
         let left = Line::from(vec![Span::styled(lead, theme.quiet()), name]);
-        let text = Rect {
-            y: row.y,
-            height: 1,
-            ..inside.text
-        };
         widget::draw_ends(buf, text, left, &Line::styled(count, count_style));
         if is_listed && is_focused {
             widget::select(buf, row, theme);
         }
         view.ctx.targets.add(row, Target::Item(TREE, index));
     }
-    widget::scroll_bar(buf, track(inside.full), shown.start, tree.len(), theme);
+    inside.scroll_bar(view, buf, inside.full, shown.start, tree.len());
 }

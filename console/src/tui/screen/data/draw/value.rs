@@ -10,7 +10,7 @@ use ratatui::{
 use ringmaster_ops::{data::lifetime::Lifetime, format};
 use ringmaster_shared::json_text::JsonText;
 
-use super::{answer, code, count_text, list, replicas, short, size_text, track, window};
+use super::{answer, code, count_text, list, replicas, short, size_text};
 use crate::tui::{
     action::Action,
     context::Prompt,
@@ -115,14 +115,9 @@ pub fn draw(
     let [text, gap] = above(text, text.height.saturating_sub(1));
     let room = usize::from(text.height);
     let top = data.scroll.clamped(body.lines.len().saturating_sub(room));
-    Rows::new(text).lines(buf, body.lines.iter().skip(top).take(room).cloned());
+    inside.scrolled(view, buf, text, &body.lines, top);
     if body.lines.len() > room {
         data.value_page.set(room.saturating_sub(1).max(1));
-        let rows = Rect {
-            height: text.height,
-            ..inside.full
-        };
-        widget::scroll_bar(buf, track(rows), top, body.lines.len(), &view.theme);
         let more = match body.lines.len() - top - room {
             0 => "K scrolls up".to_owned(),
             hidden => format!("{}, J scrolls", format::plural(hidden, "more line")),
@@ -341,25 +336,12 @@ pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, 
     }
     let code = code::numbered(text, form, Some(prompt.input.cursor()), width, theme);
     let ((line, column), total) = (code.caret, code.lines.len());
-    let shown = window(&data.tops[2], line, total, rows.height);
-    Rows::new(rows).lines(
-        buf,
-        code.lines.into_iter().skip(shown.start).take(shown.len()),
-    );
-    let caret = Rect::new(
-        rows.x + cells(column),
-        rows.y + cells(line - shown.start),
-        1,
-        1,
-    );
+    let top = data.windows[2].around(line, total, rows.height).start;
+    inside.scrolled(view, buf, rows, &code.lines, top);
+    let caret = Rect::new(rows.x + cells(column), rows.y + cells(line - top), 1, 1);
     if !data.ttl.has_focus {
         buf.set_style(caret.intersection(rows), theme.selected());
     }
-    let beside_rows = Rect {
-        height: rows.height,
-        ..inside.full
-    };
-    widget::scroll_bar(buf, track(beside_rows), shown.start, total, theme);
 }
 
 fn draw_ttl_field(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {

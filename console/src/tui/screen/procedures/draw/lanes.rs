@@ -121,7 +121,7 @@ pub fn draw(
     for (lane, row) in lanes.rows.iter().skip(top).zip(places) {
         draw_lane(view, buf, row, &columns, lane, idle);
     }
-    text::scroll_bar(view, buf, inside, rows.rest(), top, total);
+    inside.scroll_bar(view, buf, rows.rest(), top, total);
 }
 
 fn draw_heads(view: &View, buf: &mut Buffer, row: Rect, columns: &Columns, lanes: &Lanes) {

@@ -12,7 +12,7 @@ use crate::tui::{
     keymap::{BACK, MOVE},
     panel::Panel,
     screen::procedures::{LANES, TEXT},
-    widget::{self, Rows, cells},
+    widget::{self, cells},
 };
 
 pub fn draw(page: Page, buf: &mut Buffer, progress: &Progress) {
@@ -51,9 +51,7 @@ pub fn draw(page: Page, buf: &mut Buffer, progress: &Progress) {
         lines.push(Line::default());
         lines.extend(restart::closing_lines(theme, progress, width));
     }
-    let (total, room) = (lines.len(), usize::from(inside.text.height));
-    let last = total.saturating_sub(room);
+    let last = lines.len().saturating_sub(inside.text.height.into());
     let top = last - page.state.scroll.clamped(last);
-    Rows::new(inside.text).lines(buf, lines.into_iter().skip(top).take(room));
-    text::scroll_bar(view, buf, inside, inside.text, top, total);
+    inside.scrolled(view, buf, inside.text, &lines, top);
 }

@@ -160,7 +160,7 @@ fn draw_list(
             widget::select(buf, whole, &view.theme);
         }
     }
-    text::scroll_bar(view, buf, inside, area, top, total);
+    inside.scroll_bar(view, buf, area, top, total);
 }
 
 fn about_entry(page: Page) -> &'static str {

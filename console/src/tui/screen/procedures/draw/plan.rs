@@ -72,7 +72,7 @@ pub fn draw(page: Page, buf: &mut Buffer, planned: &ShownPlan) {
     // the keys scroll the words if those do not fit, and else the nodes
     let words_scroll = total > usize::from(inside.text.height);
     if words_scroll {
-        text::draw_scrolled(page, buf, inside, page.padded(inside), lines);
+        text::draw_scrolled(page, buf, inside, page.padded(inside), &lines);
     } else {
         Rows::new(page.padded(inside)).lines(buf, lines);
     }
@@ -194,10 +194,9 @@ fn draw_shares(page: Page, buf: &mut Buffer, area: Rect, plan: &PlanResponse, sc
             .collect();
     }
     if scrolls {
-        text::draw_scrolled(page, buf, inside, rows.rest(), lines);
+        text::draw_scrolled(page, buf, inside, rows.rest(), &lines);
     } else {
-        text::scroll_bar(view, buf, inside, rows.rest(), 0, lines.len());
-        rows.lines(buf, lines);
+        inside.scrolled(view, buf, rows.rest(), &lines, 0);
     }
 }
 

@@ -52,7 +52,7 @@ pub fn draw(page: Page, buf: &mut Buffer, preview: &Preview) {
     let keys = &keys[..usize::from(cells(words.len() + 2) > lower.height)];
     let panel = Panel::new("Plan").figure(format::plural(preview.steps.len(), "step"));
     let inside = panel.keys(keys).scrolls(TEXT).draw(view, buf, lower);
-    text::draw_scrolled(page, buf, inside, page.padded(inside), words);
+    text::draw_scrolled(page, buf, inside, page.padded(inside), &words);
 }
 
 /// The effects come first, because the steps of a large cluster fill the panel.
@@ -91,6 +91,6 @@ fn draw_blocked(page: Page, buf: &mut Buffer, preview: &Preview) {
         .figure("cannot be started now")
         .keys(&[(Action::Enter, "Enter", "check again"), MOVE, BACK]);
     let inside = panel.focused(true).scrolls(TEXT).draw(view, buf, top);
-    text::draw_scrolled(page, buf, inside, page.padded(inside), lines);
+    text::draw_scrolled(page, buf, inside, page.padded(inside), &lines);
     events::draw(view, buf, lower);
 }

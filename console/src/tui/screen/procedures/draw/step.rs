@@ -33,7 +33,7 @@ pub fn draw_all(page: Page, buf: &mut Buffer, inside: Inside, area: Rect, steps:
     for (step, row) in steps.iter().skip(top).zip(area.rows()) {
         draw(&page.view.theme, buf, row, step, wide);
     }
-    text::scroll_bar(page.view, buf, inside, area, top, steps.len());
+    inside.scroll_bar(page.view, buf, area, top, steps.len());
 }
 
 /// `✓ stop all   node-1, node-2 in standby      0.9 s`

@@ -189,31 +189,8 @@ pub fn draw_above(
     below
 }
 
-/// Draws the scroll bar of `rows`, a part of a panel that shows `total` rows from `top`.
-pub fn scroll_bar(
-    view: &View,
-    buf: &mut Buffer,
-    inside: Inside,
-    rows: Rect,
-    top: usize,
-    total: usize,
-) {
-    let track = Rect {
-        x: inside.full.right(),
-        width: 1,
-        ..rows
-    };
-    widget::scroll_bar(buf, track, top, total, &view.theme);
-}
-
 /// Draws lines in `area`, a part of a panel, from the scroll position of the screen.
-pub fn draw_scrolled(page: Page, buf: &mut Buffer, inside: Inside, area: Rect, lines: Lines) {
-    let total = lines.len();
-    let top = page
-        .state
-        .scroll
-        .clamped(total.saturating_sub(area.height.into()));
-    let shown = lines.into_iter().skip(top).take(area.height.into());
-    Rows::new(area).lines(buf, shown);
-    scroll_bar(page.view, buf, inside, area, top, total);
+pub fn draw_scrolled(page: Page, buf: &mut Buffer, inside: Inside, area: Rect, lines: &[Line]) {
+    let last = lines.len().saturating_sub(area.height.into());
+    inside.scrolled(page.view, buf, area, lines, page.state.scroll.clamped(last));
 }
