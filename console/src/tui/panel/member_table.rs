@@ -233,7 +233,6 @@ impl MemberTable {
                 descending: state.descending,
             }),
             states: self.rows.iter().map(MemberRow::state_word).collect(),
-            total: None,
         };
         let places = table.render(buf, inside.full, &view.theme);
         for (column, place) in places.heads {

@@ -85,8 +85,6 @@ pub struct Table<'a> {
     pub sort: Option<Sort>,
     /// The state of each row in one word, for the line that counts the rows that do not fit.
     pub states: Vec<&'static str>,
-    /// A line of totals below the rows.
-    pub total: Option<Vec<Cell>>,
 }
 
 /// Where the heads and the rows were drawn, by their index; for the mouse.
@@ -126,11 +124,7 @@ impl Table<'_> {
     fn slots(&self, width: usize, indent: usize, theme: &Theme) -> Vec<Slot> {
         let room = width.saturating_sub(indent + MARGIN);
         let wanted = |(i, column): (usize, &Column)| {
-            let cells = self
-                .rows
-                .iter()
-                .chain(&self.total)
-                .filter_map(|row| row.get(i));
+            let cells = self.rows.iter().filter_map(|row| row.get(i));
             let widest = cells.map(|cell| cell.0.width()).max().unwrap_or(0);
             let widest = widest.max(format::width(&self.title(i, theme)));
             (i, widest.min(column.max).max(column.min))
@@ -175,11 +169,10 @@ impl Table<'_> {
         kept.into_iter().enumerate().map(place).collect()
     }
 
-    /// The visible rows for `height` lines, including heading and totals, and whether a line counts the
+    /// The visible rows for `height` lines, including the heading, and whether a line counts the
     /// others.
     fn window(&self, height: u16) -> (Range<usize>, bool) {
-        let fixed = u16::from(self.has_heading()) + u16::from(self.total.is_some());
-        let room = usize::from(height.saturating_sub(fixed));
+        let room = usize::from(height.saturating_sub(self.has_heading().into()));
         let is_cut = self.rows.len() > room && room > 1;
         let room = room - usize::from(is_cut);
         let at = self.selected.unwrap_or(0).min(self.rows.len());
@@ -214,17 +207,14 @@ impl Table<'_> {
                 .heads
                 .push((slot.column, self.draw_cell(buf, head, slot, &title)));
         }
-        let draw = |buf: &mut Buffer, row: Rect, cells: &[Cell]| {
-            for slot in &slots {
-                if let Some(cell) = cells.get(slot.column) {
-                    self.draw_cell(buf, row, slot, cell);
-                }
-            }
-        };
         let (shown, is_cut) = self.window(area.height);
         for i in shown.clone() {
             let row = rows.take(1);
-            draw(buf, row, &self.rows[i]);
+            for slot in &slots {
+                if let Some(cell) = self.rows[i].get(slot.column) {
+                    self.draw_cell(buf, row, slot, cell);
+                }
+            }
             if self.selected == Some(i) {
                 widget::select(buf, row, theme);
             }
@@ -233,9 +223,6 @@ impl Table<'_> {
         if is_cut {
             let text = " ".repeat(indent) + &self.hidden(&shown);
             rows.line(buf, &Line::styled(text, theme.quiet()));
-        }
-        if let Some(total) = &self.total {
-            draw(buf, rows.take(1), total);
         }
         places
     }
@@ -312,7 +299,6 @@ mod tests {
                 descending: false,
             }),
             states: vec!["fine"; rows],
-            total: None,
         };
         let mut buf = Buffer::empty(Rect::new(0, 0, width, height));
         table.render(&mut buf, Rect::new(0, 0, width, height), &Theme::default());

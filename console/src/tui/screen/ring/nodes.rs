@@ -189,7 +189,6 @@ fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow,
             .iter()
             .position(|(row, _)| view.ctx.highlight() == Some(&row.id)),
         sort: None,
-        total: None,
     };
     for (index, place) in table.render(buf, area, &view.theme).rows {
         view.ctx

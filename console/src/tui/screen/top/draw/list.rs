@@ -118,7 +118,6 @@ impl List {
                 .filter(|row| *row < count),
             sort: self.sort,
             states: Vec::new(),
-            total: None,
         };
         let places = table.render_indented(buf, area, MARGIN, &view.theme);
         for (row, place) in &places.rows {
