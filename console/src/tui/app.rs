@@ -37,13 +37,11 @@ pub struct App {
 }
 
 impl App {
-    pub fn new(ctx: Context) -> Self {
-        let mut screens = Screens::default();
-        // the help screen lies below the registry, so it cannot import the keymap
-        screens.help.keymap = KEYMAP;
+    pub fn new(mut ctx: Context) -> Self {
+        ctx.keymap = KEYMAP;
         Self {
             ctx,
-            screens,
+            screens: Screens::default(),
             half: None,
             click: None,
             history: VecDeque::new(),

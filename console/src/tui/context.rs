@@ -23,7 +23,7 @@ use crate::{
         Display,
         clusters::{Clusters, NameColor},
     },
-    tui::{action::ScreenId, message::Effect, target::Targets},
+    tui::{action::ScreenId, keymap::Keymap, message::Effect, target::Targets},
 };
 pub use dialog::{Choice, Confirm, ConfirmAction, LINE_MAX, MenuEntry, Prompt, PromptKind};
 pub use notification::{Cause, Toast, Tone};
@@ -90,6 +90,8 @@ pub struct Context {
     /// The step of time that graphs and events show; `None`: the latest.
     pub moment: Option<u64>,
     pub display: Display,
+    /// The bindings of all screens. The context lies below their registry, so the app sets them.
+    pub keymap: Keymap,
     /// Columns and rows of the terminal.
     pub size: (u16, u16),
     /// What the mouse can point at.

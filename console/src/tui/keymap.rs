@@ -46,13 +46,41 @@ pub struct Keys {
 /// The keys of all screens, in the order of the help screen.
 pub type Keymap = &'static [Keys];
 
-/// The keys that a panel names, most useful first: action, keys and description.
-pub type Footer = &'static [(Action, &'static str, &'static str)];
+/// An action that a panel names in its border. Its key comes from its binding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KeyHint<'a> {
+    pub action: Action,
+    pub what: &'a str,
+    label: Option<&'static str>,
+}
 
-pub const MOVE: (Action, &str, &str) = (Action::Step(1), "↑↓", "scroll");
-pub const SELECT: (Action, &str, &str) = (Action::Step(1), "↑↓", "select");
-pub const COMMAND: (Action, &str, &str) = (Action::Palette, ":", "actions");
-pub const BACK: (Action, &str, &str) = (Action::Back, "Esc", "back");
+impl Action {
+    pub const fn hint(self, what: &str) -> KeyHint<'_> {
+        KeyHint {
+            action: self,
+            what,
+            label: None,
+        }
+    }
+}
+
+impl KeyHint<'_> {
+    /// For a hint that stands for several bindings, such as `↑↓`, or for a key of a dialog.
+    pub const fn labelled(mut self, label: &'static str) -> Self {
+        self.label = Some(label);
+        self
+    }
+
+    pub fn key(self, keymap: Keymap, screen: ScreenId) -> &'static str {
+        let bound = || key_of(keymap, screen, self.action);
+        self.label.or_else(bound).unwrap_or_default()
+    }
+}
+
+pub const MOVE: KeyHint = Action::Step(1).hint("scroll").labelled("↑↓");
+pub const SELECT: KeyHint = Action::Step(1).hint("select").labelled("↑↓");
+pub const COMMAND: KeyHint = Action::Palette.hint("actions");
+pub const BACK: KeyHint = Action::Back.hint("back");
 
 #[rustfmt::skip]
 static EVERYWHERE: &[Binding] = &[
@@ -86,11 +114,21 @@ fn everywhere() -> impl Iterator<Item = Binding> {
     tabs.chain(EVERYWHERE.iter().copied())
 }
 
+fn own(keymap: Keymap, screen: ScreenId) -> impl Iterator<Item = Binding> {
+    let own = keymap.iter().filter(move |k| k.screens.contains(&screen));
+    own.flat_map(|keys| keys.bindings).copied()
+}
+
 /// The first match counts, so the screen's own bindings come first.
 fn bindings(keymap: Keymap, screen: ScreenId) -> Vec<Binding> {
-    let own = keymap.iter().filter(|keys| keys.screens.contains(&screen));
-    let own = own.flat_map(|keys| keys.bindings).copied();
-    own.chain(everywhere()).collect()
+    own(keymap, screen).chain(everywhere()).collect()
+}
+
+/// The first key that the help lists for an action on `screen`.
+pub fn key_of(keymap: Keymap, screen: ScreenId, action: Action) -> Option<&'static str> {
+    let mut all = own(keymap, screen).chain(everywhere());
+    let binding = all.find(|binding| binding.action == action)?;
+    binding.hint.keys.split(' ').next()
 }
 
 /// What a key press means on `screen`.
@@ -122,10 +160,7 @@ pub fn meaning(keymap: Keymap, key: &KeyEvent, half: Option<char>, screen: Scree
 /// The screen's own keys that do more than move.
 pub fn actions(keymap: Keymap, screen: ScreenId) -> Vec<(Action, Hint)> {
     use Action::{Enter, NextNode, NextPanel, ScrollValue, Sideways};
-    let own = keymap.iter().filter(|keys| keys.screens.contains(&screen));
-    let own = own
-        .flat_map(|keys| keys.bindings)
-        .map(|b| (b.action, b.hint));
+    let own = own(keymap, screen).map(|b| (b.action, b.hint));
     own.filter(|(action, _)| {
         !matches!(
             action,

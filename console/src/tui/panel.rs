@@ -22,16 +22,13 @@ use ratatui::{
 };
 use ringmaster_ops::format;
 
+pub use crate::tui::keymap::KeyHint;
 use crate::tui::{
-    action::Action,
     target::Target,
     theme::Tone,
     view::View,
     widget::{self, cells},
 };
-
-/// A key that a panel names: its action, the key and a description.
-pub type KeyHint<'a> = (Action, &'a str, &'a str);
 
 /// Cells between two keys.
 const KEY_GAP: usize = 2;
@@ -46,7 +43,7 @@ const CORNER: u16 = 2;
 pub struct Panel<'a> {
     title: Line<'a>,
     figure: Line<'a>,
-    keys: &'a [KeyHint<'a>],
+    keys: Vec<KeyHint<'a>>,
     note: Line<'a>,
     is_focused: bool,
     tone: Option<Tone>,
@@ -93,9 +90,14 @@ impl<'a> Panel<'a> {
         self
     }
 
-    /// The most useful first. A click on one presses it.
-    pub fn keys(mut self, keys: &'a [KeyHint<'a>]) -> Self {
-        self.keys = keys;
+    /// Adds keys, the most useful first. A click on one presses it.
+    pub fn keys(mut self, keys: &[KeyHint<'a>]) -> Self {
+        self.keys.extend(keys);
+        self
+    }
+
+    pub fn key_if(mut self, applies: bool, key: KeyHint<'a>) -> Self {
+        self.keys.extend(applies.then_some(key));
         self
     }
 
@@ -158,7 +160,7 @@ impl<'a> Panel<'a> {
             },
             1,
         );
-        let mut taken = keys_width(fitting(self.keys, for_keys));
+        let mut taken = keys_width(view, fitting(view, &self.keys, for_keys));
         if taken > 0 {
             taken += 2;
             widget::clear(
@@ -168,7 +170,7 @@ impl<'a> Panel<'a> {
                     ..bottom
                 },
             );
-            draw_keys(view, buf, for_keys, self.keys);
+            draw_keys(view, buf, for_keys, &self.keys);
         }
         label_right(buf, bottom, &padded(self.note, theme.quiet()), taken);
         Inside {
@@ -213,32 +215,32 @@ fn label_right(buf: &mut Buffer, row: Rect, line: &Line<'_>, taken: usize) {
     }
 }
 
-fn keys_width(keys: &[KeyHint]) -> usize {
-    let each = keys
-        .iter()
-        .map(|(_, key, what)| format::width(key) + 1 + format::width(what) + KEY_GAP);
+fn key_line(view: &View, hint: &KeyHint) -> Line<'static> {
+    let key = hint.key(view.ctx.keymap, view.ctx.screen);
+    let what = Span::styled(format!(" {}", hint.what), view.theme.quiet());
+    Line::from(vec![Span::styled(key, view.theme.key()), what])
+}
+
+fn keys_width(view: &View, keys: &[KeyHint]) -> usize {
+    let each = keys.iter().map(|key| key_line(view, key).width() + KEY_GAP);
     each.sum::<usize>().saturating_sub(KEY_GAP)
 }
 
 /// The first keys, as many as fit in the row.
-pub fn fitting<'k, 'a>(keys: &'k [KeyHint<'a>], row: Rect) -> &'k [KeyHint<'a>] {
-    let fits = |count: &usize| keys_width(&keys[..*count]) <= usize::from(row.width);
+pub fn fitting<'k, 'a>(view: &View, keys: &'k [KeyHint<'a>], row: Rect) -> &'k [KeyHint<'a>] {
+    let fits = |count: &usize| keys_width(view, &keys[..*count]) <= usize::from(row.width);
     &keys[..(0..=keys.len()).rfind(fits).unwrap_or(0)]
 }
 
 /// Draws the keys that fit, each as a target for the mouse; returns their width.
 pub fn draw_keys(view: &View, buf: &mut Buffer, row: Rect, keys: &[KeyHint]) -> usize {
-    let (theme, keys) = (&view.theme, fitting(keys, row));
-    let mut rest = row;
-    for (action, key, what) in keys {
-        let line = Line::from(vec![
-            Span::styled(*key, theme.key()),
-            Span::styled(format!(" {what}"), theme.quiet()),
-        ]);
+    let (keys, mut rest) = (fitting(view, keys, row), row);
+    for key in keys {
+        let line = key_line(view, key);
         let [place, after] = widget::beside(rest, cells(line.width()));
         widget::draw_line(buf, place, &line);
-        view.ctx.targets.add(place, Target::Key(*action));
+        view.ctx.targets.add(place, Target::Key(key.action));
         [_, rest] = widget::beside(after, cells(KEY_GAP));
     }
-    keys_width(keys)
+    keys_width(view, keys)
 }

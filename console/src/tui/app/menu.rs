@@ -93,17 +93,11 @@ fn all(app: &App) -> Vec<MenuEntry> {
 }
 
 fn of_selected_node(ctx: &Context) -> Vec<MenuEntry> {
-    let keys = keymap::actions(KEYMAP, ctx.screen);
-    let key = |wanted| {
-        keys.iter()
-            .find(|(action, _)| *action == Action::OnNode(wanted))
-    };
+    let key = |wanted| keymap::key_of(KEYMAP, ctx.screen, Action::OnNode(wanted));
     let Some(row) = key(NodeAction::Restart).and_then(|_| ctx.node_at_cursor()) else {
         return Vec::new();
     };
-    let (id, key) = (&row.id, |wanted| {
-        key(wanted).map_or("", |(_, hint)| hint.keys)
-    });
+    let (id, key) = (&row.id, |wanted| key(wanted).unwrap_or_default());
     let is_down = row.status.is_none_or(|status| !status.is_reachable());
     let mut entries = vec![of_line(
         ctx,

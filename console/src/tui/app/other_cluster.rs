@@ -67,7 +67,7 @@ fn dialog(ctx: &Context, id: &str) -> Confirm {
 
 /// Drops all that belongs to the previous cluster. A merge continues on its screen.
 pub(super) fn switched(app: &mut App) {
-    let mut previous = std::mem::replace(&mut app.screens, App::new(Context::default()).screens);
+    let mut previous = std::mem::take(&mut app.screens);
     let ctx = &mut app.ctx;
     if ctx.running().is_some() {
         std::mem::swap(&mut app.screens.procedures, &mut previous.procedures);

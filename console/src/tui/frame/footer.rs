@@ -13,18 +13,18 @@ use ringmaster_shared::api::health::ProblemCode;
 use super::tabs::cluster_name;
 use crate::tui::{
     action::{Action, ScreenId},
-    keymap::{COMMAND, Footer},
-    panel::{draw_keys, finding::steps},
+    keymap::COMMAND,
+    panel::{KeyHint, draw_keys, finding::steps},
     target::Target,
     theme::Tone,
     view::{Size, View},
     widget::{self, cells},
 };
 
-const KEYS: Footer = &[
-    (Action::Open(ScreenId::Help), "?", "help"),
+const KEYS: &[KeyHint] = &[
+    Action::Open(ScreenId::Help).hint("help"),
     COMMAND,
-    (Action::Quit, "Q", "quit"),
+    Action::Quit.hint("quit"),
 ];
 const KEYS_WIDTH: usize = "? help  : actions  Q quit".len();
 /// The details of the connection leave this much for the finding.

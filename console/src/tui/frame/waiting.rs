@@ -76,7 +76,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
 
     let top = panels.take(panels.left().saturating_sub(advised).max(4));
     let panel = Panel::new(format!("{} {title}.", theme.glyphs.bad)).tone(Tone::Bad);
-    let panel = panel.keys(&[(Action::RetryNow, "r", "retry now")]);
+    let panel = panel.keys(&[Action::RetryNow.hint("retry now")]);
     let mut rows = Rows::new(panel.draw(view, buf, top).text);
     rows.line(
         buf,

@@ -91,7 +91,7 @@ fn draw_list<'e>(
 ) {
     let inside = Panel::new(title)
         .figure(until(view).unwrap_or("newest first".to_owned()))
-        .keys(&[(Action::Open(ScreenId::Events), "6", "all events")])
+        .keys(&[Action::Open(ScreenId::Events).hint("all events")])
         .draw(view, buf, area);
     let rows: Vec<Row> = rows.take(usize::from(inside.text.height)).collect();
     if rows.is_empty() {

@@ -15,6 +15,7 @@ use ringmaster_ops::{
 use super::{Panel, sheet::paragraph};
 use crate::tui::{
     action::{Action, ScreenId},
+    panel::KeyHint,
     view::View,
     widget::{self, Rows},
 };
@@ -27,6 +28,14 @@ const LOW: u16 = 6;
 pub fn command(finding: &Finding) -> Option<String> {
     let commands = finding.commands();
     (!commands.is_empty()).then(|| commands.join("\n"))
+}
+
+pub fn copy_hint(finding: &Finding) -> Option<KeyHint<'static>> {
+    match finding.commands().len() {
+        0 => None,
+        1 => Some(Action::Yank.hint("copy the command")),
+        _ => Some(Action::Yank.hint("copy the commands")),
+    }
 }
 
 /// The border of a finding: its severity, its title, and since when it lasts.
@@ -49,13 +58,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, finding: &Finding) {
         ..=1 => "doctor".to_owned(),
         all => format!("doctor, {}", format::plural(all - 1, "more finding")),
     };
-    let copy = match finding.commands().len() {
-        0 => None,
-        1 => Some((Action::Yank, "y", "copy the command")),
-        _ => Some((Action::Yank, "y", "copy the commands")),
-    };
-    let doctor = (Action::Open(ScreenId::Doctor), "8", doctor.as_str());
-    let keys: Vec<_> = copy.into_iter().chain([doctor]).collect();
+    let doctor = Action::Open(ScreenId::Doctor).hint(&doctor);
+    let keys: Vec<_> = copy_hint(finding).into_iter().chain([doctor]).collect();
     let inside = panel(view, finding, area).keys(&keys).draw(view, buf, area);
     let (width, height) = (
         usize::from(inside.text.width),

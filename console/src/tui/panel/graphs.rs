@@ -19,10 +19,10 @@ use crate::tui::{
 
 /// The keys while the cursor is in the past.
 const MOMENT: &[KeyHint] = &[
-    (Action::Back, "Esc", "now"),
-    (Action::InTime(-1), ",", "earlier"),
-    (Action::InTime(1), ".", "later"),
-    (Action::InTime(-12), "<", "a minute"),
+    Action::Back.hint("now"),
+    Action::InTime(-1).hint("earlier"),
+    Action::InTime(1).hint("later"),
+    Action::InTime(-12).hint("a minute"),
 ];
 
 /// About the most that a graph shows.

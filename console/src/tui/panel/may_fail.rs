@@ -23,7 +23,7 @@ const LABEL_WIDTH: usize = 12;
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let (theme, ring) = (&view.theme, &view.ring);
     let is_known = view.standing.level.is_known();
-    let panel = Panel::new("May fail now").keys(&[(Action::Open(ScreenId::Quorum), "3", "quorum")]);
+    let panel = Panel::new("May fail now").keys(&[Action::Open(ScreenId::Quorum).hint("quorum")]);
     let inside = panel
         .figure(if is_known {
             ring.may_fail()

@@ -25,12 +25,12 @@ use crate::tui::{
 pub const NAME: &str = "nodes";
 
 pub const KEYS: &[KeyHint] = &[
-    (Action::Enter, "Enter", "open"),
-    (Action::Open(ScreenId::Log), "l", "log"),
-    (Action::Search, "/", "filter"),
-    (Action::Sort, "s", "sort"),
-    (Action::OnNode(NodeAction::Restart), "R", "restart"),
-    (Action::OnNode(NodeAction::Drain), "D", "drain"),
+    Action::Enter.hint("open"),
+    Action::Open(ScreenId::Log).hint("log"),
+    Action::Search.hint("filter"),
+    Action::Sort.hint("sort"),
+    Action::OnNode(NodeAction::Restart).hint("restart"),
+    Action::OnNode(NodeAction::Drain).hint("drain"),
 ];
 
 /// It does not follow the texts, so an incident moves no column.

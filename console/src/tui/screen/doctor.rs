@@ -157,10 +157,9 @@ fn item(view: &View, finding: &Finding, width: usize, is_one_row: bool) -> Vec<L
 }
 
 fn draw_list(view: &View, buf: &mut Buffer, area: Rect, items: &[Vec<Line>], selected: usize) {
-    let keys = if items.len() > 1 { &[SELECT][..] } else { &[] };
     let inside = Panel::new("Findings")
         .figure(format::plural(items.len(), "finding"))
-        .keys(keys)
+        .key_if(items.len() > 1, SELECT)
         .focused(true)
         .scrolls(LIST)
         .draw(view, buf, area);

@@ -147,7 +147,7 @@ impl Screen for Events {
         } else {
             "scroll"
         };
-        let keys = [(Action::NextNode, "Tab", tab), (Action::Yank, "y", "copy")];
+        let keys = [Action::NextNode.hint(tab), Action::Yank.hint("copy")];
         let mut panel = Panel::new("Details")
             .focused(self.is_detail_focused)
             .scrolls(DETAIL);
@@ -248,15 +248,12 @@ impl Events {
     ) {
         let theme = &view.theme;
         let fold = match rows.get(at) {
-            Some(row) if row.step.is_some() => Some((Action::Sideways(-1), "←", "close")),
-            Some(row) if row.is_open => Some((Action::Enter, "Enter", "close")),
-            Some(row) if row.is_folded() => Some((Action::Enter, "Enter", "open")),
+            Some(row) if row.step.is_some() => Some(Action::Sideways(-1).hint("close")),
+            Some(row) if row.is_open => Some(Action::Enter.hint("close")),
+            Some(row) if row.is_folded() => Some(Action::Enter.hint("open")),
             _ => None,
         };
-        let keys = [
-            (Action::Search, "/", "filter"),
-            (Action::Sort, "s", "severity"),
-        ];
+        let keys = [Action::Search.hint("filter"), Action::Sort.hint("severity")];
         let keys: Vec<_> = keys.into_iter().chain(fold).collect();
         let order = if self.selected.is_none() {
             "following"

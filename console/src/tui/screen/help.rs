@@ -7,7 +7,7 @@ use super::interface::{Action, BACK, Command, Context, MOVE, Screen, Size, View}
 use crate::tui::{
     chord::Hint,
     command,
-    keymap::{self, Keymap, Keys},
+    keymap::{self, Keys},
     panel::{Panel, sheet::Sheet},
     scroll::Scroll,
     widget,
@@ -31,7 +31,6 @@ const COLOURS: [(&str, &str); 1] = [("--theme light", "if the text is too pale")
 
 #[derive(Debug, Clone, Default)]
 pub struct Help {
-    pub keymap: Keymap,
     scrolls: [Scroll; PANELS.len()],
 }
 
@@ -53,7 +52,8 @@ impl Screen for Help {
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
-        let mut keys = keymap::help(self.keymap);
+        let keymap = view.ctx.keymap;
+        let mut keys = keymap::help(keymap);
         let mut of_screens = keys.split_off(1);
         for (topic, hints) in [("Mouse", &MOUSE[..]), ("Colours", &COLOURS)] {
             let hints = hints.iter().map(|(what, does)| Hint::new(what, does));
@@ -62,7 +62,7 @@ impl Screen for Help {
         // the operator most likely asks about the screen that was open
         let came_from = view.ctx.trail.last();
         let is_own = |keys: &&Keys| came_from.is_some_and(|id| keys.screens.contains(id));
-        let own: Vec<&str> = self.keymap.iter().filter(is_own).map(|k| k.topic).collect();
+        let own: Vec<&str> = keymap.iter().filter(is_own).map(|k| k.topic).collect();
         of_screens.sort_by_key(|(topic, _)| !own.contains(topic));
         let commands = vec![("Typed after a colon", command::help())];
         let panels = match Size::of(area) {

@@ -13,15 +13,15 @@ use ringmaster_shared::{
 };
 
 use super::interface::{
-    Action, BACK, Char, Code, Command, Context, Footer, KeyCode, Keys, Screen, ScreenId, Size,
-    Target, View, on,
+    Action, BACK, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Size, Target,
+    View, on,
 };
 use crate::tui::{
     context::{PromptKind, moment::time_of, rows::all_members},
     filter::Filter,
     message::Effect,
     panel::{
-        Panel,
+        KeyHint, Panel,
         events::{filter_figure, until},
         sheet::paragraph,
     },
@@ -38,11 +38,11 @@ const NAME_MAX: usize = 20;
 const LINES: &str = "lines";
 const NODES: &str = "nodes";
 
-const HINTS: Footer = &[
-    (Action::NextNode, "Tab", "next node"),
-    (Action::AllNodes, "a", "all nodes"),
-    (Action::Search, "/", "filter"),
-    (Action::Sort, "s", "level"),
+const HINTS: &[KeyHint] = &[
+    Action::NextNode.hint("next node"),
+    Action::AllNodes.hint("all nodes"),
+    Action::Search.hint("filter"),
+    Action::Sort.hint("level"),
     BACK,
 ];
 

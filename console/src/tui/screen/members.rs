@@ -125,7 +125,7 @@ impl Screen for Members {
             Some(row) => {
                 let mut keys = vec![BACK];
                 keys.extend(orders(row));
-                keys.push((Action::Step(1), "↑↓", "node"));
+                keys.push(Action::Step(1).hint("node").labelled("↑↓"));
                 self.pages
                     .set(node::draw_open(view, buf, area, row, self.page, &keys));
             }
@@ -162,7 +162,7 @@ fn draw_all(view: &View, buf: &mut Buffer, area: Rect, table: &MemberTable) {
     };
     let [top, rest] = above(area, wanted.min(area.height.saturating_sub(kept)));
     let mut keys = table.selected().map(orders).unwrap_or_default();
-    keys.extend([(Action::Search, "/", "filter"), (Action::Sort, "s", "sort")]);
+    keys.extend([Action::Search.hint("filter"), Action::Sort.hint("sort")]);
     table.draw(
         view,
         buf,
@@ -192,14 +192,14 @@ fn draw_all(view: &View, buf: &mut Buffer, area: Rect, table: &MemberTable) {
 
 /// The keys that apply to a node in its state.
 fn orders(row: &MemberRow) -> Vec<KeyHint<'static>> {
-    let mut keys = vec![(Action::Open(ScreenId::Log), "l", "log")];
+    let mut keys = vec![Action::Open(ScreenId::Log).hint("log")];
     if row.status.is_some_and(MemberStatus::is_reachable) {
         let is_drained = row.lifecycle == Some(Lifecycle::Draining);
         let drain = if is_drained { "resume" } else { "drain" };
-        keys.push((Action::OnNode(NodeAction::Restart), "R", "restart"));
-        keys.push((Action::OnNode(NodeAction::Drain), "D", drain));
+        keys.push(Action::OnNode(NodeAction::Restart).hint("restart"));
+        keys.push(Action::OnNode(NodeAction::Drain).hint(drain));
     }
-    keys.push((Action::OnNode(NodeAction::TakeOut), "X", "take out"));
+    keys.push(Action::OnNode(NodeAction::TakeOut).hint("take out"));
     keys
 }
 

@@ -57,7 +57,7 @@ impl Screen for Overview {
             .min(area.width.saturating_sub(NODES_MIN));
         let has_ring = ring::fits(view, Rect { width, ..top });
         let [left, right] = beside(top, width.max(KEYS_NARROW));
-        let quorum = [(Action::Open(ScreenId::Quorum), "3", "what may fail")];
+        let quorum = [Action::Open(ScreenId::Quorum).hint("what may fail")];
         let [below_left, below_right] = beside(
             bottom,
             if has_ring && size > Size::Compact {

@@ -9,22 +9,21 @@ use ringmaster_ops::{cluster::change::transition, format};
 use ringmaster_shared::{id::PartitionId, key::Key};
 
 use super::interface::{
-    Action, Char, Code, Command, Context, Footer, KeyCode, Keys, Screen, ScreenId, Size, Target,
-    View, on,
+    Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Size, Target, View, on,
 };
 use crate::tui::{
     context::{PromptKind, rows::ring_members},
     panel::{
-        Panel, events, finding, keys,
+        KeyHint, Panel, events, finding, keys,
         ring::{self, Selection},
     },
     widget::{Rows, above, beside},
 };
 
-const HINTS: Footer = &[
-    (Action::NextNode, "Tab", "node"),
-    (Action::Sideways(1), "←→", "partition"),
-    (Action::Search, "/", "find a key"),
+const HINTS: &[KeyHint] = &[
+    Action::NextNode.hint("node"),
+    Action::Sideways(1).hint("partition").labelled("←→"),
+    Action::Search.hint("find a key"),
 ];
 
 /// Rows of the finding and of the legend.

@@ -16,8 +16,8 @@ use crate::tui::{
 };
 
 const KEYS: &[KeyHint] = &[
-    (Action::Enter, "Enter", "confirm"),
-    (Action::Back, "Esc", "cancel"),
+    Action::Enter.hint("confirm").labelled("Enter"),
+    Action::Back.hint("cancel").labelled("Esc"),
 ];
 const WIDTH_MAX: u16 = 84;
 /// Columns of border and padding on each side.

@@ -35,26 +35,19 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, state: &Doctor, fi
             .collect(),
         None => proposals(finding).into_iter().map(|p| p.label).collect(),
     };
-    let proposed = [(Action::Enter, "Enter"), (Action::Alternative, "t")].into_iter();
-    let proposed = proposed
-        .zip(&labels)
-        .map(|((action, key), label)| (action, key, label.as_str()));
-    let mut keys: Vec<KeyHint> = proposed.collect();
-    keys.extend(match (selected, finding.commands().len()) {
-        (Some(_), _) => Some((Action::Yank, "y", "copy this command")),
-        (None, 0) => None,
-        (None, 1) => Some((Action::Yank, "y", "copy the command")),
-        (None, _) => Some((Action::Yank, "y", "copy the commands")),
-    });
+    let proposed = [Action::Enter, Action::Alternative].iter().zip(&labels);
+    let mut keys: Vec<KeyHint> = proposed.map(|(action, label)| action.hint(label)).collect();
+    let copy = selected.map(|_| Action::Yank.hint("copy this command"));
+    keys.extend(copy.or_else(|| finding::copy_hint(finding)));
     if steps.commands().count() > finding.commands().len().min(1) {
-        keys.push((Action::NextNode, "Tab", "next command"));
+        keys.push(Action::NextNode.hint("next command"));
     }
     if sheet.height() > usize::from(area.height.saturating_sub(2)) {
-        keys.push((Action::Page(1), "PgDn", "more"));
+        keys.push(Action::Page(1).hint("more"));
     }
     // what the border cannot take goes into a row above it, so the first keys are read first
     let [border, _] = widget::beside(area, area.width.saturating_sub(BORDER));
-    let fitting = panel::fitting(&keys, border).len();
+    let fitting = panel::fitting(view, &keys, border).len();
     let (above, below) = keys.split_at(if fitting < keys.len() { fitting } else { 0 });
     let mut inside = finding::panel(view, finding, area)
         .keys(below)

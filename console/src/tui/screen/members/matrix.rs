@@ -44,7 +44,7 @@ struct Columns {
     head: usize,
 }
 
-fn panel<'a>(keys: &'a [KeyHint<'a>]) -> Panel<'a> {
+fn panel<'a>(keys: &[KeyHint<'a>]) -> Panel<'a> {
     Panel::new("Membership views")
         .figure("a row is one node's view")
         .keys(keys)
@@ -52,7 +52,7 @@ fn panel<'a>(keys: &'a [KeyHint<'a>]) -> Panel<'a> {
 
 /// Beside the other panels. If not all nodes fit, it has those with problems.
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let inside = panel(&[(Action::Matrix, "w", "full screen")])
+    let inside = panel(&[Action::Matrix.hint("full screen")])
         .draw(view, buf, area)
         .text;
     let Some(seen) = view
@@ -82,8 +82,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
 
 pub fn draw_whole(view: &View, buf: &mut Buffer, area: Rect, down: &Scroll, across: &Scroll) {
     let keys = [
-        (Action::Step(1), "←↓↑→", "scroll"),
-        (Action::Matrix, "w", "table"),
+        Action::Step(1).hint("scroll").labelled("←↓↑→"),
+        Action::Matrix.hint("table"),
         BACK,
     ];
     let inside = panel(&keys)

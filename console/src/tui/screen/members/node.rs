@@ -29,7 +29,7 @@ use crate::tui::{
 
 /// The panel of the open node, for the wheel.
 pub const NAME: &str = "node";
-const COPY: KeyHint = (Action::Yank, "y", "copy the start command");
+const COPY: KeyHint = Action::Yank.hint("copy the start command");
 
 /// The least columns of a list of facts, and those between two lists.
 const LIST_MIN: u16 = 26;
@@ -70,8 +70,8 @@ fn panel<'a>(view: &View, row: &MemberRow) -> Panel<'a> {
 /// `names_matrix`: the matrix is not on the screen, so this panel has its key.
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow, names_matrix: bool) {
     let mut keys: Vec<KeyHint> = start_command(view, row).map(|_| COPY).into_iter().collect();
-    keys.push((Action::Enter, "Enter", "all facts"));
-    keys.extend(names_matrix.then_some((Action::Matrix, "w", "who sees whom")));
+    keys.push(Action::Enter.hint("all facts"));
+    keys.extend(names_matrix.then_some(Action::Matrix.hint("who sees whom")));
     let inside = panel(view, row).keys(&keys).draw(view, buf, area).text;
     let most = inside
         .width
@@ -216,7 +216,7 @@ pub fn draw_open(
         next if next == of_facts => "graphs",
         _ => "events",
     };
-    let turn = (pages > 1).then_some((Action::NextPanel, "Tab", next));
+    let turn = (pages > 1).then_some(Action::NextPanel.hint(next));
     let keys: Vec<KeyHint> = turn.into_iter().chain(keys.iter().copied()).collect();
     let own = panel(view, row).focused(true).keys(&keys).scrolls(NAME);
     if page >= of_facts {

@@ -25,9 +25,9 @@ use crate::tui::{
     widget::{above, beside},
 };
 
-const ANSWERS: KeyHint = (Action::ToggleLog, "l", "answers of each node");
-const CANCEL: KeyHint = (Action::Cancel, "c", "cancel");
-const CLOSE: KeyHint = (Action::Back, "Esc", "close");
+const ANSWERS: KeyHint = Action::ToggleLog.hint("answers of each node");
+const CANCEL: KeyHint = Action::Cancel.hint("cancel");
+const CLOSE: KeyHint = Action::Back.hint("close");
 
 /// The least rows below the top panel, and on a small screen.
 const LOWER_ROWS: u16 = 14;

@@ -23,11 +23,11 @@ use crate::tui::{
 };
 
 pub const NAME: &str = "partitions";
-const FIND: KeyHint = (Action::Search, "/", "find a key");
+const FIND: KeyHint = Action::Search.hint("find a key");
 const KEYS: &[KeyHint] = &[
-    (Action::Sideways(1), "←↓↑→", "partition"),
+    Action::Sideways(1).hint("partition").labelled("←↓↑→"),
     FIND,
-    (Action::NextPanel, "Tab", "nodes"),
+    Action::NextPanel.hint("nodes"),
 ];
 
 /// Rows below the glyphs: the legend, and the replicas.

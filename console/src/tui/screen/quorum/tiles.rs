@@ -26,9 +26,9 @@ use crate::tui::{
 
 const NAME: &str = "tiles";
 const KEYS: &[KeyHint] = &[
-    (Action::Sideways(1), "←↓↑→", "node"),
-    (Action::Enter, "Enter", "open"),
-    (Action::NextPanel, "Tab", "partitions"),
+    Action::Sideways(1).hint("node").labelled("←↓↑→"),
+    Action::Enter.hint("open"),
+    Action::NextPanel.hint("partitions"),
 ];
 
 /// Columns between the panel's edge and its text.

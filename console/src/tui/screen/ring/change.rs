@@ -37,11 +37,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionIn
         .tone(Tone::Busy)
         .figure(age.unwrap_or_default());
     let inside = panel
-        .keys(&[(
-            Action::Open(ScreenId::Procedures),
-            "7",
-            "follow or cancel it",
-        )])
+        .keys(&[Action::Open(ScreenId::Procedures).hint("follow or cancel it")])
         .draw(view, buf, area);
     let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
     let current = match transition.step {

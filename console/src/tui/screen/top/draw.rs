@@ -21,9 +21,9 @@ use crate::tui::{
 pub use prefixes::order_of;
 
 const DETAILS_WIDTH: u16 = 76;
-const COPY_ID: KeyHint = (Action::Yank, "y", "copy the request ID");
-const LIMIT: KeyHint = (Action::Limit, "L", "limit");
-const OPEN_IN_DATA: KeyHint = (Action::OpenInData, "d", "open in Data");
+const COPY_ID: KeyHint = Action::Yank.hint("copy the request ID");
+const LIMIT: KeyHint = Action::Limit.hint("limit");
+const OPEN_IN_DATA: KeyHint = Action::OpenInData.hint("open in Data");
 
 pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let is_compact = Size::of(area) == Size::Compact;

@@ -15,10 +15,8 @@ use crate::tui::{
 
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool) {
     let theme = &view.theme;
-    let keys = [(Action::ToggleLog, "H", "close")];
-    let inside = Panel::new("History")
-        .keys(&keys[..usize::from(closes)])
-        .draw(view, buf, area);
+    let panel = Panel::new("History").key_if(closes, Action::ToggleLog.hint("close"));
+    let inside = panel.draw(view, buf, area);
     let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
     if data.log.is_empty() {
         rows.line(

@@ -13,7 +13,7 @@ use ringmaster_ops::{data::watch::batches::Liveness, format};
 use super::{count_text, distinct, short, size_text};
 use crate::tui::{
     action::Action,
-    panel::{KeyHint, Panel},
+    panel::Panel,
     screen::data::{
         Data, LIST,
         browser::{self, Browser, Row, count_of},
@@ -41,23 +41,19 @@ const SIZE_WIDTH: usize = 8;
 /// A shorter countdown stands out.
 const SOON: Duration = Duration::from_secs(60);
 
-fn keys(view: &View, data: &Data, has_tree: bool) -> Vec<KeyHint<'static>> {
+fn with_keys<'a>(panel: Panel<'a>, view: &View, data: &Data, has_tree: bool) -> Panel<'a> {
     let browser = &data.browser;
     let (is_search, writes) = (browser.search.is_some(), !view.ctx.read_only);
     let has_parent = !is_search && !browser.folder.is_empty();
-    let all = [
-        (is_search, (Action::Back, "Esc", "end")),
-        (!data.changes.is_empty(), (Action::Undo, "u", "undo")),
-        (has_parent && !has_tree, (Action::Sideways(-1), "←", "up")),
-        (true, (Action::Search, "/", "find")),
-        (writes && !is_search, (Action::PutKey, "p", "put")),
-        (writes, (Action::DeleteKey, "x", "delete")),
-        (browser.has_sizes(), (Action::Sort, "s", "sort")),
-        (true, (Action::RetryNow, "r", "reload")),
-    ];
-    all.into_iter()
-        .filter_map(|(applies, key)| applies.then_some(key))
-        .collect()
+    panel
+        .key_if(is_search, Action::Back.hint("end"))
+        .key_if(!data.changes.is_empty(), Action::Undo.hint("undo"))
+        .key_if(has_parent && !has_tree, Action::Sideways(-1).hint("up"))
+        .keys(&[Action::Search.hint("find")])
+        .key_if(writes && !is_search, Action::PutKey.hint("put"))
+        .key_if(writes, Action::DeleteKey.hint("delete"))
+        .key_if(browser.has_sizes(), Action::Sort.hint("sort"))
+        .keys(&[Action::RetryNow.hint("reload")])
 }
 
 /// The title of the panel, and the figure beside it.
@@ -117,8 +113,7 @@ pub fn draw(
 ) {
     let (theme, browser) = (&view.theme, &data.browser);
     let (title, figure) = heading(view, data, area.width);
-    let keys = keys(view, data, has_tree);
-    let panel = Panel::new(title).figure(figure).keys(&keys);
+    let panel = with_keys(Panel::new(title).figure(figure), view, data, has_tree);
     let inside = panel
         .focused(is_focused)
         .scrolls(LIST)

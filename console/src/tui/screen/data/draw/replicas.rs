@@ -36,14 +36,12 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
         )
     };
     let partition = replicas.map(|all| all.partition).or_else(placed);
-    let keys = [
-        (Action::Open(ScreenId::Ring), "4", "show on the ring"),
-        (Action::ToggleLog, "H", "history"),
-    ];
-    let panel = Panel::new("Replicas").keys(&keys[usize::from(partition.is_none())..]);
     let figure = partition.map(|partition| format!("partition {partition}"));
-    let inside = panel
+    let on_ring = Action::Open(ScreenId::Ring).hint("show on the ring");
+    let inside = Panel::new("Replicas")
         .figure(figure.unwrap_or_default())
+        .key_if(partition.is_some(), on_ring)
+        .keys(&[Action::ToggleLog.hint("history")])
         .draw(view, buf, area);
 
     let Some((answer, replicas)) = answer.zip(replicas) else {

@@ -35,8 +35,8 @@ fn size_column(size: Size, is_narrow: bool) -> String {
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: bool) {
     let theme = &view.theme;
     let keys = [
-        (Action::Sideways(1), "←→", "close, open"),
-        (Action::DeleteKey, "x", "delete"),
+        Action::Sideways(1).hint("close, open").labelled("←→"),
+        Action::DeleteKey.hint("delete"),
     ];
     let keys = &keys[..=usize::from(!view.ctx.read_only)];
     let (tree, is_narrow) = (data.browser.tree(), area.width < WIDE);
@@ -44,7 +44,7 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: 
     let widths = tree.iter().filter_map(|branch| size_of(branch.prefix));
     let size_width = widths.map(|size| size.len().max("size".len()) + 1).max();
     let heading = size_width.map(|width| format::right("size", width));
-    let to_tree = [(Action::NextPanel, "Tab", "folders")];
+    let to_tree = [Action::NextPanel.hint("folders")];
     let panel = Panel::new("Folders")
         .figure(format!("keys{}", heading.unwrap_or_default()))
         .focused(is_focused)

@@ -26,14 +26,14 @@ use crate::tui::{
     },
 };
 
-const EDIT: KeyHint = (Action::EditKey, "e", "edit");
-const EDITOR: KeyHint = (Action::EditFile, "E", "editor");
-const TTL: KeyHint = (Action::EditTtl, "t", "time to live");
-const COPY: KeyHint = (Action::Yank, "y", "copy");
-const READ: KeyHint = (Action::Enter, "Enter", "read again");
-const SIBLING: KeyHint = (Action::NextSibling, "v", "next sibling");
-const KEEP: KeyHint = (Action::KeepSibling, "w", "keep it");
-const NEXT_KEY: KeyHint = (Action::NextKeyWithSiblings, "n", "next key");
+const EDIT: KeyHint = Action::EditKey.hint("edit");
+const EDITOR: KeyHint = Action::EditFile.hint("editor");
+const TTL: KeyHint = Action::EditTtl.hint("time to live");
+const COPY: KeyHint = Action::Yank.hint("copy");
+const READ: KeyHint = Action::Enter.hint("read again");
+const SIBLING: KeyHint = Action::NextSibling.hint("next sibling");
+const KEEP: KeyHint = Action::KeepSibling.hint("keep it");
+const NEXT_KEY: KeyHint = Action::NextKeyWithSiblings.hint("next key");
 
 /// The bar of the time left: its greatest width, and the least at which it is drawn.
 const BAR_MAX: usize = 40;
@@ -253,13 +253,10 @@ fn draw_folder(view: &View, data: &Data, folder: &str, buf: &mut Buffer, area: R
             .of(folder)
             .map(|size| Span::raw(format!(" · {}", size_text(size)))),
     );
-    let keys = [
-        (Action::Enter, "Enter", "open"),
-        (Action::DeleteKey, "x", "delete"),
-    ];
     let panel = Panel::new(title(folder, &figure, area)).figure(figure);
     let inside = panel
-        .keys(&keys[..=usize::from(!view.ctx.read_only)])
+        .keys(&[Action::Enter.hint("open")])
+        .key_if(!view.ctx.read_only, Action::DeleteKey.hint("delete"))
         .draw(view, buf, area);
     let [text, _] = beside(inside.text, 52);
     let rows = browser.rows_of(folder);

@@ -26,7 +26,7 @@ pub fn draw(page: Page, buf: &mut Buffer, progress: &Progress) {
     let inside = panel.scrolls(LANES).draw(view, buf, top);
     step::draw_all(page, buf, inside, inside.text, &progress.steps);
 
-    let mut keys = vec![MOVE, (Action::ToggleLog, "l", "progress"), BACK];
+    let mut keys = vec![MOVE, Action::ToggleLog.hint("progress"), BACK];
     keys.extend(progress.is_running().then_some(CANCEL));
     let panel = Panel::new("Answers of each node").figure("oldest first");
     let inside = panel

@@ -35,7 +35,7 @@ use crate::tui::{
     widget::{self, Rows, cells},
 };
 
-const KEYS: &[KeyHint] = &[SELECT, (Action::Enter, "Enter", "preview")];
+const KEYS: &[KeyHint] = &[SELECT, Action::Enter.hint("preview")];
 
 /// A row of a list, with its index if it can be selected.
 type Row = (Option<usize>, Line<'static>);
@@ -226,7 +226,7 @@ pub fn draw_choosing(page: Page, buf: &mut Buffer, choosing: &Choosing) {
             page,
             "choose one; Enter shows the plan".to_owned(),
         ))
-        .keys(&[SELECT, (Action::Enter, "Enter", "plan"), BACK]);
+        .keys(&[SELECT, Action::Enter.hint("plan"), BACK]);
     let inside = panel.focused(true).scrolls(CHOICES).draw(view, buf, top);
     draw_list(page, buf, inside, (CHOICES, choosing.selected), rows);
 

@@ -61,7 +61,7 @@ pub fn draw(page: Page, buf: &mut Buffer, planned: &ShownPlan) {
     } else {
         "plan again"
     };
-    let keys = [(Action::Enter, "Enter", enter), MOVE, BACK];
+    let keys = [Action::Enter.hint(enter), MOVE, BACK];
     let panel =
         Panel::new(ChangeVerb::of(&planned.change).title()).figure(text::asked_or(page, figure));
     let inside = panel

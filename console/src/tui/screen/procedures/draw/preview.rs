@@ -37,7 +37,7 @@ pub fn draw(page: Page, buf: &mut Buffer, preview: &Preview) {
     });
     let panel = Panel::new(format!("{} of {nodes}", kind.title()))
         .figure("not started; this is the plan")
-        .keys(&[(Action::Enter, "Enter", "confirm"), BACK]);
+        .keys(&[Action::Enter.hint("confirm"), BACK]);
     let inside = panel.focused(true).scrolls(LANES).draw(view, buf, top);
     let ready = format!("{} Ready to start.", theme.glyphs.good);
     let ready = Line::styled(ready, theme.strong(Tone::Good));
@@ -48,10 +48,12 @@ pub fn draw(page: Page, buf: &mut Buffer, preview: &Preview) {
         lanes::draw(page, buf, inside, [phases, ready], &lanes, "");
     }
     let words = plan_lines(theme, preview, page.text_width());
-    let keys = [MOVE];
-    let keys = &keys[..usize::from(cells(words.len() + 2) > lower.height)];
+    let scrolls = cells(words.len() + 2) > lower.height;
     let panel = Panel::new("Plan").figure(format::plural(preview.steps.len(), "step"));
-    let inside = panel.keys(keys).scrolls(TEXT).draw(view, buf, lower);
+    let inside = panel
+        .key_if(scrolls, MOVE)
+        .scrolls(TEXT)
+        .draw(view, buf, lower);
     text::draw_scrolled(page, buf, inside, page.padded(inside), &words);
 }
 
@@ -89,7 +91,7 @@ fn draw_blocked(page: Page, buf: &mut Buffer, preview: &Preview) {
     let [top, lower] = page.split(cells(lines.len() + 3));
     let panel = Panel::new(preview.job.kind().title())
         .figure("cannot be started now")
-        .keys(&[(Action::Enter, "Enter", "check again"), MOVE, BACK]);
+        .keys(&[Action::Enter.hint("check again"), MOVE, BACK]);
     let inside = panel.focused(true).scrolls(TEXT).draw(view, buf, top);
     text::draw_scrolled(page, buf, inside, page.padded(inside), &lines);
     events::draw(view, buf, lower);

@@ -162,8 +162,8 @@ pub fn draw_remote(page: Page, buf: &mut Buffer, running: &ProcedureStatus) {
     let lanes = Lanes::observed(running, view.cluster, view.now_ms);
     let [top, lower] = page.split(lanes::height(page, &lanes));
     let mut keys = vec![
-        (Action::Finish, "f", "finish it"),
-        (Action::Cancel, "c", "abort it"),
+        Action::Finish.hint("finish it"),
+        Action::Cancel.hint("abort it"),
     ];
     keys.extend(lanes::scrolls(page, &lanes).then_some(MOVE));
     let begun = format!("begun {} in another console", format::clock(running.since));

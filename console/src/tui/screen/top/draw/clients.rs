@@ -44,12 +44,12 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         if is_narrowed {
             BACK
         } else {
-            (Action::Enter, "Enter", "narrow")
+            Action::Enter.hint("narrow")
         },
         if top.limits().is_empty() {
             super::LIMIT
         } else {
-            (Action::Limit, "L", "limit, or lift a limit")
+            Action::Limit.hint("limit, or lift a limit")
         },
     ];
     // the keys of a bulk client stand in place of its sparkline, so the column stays

@@ -27,9 +27,9 @@ const COLOR: NodeColor = NodeColor(3);
 
 fn section<'a>(view: &'a View<'a>, top: &'a Top, title: &str, other: &'static str) -> Section<'a> {
     let mut section = Section::new(view, top, Pane::Keys, title);
-    section.keys = vec![(Action::LargestKeys, "b", other)];
+    section.keys = vec![Action::LargestKeys.hint(other)];
     if section.selected().is_some() {
-        section.keys.push((Action::Enter, "Enter", "open in Data"));
+        section.keys.push(Action::Enter.hint("open in Data"));
     }
     section
 }

@@ -60,8 +60,8 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         section.warn(format!("waiters {note}"));
     }
     section.keys = vec![
-        (Action::Enter, "Enter", "open"),
-        (Action::ReleaseLock, "x", "release"),
+        Action::Enter.hint("open"),
+        Action::ReleaseLock.hint("release"),
     ];
     let list = List {
         columns: vec![

@@ -52,31 +52,26 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
         );
         section.figure = vec![Span::styled(total, theme.bold()), window.into()].into();
     }
-    section.keys = vec![(Action::Enter, "Enter", "narrow"), OPEN_IN_DATA];
+    section.keys = vec![Action::Enter.hint("narrow"), OPEN_IN_DATA];
     section.keys.extend((!top.wider.is_empty()).then_some(BACK));
-    section.keys.push((
-        Action::NextPanel,
-        "Tab",
-        if is_compact {
-            "other panels"
-        } else {
-            "next panel"
-        },
-    ));
+    let next = if is_compact {
+        "other panels"
+    } else {
+        "next panel"
+    };
+    section.keys.push(Action::NextPanel.hint(next));
     if reports.at.is_some() {
         section.warn("keys, sizes and locks are those of the present".to_owned());
-        let (earlier, later) = (Action::InTime(-1), Action::InTime(1));
-        let now = (Action::Back, "Esc", "now");
-        section
-            .keys
-            .splice(..0, [(earlier, ",", "earlier"), (later, ".", "later"), now]);
+        let earlier = Action::InTime(-1).hint("earlier");
+        let (later, now) = (Action::InTime(1).hint("later"), Action::Back.hint("now"));
+        section.keys.splice(..0, [earlier, later, now]);
         section.keys.retain(|hint| *hint != BACK);
     }
     section.keys.extend([
-        (Action::Peak, "p", "peak"),
+        Action::Peak.hint("peak"),
         super::LIMIT,
-        (Action::InTime(-12), "<", "earlier"),
-        (Action::Sort, "s", "sort"),
+        Action::InTime(-12).hint("earlier"),
+        Action::Sort.hint("sort"),
     ]);
     let rows = top.prefixes();
     let sorted = COLUMNS

@@ -28,7 +28,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let mut section = Section::new(view, top, Pane::Requests, "Slow and refused");
     section.shows_load();
     section.figure = format!("over {SLOW_MS} ms · newest first").into();
-    section.keys = vec![(Action::Enter, "Enter", "details"), COPY_ID];
+    section.keys = vec![Action::Enter.hint("details"), COPY_ID];
     let list = List {
         columns: vec![
             Column::left("", 8, 0),

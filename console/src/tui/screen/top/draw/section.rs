@@ -203,10 +203,7 @@ impl<'a> Section<'a> {
             .draw(view, buf, area);
         if !is_focused {
             // Enter would act on another panel, so a click on a hint here only moves the focus
-            let has_enter = self
-                .keys
-                .iter()
-                .any(|(action, ..)| *action == Action::Enter);
+            let has_enter = self.keys.iter().any(|key| key.action == Action::Enter);
             let [place, _] = above(area, area.height.saturating_sub((!has_enter).into()));
             view.ctx.targets.add(place, Target::Focus(name));
         }

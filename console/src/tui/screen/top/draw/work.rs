@@ -51,7 +51,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let work = Work::of(view.cluster, view.now_ms);
     let mut section = Section::new(view, top, Pane::Work, "Background work");
     section.figure = "yields to clients".into();
-    section.keys = vec![(Action::Enter, "Enter", "details")];
+    section.keys = vec![Action::Enter.hint("details")];
     section.lacks(&work.missing);
     section.draw(buf, area, |buf, inside| {
         if work.statuses.is_empty() {
