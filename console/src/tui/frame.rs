@@ -2,22 +2,22 @@
 //!
 //! Drawing only reads the console's state, and works for every size.
 
+mod confirm;
 mod footer;
 mod headline;
 mod menu;
+mod prompt;
 mod tabs;
 mod waiting;
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 
 use crate::tui::{
-    action::ScreenId,
     app::App,
-    context::{self, PromptKind},
-    screen::{Screens, data::ttl},
-    theme::Tone,
+    context::PromptKind,
+    screen::Screens,
     view::{FRAME_ROWS, Size, View},
-    widget::{self, confirm::Confirm, prompt::Prompt, toast::Toast},
+    widget::{self, toast::Toast},
 };
 
 /// Smaller terminals show only this size.
@@ -68,84 +68,19 @@ pub fn draw_view(
     match ctx.prompt.as_ref().filter(|p| p.kind != PromptKind::Value) {
         Some(prompt) => {
             menu::draw(view, prompt, buf, body);
-            cursor = draw_prompt(view, prompt, buf, foot);
+            cursor = prompt::draw(view, prompt, buf, foot);
         }
         None => footer::draw(live, buf, foot, size),
     }
     if let Some(toast) = ctx.toast.as_ref().filter(|t| t.until_ms > ctx.now_ms) {
-        let tone = match toast.tone {
-            context::Tone::Info => Tone::Good,
-            context::Tone::Warning => Tone::Warn,
-            context::Tone::Error => Tone::Bad,
-        };
-        let text = &toast.text;
+        let (text, tone) = (&toast.text, toast.tone.into());
         Toast { text, tone }.render(buf, body, theme);
     }
     if let Some(confirm) = &ctx.confirm {
-        cursor = draw_confirm(view, confirm, buf, body);
+        cursor = confirm::draw(view, confirm, buf, body);
     }
     if theme.is_ascii() {
         widget::to_ascii(buf, area);
     }
     cursor
-}
-
-fn draw_prompt(
-    view: &View,
-    prompt: &context::Prompt,
-    buf: &mut Buffer,
-    area: Rect,
-) -> Option<(u16, u16)> {
-    let lead = match prompt.kind {
-        PromptKind::Command => ":",
-        PromptKind::Filter => "/",
-        PromptKind::Locate => "key ",
-        PromptKind::Value => "",
-        PromptKind::Ttl => "time to live ",
-        PromptKind::NewKey => "new key ",
-        PromptKind::Limit => "requests a second: ",
-    };
-    let (cancel, clear) = (("Esc", "cancel"), ("Esc", "clear"));
-    let (syntax, keys): (&str, &[(&str, &str)]) = match prompt.kind {
-        PromptKind::Command if prompt.input.value().starts_with("put ") => {
-            ("KEY VALUE, or KEY alone to give a time to live", &[])
-        }
-        PromptKind::Ttl => (ttl::SYNTAX, &[("Enter", "set"), cancel]),
-        PromptKind::Command => ("", &[("Tab", "complete"), ("Enter", "run"), cancel]),
-        PromptKind::Limit => ("500, or 500 2h; 0 blocks", &[cancel]),
-        PromptKind::Value => ("", &[]),
-        PromptKind::NewKey => ("", &[("Enter", "edit its value"), cancel]),
-        PromptKind::Filter if view.ctx.screen == ScreenId::Data => {
-            ("any part of a key", &[("Enter", "keep"), clear])
-        }
-        PromptKind::Filter => ("text  !not  ~fuzzy  column:text", &[clear]),
-        PromptKind::Locate => ("", &[("Enter", "show its replicas"), cancel]),
-    };
-    let ghost = prompt.ghost();
-    let widget = Prompt {
-        lead,
-        text: prompt.input.value(),
-        cursor: prompt.input.cursor(),
-        ghost: &ghost,
-        syntax,
-        keys,
-        error: prompt.error.as_deref(),
-    };
-    widget.render(buf, area, &view.theme)
-}
-
-fn draw_confirm(
-    view: &View,
-    confirm: &context::Confirm,
-    buf: &mut Buffer,
-    area: Rect,
-) -> Option<(u16, u16)> {
-    let widget = Confirm {
-        title: &confirm.title,
-        effects: &confirm.effects,
-        word: &confirm.expected,
-        typed: confirm.input.value(),
-        refused: confirm.error.as_deref(),
-    };
-    widget.render(view, buf, area)
 }

@@ -3,10 +3,8 @@
 //! They accept any area, even an empty one, and never draw outside it.
 
 pub mod bar;
-pub mod confirm;
 pub mod digits;
 pub mod graph;
-pub mod prompt;
 pub mod ring;
 pub mod spark;
 pub mod table;

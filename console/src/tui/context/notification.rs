@@ -3,6 +3,7 @@
 use ringmaster_ops::cluster::LinkState;
 
 use super::{Context, Restriction};
+use crate::tui::theme;
 
 /// How long notifications stay.
 const TOAST_MS: u64 = 4_000;
@@ -14,6 +15,16 @@ pub enum Tone {
     Info,
     Warning,
     Error,
+}
+
+impl From<Tone> for theme::Tone {
+    fn from(tone: Tone) -> Self {
+        match tone {
+            Tone::Info => Self::Good,
+            Tone::Warning => Self::Warn,
+            Tone::Error => Self::Bad,
+        }
+    }
 }
 
 /// A short notification.

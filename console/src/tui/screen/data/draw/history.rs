@@ -8,10 +8,7 @@ use ratatui::{
 use ringmaster_ops::format;
 
 use super::distinct;
-use crate::tui::{
-    action::Action, context, panel::Panel, screen::data::Data, theme::Tone, view::View,
-    widget::Rows,
-};
+use crate::tui::{action::Action, panel::Panel, screen::data::Data, view::View, widget::Rows};
 
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool) {
     let theme = &view.theme;
@@ -25,11 +22,7 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool
         );
     }
     for entry in data.log.iter().rev().take(inside.text.height.into()) {
-        let tone = match entry.tone {
-            context::Tone::Info => Tone::Good,
-            context::Tone::Warning => Tone::Warn,
-            context::Tone::Error => Tone::Bad,
-        };
+        let tone = entry.tone.into();
         let time = format::event_time(entry.at, view.utc);
         let indent = " ".repeat(time.len() + 3);
         let room = width.saturating_sub(indent.len());
