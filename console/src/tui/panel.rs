@@ -145,31 +145,16 @@ impl<'a> Panel<'a> {
             view.ctx.targets.add(area, Target::Panel(name));
         }
         let top = Rect::new(area.x + CORNER, area.y, area.width - 2 * CORNER, 1);
-        let bottom = Rect {
-            y: area.bottom() - 1,
-            ..top
-        };
+        let bottom = Rect::new(top.x, area.bottom() - 1, top.width, 1);
         let title = padded(widget::fit(self.title, usize::from(top.width) - 2), title);
-        label(buf, top, &title);
+        widget::label(buf, top, &title);
         label_right(buf, top, &padded(self.figure, theme.quiet()), title.width());
 
-        let [_, for_keys] = widget::beside(
-            Rect {
-                width: bottom.width - 1,
-                ..bottom
-            },
-            1,
-        );
+        let for_keys = bottom.inner(Margin::new(1, 0));
         let mut taken = keys_width(view, fitting(view, &self.keys, for_keys));
         if taken > 0 {
             taken += 2;
-            widget::clear(
-                buf,
-                Rect {
-                    width: cells(taken),
-                    ..bottom
-                },
-            );
+            widget::clear(buf, widget::beside(bottom, cells(taken))[0]);
             draw_keys(view, buf, for_keys, &self.keys);
         }
         label_right(buf, bottom, &padded(self.note, theme.quiet()), taken);
@@ -195,23 +180,10 @@ fn padded(line: Line<'_>, default: Style) -> Line<'_> {
     blank().into_iter().chain(styled).chain(blank()).collect()
 }
 
-/// Text in place of the border, which would lend it its style.
-fn label(buf: &mut Buffer, row: Rect, line: &Line<'_>) {
-    widget::clear(
-        buf,
-        Rect {
-            width: cells(line.width()),
-            ..row
-        }
-        .intersection(row),
-    );
-    widget::draw_line(buf, row, line);
-}
-
 fn label_right(buf: &mut Buffer, row: Rect, line: &Line<'_>, taken: usize) {
     if taken + line.width() <= usize::from(row.width) {
         let [_, place] = widget::beside(row, row.width - cells(line.width()));
-        label(buf, place, line);
+        widget::label(buf, place, line);
     }
 }
 

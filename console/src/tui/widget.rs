@@ -47,12 +47,9 @@ impl Rows {
 
     /// The next `height` rows, or as many as there are.
     pub fn take(&mut self, height: u16) -> Rect {
-        let height = height.min(self.left());
-        let area = Rect {
-            height,
-            ..self.rest()
-        };
-        self.next = self.next.saturating_add(height);
+        let mut area = self.rest();
+        area.height = area.height.min(height);
+        self.next += area.height;
         area
     }
 
@@ -102,23 +99,19 @@ pub fn draw_right(buf: &mut Buffer, area: Rect, line: &Line<'_>, taken: usize) {
     let width = line.width();
     let room = usize::from(area.width);
     if width + taken <= room {
-        let x = area.x + (room - width) as u16;
-        let area = Rect {
-            x,
-            width: width as u16,
-            ..area
-        };
-        draw_line(buf, area, line);
+        draw_line(buf, beside(area, cells(room - width))[1], line);
     }
 }
 
 /// A line in the middle of the top row of `area`.
 pub fn draw_centered(buf: &mut Buffer, area: Rect, line: &Line<'_>) {
-    let row = Rect {
-        height: area.height.min(1),
-        ..area
-    };
+    let [row, _] = above(area, 1);
     draw_line(buf, centered(row, cells(line.width()), 1), line);
+}
+
+/// A line in the middle of `area`.
+pub fn draw_in_middle(buf: &mut Buffer, area: Rect, line: &Line<'_>) {
+    draw_centered(buf, centered(area, area.width, 1), line);
 }
 
 /// `left` and `right` at the two ends of one row. `left` is cut if both do not fit.
@@ -226,45 +219,45 @@ pub fn grey(buf: &mut Buffer, area: Rect, theme: &Theme) {
 
 /// Replaces all non-ASCII characters, also in text from daemons and in stored values.
 pub fn to_ascii(buf: &mut Buffer, area: Rect) {
-    let area = area.intersection(buf.area);
-    for y in area.top()..area.bottom() {
-        for x in area.left()..area.right() {
-            let symbol = buf[(x, y)].symbol();
-            if symbol.is_ascii() {
-                continue;
-            }
-            let plain = match symbol {
-                "╭" | "╮" | "╰" | "╯" | "├" | "└" | "✓" => "+",
-                "─" | "□" | "–" | "—" => "-",
-                "━" => "=",
-                "■" | "█" | "▀" | "▄" | "┃" => "#",
-                "●" | "◆" => "*",
-                "○" | "•" => ".",
-                "▲" | "≠" => "!",
-                "✖" => "X",
-                "↑" | "△" => "^",
-                "↓" | "▾" => "v",
-                "←" => "<",
-                "→" | "▸" | "▌" => ">",
-                "·" | "│" => "|",
-                "…" | "◐" => "~",
-                "µ" => "u",
-                dots if dots.starts_with(|c| ('⠀'..='⣿').contains(&c)) => ":",
-                _ => "?",
-            };
-            buf[(x, y)].set_symbol(plain);
+    for position in area.intersection(buf.area).positions() {
+        let symbol = buf[position].symbol();
+        if symbol.is_ascii() {
+            continue;
         }
+        let plain = match symbol {
+            "╭" | "╮" | "╰" | "╯" | "├" | "└" | "✓" => "+",
+            "─" | "□" | "–" | "—" => "-",
+            "━" => "=",
+            "■" | "█" | "▀" | "▄" | "┃" => "#",
+            "●" | "◆" => "*",
+            "○" | "•" => ".",
+            "▲" | "≠" => "!",
+            "✖" => "X",
+            "↑" | "△" => "^",
+            "↓" | "▾" => "v",
+            "←" => "<",
+            "→" | "▸" | "▌" => ">",
+            "·" | "│" => "|",
+            "…" | "◐" => "~",
+            "µ" => "u",
+            dots if dots.starts_with(|c| ('⠀'..='⣿').contains(&c)) => ":",
+            _ => "?",
+        };
+        buf[position].set_symbol(plain);
     }
 }
 
 /// Blanks an area for an overlay.
 pub fn clear(buf: &mut Buffer, area: Rect) {
-    let area = area.intersection(buf.area);
-    for y in area.top()..area.bottom() {
-        for x in area.left()..area.right() {
-            buf[(x, y)].reset();
-        }
+    for position in area.intersection(buf.area).positions() {
+        buf[position].reset();
     }
+}
+
+/// Text in place of a border, which would lend it its style.
+pub fn label(buf: &mut Buffer, row: Rect, line: &Line<'_>) {
+    clear(buf, beside(row, cells(line.width()))[0]);
+    draw_line(buf, row, line);
 }
 
 /// A box of `width` x `height` in the middle of `area`, cut to it.

@@ -40,13 +40,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     );
     line.push_span(if size == Size::Compact { "  " } else { "    " });
     widget::draw_line(buf, area, &line);
-    let after = |taken: usize| {
-        Rect {
-            x: area.x.saturating_add(cells(taken)),
-            ..area
-        }
-        .intersection(area)
-    };
+    let after = |taken: usize| widget::beside(area, cells(taken))[1];
     let taken = line.width() + draw_keys(view, buf, after(line.width()), KEYS);
     draw_problem(view, buf, after(taken + 2));
 }
@@ -204,12 +198,7 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     let mut line = widget::fit(Span::styled(shortened(&whole, room), style).into(), room);
     line.spans.extend(why.spans);
     widget::draw_right(buf, area, &line, 0);
-    let width = cells(line.width()).min(area.width);
-    let place = Rect {
-        x: area.right() - width,
-        width,
-        ..area
-    };
+    let [_, place] = widget::beside(area, area.width.saturating_sub(cells(line.width())));
     view.ctx
         .targets
         .add(place, Target::Key(Action::Open(ScreenId::Doctor)));

@@ -88,12 +88,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
         let count = count(view).filter(|_| id == ScreenId::Doctor);
         let is_crowded = !form.is_padded && (id == open || count.is_some());
         line.spans.extend(count);
-        let place = Rect {
-            x,
-            width: cells(line.width()),
-            ..area
-        }
-        .intersection(area);
+        let place = Rect::new(x, area.y, cells(line.width()), 1).intersection(area);
         widget::draw_line(buf, place, &line);
         view.ctx.targets.add(place, Target::Key(Action::Open(id)));
         x = place.right() + u16::from(is_crowded);

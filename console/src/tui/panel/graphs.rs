@@ -2,7 +2,7 @@
 
 use ratatui::{
     buffer::Buffer,
-    layout::Rect,
+    layout::{Margin, Rect},
     text::{Line, Span},
 };
 use ringmaster_ops::{cluster::Metric, format};
@@ -143,13 +143,7 @@ fn value(view: &View, node: Option<&NodeId>, metric: Metric) -> Option<f64> {
 /// Of one node, or of the whole cluster.
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: Option<&NodeId>) {
     let panel = Panel::new(chart.title(node)).figure(figure(view, chart, node, area.width));
-    let window = window(
-        view,
-        Rect {
-            width: area.width.saturating_sub(4),
-            ..area
-        },
-    );
+    let window = window(view, area.inner(Margin::new(2, 0)));
     let panel = match view.ctx.moment {
         Some(step) if chart == Chart::Requests => {
             panel.keys(MOMENT).note(format::clock(time_of(step)))

@@ -78,11 +78,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
     let inside = panel.draw(view, buf, area);
     if view.ring.is_empty() {
         let line = Line::styled("No ring data received yet.", view.theme.quiet());
-        return widget::draw_centered(
-            buf,
-            widget::centered(inside.text, inside.text.width, 1),
-            &line,
-        );
+        return widget::draw_in_middle(buf, inside.text, &line);
     }
     let circle = circle(area, radius(area), if is_tall { 2 } else { 1 });
     let arcs = Arcs::new(
@@ -102,12 +98,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
     {
         let at = cell_of(circle.point(arcs.middle(member), circle.radius - arcs.thickness / 2.0));
         let place = Rect::new(at.x.saturating_sub(1), at.y, 3, 1).intersection(inside.full);
-        widget::clear(buf, place);
-        widget::draw_line(
-            buf,
-            place,
-            &Line::styled(" ◆ ", view.theme.bold().reversed()),
-        );
+        let mark = Line::styled(" ◆ ", view.theme.bold().reversed());
+        widget::label(buf, place, &mark);
     }
 }
 

@@ -229,13 +229,8 @@ impl Table<'_> {
 
     /// Returns the place of the column in this row.
     fn draw_cell(&self, buf: &mut Buffer, row: Rect, slot: &Slot, cell: &Cell) -> Rect {
-        let x = row.x.saturating_add(widget::cells(slot.x));
-        let place = Rect {
-            x,
-            width: widget::cells(slot.width),
-            ..row
-        }
-        .intersection(row);
+        let [_, rest] = widget::beside(row, widget::cells(slot.x));
+        let [place, _] = widget::beside(rest, widget::cells(slot.width));
         let line = widget::fit(cell.0.clone(), slot.width);
         match self.columns[slot.column].align {
             Align::Left => widget::draw_line(buf, place, &line),

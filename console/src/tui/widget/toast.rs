@@ -42,8 +42,7 @@ impl Toast<'_> {
         let width = cells(line.width());
         let place = Rect::new(area.right() - CORNER - width, area.bottom() - 1, width, 1);
         restore_border(buf, area.x, place);
-        widget::clear(buf, place);
-        widget::draw_line(buf, place, &line);
+        widget::label(buf, place, &line);
     }
 }
 

@@ -93,11 +93,7 @@ pub(super) fn draw_all_well(view: &View, buf: &mut Buffer, area: Rect) {
     if view.is_empty() {
         let inside = Panel::new("Findings").draw(view, buf, area);
         let waits = Line::styled("Waiting for the first answer of a node.", theme.quiet());
-        return widget::draw_centered(
-            buf,
-            widget::centered(inside.text, inside.text.width, 1),
-            &waits,
-        );
+        return widget::draw_in_middle(buf, inside.text, &waits);
     }
     let checks = check::outcomes(view.cluster, &view.findings);
     let inside = Panel::new("Findings")
@@ -128,14 +124,6 @@ pub(super) fn draw_all_well(view: &View, buf: &mut Buffer, area: Rect) {
     let columns = [widget::beside(left, 5)[1], right];
     let places = columns.into_iter().flat_map(Rect::rows);
     for (check, row) in checks.into_iter().zip(places) {
-        draw_check(
-            view,
-            buf,
-            Rect {
-                width: row.width - 1,
-                ..row
-            },
-            check,
-        );
+        draw_check(view, buf, widget::beside(row, row.width - 1)[0], check);
     }
 }

@@ -330,11 +330,7 @@ fn draw_card(
     let width = usize::from(text.width);
     let [top, _] = above(area.inner(Margin::new(2, 0)), 1);
     let [_, bottom] = above(area.inner(Margin::new(2, 0)), area.height.saturating_sub(1));
-    let label = |buf: &mut Buffer, row: Rect, text: Span| {
-        let [place, _] = beside(row, cells(text.width()));
-        widget::clear(buf, place);
-        widget::draw_line(buf, place, &text.into());
-    };
+    let label = |buf: &mut Buffer, row: Rect, text: Span| widget::label(buf, row, &text.into());
     if stop.is_down && matches!(tone, Tone::Warn | Tone::Bad) {
         let state = stop.reason(view, width).to_string();
         draw_block(
