@@ -7,7 +7,10 @@
 
 mod palette;
 
-use ratatui::style::{Color, Modifier, Style};
+use ratatui::{
+    style::{Color, Modifier, Style},
+    text::Span,
+};
 use ringmaster_shared::{
     event::Severity,
     member::{Lifecycle, MemberStatus},
@@ -192,6 +195,27 @@ impl Theme {
         }
     }
 
+    /// As [`Self::glyph`], but with a tick for success.
+    pub fn outcome_glyph(&self, tone: Tone) -> &'static str {
+        match tone {
+            Tone::Good => self.glyphs.done,
+            _ => self.glyph(tone),
+        }
+    }
+
+    /// A glyph in the style of a tone, with the blank before its text.
+    pub fn bullet(&self, glyph: &str, tone: Tone) -> Span<'static> {
+        Span::styled(format!("{glyph} "), self.style(tone))
+    }
+
+    pub fn bold_if(&self, is_bold: bool) -> Style {
+        if is_bold { self.bold() } else { self.plain() }
+    }
+
+    pub fn quiet_if(&self, is_quiet: bool) -> Style {
+        if is_quiet { self.quiet() } else { self.plain() }
+    }
+
     pub fn plain(&self) -> Style {
         Style::new()
     }
@@ -283,7 +307,18 @@ pub struct Mark {
     pub tone: Tone,
 }
 
+impl Mark {
+    pub fn new(glyph: &'static str, word: &'static str, tone: Tone) -> Self {
+        Self { glyph, word, tone }
+    }
+}
+
 impl Theme {
+    /// A state that has no glyph of its own.
+    pub fn mark(&self, tone: Tone, word: &'static str) -> Mark {
+        Mark::new(self.glyph(tone), word, tone)
+    }
+
     /// The state of a member, from its gossip status and the lifecycle it reports itself.
     pub fn member(&self, status: MemberStatus, lifecycle: Lifecycle) -> Mark {
         let g = &self.glyphs;
@@ -302,16 +337,6 @@ impl Theme {
         Mark { glyph, word, tone }
     }
 
-    /// A serving member that joins or leaves the ring in the current change.
-    pub fn ring_change_mark(&self, into_the_ring: bool) -> Mark {
-        let word = if into_the_ring { "joining" } else { "leaving" };
-        Mark {
-            glyph: self.glyphs.busy,
-            word,
-            tone: Tone::Busy,
-        }
-    }
-
     /// The status of a member as another node sees it.
     pub fn status(&self, status: MemberStatus) -> Mark {
         let g = &self.glyphs;
@@ -327,13 +352,11 @@ impl Theme {
     }
 
     pub fn severity(&self, severity: Severity) -> Mark {
-        let g = &self.glyphs;
-        let (glyph, word, tone) = match severity {
-            Severity::Info => (g.good, "info", Tone::Good),
-            Severity::Warning => (g.warn, "warning", Tone::Warn),
-            Severity::Error => (g.bad, "error", Tone::Bad),
-        };
-        Mark { glyph, word, tone }
+        match severity {
+            Severity::Info => self.mark(Tone::Good, "info"),
+            Severity::Warning => self.mark(Tone::Warn, "warning"),
+            Severity::Error => self.mark(Tone::Bad, "error"),
+        }
     }
 }
 

@@ -180,32 +180,20 @@ impl<'a> View<'a> {
     /// Symbol, word and colour of a node's state.
     pub fn mark(&self, row: &MemberRow) -> Mark {
         let theme = &self.theme;
-        let warning = |word| Mark {
-            glyph: theme.glyphs.warn,
-            word,
-            tone: Tone::Warn,
-        };
         let lifecycle = row.lifecycle.unwrap_or(Lifecycle::Serving);
         let serves = row.status == Some(MemberStatus::Alive) && lifecycle == Lifecycle::Serving;
         match (row.trouble, row.moves, row.status) {
-            _ if self.is_restarting(row) => Mark {
-                glyph: theme.glyphs.busy,
-                word: "restarting",
-                tone: Tone::Busy,
-            },
-            (Some(trouble), ..) => warning(trouble.word()),
-            _ if serves && row.read_only => warning("read-only"),
-            (_, Some(moves), _) if serves => theme.ring_change_mark(moves == RingRole::In),
+            _ if self.is_restarting(row) => theme.mark(Tone::Busy, "restarting"),
+            (Some(trouble), ..) => theme.mark(Tone::Warn, trouble.word()),
+            _ if serves && row.read_only => theme.mark(Tone::Warn, "read-only"),
+            (_, Some(RingRole::In), _) if serves => theme.mark(Tone::Busy, "joining"),
+            (_, Some(RingRole::Out), _) if serves => theme.mark(Tone::Busy, "leaving"),
             (.., Some(status)) => theme.member(status, lifecycle),
             // a connected node that sees only itself lists no other
             _ if row.lifecycle.is_some() && self.sees_only_itself() => {
                 theme.member(MemberStatus::Alive, lifecycle)
             }
-            _ => Mark {
-                glyph: theme.glyphs.pending,
-                word: row.state_word(),
-                tone: Tone::Quiet,
-            },
+            _ => theme.mark(Tone::Quiet, row.state_word()),
         }
     }
 
@@ -234,7 +222,7 @@ impl<'a> View<'a> {
             tone => theme.strong(tone),
         };
         [
-            Span::styled(format!("{} ", mark.glyph), theme.style(mark.tone)),
+            theme.bullet(mark.glyph, mark.tone),
             Span::styled(text.unwrap_or(mark.word.to_owned()), style),
         ]
     }

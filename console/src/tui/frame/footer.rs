@@ -67,10 +67,7 @@ fn link(view: &View, size: Size, room: usize) -> Line<'static> {
             theme.selected(),
         ));
     } else {
-        line.push_span(Span::styled(
-            format!("{} ", theme.glyph(tone)),
-            theme.style(tone),
-        ));
+        line.push_span(theme.bullet(theme.glyph(tone), tone));
         line.push_span(Span::styled(label, style));
     }
     line.push_span(if size == Size::Compact { " " } else { "  " });

@@ -121,7 +121,7 @@ fn endpoint_line(view: &View, endpoint: &EndpointView, wide: usize) -> Line<'sta
         None => (Tone::Quiet, "not tried yet".to_owned()),
     };
     Line::from(vec![
-        Span::styled(format!("{} ", theme.glyph(tone)), theme.style(tone)),
+        theme.bullet(theme.glyph(tone), tone),
         Span::raw(format::left(&endpoint.address, wide.min(ADDRESS_MAX))),
         Span::styled(format!("   {why}"), theme.quiet()),
     ])

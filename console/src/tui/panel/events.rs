@@ -148,10 +148,7 @@ pub fn mark(state: State, theme: &Theme) -> (Span<'static>, Style) {
         Tone::Quiet | Tone::Good => theme.plain(),
         _ => theme.strong(tone),
     };
-    (
-        Span::styled(format!("{glyph} "), theme.style(tone)),
-        sentence,
-    )
+    (theme.bullet(glyph, tone), sentence)
 }
 
 /// What the rows of one list have in common.

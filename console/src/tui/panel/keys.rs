@@ -93,7 +93,7 @@ pub fn draw_bars(view: &View, buf: &mut Buffer, area: Rect, bars: &[Bar]) {
             (Tone::Quiet, theme.quiet())
         };
         let mut left = Line::from(vec![
-            Span::styled(format!("{} ", class.glyph(theme)), theme.style(tone)),
+            theme.bullet(class.glyph(theme), tone),
             Span::styled(format::left(&one.label, label_width + 1), text),
         ]);
         let mut right = Line::from(Span::styled(

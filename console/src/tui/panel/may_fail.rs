@@ -108,10 +108,7 @@ fn group(
         } else {
             String::new()
         };
-        [
-            Span::styled(format!("{glyph} "), theme.style(tone)),
-            Span::raw(name),
-        ]
+        [theme.bullet(glyph, tone), Span::raw(name)]
     };
     let row = |(index, row): (usize, &[Member])| {
         let (label, what) = if index == 0 {

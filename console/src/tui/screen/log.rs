@@ -296,25 +296,14 @@ fn word(level: LogLevel) -> &'static str {
 /// `12:04:17 ▲ no answer from node-3; retrying`
 fn lines(view: &View, line: &LogLine, width: usize) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let mark = match line.level {
-        LogLevel::Error => Some(theme.severity(Severity::Error)),
-        LogLevel::Warn => Some(theme.severity(Severity::Warning)),
-        _ => None,
+    let bullet = match line.level {
+        LogLevel::Error => theme.bullet(theme.glyphs.bad, Tone::Bad),
+        LogLevel::Warn => theme.bullet(theme.glyphs.warn, Tone::Warn),
+        _ => Span::raw("  "),
     };
-    let (glyph, style) = match mark {
-        Some(mark) => (mark.glyph, theme.style(mark.tone)),
-        None => (" ", theme.plain()),
-    };
-    let text_style = if line.level > LogLevel::Info {
-        theme.quiet()
-    } else {
-        theme.plain()
-    };
+    let text_style = theme.quiet_if(line.level > LogLevel::Info);
     let time = format::event_time(line.timestamp, view.utc);
-    let head = vec![
-        Span::styled(format!("{time}  "), theme.quiet()),
-        Span::styled(format!("{glyph} "), style),
-    ];
+    let head = vec![Span::styled(format!("{time}  "), theme.quiet()), bullet];
     let taken: usize = head.iter().map(Span::width).sum();
     let room = width.saturating_sub(taken);
     let mut texts = paragraph(&line.text, room);

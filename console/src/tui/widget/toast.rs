@@ -27,10 +27,7 @@ impl Toast<'_> {
         if area.height == 0 || area.width <= 2 * CORNER {
             return;
         }
-        let glyph = match self.tone {
-            Tone::Good => theme.glyphs.done,
-            tone => theme.glyph(tone),
-        };
+        let glyph = theme.outcome_glyph(self.tone);
         let line = Line::from(vec![
             Span::styled(format!(" {glyph} "), theme.block(self.tone)),
             Span::styled(

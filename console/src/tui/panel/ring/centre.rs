@@ -101,11 +101,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, circle: Circle) {
     let digits = rows
         .into_iter()
         .map(|row| Line::styled(row, theme.ink(tone)));
-    let words = if tone == Tone::Good {
-        theme.quiet()
-    } else {
-        theme.plain()
-    };
+    let words = theme.quiet_if(tone == Tone::Good);
     let verdict = Line::styled(
         format!("{} {}", level.glyph(theme), level.word()),
         theme.strong(level.tone()),

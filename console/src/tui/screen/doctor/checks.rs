@@ -59,7 +59,7 @@ fn draw_check(view: &View, buf: &mut Buffer, row: Rect, (check, is_ok): (Check, 
         (theme.glyph(tone), theme.plain())
     };
     let line = Line::from(vec![
-        Span::styled(format!("{glyph} "), theme.style(tone)),
+        theme.bullet(glyph, tone),
         Span::styled(label(check), style),
     ]);
     widget::draw_ends(buf, row, line, &Line::styled(answer, theme.strong(tone)));

@@ -302,24 +302,12 @@ fn distinct(names: &[String]) -> Vec<String> {
 }
 
 fn mark(theme: &Theme, cell: Cell) -> Mark {
-    let quiet = |glyph, word| Mark {
-        glyph,
-        word,
-        tone: Tone::Quiet,
-    };
+    let quiet = |glyph, word| Mark::new(glyph, word, Tone::Quiet);
     match cell {
         Cell::Itself => quiet(if theme.is_ascii() { "-" } else { "·" }, ""),
         Cell::Sees(status) => theme.status(status),
-        Cell::TcpOnly => Mark {
-            glyph: theme.glyphs.busy,
-            word: "TCP only",
-            tone: Tone::Warn,
-        },
-        Cell::Unlisted => Mark {
-            glyph: theme.glyphs.pending,
-            word: "unlisted",
-            tone: Tone::Warn,
-        },
+        Cell::TcpOnly => Mark::new(theme.glyphs.busy, "TCP only", Tone::Warn),
+        Cell::Unlisted => Mark::new(theme.glyphs.pending, "unlisted", Tone::Warn),
         Cell::Silent => quiet("?", "no answer"),
     }
 }
@@ -336,12 +324,8 @@ fn messages(matrix: &Matrix, width: usize, theme: &Theme) -> Vec<Line<'static>> 
     };
     let message = |glyph: &'static str, tone: Tone, text: &str| {
         let glyphs = std::iter::once(glyph).chain(std::iter::repeat(" "));
-        let line = move |(glyph, part)| {
-            Line::from(vec![
-                Span::styled(format!("{glyph} "), theme.style(tone)),
-                Span::raw(part),
-            ])
-        };
+        let line =
+            move |(glyph, part)| Line::from(vec![theme.bullet(glyph, tone), Span::raw(part)]);
         glyphs.zip(wrapped(text)).map(line)
     };
     let problems = matrix.trouble.iter().chain(&matrix.silent);
@@ -353,15 +337,10 @@ fn messages(matrix: &Matrix, width: usize, theme: &Theme) -> Vec<Line<'static>> 
             0 | 1 => "No other node answers, so there is one view.".to_owned(),
             count => format!("All {count} that answer agree."),
         };
-        let tone = if matrix.answered > 1 {
-            Tone::Good
+        let (glyph, tone) = if matrix.answered > 1 {
+            (theme.glyphs.done, Tone::Good)
         } else {
-            Tone::Quiet
-        };
-        let glyph = if matrix.answered > 1 {
-            theme.glyphs.done
-        } else {
-            theme.glyphs.pending
+            (theme.glyphs.pending, Tone::Quiet)
         };
         lines.extend(message(glyph, tone, &text));
     }

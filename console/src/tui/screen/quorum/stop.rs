@@ -35,11 +35,7 @@ impl Stop {
         };
         let mark = match view.mark(row) {
             // gossip considers it alive, but requests do not reach it
-            mark if mark.tone == Tone::Good => Mark {
-                glyph: view.theme.glyphs.warn,
-                word: "not reached",
-                tone: Tone::Warn,
-            },
+            mark if mark.tone == Tone::Good => view.theme.mark(Tone::Warn, "not reached"),
             mark => mark,
         };
         let since = row.state_since().filter(|_| mark == view.mark(row));

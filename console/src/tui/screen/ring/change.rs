@@ -51,10 +51,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionIn
             std::cmp::Ordering::Equal => (theme.glyphs.busy, Tone::Busy, theme.bold()),
             std::cmp::Ordering::Greater => (theme.glyphs.pending, Tone::Quiet, theme.quiet()),
         };
-        let left = Line::from(vec![
-            Span::styled(format!("{glyph} "), theme.style(tone)),
-            Span::styled(step, style),
-        ]);
+        let left = Line::from(vec![theme.bullet(glyph, tone), Span::styled(step, style)]);
         let Some(copying) = copying.filter(|_| index == 1 && current == 1) else {
             rows.line(buf, &widget::fit(left, width));
             continue;

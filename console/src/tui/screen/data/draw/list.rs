@@ -173,16 +173,8 @@ pub fn draw(
         };
         widget::draw_line(buf, for_mark, &mark);
         let is_selected = cursor == Ok(index);
-        let style = if is_selected {
-            theme.bold()
-        } else {
-            theme.plain()
-        };
-        let amount_style = if is_selected {
-            theme.plain()
-        } else {
-            theme.quiet()
-        };
+        let style = theme.bold_if(is_selected);
+        let amount_style = theme.quiet_if(!is_selected);
         let [place, for_expires] = columns(place);
         let mut amount = amount(row, has_sizes);
         if has_counts && let Row::Folder(folder) = row {
@@ -235,7 +227,7 @@ fn liveness(view: &View, liveness: Option<&Liveness>) -> Option<Line<'static>> {
         Liveness::Busy => (Tone::Busy, Span::raw("busy")),
         Liveness::Denied | Liveness::Unsupported => return None,
     };
-    let glyph = Span::styled(format!("{} ", theme.glyph(tone)), theme.style(tone));
+    let glyph = theme.bullet(theme.glyph(tone), tone);
     Some(Line::from(vec![glyph, word]))
 }
 

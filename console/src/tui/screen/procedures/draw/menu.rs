@@ -115,11 +115,7 @@ fn menu_rows(page: Page, has_summaries: bool, is_airy: bool) -> Vec<Row> {
             rows.push((None, Line::styled(heading, theme.quiet())));
         }
         let title = format!("  {}", format::left(entry.title(), wide.unwrap_or(0)));
-        let style = if index == page.state.selected {
-            theme.bold()
-        } else {
-            theme.plain()
-        };
+        let style = theme.bold_if(index == page.state.selected);
         let mut line = Line::from(Span::styled(title, style));
         if has_summaries {
             let summary = match entry {
@@ -206,11 +202,7 @@ pub fn draw_choosing(page: Page, buf: &mut Buffer, choosing: &Choosing) {
     let wide = wide.unwrap_or(0).min(usize::from(page.text_width()) / 2);
     let row = |(index, (change, words)): (usize, (&Change, &String))| {
         let gap = " ".repeat(wide.saturating_sub(format::width(words)));
-        let style = if index == choosing.selected {
-            theme.bold()
-        } else {
-            theme.plain()
-        };
+        let style = theme.bold_if(index == choosing.selected);
         let facts = format::printable(&facts(view, change));
         let spans = vec![
             Span::styled(format!("{words}{gap}"), style),

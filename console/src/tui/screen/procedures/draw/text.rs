@@ -86,7 +86,7 @@ pub fn mark(theme: &Theme, state: StepState) -> (Span<'static>, Style) {
         StepState::Done => (theme.glyphs.done, Tone::Good, theme.plain()),
         StepState::Failed => (theme.glyphs.bad, Tone::Bad, theme.strong(Tone::Bad)),
     };
-    (Span::styled(format!("{glyph} "), theme.style(tone)), name)
+    (theme.bullet(glyph, tone), name)
 }
 
 /// `✓ Plan ─── ✓ Confirmed ─── ◐ Node 3 of 5 ─── ○ Done`, where `work` is the third phase.

@@ -38,12 +38,7 @@ pub fn unknown(theme: &Theme) -> Cell {
 
 /// A count that is quiet while it is 0.
 pub fn counted(count: u64, theme: &Theme) -> Cell {
-    let style = if count == 0 {
-        theme.quiet()
-    } else {
-        theme.plain()
-    };
-    Cell::new(format::count_short(count), style)
+    Cell::new(format::count_short(count), theme.quiet_if(count == 0))
 }
 
 /// Whether the requests alone understate the load, as with listings and batches.

@@ -124,11 +124,7 @@ fn cells(view: &View, top: &Top, row: &PrefixRow) -> Vec<Cell> {
     let rates = row
         .load
         .map(|load| [load.reads, load.writes].map(|keys| marked(&rate(keys), is_sampled).into()));
-    let style = if reports.sizes.is_outdated(view.now_ms) {
-        theme.quiet()
-    } else {
-        theme.plain()
-    };
+    let style = theme.quiet_if(reports.sizes.is_outdated(view.now_ms));
     let sizes = row.size.map(|size| {
         [
             Cell::new(

@@ -61,15 +61,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         draw_activities(view, &work, buf, &mut rows);
         for (name, tone, text) in backlogs(&work) {
             let theme = &view.theme;
-            let glyph = if tone == Tone::Good {
-                theme.glyphs.done
-            } else {
-                theme.glyph(tone)
-            };
-            let left = vec![
-                Span::styled(glyph, theme.style(tone)),
-                format!(" {name}").into(),
-            ];
+            let left = vec![theme.bullet(theme.outcome_glyph(tone), tone), name.into()];
             let row = rows.take(1);
             let text = format::truncate(
                 &text,
@@ -139,7 +131,7 @@ fn heading(view: &View, work: &Work, activity: &Activity) -> Line<'static> {
         format::printable(&title(activity.job)) + " "
     );
     Line::from(vec![
-        Span::styled(format!("{} ", theme.glyph(tone)), theme.style(tone)),
+        theme.bullet(theme.glyph(tone), tone),
         Span::styled(name, theme.bold()),
         nodes,
     ])
