@@ -165,6 +165,21 @@ impl<'a> View<'a> {
             .content(widget::name_end(&self.short_name(id), width))
     }
 
+    /// [`Self::name_in`], padded to `width` cells and a `gap`.
+    pub fn name_column(&self, id: &NodeId, width: usize, gap: usize) -> Span<'static> {
+        let text = format::left(&self.name_in(id, width).content, width + gap);
+        self.name(id).content(text)
+    }
+
+    /// The width of a column of names, which are shortened to at most `room` cells.
+    pub fn name_width<'i>(&self, ids: impl Iterator<Item = &'i NodeId>, room: usize) -> usize {
+        widget::widest(ids, |id| self.name_in(id, room).width())
+    }
+
+    pub fn short_name_width<'i>(&self, ids: impl Iterator<Item = &'i NodeId>) -> usize {
+        widget::widest(ids, |id| format::width(&self.short_name(id)))
+    }
+
     pub fn short_name(&self, id: &NodeId) -> String {
         self.ring.shared_parts.shorten(id.as_str())
     }

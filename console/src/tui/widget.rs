@@ -10,15 +10,19 @@ pub mod spark;
 pub mod table;
 pub mod toast;
 
+use std::iter;
+
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
-    style::{Color, Modifier},
+    style::{Color, Modifier, Style},
     text::{Line, Span},
 };
 use ringmaster_ops::format;
 
 use crate::tui::theme::Theme;
+
+pub type Lines = Vec<Line<'static>>;
 
 /// Allocates the rows of an area from top to bottom; rows past the end are not drawn.
 pub struct Rows {
@@ -60,6 +64,15 @@ impl Rows {
     pub fn line(&mut self, buf: &mut Buffer, line: &Line<'_>) {
         let area = self.take(1);
         draw_line(buf, area, line);
+    }
+
+    pub fn text(&mut self, buf: &mut Buffer, text: &str, style: Style) {
+        self.line(buf, &Line::styled(text, style));
+    }
+
+    /// A line that ends in an ellipsis if it is too long.
+    pub fn fitted(&mut self, buf: &mut Buffer, line: Line<'_>) {
+        self.line(buf, &fit(line, self.area.width.into()));
     }
 
     /// Fills what is left from the bottom up; `entries` begin with the lowest one and stay whole.
@@ -144,6 +157,28 @@ pub fn fit(mut line: Line<'_>, width: usize) -> Line<'_> {
         is_kept
     });
     line
+}
+
+/// Printable lines of at most `width` cells; see [`format::wrap`].
+pub fn wrap(text: &str, style: Style, width: usize, indent: usize, lines_max: usize) -> Lines {
+    let lines = format::wrap(&format::printable(text), width, indent, lines_max);
+    lines.into_iter().map(|l| Line::styled(l, style)).collect()
+}
+
+/// Puts `lead` before the first of the `parts`, and as many blanks before the others.
+pub fn hanging(lead: impl Into<Line<'static>>, parts: Vec<String>, style: Style) -> Lines {
+    let lead = lead.into();
+    let blanks = Line::from(" ".repeat(lead.width()));
+    let leads = iter::once(lead).chain(iter::repeat(blanks));
+    let lines = leads.zip(parts);
+    lines
+        .map(|(lead, part)| lead + Span::styled(part, style))
+        .collect()
+}
+
+/// The greatest of some widths; 0 without any.
+pub fn widest<T>(items: impl IntoIterator<Item = T>, width: impl FnMut(T) -> usize) -> usize {
+    items.into_iter().map(width).max().unwrap_or(0)
 }
 
 /// Cuts a name at its start, because the names of nodes differ at their end.

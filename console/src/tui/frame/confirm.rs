@@ -69,21 +69,18 @@ pub(super) fn draw(
 
 /// All above the input.
 fn lines(confirm: &Confirm, theme: &Theme, width: usize) -> Vec<Line<'static>> {
-    let wrap = |text: &str| format::wrap(&format::printable(text), width, 2, 4);
+    let wrap = |text: String, style| widget::wrap(&text, style, width, 2, 4);
     let bullet = if confirm.effects.len() > 1 {
         "• "
     } else {
         ""
     };
-    let effects = confirm
-        .effects
-        .iter()
-        .flat_map(|text| wrap(&format!("{bullet}{text}")));
-    let mut lines: Vec<Line> = effects.map(Line::raw).collect();
+    let effect = |text| wrap(format!("{bullet}{text}"), theme.plain());
+    let mut lines: Vec<Line> = confirm.effects.iter().flat_map(effect).collect();
     lines.push(Line::default());
     if let Some(why) = &confirm.error {
-        let why = wrap(&format!("{} {why}", theme.glyphs.bad)).into_iter();
-        lines.extend(why.map(|l| Line::styled(l, theme.style(Tone::Bad))));
+        let why = format!("{} {why}", theme.glyphs.bad);
+        lines.extend(wrap(why, theme.style(Tone::Bad)));
     }
     lines.push(if confirm.expected.is_empty() {
         Line::styled("Press Enter to confirm.", theme.bold())

@@ -78,10 +78,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let panel = Panel::new(format!("{} {title}.", theme.glyphs.bad)).tone(Tone::Bad);
     let panel = panel.keys(&[Action::RetryNow.hint("retry now")]);
     let mut rows = Rows::new(panel.draw(view, buf, top).text);
-    rows.line(
-        buf,
-        &Line::styled("Retrying these endpoints:", theme.quiet()),
-    );
+    rows.text(buf, "Retrying these endpoints:", theme.quiet());
     draw_endpoints(view, buf, rows);
 
     let panel = Panel::new("What to do").note("the console connects as soon as a node answers");
@@ -103,13 +100,9 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
 fn draw_endpoints(view: &View, buf: &mut Buffer, mut rows: Rows) {
     let endpoints = &view.ctx.link.endpoints;
     let wide = endpoints.iter().map(|e| e.address.len()).max().unwrap_or(0);
-    let room = usize::from(rows.rest().width);
-    rows.lines(
-        buf,
-        endpoints
-            .iter()
-            .map(|e| widget::fit(endpoint_line(view, e, wide), room)),
-    );
+    for endpoint in endpoints {
+        rows.fitted(buf, endpoint_line(view, endpoint, wide));
+    }
 }
 
 fn endpoint_line(view: &View, endpoint: &EndpointView, wide: usize) -> Line<'static> {

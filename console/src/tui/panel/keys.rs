@@ -47,10 +47,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
     if width < STACKED_BELOW {
         for (label, line) in lines {
             if rows.left() >= 2 {
-                rows.lines(
-                    buf,
-                    [Line::styled(label, theme.quiet()), widget::fit(line, width)],
-                );
+                rows.text(buf, label, theme.quiet());
+                rows.fitted(buf, line);
             }
         }
         return;

@@ -62,13 +62,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
         widget::draw_ends(buf, rows.take(1), line, &Line::styled(what, theme.quiet()));
     }
     rows.skip(is_airy.into());
-    rows.line(
-        buf,
-        &widget::fit(
-            Line::styled(worst_case(view), theme.quiet()),
-            usize::from(inside.text.width),
-        ),
-    );
+    rows.fitted(buf, Line::styled(worst_case(view), theme.quiet()));
 }
 
 /// The rows of a zone, with names or a glyph for each node; and at the end of the first, how many of them may fail.
@@ -89,12 +83,8 @@ fn group(
     let label = zone.map_or(String::new(), |zone| {
         format::left(&format!("zone {} ", zone.name), LABEL_WIDTH)
     });
-    let names = view
-        .ring
-        .members
-        .iter()
-        .map(|member| format::width(&view.short_name(&member.id)) + 3);
-    let name_width = names.max().filter(|_| has_names).unwrap_or(0);
+    let named = view.ring.members.iter().filter(|_| has_names);
+    let name_width = widget::widest(named, |m| format::width(&view.short_name(&m.id)) + 3);
     let per_row =
         (width.saturating_sub(format::width(&label) + what.len() + 1) / (name_width + 2)).max(1);
     let node = |member: &Member| {

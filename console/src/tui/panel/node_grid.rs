@@ -74,19 +74,11 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, selected: Option<&NodeId>
     let mut rows = Rows::new(area);
     let needed = glyph_rows(&groups, area.width);
     let room = usize::from(area.height.saturating_sub(needed).max(1));
-    let name_width = named
-        .iter()
-        .map(|row| format::width(row.id.as_str()))
-        .max()
-        .unwrap_or(0);
+    let name_width = widget::widest(&named, |row| format::width(row.id.as_str()));
     let name_width = name_width.min(usize::from(area.width) / 2);
     for member in named.iter().take(room) {
         let row = rows.take(1);
-        let name = format::left(
-            &view.name_in(&member.id, name_width).content,
-            name_width + 2,
-        );
-        let mut line = Line::from(view.name(&member.id).content(name));
+        let mut line = Line::from(view.name_column(&member.id, name_width, 2));
         line.spans.extend(view.state(
             member,
             usize::from(row.width).saturating_sub(name_width + 2),

@@ -70,12 +70,16 @@ impl Sheet {
 
     /// A paragraph to the right of its label.
     pub fn hanging(&mut self, label: Span<'static>, text: &str, style: Style) {
-        let indent = label.width();
-        let mut label = Some(label);
-        for part in paragraph(text, self.width.saturating_sub(indent)) {
-            let head = label.take().unwrap_or_else(|| " ".repeat(indent).into());
-            self.line(vec![head, Span::styled(part, style)]);
+        let parts = paragraph(text, self.width.saturating_sub(label.width()));
+        for line in widget::hanging(label, parts, style) {
+            self.line(line);
         }
+    }
+
+    /// A paragraph to the right of a quiet label of this width.
+    pub fn field(&mut self, label: &str, width: usize, text: &str) {
+        let label = Span::styled(format::left(label, width), self.theme.quiet());
+        self.hanging(label, text, self.theme.plain());
     }
 
     /// `lines` are at most one cell narrower than the sheet.

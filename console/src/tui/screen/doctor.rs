@@ -142,13 +142,11 @@ fn item(view: &View, finding: &Finding, width: usize, is_one_row: bool) -> Vec<L
     } else {
         paragraph(&finding.title, room)
     };
-    let mut glyph = Some(Span::styled(format!("  {glyph} "), theme.style(tone)));
-    let indent = || Span::raw(" ".repeat(INDENT));
-    let line = |title: String| Line::from(vec![glyph.take().unwrap_or_else(indent), title.into()]);
-    let mut lines: Vec<Line> = titles.into_iter().map(line).collect();
+    let glyph = Span::styled(format!("  {glyph} "), theme.style(tone));
+    let mut lines = widget::hanging(glyph, titles, theme.plain());
     if !is_one_row {
         let code = Span::styled(beside_age(&finding.code.to_string()), theme.quiet());
-        lines.push(vec![indent(), code].into());
+        lines.push(vec![" ".repeat(INDENT).into(), code].into());
     }
     if let Some(last) = lines.last_mut() {
         last.push_span(Span::styled(age, theme.quiet()));

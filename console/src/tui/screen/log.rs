@@ -128,14 +128,10 @@ impl Screen for Log {
         let Some(node) = self.node(view.ctx) else {
             return;
         };
-        let longest = view
-            .members
-            .iter()
-            .map(|row| format::width(row.id.as_str()))
-            .max();
+        let longest = widget::widest(&view.members, |row| format::width(row.id.as_str()));
         let width = match Size::of(area) {
             Size::Compact => 0,
-            _ => longest.unwrap_or(0).clamp(NAME_MIN, NAME_MAX) + 7,
+            _ => longest.clamp(NAME_MIN, NAME_MAX) + 7,
         };
         let [nodes, area] = widget::beside(area, widget::cells(width));
         draw_nodes(view, buf, nodes, &node);
@@ -311,13 +307,5 @@ fn lines(view: &View, line: &LogLine, width: usize) -> Vec<Line<'static>> {
         let rest = texts.split_off(WRAPPED_MAX - 1).join(" ");
         texts.push(format::truncate(&rest, room, "…"));
     }
-    let mut head = Some(head);
-    let drawn = texts.into_iter().map(|text| {
-        let mut spans = head
-            .take()
-            .unwrap_or_else(|| vec![Span::raw(" ".repeat(taken))]);
-        spans.push(Span::styled(text, text_style));
-        Line::from(spans)
-    });
-    drawn.collect()
+    widget::hanging(head, texts, text_style)
 }

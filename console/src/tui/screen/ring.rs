@@ -4,7 +4,7 @@ mod change;
 pub(super) mod nodes;
 mod replicas;
 
-use ratatui::{buffer::Buffer, layout::Rect, text::Line};
+use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{cluster::change::transition, format};
 use ringmaster_shared::{id::PartitionId, key::Key};
 
@@ -17,7 +17,7 @@ use crate::tui::{
         KeyHint, Panel, events, finding, keys,
         ring::{self, Selection},
     },
-    widget::{Rows, above, beside},
+    widget::{self, Rows, above, beside},
 };
 
 const HINTS: &[KeyHint] = &[
@@ -278,22 +278,9 @@ fn draw_legend(view: &View, buf: &mut Buffer, area: Rect) {
         ring.quorum()
     );
     let mut rows = Rows::new(inside.text);
-    rows.lines(
-        buf,
-        format::wrap(&text, width, 0, usize::MAX)
-            .into_iter()
-            .map(Line::from),
-    );
+    let wrap = |text, style| widget::wrap(text, style, width, 0, usize::MAX);
+    rows.lines(buf, wrap(&text, view.theme.plain()));
     rows.skip(1);
-    let hint = format::wrap(
-        "Press / to find the nodes of a key, or Tab for the partners of a node.",
-        width,
-        0,
-        usize::MAX,
-    );
-    rows.lines(
-        buf,
-        hint.into_iter()
-            .map(|line| Line::styled(line, view.theme.quiet())),
-    );
+    let hint = "Press / to find the nodes of a key, or Tab for the partners of a node.";
+    rows.lines(buf, wrap(hint, view.theme.quiet()));
 }

@@ -21,6 +21,9 @@ pub const RING_CHANGE_STEPS: [&str; 4] = [
     "Drop the old copies",
 ];
 
+pub const DURING_RING_CHANGE: &str =
+    "Reads and writes continue. The old copies stay until the last step.";
+
 /// `Rolling restart, node 3 of 5`, of this console or of another.
 pub fn restart(view: &View) -> Option<String> {
     let own = view

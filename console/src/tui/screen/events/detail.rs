@@ -62,10 +62,7 @@ pub(super) fn text(row: &Row) -> String {
 pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
     let (theme, entry) = (&view.theme, row.entry);
     let mut sheet = Sheet::new(view, area);
-    let field = |sheet: &mut Sheet, label: &str, text: &str| {
-        let label = Span::styled(format::left(label, LABEL_WIDTH), theme.quiet());
-        sheet.hanging(label, text, theme.plain());
-    };
+    let field = |sheet: &mut Sheet, label: &str, text: &str| sheet.field(label, LABEL_WIDTH, text);
     let section = |sheet: &mut Sheet, (heading, label): (&str, &str), text: &str| {
         if is_low {
             return field(sheet, label, text);

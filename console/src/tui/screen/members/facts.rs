@@ -72,8 +72,8 @@ pub fn draw_main(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow) {
         .filter(|fact| !is_down || fact.label != "REST");
     for problem in problems.take(2) {
         let tone = problem.tone.unwrap_or(Tone::Warn);
-        let lines = format::wrap(&problem.text, width.max(1), 0, PROBLEM_LINES).into_iter();
-        rows.lines(buf, lines.map(|line| Line::styled(line, theme.ink(tone))));
+        let lines = widget::wrap(&problem.text, theme.ink(tone), width, 0, PROBLEM_LINES);
+        rows.lines(buf, lines);
     }
     for fact in node.main() {
         let style = fact.tone.map_or(theme.plain(), |tone| theme.style(tone));
@@ -111,16 +111,13 @@ pub fn all(
         lines.extend((!lines.is_empty()).then(Line::default));
         for fact in group {
             let style = fact.tone.map_or(theme.plain(), |tone| theme.ink(tone));
-            let labels = std::iter::once(fact.label).chain(std::iter::repeat(""));
+            let label = Span::styled(format::left(fact.label, LABEL_WIDTH), theme.quiet());
             let parts = if format::width(&fact.text) <= room {
                 vec![fact.text]
             } else {
                 format::wrap(&fact.text, room, 0, usize::MAX)
             };
-            lines.extend(labels.zip(parts).map(|(label, part)| {
-                let label = Span::styled(format::left(label, LABEL_WIDTH), theme.quiet());
-                Line::from(vec![label, Span::styled(part, style)])
-            }));
+            lines.extend(widget::hanging(label, parts, style));
         }
     }
     lines

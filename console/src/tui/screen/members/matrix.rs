@@ -178,18 +178,9 @@ fn draw_inside(
 
 impl Columns {
     fn of(view: &View, matrix: &Matrix, width: usize) -> Self {
-        let widest = |texts: &[String]| {
-            texts
-                .iter()
-                .map(|text| format::width(text))
-                .max()
-                .unwrap_or(1)
-        };
-        let observers = matrix
-            .rows
-            .iter()
-            .map(|row| view.name_in(&row.observer, NAME_MAX.min(width / 4)).width());
-        let name_width = observers.max().unwrap_or(0) + 1;
+        let widest = |texts: &[String]| texts.iter().map(|t| format::width(t)).max().unwrap_or(1);
+        let observers = matrix.rows.iter().map(|row| &row.observer);
+        let name_width = view.name_width(observers, NAME_MAX.min(width / 4)) + 1;
         let (room, all) = (width.saturating_sub(name_width), matrix.columns.len());
         let each = room / all.max(1);
         let mut labels: Vec<String> = matrix.columns.iter().map(NodeId::to_string).collect();
@@ -255,11 +246,7 @@ impl Columns {
 
     fn line(&self, view: &View, row: &Row, shown: &Range<usize>, width: usize) -> Line<'static> {
         let theme = &view.theme;
-        let name = view.name_in(&row.observer, self.name_width - 1).content;
-        let mut line = Line::from(
-            view.name(&row.observer)
-                .content(format::left(&name, self.name_width)),
-        );
+        let mut line = Line::from(view.name_column(&row.observer, self.name_width - 1, 1));
         if let Some(error) = &row.error {
             let why = format::printable(ringmaster_ops::cluster::messages::without_address(error));
             line.push_span(Span::styled(format!(" {why}"), theme.quiet()));
@@ -314,19 +301,10 @@ fn mark(theme: &Theme, cell: Cell) -> Mark {
 
 /// The problems, or that there are none, and what is hidden.
 fn messages(matrix: &Matrix, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let wrapped = |text: &str| {
-        format::wrap(
-            &format::printable(text),
-            width.saturating_sub(2).max(1),
-            0,
-            3,
-        )
-    };
-    let message = |glyph: &'static str, tone: Tone, text: &str| {
-        let glyphs = std::iter::once(glyph).chain(std::iter::repeat(" "));
-        let line =
-            move |(glyph, part)| Line::from(vec![theme.bullet(glyph, tone), Span::raw(part)]);
-        glyphs.zip(wrapped(text)).map(line)
+    let width = width.saturating_sub(2).max(1);
+    let message = |glyph, tone, text: &str| {
+        let parts = format::wrap(&format::printable(text), width, 0, 3);
+        widget::hanging(theme.bullet(glyph, tone), parts, theme.plain())
     };
     let problems = matrix.trouble.iter().chain(&matrix.silent);
     let mut lines: Vec<Line> = problems
@@ -344,8 +322,8 @@ fn messages(matrix: &Matrix, width: usize, theme: &Theme) -> Vec<Line<'static>> 
         };
         lines.extend(message(glyph, tone, &text));
     }
-    let hidden = matrix.hidden.iter().flat_map(|text| wrapped(text));
-    lines.extend(hidden.map(|part| Line::styled(part, theme.quiet())));
+    let hidden = matrix.hidden.as_deref().unwrap_or_default();
+    lines.extend(widget::wrap(hidden, theme.quiet(), width, 0, 3));
     lines
 }
 

@@ -126,23 +126,15 @@ fn draw_partners(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow) -> 
     ];
     let width = usize::from(area.width);
     rows.line(buf, &widget::fit(head.into(), width));
-    let names = partners
-        .iter()
-        .map(|(member, _)| view.name_in(&member.id, width / 2).width());
-    let name_width = names.max().unwrap_or(0);
+    let name_width = view.name_width(partners.iter().map(|(m, _)| &m.id), width / 2);
     for (member, count) in &partners[..listed] {
-        let name = view.name(&member.id);
-        let text = format::left(
-            &view.name_in(&member.id, name_width).content,
-            name_width + 2,
-        );
+        let name = view.name_column(&member.id, name_width, 2);
         let (share, cells) = (
             *count as f64 / own as f64,
             width.saturating_sub(name_width + 6),
         );
-        let mut line = Line::from(name.clone().content(text));
-        line.spans
-            .extend(bar(share, cells, Weight::Thin, name.style, theme));
+        let bar = bar(share, cells, Weight::Thin, name.style, theme);
+        let line = [name].into_iter().chain(bar).collect();
         let place = rows.take(1);
         widget::draw_ends(buf, place, line, &Line::from(count.to_string()));
         view.ctx.targets.add(place, Target::Node(member.id.clone()));

@@ -121,11 +121,8 @@ impl Tiles {
         if groups.is_empty() {
             groups.push(0..ring.members.len());
         }
-        let names = ring
-            .members
-            .iter()
-            .map(|m| view.name_in(&m.id, NAME_MAX).width());
-        let (least, greatest) = form.pitches(cells(names.max().unwrap_or(0)));
+        let names = view.name_width(ring.members.iter().map(|m| &m.id), NAME_MAX);
+        let (least, greatest) = form.pitches(cells(names));
         let room = (most.width + 1).saturating_sub(2 * MARGIN + label_width + zone_width);
         let largest = groups.iter().map(Range::len).max().unwrap_or(0).max(1);
         // rows of equal length, not a full one and a remainder

@@ -76,13 +76,9 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionIn
         rows.line(buf, &Line::styled(left, theme.quiet()));
     }
     rows.skip(1);
-    let text = format::wrap(
-        "Reads and writes continue. The old copies stay until the last step.",
-        width.max(1),
-        0,
-        usize::MAX,
-    );
+    let (about, width) = (work::DURING_RING_CHANGE, width.max(1));
+    let text = widget::wrap(about, theme.plain(), width, 0, usize::MAX);
     if text.len() <= usize::from(rows.left()) {
-        rows.lines(buf, text.into_iter().map(Line::from));
+        rows.lines(buf, text);
     }
 }

@@ -101,11 +101,7 @@ fn draw_bars(
         .unwrap_or(0)
         .max(1);
     let digits = most.to_string().len();
-    let name_width = members
-        .iter()
-        .map(|(row, _)| format::width(&view.short_name(&row.id)))
-        .max()
-        .unwrap_or(0);
+    let name_width = view.short_name_width(members.iter().map(|(row, _)| &row.id));
     let name_width = name_width.min(usize::from(area.width) / 3 + 2);
     let is_airy = members.len() * 2 < usize::from(area.height);
     let rows = area
@@ -132,14 +128,9 @@ fn draw_bars(
                 Span::styled(format!(" {now:>digits$} "), theme.bold()),
             ]
         });
-        let name = format::left(&view.name_in(&row.id, name_width).content, name_width);
+        let name = view.name_column(&row.id, name_width, 1);
         let [glyph, _] = view.state(row, 0);
-        let mut left = Line::from(vec![
-            Span::raw(" "),
-            view.name(&row.id).content(name),
-            Span::raw(" "),
-            glyph,
-        ]);
+        let mut left = Line::from(vec![Span::raw(" "), name, glyph]);
         let room = usize::from(place.width).saturating_sub(left.width() + right.width() + 1);
         if room >= BAR_MIN {
             let color = theme.node(view.color(&row.id));

@@ -69,23 +69,18 @@ pub fn draw(
             .chain(&part.incoming)
             .map(|index| &ring.members[*index].id)
     };
-    let name_width = members()
-        .map(|id| format::width(&view.short_name(id)))
-        .max()
-        .unwrap_or(0)
-        .min(width * 2 / 5);
+    let name_width = view.short_name_width(members()).min(width * 2 / 5);
     for (rank, id) in members().enumerate() {
         let label = if rank < part.replicas.len() {
             format!("copy {}  ", rank + 1)
         } else {
             "new     ".to_owned()
         };
-        let name = format::left(&view.name_in(id, name_width).content, name_width + 2);
         let mut line: Line = is_wide
             .then(|| Span::styled(label, theme.quiet()))
             .into_iter()
             .collect();
-        line.push_span(view.name(id).content(name));
+        line.push_span(view.name_column(id, name_width, 2));
         let room = width.saturating_sub(line.width());
         line.spans.extend(
             view.member(id)
@@ -107,13 +102,8 @@ pub fn draw(
     } else {
         format!("{} live, {needed} needed", part.live)
     };
-    rows.line(
-        buf,
-        &Line::styled(
-            format!("{} {count}", copies.glyph(theme)),
-            theme.strong(copies.tone()),
-        ),
-    );
+    let count = format!("{} {count}", copies.glyph(theme));
+    rows.text(buf, &count, theme.strong(copies.tone()));
     let subject = if located.is_some() {
         "This key"
     } else {
@@ -124,8 +114,5 @@ pub fn draw(
         Copies::NoQuorum => "It has no quorum.".to_owned(),
         Copies::Short | Copies::All => "It has a quorum.".to_owned(),
     };
-    rows.line(
-        buf,
-        &widget::fit(Line::styled(effect, theme.quiet()), width),
-    );
+    rows.fitted(buf, Line::styled(effect, theme.quiet()));
 }

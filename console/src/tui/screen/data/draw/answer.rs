@@ -24,6 +24,7 @@ use crate::tui::{
     },
     theme::{Theme, Tone},
     view::View,
+    widget,
 };
 
 /// Bytes of a value on the screen; `ringmaster get` prints all.
@@ -80,10 +81,8 @@ pub fn body(view: &View, data: &Data, shown: &Answered, width: usize) -> Rc<Body
 
 impl Text<'_> {
     fn add(&mut self, style: Style, text: &str) {
-        let lines = format::wrap(&format::printable(text), self.width, 2, 6).into_iter();
-        self.body
-            .lines
-            .extend(lines.map(|line| Line::styled(line, style)));
+        let lines = widget::wrap(text, style, self.width, 2, 6);
+        self.body.lines.extend(lines);
     }
 
     fn quiet(&mut self, text: &str) {

@@ -16,10 +16,8 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool
     let inside = panel.draw(view, buf, area);
     let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
     if data.log.is_empty() {
-        rows.line(
-            buf,
-            &Line::styled("Your writes and their outcomes appear here.", theme.quiet()),
-        );
+        let empty = "Your writes and their outcomes appear here.";
+        rows.text(buf, empty, theme.quiet());
     }
     for entry in data.log.iter().rev().take(inside.text.height.into()) {
         let tone = entry.tone.into();

@@ -325,8 +325,7 @@ fn notes(view: &View, data: &Data, is_near_end: bool, width: usize) -> Vec<Line<
         .into_iter()
         .flatten()
     {
-        let wrapped = format::wrap(&format::printable(&note), width, 0, 5).into_iter();
-        lines.extend(wrapped.map(|line| Line::styled(line, view.theme.style(tone))));
+        lines.extend(widget::wrap(&note, view.theme.style(tone), width, 0, 5));
     }
     lines
 }

@@ -136,10 +136,7 @@ fn facts(view: &View, shown: &Answered, sibling: usize, width: usize) -> Vec<Lin
             Span::styled(rest, theme.quiet()),
         ])
     };
-    let sentence = |tone, text: String| {
-        let lines = format::wrap(&text, width, 2, 3).into_iter();
-        lines.map(move |line| Line::styled(line, theme.style(tone)))
-    };
+    let sentence = |tone, text: String| widget::wrap(&text, theme.style(tone), width, 2, 3);
     let replicas = answer.replicas.iter().flat_map(|all| &all.replicas);
     let written = replicas.filter_map(|replica| replica.written_at).max();
     let expires = shown.deadline(sibling).map(|(deadline, countdown)| {

@@ -87,8 +87,7 @@ fn draw_steps(page: Page, buf: &mut Buffer, run: &Run) -> Rect {
     if let Some(copying) = copying {
         draw_copied(view, buf, rows.take(1), copying.copied, copying.partitions);
     } else if run.is_running() {
-        let about = "Reads and writes continue. The old copies stay until the last step.";
-        let about = Line::styled(about, view.theme.quiet());
+        let about = Line::styled(work::DURING_RING_CHANGE, view.theme.quiet());
         rows.line(buf, &widget::fit(about, page.text_width().into()));
     }
     lower

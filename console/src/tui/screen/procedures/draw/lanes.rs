@@ -72,7 +72,7 @@ struct Columns {
 impl Columns {
     fn new(page: Page, lanes: &Lanes, width: u16, is_dense: bool) -> Self {
         let nodes = lanes.rows.iter().map(|lane| &lane.node);
-        let name = text::name_width(page.view, nodes, usize::from(width) / 5);
+        let name = page.view.name_width(nodes, usize::from(width) / 5);
         let lead = cells(name) + if page.is_compact() { 3 } else { 5 };
         let stages = cells(Stage::all(lanes.kind).len());
         let stage = width.saturating_sub(lead + SUM_WIDTH) / stages;

@@ -206,7 +206,9 @@ fn share_lines(view: &View, shares: &[Share], width: usize) -> (Line<'static>, L
     let widest = |of: fn(&Share) -> usize| shares.iter().map(of).max().unwrap_or(0);
     let most = widest(|s| s.counts(|s| s.replicas).into_iter().max().unwrap_or(0));
     let digits = most.to_string().len().max(3);
-    let name = text::name_width(view, shares.iter().map(|s| s.id), width / 4).max("NODE".len());
+    let name = view
+        .name_width(shares.iter().map(|s| s.id), width / 4)
+        .max("NODE".len());
     let role = widest(|s| s.role().len() + usize::from(!s.role().is_empty()));
     let zone = widest(|s| format::width(&s.zone())).clamp(4, ZONE_MAX);
     let has_zones = shares.windows(2).any(|two| two[0].zone() != two[1].zone());
@@ -232,9 +234,8 @@ fn share_lines(view: &View, shares: &[Share], width: usize) -> (Line<'static>, L
     let row = |share: &Share| {
         let [now, after] = share.counts(|s| s.replicas);
         let [first_now, first_after] = share.counts(|s| s.primaries);
-        let id = format::left(&view.name_in(share.id, name).content, name);
         let mut line = Line::from(vec![
-            view.name(share.id).content(id + " "),
+            view.name_column(share.id, name, 1),
             Span::styled(format::left(share.role(), role), theme.bold()),
         ]);
         let color = theme.node(view.color(share.id));

@@ -10,9 +10,9 @@ use ratatui::{
 };
 use ringmaster_ops::{cluster::change, format, operations::progress::StepState};
 use ringmaster_shared::api::procedure::CANCELLED;
-use ringmaster_shared::id::NodeId;
 
 use super::{GRAPH_MIN, Page};
+pub use crate::tui::widget::Lines;
 use crate::tui::{
     message::ChangeRequest,
     panel::{Inside, Panel},
@@ -20,8 +20,6 @@ use crate::tui::{
     view::View,
     widget::{self, Rows, cells},
 };
-
-pub type Lines = Vec<Line<'static>>;
 
 /// Maximum rows of one sentence.
 const ROWS_MAX: usize = 20;
@@ -42,15 +40,8 @@ pub fn width_in(panel: Rect) -> u16 {
     panel.width.saturating_sub(4)
 }
 
-/// The width of a column of names, which are shortened to at most `room` cells.
-pub fn name_width<'a>(view: &View, nodes: impl Iterator<Item = &'a NodeId>, room: usize) -> usize {
-    let widths = nodes.map(|id| view.name_in(id, room).width());
-    widths.max().unwrap_or(0)
-}
-
 pub fn wrapped(text: &str, width: u16, style: Style) -> Lines {
-    let lines = format::wrap(&format::printable(text), width.max(1).into(), 0, ROWS_MAX);
-    lines.into_iter().map(|l| Line::styled(l, style)).collect()
+    widget::wrap(text, style, width.max(1).into(), 0, ROWS_MAX)
 }
 
 /// A text with a mark before its first row.

@@ -91,7 +91,7 @@ fn why(view: &View, request: &LoggedRequest) -> Line<'static> {
 }
 
 pub fn describe(view: &View, request: &LoggedRequest, sheet: &mut Sheet) {
-    let (theme, client) = (&view.theme, &request.client);
+    let client = &request.client;
     let key = request.key.as_deref().map(figures::prefix);
     let key = key.unwrap_or_else(|| "unknown, or the token may not read it".to_owned());
     let error = request.error.as_ref().map(format::word).unwrap_or_default();
@@ -100,42 +100,23 @@ pub fn describe(view: &View, request: &LoggedRequest, sheet: &mut Sheet) {
         format::plural(request.keys as usize, "key"),
         format::bytes(request.bytes)
     );
-    let only = |is_shown: bool, text: String| if is_shown { text } else { String::new() };
+    let queued = (request.queued_ms > 0)
+        .then(|| format!("{} behind other writes of the key", took(request.queued_ms)));
+    let awaited = (!request.waited_for.is_empty()).then(|| format::names(&request.waited_for));
+    let further = format::plural(request.repeats as usize, "further request");
+    let repeats = (request.repeats > 0).then(|| format!("{further} with the same outcome"));
+    let time = format::event_time(request.at, view.utc);
     let facts = [
-        (
-            "Time",
-            format!("{} UTC", format::event_time(request.at, view.utc)),
-        ),
+        ("Time", format!("{time} UTC")),
         ("Operation", operation_name(request)),
         ("Key", key),
         ("Status", format!("{} {error}", request.status)),
         ("Cause", cause(request)),
         ("Took", took(request.took_ms)),
-        (
-            "Queued",
-            only(
-                request.queued_ms > 0,
-                format!("{} behind other writes of the key", took(request.queued_ms)),
-            ),
-        ),
-        (
-            "Waited for",
-            only(
-                !request.waited_for.is_empty(),
-                format::names(&request.waited_for),
-            ),
-        ),
+        ("Queued", queued.unwrap_or_default()),
+        ("Waited for", awaited.unwrap_or_default()),
         ("Size", size),
-        (
-            "Repeats",
-            only(
-                request.repeats > 0,
-                format!(
-                    "{} with the same outcome",
-                    format::plural(request.repeats as usize, "further request")
-                ),
-            ),
-        ),
+        ("Repeats", repeats.unwrap_or_default()),
         ("Token", client.token.clone()),
         ("Agent", client.agent.clone()),
         ("Address", client.address.clone()),
@@ -143,7 +124,6 @@ pub fn describe(view: &View, request: &LoggedRequest, sheet: &mut Sheet) {
         ("Request ID", request.request_id.clone()),
     ];
     for (label, text) in facts.iter().filter(|(_, text)| !text.is_empty()) {
-        let label = Span::styled(format::left(label, LABEL_WIDTH), theme.quiet());
-        sheet.hanging(label, text, theme.plain());
+        sheet.field(label, LABEL_WIDTH, text);
     }
 }

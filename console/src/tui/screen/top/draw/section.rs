@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use ratatui::{
     buffer::Buffer,
     layout::{Margin, Rect},
-    text::{Line, Span},
+    text::Line,
 };
 use ringmaster_ops::{
     cluster::{LinkState, top::missing_note},
@@ -220,11 +220,9 @@ impl<'a> Section<'a> {
     fn warning_lines(&self, width: usize) -> Vec<Line<'static>> {
         let theme = &self.view.theme;
         let lines = self.warnings.iter().flat_map(|text| {
-            let text = format!("{} {}", theme.glyphs.warn, format::printable(text));
-            format::wrap(&text, width, 2, WARNING_LINES)
+            let text = format!("{} {text}", theme.glyphs.warn);
+            widget::wrap(&text, theme.style(Tone::Warn), width, 2, WARNING_LINES)
         });
-        lines
-            .map(|line| Span::styled(line, theme.style(Tone::Warn)).into())
-            .collect()
+        lines.collect()
     }
 }

@@ -201,13 +201,10 @@ pub fn describe(view: &View, sheet: &mut Sheet) {
             view.name(id),
             Span::styled(share.unwrap_or_default(), theme.quiet()),
         ]);
-        let mut fact = |label: &str, text: &str| {
-            let label = format::left(&format::printable(label), LABEL_WIDTH);
-            sheet.hanging(Span::styled(label, theme.quiet()), text, theme.plain());
-        };
         for (name, job) in status.background.iter().flat_map(|all| &all.jobs) {
             if job.state != JobState::Idle || job.error.is_some() {
-                fact(&title(name), &job_text(job));
+                let title = format::printable(&title(name));
+                sheet.field(&title, LABEL_WIDTH, &job_text(job));
             }
         }
         let backlog = [
@@ -218,7 +215,7 @@ pub fn describe(view: &View, sheet: &mut Sheet) {
             ),
             format::plural(status.storage.tombstones as usize, "tombstone"),
         ];
-        fact("Backlog", &backlog.join(", "));
+        sheet.field("Backlog", LABEL_WIDTH, &backlog.join(", "));
     }
 }
 
