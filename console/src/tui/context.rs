@@ -200,10 +200,14 @@ impl Context {
         ring.map_or(0, |r| r.value.ring.partitions)
     }
 
-    /// The title of the restart or merge that this console carries out.
+    /// The restart or merge that this console carries out.
+    pub fn own_procedure(&self) -> Option<&Progress> {
+        self.progress.as_ref().filter(|p| p.is_running())
+    }
+
+    /// The title of that restart or merge.
     pub fn running(&self) -> Option<&'static str> {
-        let progress = self.progress.as_ref().filter(|p| p.is_running());
-        progress.map(|p| p.title)
+        self.own_procedure().map(|progress| progress.title)
     }
 
     /// Refuses what must not happen while this console carries out a restart or a merge.

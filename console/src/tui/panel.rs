@@ -142,7 +142,7 @@ impl<'a> Panel<'a> {
             .border_style(border)
             .render(area, buf);
         if let Some(name) = self.name {
-            view.ctx.targets.add(area, Target::Panel(name));
+            view.target(area, Target::Panel(name));
         }
         let top = Rect::new(area.x + CORNER, area.y, area.width - 2 * CORNER, 1);
         let bottom = Rect::new(top.x, area.bottom() - 1, top.width, 1);
@@ -211,7 +211,7 @@ pub fn draw_keys(view: &View, buf: &mut Buffer, row: Rect, keys: &[KeyHint]) -> 
         let line = key_line(view, key);
         let [place, after] = widget::beside(rest, cells(line.width()));
         widget::draw_line(buf, place, &line);
-        view.ctx.targets.add(place, Target::Key(key.action));
+        view.target(place, Target::Key(key.action));
         [_, rest] = widget::beside(after, cells(KEY_GAP));
     }
     keys_width(view, keys)

@@ -10,14 +10,16 @@ use std::{rc::Rc, time::Duration};
 use jiff::Timestamp;
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
-    cluster::{Cluster, Trouble, sees_only_itself},
+    cluster::{Cluster, Metric, Trouble, sees_only_itself},
     doctor::{Finding, diagnose},
     format,
 };
 use ringmaster_shared::{
+    api::health::StatusResponse,
     event::Severity,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
+    topology::Topology,
 };
 
 use crate::tui::{
@@ -25,6 +27,7 @@ use crate::tui::{
         Context,
         rows::{self, MemberRow, RingRole},
     },
+    target::Target,
     theme::{Mark, NodeColor, Theme, Tone},
     widget,
 };
@@ -101,6 +104,41 @@ impl<'a> View<'a> {
         view
     }
 
+    /// The last status of the connected node.
+    pub fn status(&self) -> Option<&'a StatusResponse> {
+        self.cluster.status.as_ref().map(|known| &known.value)
+    }
+
+    /// The node whose view of the members is shown.
+    pub fn viewer(&self) -> Option<&'a NodeId> {
+        Some(&self.cluster.members.as_ref()?.value.current_node)
+    }
+
+    pub fn topology(&self) -> Option<&'a Topology> {
+        self.cluster.topology.as_ref()
+    }
+
+    /// The time from `then` to the moment that is shown.
+    pub fn since(&self, then: Timestamp) -> Duration {
+        format::between(then, self.utc)
+    }
+
+    /// The mean of a metric from one second to another, of one node or of the whole cluster.
+    pub fn mean(
+        &self,
+        node: Option<&NodeId>,
+        metric: Metric,
+        from_s: u64,
+        to_s: u64,
+    ) -> Option<f64> {
+        self.cluster.series(node, metric, from_s, to_s, 1).pop()?
+    }
+
+    /// Records what a click at `place` means.
+    pub fn target(&self, place: Rect, target: Target) {
+        self.ctx.targets.add(place, target);
+    }
+
     /// Whether no node has answered yet.
     pub fn is_empty(&self) -> bool {
         self.cluster.status.is_none() && self.cluster.members.is_none()
@@ -108,8 +146,7 @@ impl<'a> View<'a> {
 
     /// Whether the connected node does not know the state of the others.
     pub fn sees_only_itself(&self) -> bool {
-        let status = self.cluster.status.as_ref();
-        status.is_some_and(|s| sees_only_itself(&s.value))
+        self.status().is_some_and(sees_only_itself)
     }
 
     /// The warnings and errors, the worst first.
@@ -219,9 +256,7 @@ impl<'a> View<'a> {
         let detail = match row.trouble {
             Some(Trouble::Unstable { times }) => Some(format!("{times} x")),
             Some(Trouble::Slow { ms, .. }) => Some(format!("{ms} ms")),
-            Some(Trouble::CutOff) | None => {
-                since.map(|t| format::age_short(format::between(t, self.utc)))
-            }
+            Some(Trouble::CutOff) | None => since.map(|t| format::age_short(self.since(t))),
         };
         detail.map_or(mark.word.to_owned(), |detail| {
             format!("{} {detail}", mark.word)

@@ -153,8 +153,7 @@ fn permissions(view: &View) -> String {
 
 /// Whether other machines reach the connected node, and it does not enforce access.
 fn is_open(view: &View) -> bool {
-    let status = view.cluster.status.as_ref().map(|s| &s.value);
-    status.is_some_and(|status| {
+    view.status().is_some_and(|status| {
         let enforces = status.access.as_ref().is_some_and(|access| access.enforced);
         let mut problems = status.cluster.problems.iter();
         !enforces
@@ -196,9 +195,7 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     line.spans.extend(why.spans);
     widget::draw_right(buf, area, &line, 0);
     let [_, place] = widget::beside(area, area.width.saturating_sub(cells(line.width())));
-    view.ctx
-        .targets
-        .add(place, Target::Key(Action::Open(ScreenId::Doctor)));
+    view.target(place, Target::Key(Action::Open(ScreenId::Doctor)));
 }
 
 /// The whole title, or its first clause, or else whole words of it.

@@ -80,20 +80,13 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
         buf.set_style(area, theme.block(tone));
     }
     if is_urgent {
-        view.ctx
-            .targets
-            .add(area, Target::Key(Action::Open(screen)));
+        view.target(area, Target::Key(Action::Open(screen)));
     }
 }
 
 /// `48,210 keys on 5 nodes`, and `48,210 keys`; or that limits are in force.
 fn keys(view: &View) -> (String, String) {
-    if let Some(limits) = view
-        .cluster
-        .status
-        .as_ref()
-        .and_then(|status| status.value.limits)
-    {
+    if let Some(limits) = view.status().and_then(|status| status.limits) {
         let count = format::plural(limits.count, "limit");
         return (format!("{count} in force, see Top "), format!("{count} "));
     }

@@ -22,14 +22,7 @@ pub(super) fn cluster_name(view: &View) -> Option<Span<'static>> {
     if let Some((name, color)) = &view.ctx.name {
         return Some(Span::styled(name.clone(), view.theme.name_style(*color)));
     }
-    let id = view
-        .cluster
-        .status
-        .as_ref()?
-        .value
-        .cluster
-        .cluster_id
-        .as_str();
+    let id = view.status()?.cluster.cluster_id.as_str();
     let name = if id.is_empty() {
         "not joined"
     } else {
@@ -90,7 +83,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
         line.spans.extend(count);
         let place = Rect::new(x, area.y, cells(line.width()), 1).intersection(area);
         widget::draw_line(buf, place, &line);
-        view.ctx.targets.add(place, Target::Key(Action::Open(id)));
+        view.target(place, Target::Key(Action::Open(id)));
         x = place.right() + u16::from(is_crowded);
     }
     let right = if has_tab(open) {

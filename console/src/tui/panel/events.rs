@@ -101,9 +101,7 @@ fn draw_list<'e>(
     let look = Look::of(view, &rows, inside.text.width >= WIDE);
     for (row, place) in rows.iter().zip(inside.text.rows()) {
         row.draw(view, buf, place, look);
-        view.ctx
-            .targets
-            .add(place, Target::Event(row.entry.anchor()));
+        view.target(place, Target::Event(row.entry.anchor()));
     }
 }
 

@@ -42,10 +42,7 @@ pub fn copy_hint(finding: &Finding) -> Option<KeyHint<'static>> {
 pub fn panel<'a>(view: &View, finding: &Finding, area: Rect) -> Panel<'a> {
     let (glyph, tone) = steps::mark(view, finding);
     let since = finding.since.map(|since| match area.height {
-        ..=LOW => format!(
-            "for {}",
-            format::age_short(format::between(since, view.utc))
-        ),
+        ..=LOW => format!("for {}", format::age_short(view.since(since))),
         _ => format!("since {}", format::event_time(since, view.utc)),
     });
     Panel::new(format!("{glyph} {}", format::printable(&finding.title)))

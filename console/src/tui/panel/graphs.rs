@@ -134,10 +134,7 @@ fn value(view: &View, node: Option<&NodeId>, metric: Metric) -> Option<f64> {
         Some(step) => (step * STEP_S, (step + 1) * STEP_S - 1),
         None => (now_s(view).saturating_sub(FIGURE_S - 1), now_s(view)),
     };
-    view.cluster
-        .series(node, metric, from_s, to_s, 1)
-        .pop()
-        .flatten()
+    view.mean(node, metric, from_s, to_s)
 }
 
 /// Of one node, or of the whole cluster.

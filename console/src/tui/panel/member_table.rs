@@ -188,11 +188,9 @@ impl MemberTable {
     pub fn draw(&self, view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
         let state = &view.ctx.table;
         let figure = match state.filter.as_str() {
-            "" if view.ctx.screen == ScreenId::Members => match &view.cluster.members {
-                Some(members) => {
-                    let viewer = view
-                        .name_in(&members.value.current_node, 2 * NAME_MIN)
-                        .content;
+            "" if view.ctx.screen == ScreenId::Members => match view.viewer() {
+                Some(viewer) => {
+                    let viewer = view.name_in(viewer, 2 * NAME_MIN).content;
                     format!("{} · as {viewer} sees them", serving(view))
                 }
                 None => serving(view),
@@ -236,12 +234,10 @@ impl MemberTable {
         };
         let places = table.render(buf, inside.full, &view.theme);
         for (column, place) in places.heads {
-            view.ctx.targets.add(place, Target::Column(column));
+            view.target(place, Target::Column(column));
         }
         for (index, place) in places.rows {
-            view.ctx
-                .targets
-                .add(place, Target::Node(self.rows[index].id.clone()));
+            view.target(place, Target::Node(self.rows[index].id.clone()));
         }
         if self.rows.is_empty() {
             let [_, below] = widget::above(inside.text, 1);

@@ -87,7 +87,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, selected: Option<&NodeId>
         if selected == Some(&member.id) {
             buf.set_style(row, theme.shade());
         }
-        view.ctx.targets.add(row, Target::Node(member.id.clone()));
+        view.target(row, Target::Node(member.id.clone()));
     }
     let is_airy = rows.left() >= needed + cells(groups.len());
     for (index, (title, members)) in groups.into_iter().enumerate() {
@@ -112,7 +112,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, selected: Option<&NodeId>
                     theme.style(mark.tone)
                 };
                 widget::draw_line(buf, place, &Line::styled(mark.glyph, style));
-                view.ctx.targets.add(place, Target::Node(member.id.clone()));
+                view.target(place, Target::Node(member.id.clone()));
             }
         }
     }

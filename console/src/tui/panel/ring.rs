@@ -121,9 +121,7 @@ fn render(
         may_reverse: view.theme.has_shades(),
     };
     for (member, place) in picture.render(buf) {
-        view.ctx
-            .targets
-            .add(place, Target::Node(view.ring.members[member].id.clone()));
+        view.target(place, Target::Node(view.ring.members[member].id.clone()));
     }
 }
 

@@ -105,7 +105,7 @@ impl Sheet {
                 continue;
             };
             widget::command(buf, row, line, &self.theme);
-            view.ctx.targets.add(row, Target::Item(COMMANDS, number));
+            view.target(row, Target::Item(COMMANDS, number));
             if command == selected {
                 widget::select(buf, row, &self.theme);
             }

@@ -133,7 +133,7 @@ fn item(view: &View, finding: &Finding, width: usize, is_one_row: bool) -> Vec<L
     let (glyph, tone) = mark(view, finding);
     let age = finding
         .since
-        .map(|since| format::age_short(format::between(since, view.utc)));
+        .map(|since| format::age_short(view.since(since)));
     let age = age.unwrap_or_default();
     let room = width.saturating_sub(INDENT + 3);
     let beside_age = |text: &str| format::left(text, room.saturating_sub(age.len() + 1)) + " ";
@@ -170,7 +170,7 @@ fn draw_list(view: &View, buf: &mut Buffer, area: Rect, items: &[Vec<Line>], sel
     let mut is_marked = false;
     for ((at, line), place) in rows[top..].iter().zip(inside.full.rows()) {
         widget::draw_line(buf, place, line);
-        view.ctx.targets.add(place, Target::Item(LIST, *at));
+        view.target(place, Target::Item(LIST, *at));
         // a bar may span several rows, an arrow only one
         if *at == selected && (view.theme.has_shades() || !is_marked) {
             is_marked = true;

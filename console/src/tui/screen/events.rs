@@ -294,11 +294,9 @@ impl Events {
                 Some(_) => Target::Item(LIST, index),
                 None => Target::Event(row.entry.anchor()),
             };
-            view.ctx.targets.add(full, target);
+            view.target(full, target);
             if row.is_folded() {
-                view.ctx
-                    .targets
-                    .add(look.fold_place(text), Target::Item(FOLDS, index));
+                view.target(look.fold_place(text), Target::Item(FOLDS, index));
             }
             if index == at {
                 widget::select(buf, full, theme);

@@ -251,7 +251,7 @@ fn draw_nodes(view: &View, buf: &mut Buffer, area: Rect, shown: &NodeId) {
             view.name_in(&row.id, NAME_MAX),
         ]);
         widget::draw_line(buf, place, &line);
-        view.ctx.targets.add(place, Target::Node(row.id.clone()));
+        view.target(place, Target::Node(row.id.clone()));
         if row.id == *shown {
             widget::select(buf, place, &view.theme);
         }

@@ -67,11 +67,7 @@ impl Screen for Overview {
             },
         );
         let for_keys = if has_ring {
-            let epoch = view
-                .cluster
-                .topology
-                .as_ref()
-                .map(|t| format!("epoch {}", t.epoch));
+            let epoch = view.topology().map(|t| format!("epoch {}", t.epoch));
             let selection = Selection {
                 node: view.ctx.highlight(),
                 partition: None,

@@ -105,19 +105,15 @@ impl Screen for Ring {
             .saturating_add(2)
             .min(area.width.saturating_sub(if is_compact { 26 } else { 42 }));
         let [left, right] = beside(area, width);
-        let figure = view
-            .cluster
-            .topology
-            .as_ref()
-            .map_or(String::new(), |topology| {
-                let partitions = format::plural(topology.partition_count().into(), "partition");
-                let more = if is_compact {
-                    String::new()
-                } else {
-                    format!(" · {partitions}")
-                };
-                format!("epoch {}{more}", topology.epoch)
-            });
+        let figure = view.topology().map_or(String::new(), |topology| {
+            let partitions = format::plural(topology.partition_count().into(), "partition");
+            let more = if is_compact {
+                String::new()
+            } else {
+                format!(" · {partitions}")
+            };
+            format!("epoch {}{more}", topology.epoch)
+        });
         let panel = Panel::new("Ring").focused(true).keys(HINTS).scrolls("ring");
         let mut column = Rows::new(right);
         if ring::fits(view, left) {

@@ -26,12 +26,7 @@ pub const DURING_RING_CHANGE: &str =
 
 /// `Rolling restart, node 3 of 5`, of this console or of another.
 pub fn restart(view: &View) -> Option<String> {
-    let own = view
-        .ctx
-        .progress
-        .as_ref()
-        .filter(|progress| progress.is_running());
-    let Some(own) = own else {
+    let Some(own) = view.ctx.own_procedure() else {
         let other = view.cluster.restart_in_effect(view.now_ms)?.procedure;
         if view.cluster.ended_procedure.as_ref() == Some(&other.id) {
             return Some(format!("{}: done", other.kind.title()));
@@ -56,7 +51,7 @@ pub fn restart(view: &View) -> Option<String> {
 
 /// The kind of the restart of this console or of another.
 pub(super) fn restart_kind(view: &View) -> Option<ProcedureKind> {
-    let own = view.ctx.progress.as_ref().filter(|own| own.is_running());
+    let own = view.ctx.own_procedure();
     let own = own.and_then(|progress| Some(progress.lanes.as_ref()?.kind));
     own.or_else(|| Some(view.cluster.restart_in_effect(view.now_ms)?.procedure.kind))
 }

@@ -93,12 +93,7 @@ impl<'a> Arcs<'a> {
     }
 
     fn look(&self, member: usize, row: &MemberRow) -> Look {
-        let transition = self
-            .view
-            .cluster
-            .topology
-            .as_ref()
-            .and_then(|t| t.transition.as_ref());
+        let transition = self.view.topology().and_then(|t| t.transition.as_ref());
         // the ring may be complete a moment before the node reports it
         let is_new = row.moves == Some(RingRole::In)
             || row.copying().is_some() && row.lifecycle == Some(Lifecycle::Joining);

@@ -138,7 +138,7 @@ impl<'a> Node<'a> {
     }
 
     fn ago(&self, time: Timestamp) -> String {
-        format::age(format::between(time, self.view.utc))
+        format::age(self.view.since(time))
     }
 
     /// Its status, while it answers.
@@ -152,12 +152,7 @@ impl<'a> Node<'a> {
         let warning = |label, text: Option<String>| toned(Tone::Warn, fact(label, text));
         let is_dead = row.status == Some(MemberStatus::Dead);
         let reason = fact("Why", self.info.and_then(reason_for_status));
-        let viewer = view
-            .cluster
-            .members
-            .as_ref()
-            .map(|members| &members.value.current_node);
-        let udp = match (row.own_udp_blocked_since, viewer) {
+        let udp = match (row.own_udp_blocked_since, view.viewer()) {
             (Some(since), _) => Some(format!(
                 "no UDP replies for {}; open its UDP port in both directions",
                 self.ago(since)

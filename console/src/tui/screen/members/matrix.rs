@@ -152,9 +152,7 @@ fn draw_inside(
         widget::draw_line(buf, place, &columns.line(view, row, &shown, width));
         let [name, _] = beside(place, cells(columns.name_width));
         if view.member(&row.observer).is_some() {
-            view.ctx
-                .targets
-                .add(name, Target::Node(row.observer.clone()));
+            view.target(name, Target::Node(row.observer.clone()));
         }
     }
     if is_cut {

@@ -137,7 +137,7 @@ fn draw_partners(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow) -> 
         let line = [name].into_iter().chain(bar).collect();
         let place = rows.take(1);
         widget::draw_ends(buf, place, line, &Line::from(count.to_string()));
-        view.ctx.targets.add(place, Target::Node(member.id.clone()));
+        view.target(place, Target::Node(member.id.clone()));
     }
     if (1..partners.len()).contains(&listed) {
         let more = format!("and {} more nodes", partners.len() - listed);

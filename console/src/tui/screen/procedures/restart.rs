@@ -62,7 +62,6 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
 }
 
 fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
-    let members = ctx.cluster.members.as_ref();
     let target = |id: &NodeId| {
         let members = &members?.value;
         let listed = members.cluster_members.get(id)?;

@@ -168,7 +168,7 @@ impl Grid {
                     .set_symbol(glyph(part.copies(), is_marked))
                     .set_style(style);
                 let place = Rect::new(x, row.y, self.pitch, 1);
-                view.ctx.targets.add(place, Target::Item(NAME, *partition));
+                view.target(place, Target::Item(NAME, *partition));
             }
         }
     }

@@ -196,7 +196,7 @@ impl Tiles {
                 let [place, _] = beside(rest, self.pitch);
                 let member = &ring.members[index];
                 self.draw_tile(view, buf, place, member, index == selected);
-                view.ctx.targets.add(place, Target::Node(member.id.clone()));
+                view.target(place, Target::Node(member.id.clone()));
             }
             let zone = &ring.zones[ring.members[members.start].zone];
             if self.label_width > 0 && members.start == zone.members.start {

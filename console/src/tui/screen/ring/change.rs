@@ -27,12 +27,7 @@ pub const HEIGHT: u16 = 12;
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionInfo) {
     let (theme, copying) = (&view.theme, work::of_ring_change(view));
     let title = format!("{} {}", theme.glyphs.busy, words(&seen(transition)));
-    let age = copying.map(|copying| {
-        format!(
-            "for {}",
-            format::age(format::between(copying.since, view.utc))
-        )
-    });
+    let age = copying.map(|copying| format!("for {}", format::age(view.since(copying.since))));
     let panel = Panel::new(title)
         .tone(Tone::Busy)
         .figure(age.unwrap_or_default());

@@ -141,7 +141,7 @@ fn draw_bars(
         if view.ctx.highlight() == Some(&row.id) {
             widget::select(buf, place, theme);
         }
-        view.ctx.targets.add(place, Target::Node(row.id.clone()));
+        view.target(place, Target::Node(row.id.clone()));
     }
 }
 
@@ -182,8 +182,6 @@ fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow,
         sort: None,
     };
     for (index, place) in table.render(buf, area, &view.theme).rows {
-        view.ctx
-            .targets
-            .add(place, Target::Node(members[index].0.id.clone()));
+        view.target(place, Target::Node(members[index].0.id.clone()));
     }
 }

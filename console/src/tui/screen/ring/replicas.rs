@@ -89,7 +89,7 @@ pub fn draw(
         );
         let place = rows.take(1);
         widget::draw_line(buf, place, &widget::fit(line, width));
-        view.ctx.targets.add(place, Target::Node(id.clone()));
+        view.target(place, Target::Node(id.clone()));
     }
     if !view.standing.level.is_known() {
         return;

@@ -80,7 +80,7 @@ fn draw_details(view: &View, top: &Top, details: &Details, buf: &mut Buffer, are
     widget::grey(buf, area, &view.theme);
     widget::clear(buf, widget::centered(area, place.width + 2, place.height));
     // a click must not reach the rows behind it
-    view.ctx.targets.add(area, Target::Focus("details"));
+    view.target(area, Target::Focus("details"));
     let panel = Panel::new(title).focused(true).keys(keys);
     let inside = panel.scrolls("details").draw(view, buf, place);
     sheet.draw(view, buf, inside, &top.scroll, None);

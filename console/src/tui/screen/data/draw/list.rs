@@ -208,7 +208,7 @@ pub fn draw(
         } else if is_selected {
             buf.set_style(full, theme.shade());
         }
-        view.ctx.targets.add(full, Target::Item(LIST, index));
+        view.target(full, Target::Item(LIST, index));
     }
     below.skip(cells(shown.len()));
     below.lines(buf, note);

@@ -27,14 +27,7 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
     let theme = &view.theme;
     let answer = shown.map(|shown| &shown.answer);
     let replicas = answer.and_then(|answer| answer.replicas.as_ref());
-    let placed = || {
-        Some(
-            view.cluster
-                .topology
-                .as_ref()?
-                .partition_of(&Key::new(&data.key).ok()?),
-        )
-    };
+    let placed = || Some(view.topology()?.partition_of(&Key::new(&data.key).ok()?));
     let partition = replicas.map(|all| all.partition).or_else(placed);
     let figure = partition.map(|partition| format!("partition {partition}"));
     let on_ring = Action::Open(ScreenId::Ring).hint("show on the ring");

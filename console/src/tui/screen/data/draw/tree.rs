@@ -93,7 +93,7 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: 
         if is_listed && is_focused {
             widget::select(buf, row, theme);
         }
-        view.ctx.targets.add(row, Target::Item(TREE, index));
+        view.target(row, Target::Item(TREE, index));
     }
     inside.scroll_bar(view, buf, inside.full, shown.start, tree.len());
 }

@@ -144,14 +144,9 @@ fn figure(view: &View, period: &Period, seconds: Range<u64>, is_live: bool) -> L
     let theme = &view.theme;
     let mut line = Line::default();
     let last_s = seconds.end - 1;
-    let rate = view.cluster.series(
-        None,
-        Metric::Requests,
-        last_s.saturating_sub(RATE_S - 1),
-        last_s,
-        1,
-    );
-    if let Some(rate) = rate.first().copied().flatten().filter(|_| is_live) {
+    let from_s = last_s.saturating_sub(RATE_S - 1);
+    let rate = view.mean(None, Metric::Requests, from_s, last_s);
+    if let Some(rate) = rate.filter(|_| is_live) {
         line.push_span(Span::styled(
             format::count(format::whole(rate)),
             theme.bold(),
@@ -161,10 +156,7 @@ fn figure(view: &View, period: &Period, seconds: Range<u64>, is_live: bool) -> L
     if !period.counts_refusals || seconds.is_empty() {
         return line;
     }
-    let mean = view
-        .cluster
-        .series(None, Metric::Refused, seconds.start, seconds.end - 1, 1);
-    let Some(mean) = mean.first().copied().flatten() else {
+    let Some(mean) = view.mean(None, Metric::Refused, seconds.start, last_s) else {
         return line;
     };
     if line.width() > 0 {

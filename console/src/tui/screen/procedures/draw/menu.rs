@@ -150,7 +150,7 @@ fn draw_list(
     for ((index, line), (place, whole)) in rows.into_iter().skip(top).zip(places) {
         widget::draw_line(buf, place, &widget::fit(line, place.width.into()));
         if let Some(index) = index {
-            view.ctx.targets.add(whole, Target::Item(name, index));
+            view.target(whole, Target::Item(name, index));
         }
         if index == Some(selected) {
             widget::select(buf, whole, &view.theme);
@@ -238,11 +238,10 @@ fn nodes_of(change: &Change) -> Vec<&NodeId> {
 
 /// State, partitions and zone of the nodes in a change.
 fn facts(view: &View, change: &Change) -> String {
-    let members = view.cluster.members.as_ref();
     let ring = view.cluster.ring.as_ref();
     let mut facts = String::new();
     for id in nodes_of(change) {
-        let info = members.and_then(|m| m.value.cluster_members.get(id));
+        let info = view.cluster.member(id);
         let place = ring.and_then(|r| r.value.nodes.iter().find(|n| &n.id == id));
         let mut words: Vec<String> = Vec::new();
         if let Some(info) = info {

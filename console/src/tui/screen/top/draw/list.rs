@@ -121,9 +121,7 @@ impl List {
         };
         let places = table.render_indented(buf, area, MARGIN, &view.theme);
         for (row, place) in &places.rows {
-            view.ctx
-                .targets
-                .add(*place, Target::Item(pane.name(), first + row));
+            view.target(*place, Target::Item(pane.name(), first + row));
         }
         places
     }

@@ -98,7 +98,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
         "No requests."
     };
     for (column, place) in section.list(buf, area, list, [empty, ""]).heads {
-        view.ctx.targets.add(place, Target::Column(column));
+        view.target(place, Target::Column(column));
     }
 }
 

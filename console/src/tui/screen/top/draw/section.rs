@@ -116,10 +116,8 @@ impl<'a> Section<'a> {
     }
 
     fn why(&self, failure: &Failure, what: &str) -> String {
-        let status = self.view.cluster.status.as_ref();
-        let node = status.map_or("the node", |status| {
-            status.value.replication.current_node.as_str()
-        });
+        let status = self.view.status();
+        let node = status.map_or("the node", |s| s.replication.current_node.as_str());
         match failure {
             Failure::Unsupported => {
                 format!("the release on {node} does not report {what}; upgrade the node")
@@ -205,7 +203,7 @@ impl<'a> Section<'a> {
             // Enter would act on another panel, so a click on a hint here only moves the focus
             let has_enter = self.keys.iter().any(|key| key.action == Action::Enter);
             let [place, _] = above(area, area.height.saturating_sub((!has_enter).into()));
-            view.ctx.targets.add(place, Target::Focus(name));
+            view.target(place, Target::Focus(name));
         }
         let warnings = self.warning_lines(inside.text.width.into());
         let height = cells(warnings.len()).min(inside.full.height / 2);
