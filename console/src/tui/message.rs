@@ -334,6 +334,14 @@ impl DataOp {
         }
     }
 
+    /// What a successful write has done to the key.
+    pub fn done(&self) -> &'static str {
+        match self {
+            Self::Delete { .. } => "deleted",
+            _ => "written",
+        }
+    }
+
     /// The condition of a put or a delete.
     pub fn expects(&self) -> Option<&Condition> {
         match self {
@@ -365,6 +373,14 @@ pub struct DataAnswer {
 }
 
 impl DataAnswer {
+    /// The response, if it is that of a successful read.
+    pub fn read(&self) -> Option<&ReadResponse> {
+        match &self.result {
+            Ok(DataOutcome::Read(read)) => Some(read),
+            _ => None,
+        }
+    }
+
     /// The effect of a failed write; `None` for reads and successful writes.
     pub fn leaves(&self) -> Option<Outcome> {
         match &self.result {

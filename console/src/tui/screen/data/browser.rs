@@ -12,7 +12,7 @@ use ringmaster_shared::{
 
 use super::{
     countdown::Countdown,
-    listing::{Failure, Interest, KEYS_MAX, KeyRow, Listing},
+    listing::{Failure, Interest, KEYS_MAX, KeyRow, Listing, uncounted},
     search::Search,
     sizes::Sizes,
     sort::{LOADED_TO, Sort},
@@ -125,13 +125,8 @@ fn readable_folders(ctx: &Context, folder: &str) -> ListResponse {
         .filter(|prefix| prefix.starts_with(folder))
         .filter_map(|prefix| folder_of(prefix, folder, &DELIMITERS))
         .collect();
-    let row = |prefix: &str| Folder {
-        prefix: prefix.to_owned(),
-        count: None,
-        at_least: false,
-    };
     ListResponse {
-        folders: below.into_iter().map(row).collect(),
+        folders: below.into_iter().map(uncounted).collect(),
         ..ListResponse::default()
     }
 }
@@ -184,12 +179,13 @@ impl Browser {
         self.order = order;
     }
 
+    fn awaits(&self, is_it: impl FnOnce(&KeysRequest) -> bool) -> bool {
+        self.awaited.as_ref().is_some_and(|(_, own)| is_it(own))
+    }
+
     /// Whether more rows of the list are on their way.
     pub fn awaits_names(&self) -> bool {
-        let awaited = self.awaited.as_ref();
-        awaited.is_some_and(|(_, request)| {
-            request.kind == Listed::Names && request.prefix == self.folder
-        })
+        self.awaits(|request| request.kind == Listed::Names && request.prefix == self.folder)
     }
 
     pub fn has_sizes(&self) -> bool {
@@ -208,20 +204,13 @@ impl Browser {
 
     /// Whether the first page of the list is still to come.
     pub fn is_loading(&self) -> bool {
-        let is_first =
-            |request: &KeysRequest| request.prefix == self.folder && request.cursor.is_none();
         self.is_searching()
-            || self
-                .awaited
-                .as_ref()
-                .is_some_and(|(_, request)| is_first(request))
+            || self.awaits(|request| request.prefix == self.folder && request.cursor.is_none())
     }
 
     /// Whether a page of the search is on its way.
     pub fn is_searching(&self) -> bool {
-        self.awaited
-            .as_ref()
-            .is_some_and(|(_, request)| request.kind == Listed::Search)
+        self.awaits(|request| request.kind == Listed::Search)
     }
 
     /// The keys below a folder, as far as they are known.
@@ -463,11 +452,7 @@ impl Browser {
             self.awaited = None;
             return;
         };
-        if self
-            .awaited
-            .as_ref()
-            .is_some_and(|(_, awaited)| *awaited == request)
-        {
+        if self.awaits(|awaited| *awaited == request) {
             return;
         }
         if self.listings.len() > LISTINGS_MAX {

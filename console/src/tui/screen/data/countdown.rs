@@ -61,24 +61,18 @@ pub fn deadline_text(deadline: Timestamp, now: Timestamp) -> String {
 impl Answered {
     /// The index of the sibling whose deadline counts while this one is displayed. A delete has none of its own.
     pub fn valued(&self, sibling: usize) -> usize {
-        let Ok(DataOutcome::Read(read)) = &self.answer.result else {
-            return 0;
-        };
-        let displayed = read.siblings.iter().flatten().nth(sibling);
-        displayed
-            .filter(|s| s.value.is_some())
-            .map_or(0, |_| sibling)
+        let displayed = self.siblings().get(sibling);
+        let has_value = displayed.is_some_and(|s| s.value.is_some());
+        if has_value { sibling } else { 0 }
     }
 
     /// Of a sibling, if it expires. The winner is the first.
     pub fn deadline(&self, sibling: usize) -> Option<(Timestamp, Countdown)> {
         let (deadline, ttl) = match self.answer.result.as_ref().ok()? {
-            DataOutcome::Read(read) => {
-                match read.siblings.iter().flatten().nth(self.valued(sibling)) {
-                    Some(sibling) => (sibling.expires_at, sibling.ttl),
-                    None => (read.expires_at, read.ttl),
-                }
-            }
+            DataOutcome::Read(read) => match self.siblings().get(self.valued(sibling)) {
+                Some(sibling) => (sibling.expires_at, sibling.ttl),
+                None => (read.expires_at, read.ttl),
+            },
             DataOutcome::Written(written) => (written.expires_at, written.ttl),
         };
         deadline.zip(Countdown::of(ttl, self.at_ms))

@@ -10,7 +10,7 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{data::lifetime::Lifetime, format};
 use ringmaster_shared::{
-    api::data::{ReadResponse, SiblingInfo},
+    api::data::SiblingInfo,
     id::NodeId,
     json_text::{JsonText, compact},
     key::Key,
@@ -24,19 +24,12 @@ use super::{
 };
 use crate::tui::{
     context::{Confirm, ConfirmAction, Context, Tone},
-    message::{DataOp, DataOutcome},
+    message::DataOp,
 };
 
 impl Answered {
-    fn read(&self) -> Option<&ReadResponse> {
-        match &self.answer.result {
-            Ok(DataOutcome::Read(read)) => Some(read),
-            _ => None,
-        }
-    }
-
-    fn siblings(&self) -> &[SiblingInfo] {
-        let siblings = self.read().and_then(|read| read.siblings.as_deref());
+    pub(super) fn siblings(&self) -> &[SiblingInfo] {
+        let siblings = self.answer.read().and_then(|read| read.siblings.as_deref());
         siblings.unwrap_or_default()
     }
 
@@ -47,7 +40,7 @@ impl Answered {
 
     /// The process that holds the key as a lock.
     fn holder(&self) -> Option<Claim> {
-        let read = self.read()?;
+        let read = self.answer.read()?;
         let mut values = self.sibling_values().chain([&read.value]);
         if !values.any(is_lock_value) {
             return None;

@@ -34,10 +34,7 @@ impl Data {
     }
 
     pub fn read(&self) -> Option<&ReadResponse> {
-        match &self.displayed()?.answer.result {
-            Ok(DataOutcome::Read(read)) => Some(read),
-            _ => None,
-        }
+        self.displayed()?.answer.read()
     }
 
     /// The displayed value: that of the key, or of the selected sibling; `None` if it is deleted.

@@ -34,7 +34,7 @@ impl Top {
     }
 
     fn subject(&self) -> Option<Subject> {
-        let report = self.reports.load.value.as_ref()?;
+        let report = self.load()?;
         let scope = self.reports.scope();
         let (client, prefix, load) = match self.selected()? {
             Name::Client(client) => {
@@ -102,12 +102,7 @@ pub fn ask_to_confirm(top: &Top, ctx: &mut Context, line: &str) -> Result<(), St
     if ctx.cluster.serves_redis() {
         effects.push("a Redis client may lose a lock that it renews with WATCH, or among a flood of scripts, EXPIRE or DEL".to_owned());
     }
-    let missing = top
-        .reports
-        .load
-        .value
-        .iter()
-        .flat_map(|report| &report.missing);
+    let missing = top.load().into_iter().flat_map(|report| &report.missing);
     effects.extend(
         missing
             .filter(|(_, why)| **why == Absence::TooOld)

@@ -5,7 +5,10 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use ringmaster_ops::cluster::locks::Held;
 use ringmaster_shared::api::{
     contents::{KeySize, Size},
-    top::{ClientId, ClientLoad, KeyLoad, Load, LoggedRequest, Operation, WatchKind, Watchers},
+    top::{
+        ClientId, ClientLoad, KeyLoad, Load, LoggedRequest, Operation, TopResponse, WatchKind,
+        Watchers,
+    },
 };
 
 use super::{Top, cursor::Pane};
@@ -77,9 +80,18 @@ pub struct PrefixRow {
 }
 
 impl Top {
+    pub(super) fn load(&self) -> Option<&TopResponse> {
+        self.reports.load.value.as_ref()
+    }
+
+    /// Whether the figures of the load are estimates.
+    pub(super) fn is_sampled(&self) -> bool {
+        self.load().is_some_and(|report| report.estimated)
+    }
+
     /// Those with load or with keys. Narrowed to a client, only those that it uses.
     pub(super) fn prefixes(&self) -> Vec<PrefixRow> {
-        let load = self.reports.load.value.as_ref();
+        let load = self.load();
         let mut joined = BTreeMap::<Name, (Option<Load>, Option<Size>)>::new();
         if let Some(report) = load {
             let named = report.prefixes.iter();
@@ -134,14 +146,14 @@ impl Top {
     }
 
     pub(super) fn clients(&self) -> &[ClientLoad] {
-        let report = self.reports.load.value.as_ref();
-        report.map_or(&[], |report| &report.clients)
+        self.load().map_or(&[], |report| &report.clients)
     }
 
     /// Those of the client to which the screen is narrowed. They follow its row.
     pub(super) fn watches(&self) -> &[Watchers] {
-        let report = self.reports.load.value.as_ref();
-        let narrowed = report.filter(|_| self.reports.scope().client.is_some());
+        let narrowed = self
+            .load()
+            .filter(|_| self.reports.scope().client.is_some());
         narrowed.map_or(&[], |report| &report.watches)
     }
 
@@ -164,8 +176,7 @@ impl Top {
     }
 
     pub(super) fn requests(&self) -> &[LoggedRequest] {
-        let report = self.reports.load.value.as_ref();
-        report.map_or(&[], |report| &report.requests)
+        self.load().map_or(&[], |report| &report.requests)
     }
 
     /// Of the rows of the focused panel.

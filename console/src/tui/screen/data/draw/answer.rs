@@ -127,10 +127,7 @@ impl Text<'_> {
 
     /// The failed write of the operator, above the present version.
     fn own(&mut self, failed: &FailedWrite, is_read: bool) {
-        let done = match failed.op {
-            DataOp::Delete { .. } => "deleted",
-            _ => "written",
-        };
+        let done = failed.op.done();
         let text = match failed.left {
             _ if failed.is_conflict && failed.was_new => "▲ not written: the key exists",
             _ if failed.is_conflict => &format!("▲ not {done}: the key changed after it was read"),

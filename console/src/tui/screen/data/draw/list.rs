@@ -348,16 +348,19 @@ fn sort_note(browser: &Browser) -> Option<(Tone, String)> {
 fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
     let quiet = |text: &str| Some((Tone::Quiet, text.to_owned()));
     let partial = || Some((Tone::Warn, format!("▲ Keys are missing here: {NO_QUORUM}")));
+    let failed = |why| {
+        Some((
+            Tone::Warn,
+            format!("▲ Some keys may be missing here: {why}"),
+        ))
+    };
     if let Some(search) = &browser.search {
         let scanned = format::count(search.scanned);
         return match &search.failure {
             Some(failure) if failure.is_denied => {
                 quiet("Searched only keys that the token may list.")
             }
-            Some(failure) => Some((
-                Tone::Warn,
-                format!("▲ Some keys may be missing here: {}", failure.why),
-            )),
+            Some(failure) => failed(&failure.why),
             None if search.is_partial => partial(),
             None if search.is_cut() => quiet(&format!(
                 "Stopped after {scanned} names. Type more, or open a folder first."
@@ -375,10 +378,7 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
             "{}. Press / and type a prefix that it may read.",
             failure.why
         )),
-        Some(failure) => Some((
-            Tone::Warn,
-            format!("▲ Some keys may be missing here: {}", failure.why),
-        )),
+        Some(failure) => failed(&failure.why),
         None if listing.is_partial => partial(),
         None if listing.is_cut() && is_near_end => {
             quiet("The list ends early; / finds the other keys.")

@@ -14,7 +14,7 @@ use super::{answer, code, count_text, list, replicas, short, size_text};
 use crate::tui::{
     action::Action,
     context::Prompt,
-    message::{DataAnswer, DataOp, DataOutcome},
+    message::DataOutcome,
     panel::{KeyHint, Panel},
     screen::data::{Answered, Data, VALUE, countdown, text::Form, ttl},
     theme::Tone,
@@ -179,7 +179,7 @@ fn facts(view: &View, shown: &Answered, sibling: usize, width: usize) -> Vec<Lin
             let result = &written.replication_result;
             let mut text = format!(
                 "✓ {}, on disk at {}",
-                done(answer),
+                answer.op.done(),
                 format::names(&result.successful_nodes)
             );
             if !result.failed_nodes.is_empty() {
@@ -218,13 +218,6 @@ fn time_left(
         Span::styled(text, theme.bold()),
     ]);
     spans
-}
-
-fn done(answer: &DataAnswer) -> &'static str {
-    match answer.op {
-        DataOp::Delete { .. } => "deleted",
-        _ => "written",
-    }
 }
 
 /// Without seconds, so that an idle screen stands still.

@@ -114,13 +114,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
 
 fn client(view: &View, top: &Top, row: &ClientLoad) -> Vec<Cell> {
     let (theme, load) = (&view.theme, &row.load);
-    let is_sampled = top
-        .reports
-        .load
-        .value
-        .as_ref()
-        .is_some_and(|report| report.estimated);
-    let figure = |text: String| marked(&text, is_sampled);
+    let figure = |text: String| marked(&text, top.is_sampled());
     let ClientId {
         token,
         address,

@@ -39,7 +39,7 @@ pub fn draw_hot(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let mut section = section(view, top, "Hot keys", "largest keys");
     section.shows_load();
     section.figure = "share of the load".into();
-    let report = top.reports.load.value.as_ref();
+    let report = top.load();
     let (total, is_sampled) = report.map_or((0.0, false), |r| (r.total.weight(), r.estimated));
     // a batch gives each of its keys a part of one request, so only a listing has more keys than requests
     let has_bulk = keys.iter().any(|row| row.listing && is_bulk(&row.load));

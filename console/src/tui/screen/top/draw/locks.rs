@@ -50,12 +50,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
             section.warn("locks may be missing: too few replicas report".to_owned());
         }
     }
-    let load = top
-        .reports
-        .load
-        .value
-        .as_ref()
-        .filter(|_| !locks.is_empty());
+    let load = top.load().filter(|_| !locks.is_empty());
     if let Some(note) = load.and_then(|load| missing_note(&load.missing)) {
         section.warn(format!("waiters {note}"));
     }

@@ -116,11 +116,7 @@ fn cells(view: &View, top: &Top, row: &PrefixRow) -> Vec<Cell> {
         Name::Prefix(_) => "(no folder)".into(),
         _ => Cell::new("other", theme.quiet()),
     };
-    let is_sampled = reports
-        .load
-        .value
-        .as_ref()
-        .is_some_and(|report| report.estimated);
+    let is_sampled = top.is_sampled();
     let rates = row
         .load
         .map(|load| [load.reads, load.writes].map(|keys| marked(&rate(keys), is_sampled).into()));
