@@ -7,7 +7,7 @@ pub mod moment;
 mod notification;
 pub mod rows;
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use jiff::Timestamp;
 use ringmaster_ops::{
@@ -164,6 +164,11 @@ impl Context {
         self.prompt = Some(Prompt::new(kind, text));
     }
 
+    /// The open prompt, if it is of this kind.
+    pub fn prompt_of(&mut self, kind: PromptKind) -> Option<&mut Prompt> {
+        self.prompt.as_mut().filter(|prompt| prompt.kind == kind)
+    }
+
     /// What leads a subcommand to this cluster, with a space before each flag.
     pub fn connection_flags(&self) -> String {
         let flags = match &self.name {
@@ -193,6 +198,11 @@ impl Context {
     /// Lines per page, without header, footer and headings.
     pub fn page(&self) -> isize {
         (isize::from(self.size.1.cast_signed()) - 8).max(1)
+    }
+
+    /// The time since the console's clock showed `then_ms`.
+    pub fn elapsed(&self, then_ms: u64) -> Duration {
+        Duration::from_millis(self.now_ms.saturating_sub(then_ms))
     }
 
     pub fn partitions(&self) -> u16 {

@@ -31,7 +31,7 @@ use crate::tui::{
     theme::{Mark, NodeColor, Theme, Tone},
     widget,
 };
-use ring_view::RingView;
+use ring_view::{RingView, Zone};
 use standing::Standing;
 
 /// Rows of the terminal that are not the screen's: tabs, headline and footer.
@@ -182,6 +182,12 @@ impl<'a> View<'a> {
             (..=NAMED_NODES_MAX, _) if ring.zones.len() == 1 => NodeColor(own),
             (_, Some(index)) => NodeColor::spread(ring.members[index].zone),
         }
+    }
+
+    /// `zone a`, in the colour of its first member.
+    pub fn zone_name(&self, zone: &Zone) -> Span<'static> {
+        let color = self.color(&self.ring.members[zone.members.start].id);
+        Span::styled(format!("zone {}", zone.name), self.theme.node(color).bold())
     }
 
     /// The name of a node in its colour, or in that of its trouble.

@@ -21,16 +21,11 @@ use crate::tui::{
 const HISTORY_MAX: usize = 100;
 
 pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
-    let value = app
-        .ctx
-        .prompt
-        .as_mut()
-        .filter(|p| p.kind == PromptKind::Value);
+    let value = app.ctx.prompt_of(PromptKind::Value);
     if value.is_some_and(|value| editor_key(&mut value.input, &mut app.screens.data.ttl, key)) {
         return changed(app);
     }
-    let prompt = app.ctx.prompt.as_ref();
-    if prompt.is_some_and(|prompt| prompt.kind == PromptKind::Filter)
+    if app.ctx.prompt_of(PromptKind::Filter).is_some()
         && let Some(action) = movement(key.code)
     {
         return act::act(app, app.ctx.screen, action);
@@ -198,8 +193,7 @@ fn remember(app: &mut App, line: &str) {
 }
 
 fn recall(app: &mut App, older: bool) {
-    let prompt = app.ctx.prompt.as_mut();
-    let prompt = prompt.filter(|p| p.kind == PromptKind::Command);
+    let prompt = app.ctx.prompt_of(PromptKind::Command);
     let Some((prompt, last)) = prompt.zip(app.history.len().checked_sub(1)) else {
         return;
     };
@@ -218,8 +212,7 @@ fn recall(app: &mut App, older: bool) {
 /// The next line among those that complete what was typed.
 fn complete(app: &mut App) {
     let (nodes, clusters) = (node_ids(app), app.ctx.clusters.clone());
-    let prompt = app.ctx.prompt.as_mut();
-    let Some(prompt) = prompt.filter(|p| p.kind == PromptKind::Command) else {
+    let Some(prompt) = app.ctx.prompt_of(PromptKind::Command) else {
         return;
     };
     let line = prompt.input.value().to_owned();

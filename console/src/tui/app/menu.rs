@@ -16,13 +16,10 @@ use crate::tui::{
 
 /// Lists what matches the prompt. Unless that begins with a command, Enter runs the first entry.
 pub(super) fn update(app: &mut App) {
-    let prompt = app.ctx.prompt.as_ref();
-    let Some(line) = prompt
-        .filter(|p| p.kind == PromptKind::Command)
-        .map(|p| p.input.value().to_lowercase())
-    else {
+    let Some(prompt) = app.ctx.prompt_of(PromptKind::Command) else {
         return;
     };
+    let line = prompt.input.value().to_lowercase();
     let mut entries = all(app);
     let searched = |entry: &MenuEntry| match &entry.choice {
         Choice::Run(line) | Choice::Type(line) => {

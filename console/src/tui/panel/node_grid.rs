@@ -25,13 +25,8 @@ fn groups<'a>(view: &'a View) -> Vec<(Span<'static>, Vec<&'a MemberRow>)> {
             .filter_map(|m| view.member(&m.id))
             .collect()
     };
-    let zones = ring.zones.iter().filter(|_| ring.has_zones()).map(|zone| {
-        let color = view.color(&ring.members[zone.members.start].id);
-        (
-            Span::styled(format!("zone {}", zone.name), theme.node(color).bold()),
-            rows(zone.members.clone()),
-        )
-    });
+    let zones = ring.zones.iter().filter(|_| ring.has_zones());
+    let zones = zones.map(|zone| (view.zone_name(zone), rows(zone.members.clone())));
     let mut groups: Vec<_> = zones.collect();
     if groups.is_empty() {
         groups.push((

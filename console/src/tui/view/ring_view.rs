@@ -268,10 +268,7 @@ impl RingView {
                 .unwrap_or((self.quorum(), self.copies().saturating_sub(1))),
             Copies::All => (self.copies(), self.copies()),
         };
-        if least < most {
-            return format!("{least}–{most} copies");
-        }
-        format::plural_of(least, "copy", "copies")
+        copies_label(least, most)
     }
 
     /// For each member, the partitions that it shares with this one.
@@ -329,4 +326,12 @@ impl RingView {
             },
         }
     }
+}
+
+/// `2 copies`, or `3–4 copies`.
+pub fn copies_label(least: usize, most: usize) -> String {
+    if least < most {
+        return format!("{least}–{most} copies");
+    }
+    format::plural_of(least, "copy", "copies")
 }

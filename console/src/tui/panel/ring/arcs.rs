@@ -1,6 +1,6 @@
 //! The arc and the name of each node.
 
-use ratatui::style::Style;
+use ratatui::{style::Style, text::Span};
 use ringmaster_ops::format;
 use ringmaster_shared::{
     id::NodeId,
@@ -257,12 +257,8 @@ impl<'a> Arcs<'a> {
             .iter()
             .filter(|_| self.is_merged() && ring.has_zones())
         {
-            let color = view.color(&ring.members[zone.members.start].id);
-            names.push(name(
-                zone.members.clone(),
-                format!("zone {}", zone.name),
-                theme.node(color).bold(),
-            ));
+            let Span { content, style } = view.zone_name(zone);
+            names.push(name(zone.members.clone(), content.into(), style));
         }
         names
     }

@@ -19,7 +19,7 @@ use crate::tui::{
     theme::Tone,
     view::{
         View,
-        ring_view::{Copies, Part, RingView},
+        ring_view::{Copies, Part, RingView, copies_label},
     },
     widget::{self, Rows, above, beside, cells},
 };
@@ -176,10 +176,7 @@ fn tally(ring: &RingView, live: impl Fn(&Part) -> usize, no_quorum: usize) -> Ve
         class,
         tone: class.tone(),
         label: match (class, short().min().zip(short().max())) {
-            (Copies::Short, Some((least, most))) if least < most => {
-                format!("{least}–{most} copies")
-            }
-            (Copies::Short, Some((count, _))) => format::plural_of(count, "copy", "copies"),
+            (Copies::Short, Some((least, most))) => copies_label(least, most),
             _ => ring.label(class),
         },
         count: match class {

@@ -261,10 +261,9 @@ impl Tiles {
     }
 
     fn draw_zone(&self, view: &View, buf: &mut Buffer, zone: &Zone, name: Rect, verdict: Rect) {
-        let (theme, stop) = (&view.theme, Stop::of_zone(view, zone));
+        let stop = Stop::of_zone(view, zone);
         let border = u16::from(self.form.height() > 1);
-        let color = view.color(&view.ring.members[zone.members.start].id);
-        let line = Line::styled(label(zone), theme.node(color).bold());
+        let line = Line::from(view.zone_name(zone).content(label(zone)));
         widget::draw_line(buf, above(name, border)[1], &line);
         let mut rows = Rows::new(above(verdict, border)[1]);
         let mut first = Line::from(stop.verdict(view));

@@ -1,7 +1,5 @@
 //! The plan of a ring change: its words, and the partitions of each node now and after.
 
-use std::time::Duration;
-
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
@@ -43,8 +41,7 @@ pub fn draw(page: Page, buf: &mut Buffer, planned: &ShownPlan) {
     let lines = lines(page, planned);
     let (total, gap) = (lines.len(), usize::from(!page.is_compact()));
     let [top, lower] = page.split(cells(total + 2 + gap));
-    let age = view.ctx.now_ms.saturating_sub(planned.received_ms);
-    let age = format::age(Duration::from_millis(age));
+    let age = format::age(view.ctx.elapsed(planned.received_ms));
     let plan = planned.result.as_ref().ok();
     let base = plan.map_or(String::new(), |p| format!(" at epoch {}", p.base_epoch));
     let status = if planned.in_doubt {

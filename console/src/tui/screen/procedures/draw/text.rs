@@ -131,8 +131,7 @@ pub fn asked_or(page: Page, figure: String) -> Line<'static> {
         return figure.into();
     };
     let theme = &page.view.theme;
-    let ago = page.view.ctx.now_ms.saturating_sub(asked.since_ms);
-    let ago = format::age(Duration::from_millis(ago));
+    let ago = format::age(page.view.ctx.elapsed(asked.since_ms));
     let what = match &asked.order {
         ChangeRequest::Plan(change) => format!("planning: {}", change::words(change)),
         ChangeRequest::Apply { change, .. } => format!("applying: {}", change::words(change)),
