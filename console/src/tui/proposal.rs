@@ -50,17 +50,14 @@ impl Proposal {
             let label = format!("{} {}", order.verb(), names(&nodes));
             (label, Command::Order(order, nodes))
         };
+        let restart = |kind: ProcedureKind| {
+            let label = format!("preview a {}", kind.title().to_lowercase());
+            (label, Command::Restart(Job::Begin(kind)))
+        };
         let plan = |what: String, change| (format!("plan to {what}"), Command::Change(change));
         let (label, command) = match operation.clone() {
-            Operation::CleanRestart => {
-                let kind = ProcedureKind::CleanRestart;
-                let label = format!("preview a {}", kind.title().to_lowercase());
-                (label, Command::Restart(Job::Begin(kind)))
-            }
-            Operation::RollingRestart => (
-                "preview a rolling restart".to_owned(),
-                Command::Restart(Job::Begin(ProcedureKind::RollingRestart)),
-            ),
+            Operation::CleanRestart => restart(ProcedureKind::CleanRestart),
+            Operation::RollingRestart => restart(ProcedureKind::RollingRestart),
             Operation::RestartOutdated => (
                 "restart the remaining nodes: preview".to_owned(),
                 Command::Restart(Job::Upgrade),

@@ -93,22 +93,9 @@ impl Graph<'_> {
         // a value of zero is still a dot, unlike a gap
         let height =
             |value: f64| (format::whole(value / top * dots as f64) as usize).clamp(1, dots);
-        let failed = |x: usize| {
-            self.failed
-                .get(x)
-                .copied()
-                .flatten()
-                .filter(|v| *v > 0.0)
-                .map(height)
-        };
-        let heights = |x: usize| {
-            self.points
-                .get(x)
-                .copied()
-                .flatten()
-                .map(height)
-                .max(failed(x))
-        };
+        let at = |values: &[Option<f64>], x: usize| *values.get(x)?;
+        let failed = |x: usize| at(self.failed, x).filter(|v| *v > 0.0).map(height);
+        let heights = |x: usize| at(self.points, x).map(height).max(failed(x));
         // the dots of a column, counted from the foot
         let set = |x: usize| match (heights(x), x.checked_sub(1).and_then(heights)) {
             (None, _) => 0..0,

@@ -107,38 +107,21 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, circle: Circle) {
         theme.strong(level.tone()),
     );
     let brief = Line::styled(brief, theme.bold());
-    let (above, lines): (u16, Vec<Line>) = if is_doubled {
+    let (above, lines): (u16, Vec<Line>) = if circle.radius >= WORDY {
+        let mut lines = vec![verdict, Line::default()];
+        lines.extend(digits);
+        if is_doubled {
+            lines.extend([Line::default(), Line::styled(caption.join(" "), words)]);
+        } else {
+            lines.extend(caption.map(|line| Line::styled(line, words)));
+        }
         let short = ring.count(Copies::Short);
-        let second = (level == Level::PartlyDown && short > 0).then(|| {
-            let text = format!(
-                "{} {} have {}",
-                theme.glyphs.warn,
-                ring.share(short),
-                ring.label(Copies::Short)
-            );
-            Line::styled(text, theme.style(Tone::Warn))
-        });
-        let below = [Line::default(), Line::styled(caption.join(" "), words)]
-            .into_iter()
-            .chain(second);
-        (
-            4,
-            [verdict, Line::default()]
-                .into_iter()
-                .chain(digits)
-                .chain(below)
-                .collect(),
-        )
-    } else if circle.radius >= WORDY {
-        let below = caption.map(|line| Line::styled(line, words));
-        (
-            3,
-            [verdict, Line::default()]
-                .into_iter()
-                .chain(digits)
-                .chain(below)
-                .collect(),
-        )
+        if is_doubled && level == Level::PartlyDown && short > 0 {
+            let (share, copies) = (ring.share(short), ring.label(Copies::Short));
+            let text = format!("{} {share} have {copies}", theme.glyphs.warn);
+            lines.push(Line::styled(text, theme.style(Tone::Warn)));
+        }
+        (if is_doubled { 4 } else { 3 }, lines)
     } else if circle.radius >= LARGE {
         (2, digits.chain([brief]).collect())
     } else {

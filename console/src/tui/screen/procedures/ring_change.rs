@@ -403,33 +403,22 @@ pub fn follow(state: &mut Procedures, ctx: &mut Context) {
         ChangeProgress::Moving { step, moving } => run.update_step(step, moving, now_ms),
         ChangeProgress::Done => {
             // the next change may have begun since
-            run.ended = Some(epoch - u64::from(ring.transition.is_some()));
-            run.ended_utc = Some(ctx.utc);
-            run.reach(COMPLETE, now_ms);
-            run.end(
-                StepState::Done,
-                format!("epoch {epoch} uses the new table"),
-                now_ms,
-            );
+            let ended = epoch - u64::from(ring.transition.is_some());
             let text = format!("done: {}", change::words(run.change()));
-            run.outcome = Some(Ok(text.clone()));
+            let detail = format!("epoch {epoch} uses the new table");
+            run.reach(COMPLETE, now_ms);
+            run.end(ctx, ended, detail, Ok(text.clone()));
             ctx.notify(Tone::Info, text);
         }
         ChangeProgress::Aborted => {
-            run.ended = Some(epoch);
-            run.ended_utc = Some(ctx.utc);
-            run.end(
-                StepState::Failed,
-                format!("aborted at epoch {epoch}"),
-                now_ms,
-            );
             let aborted = ctx.cluster.events.iter().rev();
             let mut aborted = aborted.filter(|e| e.code == EventCode::RingChangeAborted);
             let since = run.started;
             let reason = aborted.find(|e| e.time >= since).map(|e| e.message.clone());
             let reason = reason.unwrap_or_else(|| "the ring is unchanged".to_owned());
             let text = format!("aborted: {}", change::words(run.change()));
-            run.outcome = Some(Err(format!("{text}; {reason}")));
+            let detail = format!("aborted at epoch {epoch}");
+            run.end(ctx, epoch, detail, Err(format!("{text}; {reason}")));
             ctx.notify(Tone::Error, text);
         }
     }
@@ -466,15 +455,17 @@ impl Run {
         self.step_ms = now_ms;
     }
 
-    /// Ends the current step, or the next one if none runs.
-    fn end(&mut self, state: StepState, detail: String, now_ms: u64) {
-        let elapsed_ms = now_ms.saturating_sub(self.step_ms);
-        let mut steps = self.steps.iter_mut();
-        if let Some(step) = steps.find(|s| s.state != StepState::Done) {
-            step.state = state;
+    /// Ends the change in `epoch`, with its current step, or the next one if none runs.
+    fn end(&mut self, ctx: &Context, epoch: Epoch, detail: String, result: Result<String, String>) {
+        if let Some(step) = self.steps.iter_mut().find(|s| s.state != StepState::Done) {
+            step.state = match result {
+                Ok(_) => StepState::Done,
+                Err(_) => StepState::Failed,
+            };
             step.detail = detail;
-            step.elapsed_ms = elapsed_ms;
+            step.elapsed_ms = ctx.now_ms.saturating_sub(self.step_ms);
         }
+        (self.ended, self.ended_utc, self.outcome) = (Some(epoch), Some(ctx.utc), Some(result));
     }
 
     /// Updates the duration of the current step.

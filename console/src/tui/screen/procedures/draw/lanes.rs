@@ -183,28 +183,14 @@ fn draw_cell(view: &View, buf: &mut Buffer, place: Rect, lane: &Lane, cell: Cell
     let (theme, width) = (&view.theme, usize::from(place.width));
     let color = view.color(&lane.node);
     let fill = |glyph: &str, style| Line::styled(glyph.repeat(width), style);
+    let (done, plain) = (theme.glyphs.done, Style::new());
+    let block = |tone| (theme.glyph(tone), fill(" ", theme.block(tone)), plain);
     let (glyph, behind, style) = match (cell, theme.faded(theme.node_muted(color), fade).fg) {
         (Cell::Pending, _) => return widget::draw_line(buf, place, &fill("─", theme.faint())),
-        (Cell::Running(_), _) => (
-            theme.glyphs.busy,
-            fill(" ", theme.block(Tone::Busy)),
-            Style::new(),
-        ),
-        (Cell::Failed(_), _) => (
-            theme.glyphs.bad,
-            fill(" ", theme.block(Tone::Bad)),
-            Style::new(),
-        ),
-        (Cell::Done(_), Some(shade)) => (
-            theme.glyphs.done,
-            fill(" ", Style::new().bg(shade)),
-            Style::new(),
-        ),
-        (Cell::Done(_), None) => (
-            theme.glyphs.done,
-            fill("━", theme.node(color)),
-            Style::reset(),
-        ),
+        (Cell::Running(_), _) => block(Tone::Busy),
+        (Cell::Failed(_), _) => block(Tone::Bad),
+        (Cell::Done(_), Some(shade)) => (done, fill(" ", plain.bg(shade)), plain),
+        (Cell::Done(_), None) => (done, fill("━", theme.node(color)), Style::reset()),
     };
     let timed = cell.time(view.ctx.utc).map(text::time).map(|time| {
         let tight = time.replace(' ', "");
