@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ratatui::{buffer::Buffer, layout::Rect, text::Line};
+use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{cluster::Metric, format};
 
 use super::{KeyHint, Panel, graphs, node_grid};
@@ -16,7 +16,7 @@ use crate::tui::{
     theme::Tone,
     view::{NAMED_NODES_MAX, View},
     widget::{
-        self, cells, spark,
+        self, Rows, cells, spark,
         table::{Cell, Column, Sort, Table},
     },
 };
@@ -241,11 +241,7 @@ impl MemberTable {
         }
         if self.rows.is_empty() {
             let [_, below] = widget::above(inside.text, 1);
-            widget::draw_line(
-                buf,
-                below,
-                &Line::styled(" No node matches; Esc clears.", view.theme.quiet()),
-            );
+            Rows::new(below).text(buf, " No node matches; Esc clears.", view.theme.quiet());
         }
     }
 }
@@ -278,14 +274,14 @@ fn sparks(view: &View, rows: &[MemberRow]) -> Vec<Cell> {
         } else {
             theme.faint()
         };
-        Cell::new(spark::line(samples, top, theme), style)
+        Cell::styled(spark::line(samples, top, theme), style)
     };
     rows.iter().zip(&all).map(cell).collect()
 }
 
 fn cell(view: &View, row: &MemberRow, column: MemberColumn, name_max: usize) -> Cell {
     let theme = &view.theme;
-    let quiet = |text: &str| Cell::new(format::printable(text), theme.quiet());
+    let quiet = |text: &str| Cell::styled(format::printable(text), theme.quiet());
     let number = |text: Option<String>| text.map_or_else(|| quiet(theme.glyphs.dash), Cell::from);
     // of a silent node, the last known value
     let last = |text: Option<String>| match text {
@@ -294,13 +290,13 @@ fn cell(view: &View, row: &MemberRow, column: MemberColumn, name_max: usize) -> 
     };
     let unusual = |count: Option<u32>, usual: &str| match count {
         Some(0) => quiet(usual),
-        Some(count) => Cell::new(format::count(count.into()), theme.style(Tone::Warn)),
+        Some(count) => Cell::styled(format::count(count.into()), theme.style(Tone::Warn)),
         None => number(None),
     };
     let figures = row.current();
     match column {
-        MemberColumn::Node => Cell(view.name_in(&row.id, name_max).into()),
-        MemberColumn::State => Cell(view.state(row, STATE_WIDTH).into_iter().collect()),
+        MemberColumn::Node => view.name_in(&row.id, name_max).into(),
+        MemberColumn::State => view.state(row, STATE_WIDTH).into_iter().collect(),
         MemberColumn::Zone => Cell::from(format::printable(&row.zone)),
         MemberColumn::Address => quiet(&row.address),
         MemberColumn::Keys => last(row.last_load.map(|l| format::count(l.keys))),
@@ -334,14 +330,14 @@ fn cell(view: &View, row: &MemberRow, column: MemberColumn, name_max: usize) -> 
 
 fn seen(view: &View, row: &MemberRow) -> Cell {
     let theme = &view.theme;
-    let warning = |text: String| Cell::new(text, theme.style(Tone::Warn));
+    let warning = |text: String| Cell::styled(text, theme.style(Tone::Warn));
     match row.seen_alive_by {
-        None => Cell::new(theme.glyphs.dash, theme.quiet()),
+        None => Cell::styled(theme.glyphs.dash, theme.quiet()),
         Some(_) if row.own_udp_blocked_since.is_some() => warning("no UDP".to_owned()),
         Some(_) if row.udp_blocked => warning("TCP only".to_owned()),
         Some(_) if row.disagrees => warning("differs".to_owned()),
-        Some((0, all @ 1..)) => Cell::new(format!("0 of {all}"), theme.style(Tone::Bad)),
+        Some((0, all @ 1..)) => Cell::styled(format!("0 of {all}"), theme.style(Tone::Bad)),
         Some((seen, all)) if seen < all => warning(format!("{seen} of {all}")),
-        Some((seen, all)) => Cell::new(format!("{seen} of {all}"), theme.quiet()),
+        Some((seen, all)) => Cell::styled(format!("{seen} of {all}"), theme.quiet()),
     }
 }

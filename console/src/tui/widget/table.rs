@@ -4,12 +4,7 @@
 
 use std::ops::Range;
 
-use ratatui::{
-    buffer::Buffer,
-    layout::Rect,
-    style::Style,
-    text::{Line, Span},
-};
+use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_ops::format;
 
 use crate::tui::{theme::Theme, widget};
@@ -56,20 +51,7 @@ impl Column {
     }
 }
 
-#[derive(Debug, Clone, Default)]
-pub struct Cell(pub Line<'static>);
-
-impl Cell {
-    pub fn new(text: impl Into<String>, style: Style) -> Self {
-        Self(Span::styled(text.into(), style).into())
-    }
-}
-
-impl<T: Into<String>> From<T> for Cell {
-    fn from(text: T) -> Self {
-        Self::new(text, Style::new())
-    }
-}
+pub type Cell = Line<'static>;
 
 /// The sort order, shown in the heading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +107,7 @@ impl Table<'_> {
         let room = width.saturating_sub(indent + MARGIN);
         let wanted = |(i, column): (usize, &Column)| {
             let cells = self.rows.iter().filter_map(|row| row.get(i));
-            let widest = cells.map(|cell| cell.0.width()).max().unwrap_or(0);
+            let widest = cells.map(|cell| cell.width()).max().unwrap_or(0);
             let widest = widest.max(format::width(&self.title(i, theme)));
             (i, widest.min(column.max).max(column.min))
         };
@@ -202,7 +184,7 @@ impl Table<'_> {
         for slot in &slots {
             let sorts = self.sort.is_some_and(|sort| sort.column == slot.column);
             let style = if sorts { theme.key() } else { theme.quiet() };
-            let title = Cell::new(self.title(slot.column, theme), style);
+            let title = Cell::styled(self.title(slot.column, theme), style);
             places
                 .heads
                 .push((slot.column, self.draw_cell(buf, head, slot, &title)));
@@ -231,7 +213,7 @@ impl Table<'_> {
     fn draw_cell(&self, buf: &mut Buffer, row: Rect, slot: &Slot, cell: &Cell) -> Rect {
         let [_, rest] = widget::beside(row, widget::cells(slot.x));
         let [place, _] = widget::beside(rest, widget::cells(slot.width));
-        let line = widget::fit(cell.0.clone(), slot.width);
+        let line = widget::fit(cell.clone(), slot.width);
         match self.columns[slot.column].align {
             Align::Left => widget::draw_line(buf, place, &line),
             Align::Right => widget::draw_right(buf, place, &line, 0),

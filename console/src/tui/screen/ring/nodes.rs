@@ -166,8 +166,8 @@ fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow,
         .min(NAME_MAX);
     let cells = |(row, member): &(&MemberRow, &Member)| {
         vec![
-            Cell(view.name_in(&row.id, name_max).into()),
-            Cell(view.state(row, STATE_WIDTH).into_iter().collect()),
+            view.name_in(&row.id, name_max).into(),
+            view.state(row, STATE_WIDTH).into_iter().collect(),
             Cell::from(format::printable(&row.zone)),
             Cell::from(member.partitions.to_string()),
         ]

@@ -126,18 +126,18 @@ fn client(view: &View, top: &Top, row: &ClientLoad) -> Vec<Cell> {
     });
     let history = if is_limited {
         let admitted = figure(rate((load.requests - load.refused).max(0.0)));
-        Cell::new(format!("{admitted}/s pass"), theme.strong(Tone::Warn))
+        Cell::styled(format!("{admitted}/s pass"), theme.strong(Tone::Warn))
     } else if is_bulk(load) {
         let keys = match format::whole(load.keys()) {
             keys @ ..10_000 => format::count(keys),
             keys @ ..1_000_000 => format!("{}k", keys / 1_000),
             keys => format::count_short(keys),
         };
-        Cell::new(format!("{} keys/s", figure(keys)), theme.bold())
+        Cell::styled(format!("{} keys/s", figure(keys)), theme.bold())
     } else {
         let samples: Vec<_> = row.history.iter().copied().map(Some).collect();
         let most = row.history.iter().copied().fold(1.0, f64::max) * SPARK_HEADROOM;
-        Cell::new(
+        Cell::styled(
             spark::line(&samples, most, theme),
             theme.node_muted(NodeColor(1)),
         )
@@ -149,10 +149,10 @@ fn client(view: &View, top: &Top, row: &ClientLoad) -> Vec<Cell> {
     };
     vec![
         format::printable(row.client.name()).into(),
-        Cell::new(format::printable(&row.client.address), theme.quiet()),
+        Cell::styled(format::printable(&row.client.address), theme.quiet()),
         history,
         figure(rate(load.requests)).into(),
-        Cell::new(figure(rate(load.refused)), theme.style(refused)),
+        Cell::styled(figure(rate(load.refused)), theme.style(refused)),
         counted(row.watches, theme),
         figure(format!("{}/s", format::bytes(format::whole(load.bytes)))).into(),
     ]
@@ -167,8 +167,8 @@ fn watch(view: &View, row: &Watchers) -> Vec<Cell> {
     };
     let name = row.key.as_deref().map(figures::prefix);
     vec![
-        name.map_or_else(|| Cell::new("other", quiet), Cell::from),
-        Cell::new(kind, quiet),
+        name.map_or_else(|| Cell::styled("other", quiet), Cell::from),
+        Cell::styled(kind, quiet),
         counted(row.count, &view.theme),
     ]
 }

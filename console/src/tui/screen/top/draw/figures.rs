@@ -33,12 +33,12 @@ pub fn share(part: f64, of: f64) -> String {
 }
 
 pub fn unknown(theme: &Theme) -> Cell {
-    Cell::new(theme.glyphs.dash, theme.quiet())
+    Cell::styled(theme.glyphs.dash, theme.quiet())
 }
 
 /// A count that is quiet while it is 0.
 pub fn counted(count: u64, theme: &Theme) -> Cell {
-    Cell::new(format::count_short(count), theme.quiet_if(count == 0))
+    Cell::styled(format::count_short(count), theme.quiet_if(count == 0))
 }
 
 /// Whether the requests alone understate the load, as with listings and batches.

@@ -66,11 +66,11 @@ pub fn draw_hot(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
                 theme.plain(),
             )
         };
-        let mut cells = vec![Cell(name), figure(requests).into()];
-        cells.extend(has_bulk.then(|| Cell::new(figure(row.load.keys()), style)));
+        let mut cells = vec![name, figure(requests).into()];
+        cells.extend(has_bulk.then(|| Cell::styled(figure(row.load.keys()), style)));
         let traffic = format!("{}/s", format::bytes(format::whole(row.load.bytes)));
         cells.extend(has_large.then(|| marked(&traffic, is_sampled).into()));
-        cells.push(Cell::new(share(row.load.weight(), total), theme.quiet()));
+        cells.push(Cell::styled(share(row.load.weight(), total), theme.quiet()));
         cells
     };
     let list = List {

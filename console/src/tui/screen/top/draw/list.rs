@@ -50,7 +50,7 @@ impl List {
         let Column {
             title, min, max, ..
         } = self.columns[column];
-        let cells = self.rows.iter().map(|row| row[column].0.width());
+        let cells = self.rows.iter().map(|row| row[column].width());
         let title = title.len() + usize::from(self.sort.is_some_and(|sort| sort.column == column));
         cells.fold(title, usize::max).min(max).max(min)
     }
@@ -80,7 +80,7 @@ impl List {
         };
         self.columns[self.names].max = most;
         for row in &mut self.rows {
-            cut_middle(&mut row[self.names].0, most);
+            cut_middle(&mut row[self.names], most);
         }
         let Some((values, style)) = bars else {
             return;
@@ -91,11 +91,8 @@ impl List {
             values.iter().copied().fold(0.0, f64::max),
         );
         for (row, value) in self.rows.iter_mut().zip(values) {
-            row[after] = Cell(
-                bar(value / largest, width, Weight::Thin, style, &view.theme)
-                    .to_vec()
-                    .into(),
-            );
+            let bar = bar(value / largest, width, Weight::Thin, style, &view.theme);
+            row[after] = bar.into_iter().collect();
         }
     }
 

@@ -86,13 +86,13 @@ fn cells(view: &View, top: &Top, lock: &Held) -> Vec<Cell> {
     let passed = view.now_ms.saturating_sub(top.reports.locks.received_ms) as f64 / 1_000.0;
     let ttl = match lock.ttl {
         Some(ttl) => age(format::whole(ttl - passed)).into(),
-        None if is_suspect => Cell::new(format!("{} none", theme.glyphs.warn), style),
-        None => Cell::new("none", theme.quiet()),
+        None if is_suspect => Cell::styled(format!("{} none", theme.glyphs.warn), style),
+        None => Cell::styled("none", theme.quiet()),
     };
     vec![
-        Cell::new(figures::key(&lock.key), style),
+        Cell::styled(figures::key(&lock.key), style),
         format::printable(&lock.claim.holder).into(),
-        Cell::new(age(held.as_secs()), style),
+        Cell::styled(age(held.as_secs()), style),
         ttl,
         waiters.map_or_else(|| unknown(theme), |count| counted(count, theme)),
     ]

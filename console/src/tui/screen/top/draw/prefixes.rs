@@ -111,10 +111,10 @@ fn cells(view: &View, top: &Top, row: &PrefixRow) -> Vec<Cell> {
                 .iter()
                 .any(|limit| limit.selector.prefix.as_ref() == Some(prefix));
             let mark = if is_limited { " (limited)" } else { "" };
-            Cell::new(format!("{}{mark}", figures::key(prefix)), theme.bold())
+            Cell::styled(format!("{}{mark}", figures::key(prefix)), theme.bold())
         }
         Name::Prefix(_) => "(no folder)".into(),
-        _ => Cell::new("other", theme.quiet()),
+        _ => Cell::styled("other", theme.quiet()),
     };
     let is_sampled = top.is_sampled();
     let rates = row
@@ -123,12 +123,12 @@ fn cells(view: &View, top: &Top, row: &PrefixRow) -> Vec<Cell> {
     let style = theme.quiet_if(reports.sizes.is_outdated(view.now_ms));
     let sizes = row.size.map(|size| {
         [
-            Cell::new(
+            Cell::styled(
                 marked(&format::count_short(size.keys), size.estimated),
                 style,
             ),
-            Cell::new(marked(&format::bytes(size.bytes), size.estimated), style),
-            Cell::new(
+            Cell::styled(marked(&format::bytes(size.bytes), size.estimated), style),
+            Cell::styled(
                 format::share(size.expiring as usize, size.keys as usize),
                 theme.quiet(),
             ),

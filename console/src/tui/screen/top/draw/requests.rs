@@ -50,18 +50,18 @@ fn cells(view: &View, request: &LoggedRequest) -> Vec<Cell> {
     let theme = &view.theme;
     let outcome = match request.status {
         status @ 400.. if request.error.is_some() => {
-            Cell::new(status.to_string(), theme.style(Tone::Warn))
+            Cell::styled(status.to_string(), theme.style(Tone::Warn))
         }
         _ => took(request.took_ms).into(),
     };
     let key = request.key.as_deref().map(figures::prefix);
     vec![
-        Cell::new(format::event_time(request.at, view.utc), theme.quiet()),
+        Cell::styled(format::event_time(request.at, view.utc), theme.quiet()),
         operation_name(request).into(),
-        key.map_or_else(|| Cell::new("other", theme.quiet()), Cell::from),
+        key.map_or_else(|| Cell::styled("other", theme.quiet()), Cell::from),
         format::printable(request.client.name()).into(),
         outcome,
-        Cell(why(view, request)),
+        why(view, request),
     ]
 }
 
