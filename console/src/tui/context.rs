@@ -178,6 +178,14 @@ impl Context {
         flags.iter().flat_map(|flag| [" ", flag]).collect()
     }
 
+    /// The endpoint for a request, unless the console is disconnected.
+    pub fn connected_endpoint(&self) -> Result<String, &'static str> {
+        match self.link.state {
+            LinkState::Disconnected => Err("refused: disconnected from every endpoint"),
+            LinkState::Connected | LinkState::Fallback => self.link.target(),
+        }
+    }
+
     /// A new ID, which identifies late answers.
     pub fn next_request(&mut self) -> u64 {
         self.last_request += 1;

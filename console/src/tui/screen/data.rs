@@ -27,7 +27,7 @@ use std::{cell::Cell, collections::VecDeque};
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition};
-use ringmaster_ops::{cluster::LinkState, data::lifetime::Lifetime, format};
+use ringmaster_ops::{data::lifetime::Lifetime, format};
 
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
@@ -274,10 +274,7 @@ impl Screen for Data {
             self.place_cursor(draw::has_tree(ctx));
         }
         live::poll(self, ctx);
-        if is_open
-            && ctx.link.state != LinkState::Disconnected
-            && let Ok(endpoint) = ctx.link.target()
-        {
+        if is_open && let Ok(endpoint) = ctx.connected_endpoint() {
             operation::follow(self, ctx, &endpoint);
             self.browser.follow(&self.key);
             self.last_row = self.row().unwrap_or_else(|row| row);

@@ -5,10 +5,7 @@
 use std::collections::BTreeMap;
 
 use ringmaster_client::admin::{Condition, Scope};
-use ringmaster_ops::{
-    cluster::LinkState,
-    data::watch::batches::{Batch, Liveness},
-};
+use ringmaster_ops::data::watch::batches::{Batch, Liveness};
 use ringmaster_shared::folder::{DELIMITERS, folder_of};
 
 use super::{Data, browser::Browser};
@@ -90,10 +87,8 @@ impl Live {
 /// Lets the watches follow the cursor and the connection, and ends them with the screen.
 pub fn poll(data: &mut Data, ctx: &mut Context) {
     let (live, browser, now_ms) = (&mut data.live, &mut data.browser, ctx.now_ms);
-    let is_shown = ctx.screen == ScreenId::Data
-        && ctx.frozen.is_none()
-        && ctx.link.state != LinkState::Disconnected;
-    let endpoint = ctx.link.target().ok();
+    let is_shown = ctx.screen == ScreenId::Data && ctx.frozen.is_none();
+    let endpoint = ctx.connected_endpoint().ok();
     let Some(endpoint) = endpoint.filter(|e| is_shown && live.older_node.as_ref() != Some(e))
     else {
         (live.folder, live.key) = (None, None);

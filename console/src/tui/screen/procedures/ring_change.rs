@@ -7,12 +7,9 @@
 use jiff::Timestamp;
 use ringmaster_client::Outcome;
 use ringmaster_ops::{
-    cluster::{
-        LinkState,
-        change::{
-            self, ChangeVerb,
-            watch::{ChangeProgress, Watch},
-        },
+    cluster::change::{
+        self, ChangeVerb,
+        watch::{ChangeProgress, Watch},
     },
     format,
     operations::progress::{StepState, StepView},
@@ -179,11 +176,7 @@ pub fn plan(state: &mut Procedures, ctx: &mut Context, change: Change) {
 }
 
 fn ask(state: &mut Procedures, ctx: &mut Context, order: ChangeRequest) {
-    let target = match ctx.link.state {
-        LinkState::Disconnected => Err("refused: disconnected from every endpoint"),
-        LinkState::Connected | LinkState::Fallback => ctx.link.target(),
-    };
-    let endpoint = match target {
+    let endpoint = match ctx.connected_endpoint() {
         Ok(endpoint) => endpoint,
         Err(why) => return ctx.notify(Tone::Warning, why),
     };

@@ -1,7 +1,6 @@
 //! The three reports of the screen, and when each is requested. One request of each is on its way at a time.
 
 use jiff::Timestamp;
-use ringmaster_ops::cluster::LinkState;
 use ringmaster_shared::api::{
     contents::SizesResponse,
     top::{ClientId, TopQuery, TopResponse},
@@ -138,8 +137,7 @@ impl Reports {
     }
 
     pub fn poll(&mut self, ctx: &mut Context) {
-        let is_connected = ctx.link.state != LinkState::Disconnected;
-        let Some(endpoint) = ctx.link.target().ok().filter(|_| is_connected) else {
+        let Ok(endpoint) = ctx.connected_endpoint() else {
             return;
         };
         let at = ctx.moment.map(time_of);
