@@ -17,7 +17,7 @@ use crate::tui::{
     context::PromptKind,
     screen::Screens,
     view::{FRAME_ROWS, Size, View},
-    widget::{self, toast::Toast},
+    widget,
 };
 
 /// Smaller terminals show only this size.
@@ -73,8 +73,7 @@ pub fn draw_view(
         None => footer::draw(live, buf, foot, size),
     }
     if let Some(toast) = ctx.toast.as_ref().filter(|t| t.until_ms > ctx.now_ms) {
-        let (text, tone) = (&toast.text, toast.tone.into());
-        Toast { text, tone }.render(buf, body, theme);
+        widget::toast::draw(buf, body, &toast.text, toast.tone.into(), theme);
     }
     if let Some(confirm) = &ctx.confirm {
         cursor = confirm::draw(view, confirm, buf, body);

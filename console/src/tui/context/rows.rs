@@ -343,14 +343,8 @@ fn by_trouble(a: &MemberRow, b: &MemberRow) -> Ordering {
 }
 
 fn compare(a: &MemberRow, b: &MemberRow, column: MemberColumn) -> Ordering {
-    let load = |f: fn(&Load) -> u64| {
-        let of = |r: &MemberRow| r.load.as_ref().map(f);
-        of(a).cmp(&of(b))
-    };
-    let last = |f: fn(&Load) -> u64| {
-        let of = |r: &MemberRow| r.last_load.as_ref().map(f);
-        of(a).cmp(&of(b))
-    };
+    let load = |f: fn(Load) -> u64| a.load.map(f).cmp(&b.load.map(f));
+    let last = |f: fn(Load) -> u64| a.last_load.map(f).cmp(&b.last_load.map(f));
     let figure =
         |f: fn(&Figures) -> Option<u64>| a.current().and_then(f).cmp(&b.current().and_then(f));
     match column {

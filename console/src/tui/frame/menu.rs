@@ -56,7 +56,7 @@ pub(super) fn draw(view: &View, prompt: &Prompt, buf: &mut Buffer, body: Rect) {
         .and_then(|at| prompt.menu.get(at)?.shell.as_ref())
     {
         let line = Line::styled(format!("  $ {}", format::printable(shell)), theme.bold());
-        rows.line(buf, &widget::fit(line, inside.full.width.into()));
+        rows.fitted(buf, line);
     }
 }
 

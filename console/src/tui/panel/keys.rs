@@ -43,8 +43,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
         ("Hints         ", hints(view)),
     ];
     rows.skip(1);
-    let width = usize::from(inside.text.width);
-    if width < STACKED_BELOW {
+    if usize::from(inside.text.width) < STACKED_BELOW {
         for (label, line) in lines {
             if rows.left() >= 2 {
                 rows.text(buf, label, theme.quiet());
@@ -56,7 +55,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
     let hidden = lines.len().saturating_sub(usize::from(rows.left()));
     for (label, mut line) in lines.into_iter().skip(hidden) {
         line.spans.insert(0, Span::styled(label, theme.quiet()));
-        rows.line(buf, &widget::fit(line, width));
+        rows.fitted(buf, line);
     }
 }
 

@@ -172,7 +172,7 @@ impl Screen for Log {
                 format!("{glyph} No new lines: {problem}")
             };
             let line = Line::styled(text, view.theme.style(Tone::Warn));
-            rows.line(buf, &widget::fit(line, width));
+            rows.fitted(buf, line);
         }
         if shown.is_empty() && !log.lines.is_empty() {
             rows.line(buf, &Line::styled("No line matches.", view.theme.quiet()));

@@ -15,32 +15,25 @@ use crate::tui::{
 /// Cells of the border that stay on each side.
 const CORNER: u16 = 2;
 
-pub struct Toast<'a> {
-    pub text: &'a str,
-    pub tone: Tone,
-}
-
-impl Toast<'_> {
-    /// Draws at the right end of the last row of `area`.
-    pub fn render(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
-        let area = area.intersection(buf.area);
-        if area.height == 0 || area.width <= 2 * CORNER {
-            return;
-        }
-        let glyph = theme.outcome_glyph(self.tone);
-        let line = Line::from(vec![
-            Span::styled(format!(" {glyph} "), theme.block(self.tone)),
-            Span::styled(
-                format!(" {} ", format::printable(self.text)),
-                theme.shade().bold(),
-            ),
-        ]);
-        let line = widget::fit(line, usize::from(area.width - 2 * CORNER));
-        let width = cells(line.width());
-        let place = Rect::new(area.right() - CORNER - width, area.bottom() - 1, width, 1);
-        restore_border(buf, area.x, place);
-        widget::label(buf, place, &line);
+/// Draws at the right end of the last row of `area`.
+pub fn draw(buf: &mut Buffer, area: Rect, text: &str, tone: Tone, theme: &Theme) {
+    let area = area.intersection(buf.area);
+    if area.height == 0 || area.width <= 2 * CORNER {
+        return;
     }
+    let glyph = theme.outcome_glyph(tone);
+    let line = Line::from(vec![
+        Span::styled(format!(" {glyph} "), theme.block(tone)),
+        Span::styled(
+            format!(" {} ", format::printable(text)),
+            theme.shade().bold(),
+        ),
+    ]);
+    let line = widget::fit(line, usize::from(area.width - 2 * CORNER));
+    let width = cells(line.width());
+    let place = Rect::new(area.right() - CORNER - width, area.bottom() - 1, width, 1);
+    restore_border(buf, area.x, place);
+    widget::label(buf, place, &line);
 }
 
 /// Replaces the rest of a label that `place` would cut with the border.
@@ -65,7 +58,7 @@ mod tests {
         let shown = |text| {
             let mut buf = Buffer::with_lines(["╰─ c cancel ──────────────╯"]);
             let (area, tone) = (buf.area, Tone::Good);
-            Toast { text, tone }.render(&mut buf, area, &Theme::default());
+            draw(&mut buf, area, text, tone, &Theme::default());
             let cells = buf.content.iter();
             cells.map(ratatui::buffer::Cell::symbol).collect::<String>()
         };

@@ -143,10 +143,7 @@ impl<'a> Arcs<'a> {
                 owner: Some(member),
             };
             let color = view.color(&row.id);
-            let is_chosen = self
-                .kept
-                .as_ref()
-                .is_some_and(|kept| kept.contains(&member));
+            let is_chosen = self.kept.is_some() && self.is_kept(member);
             match self.look(member, row) {
                 Look::Hollow(tone) if self.is_merged() => {
                     bands.push(band(Fill::Dots, theme.ink(tone)));

@@ -166,7 +166,7 @@ fn draw_inside(
                 matrix.columns.len()
             );
         }
-        rows.line(buf, &widget::fit(Line::styled(text, theme.quiet()), width));
+        rows.fitted(buf, Line::styled(text, theme.quiet()));
     }
     rows.skip((spare >= 1).into());
     rows.lines(buf, foot);

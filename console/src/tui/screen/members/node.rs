@@ -125,7 +125,7 @@ fn draw_partners(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow) -> 
         Span::styled(format!(" {noun}{tail}"), theme.quiet()),
     ];
     let width = usize::from(area.width);
-    rows.line(buf, &widget::fit(head.into(), width));
+    rows.fitted(buf, head.into());
     let name_width = view.name_width(partners.iter().map(|(m, _)| &m.id), width / 2);
     for (member, count) in &partners[..listed] {
         let name = view.name_column(&member.id, name_width, 2);

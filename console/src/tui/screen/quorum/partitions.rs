@@ -142,7 +142,7 @@ impl Grid {
                 Span::raw(format!(" {}  ", gap.text())),
                 Span::styled(ranges(&gap.partitions), theme.quiet()),
             ]);
-            rows.line(buf, &widget::fit(line, width));
+            rows.fitted(buf, line);
         }
     }
 

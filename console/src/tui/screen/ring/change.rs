@@ -48,7 +48,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionIn
         };
         let left = Line::from(vec![theme.bullet(glyph, tone), Span::styled(step, style)]);
         let Some(copying) = copying.filter(|_| index == 1 && current == 1) else {
-            rows.line(buf, &widget::fit(left, width));
+            rows.fitted(buf, left);
             continue;
         };
         let count = vec![

@@ -8,7 +8,13 @@ use ratatui::{
 use ringmaster_ops::format;
 
 use super::distinct;
-use crate::tui::{action::Action, panel::Panel, screen::data::Data, view::View, widget::Rows};
+use crate::tui::{
+    action::Action,
+    panel::Panel,
+    screen::data::Data,
+    view::View,
+    widget::{self, Rows},
+};
 
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool) {
     let theme = &view.theme;
@@ -37,10 +43,7 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool
             ]),
         );
         let outcome = format::printable(&format!("{}, {} ms", entry.summary, entry.took_ms));
-        let lines = format::wrap(&outcome, room, 0, 2).into_iter();
-        rows.lines(
-            buf,
-            lines.map(|line| Line::styled(format!("{indent}{line}"), theme.quiet())),
-        );
+        let parts = format::wrap(&outcome, room, 0, 2);
+        rows.lines(buf, widget::hanging(indent, parts, theme.quiet()));
     }
 }
