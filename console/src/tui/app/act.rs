@@ -187,11 +187,9 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
             orders::check(ctx, &order, &nodes)?;
             ctx.effects.push(Effect::Order(order, targets));
         }
-        ConfirmAction::Change {
-            change,
-            plan_id,
-            base_epoch,
-        } => ring_change::confirmed(procedures, ctx, &change, &plan_id, base_epoch)?,
+        ConfirmAction::Change(change, plan) => {
+            ring_change::confirmed(procedures, ctx, change, *plan)?
+        }
         ConfirmAction::Merge { plan, into } => {
             ctx.may_start()?;
             ctx.open(ScreenId::Procedures);

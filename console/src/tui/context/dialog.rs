@@ -4,9 +4,9 @@ use ringmaster_ops::{
     cluster::Target,
     operations::{merge::Plan, order::NodeOrder, progress::Job},
 };
-use ringmaster_shared::{
-    api::{limits::LimitOrder, ring::Change},
-    id::Epoch,
+use ringmaster_shared::api::{
+    limits::LimitOrder,
+    ring::{Change, PlanResponse},
 };
 use tui_input::Input;
 
@@ -119,11 +119,7 @@ pub enum ConfirmAction {
     DeleteFolder(String),
     Limit(LimitOrder),
     /// Applies the displayed plan.
-    Change {
-        change: Change,
-        plan_id: String,
-        base_epoch: Epoch,
-    },
+    Change(Change, Box<PlanResponse>),
     Order {
         order: NodeOrder,
         targets: Vec<Target>,

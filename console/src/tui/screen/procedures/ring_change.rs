@@ -219,11 +219,7 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     effects.extend(shown.risks.iter().cloned());
     let title = ChangeVerb::of(&planned.change).title().to_owned();
     let expected = change::word_to_type(&planned.change).unwrap_or_default();
-    let action = ConfirmAction::Change {
-        change: planned.change,
-        plan_id: shown.plan_id.clone(),
-        base_epoch: shown.base_epoch,
-    };
+    let action = ConfirmAction::Change(planned.change, Box::new(shown.clone()));
     ctx.confirm = Some(Confirm::new(action, title, effects, expected));
 }
 
@@ -239,16 +235,15 @@ fn replan(state: &mut Procedures, ctx: &mut Context, change: &Change) {
 pub fn confirmed(
     state: &mut Procedures,
     ctx: &mut Context,
-    change: &Change,
-    plan_id: &str,
-    base_epoch: Epoch,
+    change: Change,
+    plan: PlanResponse,
 ) -> Result<(), String> {
     ctx.may_start()?;
-    if epoch(ctx) != Some(base_epoch) {
-        replan(state, ctx, change);
+    if epoch(ctx) != Some(plan.base_epoch) {
+        replan(state, ctx, &change);
         return Ok(());
     }
-    let (change, plan_id) = (change.clone(), plan_id.to_owned());
+    let plan_id = plan.plan_id;
     ask(state, ctx, ChangeRequest::Apply { change, plan_id });
     Ok(())
 }
