@@ -102,7 +102,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: ringd}
       containers:
         - name: ringd
-          image: ringmaster:0.5.0
+          image: ringmaster:0.6.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -196,7 +196,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: update
-          image: ringmaster:0.5.0
+          image: ringmaster:0.6.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -4,7 +4,7 @@
 # A smaller size decommissions the last nodes, and deletes their claims once they have handed over their data.
 size: null
 
-image: ringmaster:0.5.0
+image: ringmaster:0.6.0
 
 # The volume of each node; Kubernetes cannot change these later. 10Gi are enough for 5 million small keys.
 storage:

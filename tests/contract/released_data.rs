@@ -103,11 +103,15 @@ async fn check_sessions(api: &Api) {
 async fn check_redis_keys(cluster: &Cluster) {
     let mut redis = cluster.redis(2).await;
     for (command, reply) in [
-        ("HGET cart tea", Resp::bulk("2")),
+        ("HLEN cart", Resp::Integer(2)),
+        ("HGET cart apples", Resp::bulk("3")),
+        ("HGET cart pears", Resp::bulk("4")),
+        ("ZCARD hits", Resp::Integer(2)),
         ("ZSCORE hits first", Resp::bulk("1.5")),
-        ("INCR visits", Resp::Integer(8)),
+        ("ZSCORE hits second", Resp::bulk("2")),
+        ("HINCRBY cart apples 1", Resp::Integer(4)),
         ("SELECT 1", Resp::ok()),
-        ("GET other", Resp::bulk("kept")),
+        ("GET cart", Resp::bulk("other")),
     ] {
         assert_eq!(redis.call(command).await, reply, "{command}");
     }

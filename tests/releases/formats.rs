@@ -12,10 +12,13 @@ use test_support::{
     released::{Release, V0_2_0, V0_3_0, refuses_deadlines},
     restarts::KEYS,
     wait::{GENEROUS, eventually, holds, same},
-    with_each_release,
+    with_releases,
 };
 
-with_each_release!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks);
+// the releases with an older format than today's
+with_releases!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks:
+    earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND, earlier_release_e74669e V0_2_0,
+    earlier_release_97328c3 V0_3_0, earlier_release_e7772f5 V0_4_0);
 
 /// Takes the hour after an upgrade away.
 pub const NO_HOUR: (&str, &str) = ("RINGD_BREAK", "way-back");

@@ -31,7 +31,7 @@ async fn site_is_whole(cluster: &Cluster) {
 
 #[tokio::test]
 #[ignore = "needs the binaries of 0.4.0"]
-async fn a_site_in_database_1_keeps_its_keys_until_an_operator_enables_databases() {
+async fn earlier_release_a_site_in_database_1_keeps_its_keys_until_an_operator_enables_databases() {
     let old = V0_4_0.programs();
     let mut cluster = Cluster::empty().with_redis();
     cluster.set_env(NO_HOUR.0, NO_HOUR.1);

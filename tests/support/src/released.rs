@@ -16,6 +16,8 @@ pub struct Release {
     pub holds_elections: bool,
     /// Whether it stores values that expire.
     pub has_deadlines: bool,
+    /// Whether a cluster that it founds uses data format 6.
+    pub has_format_6: bool,
 }
 
 /// The first build of 0.1.0.
@@ -23,30 +25,39 @@ pub const FIRST: Release = Release {
     commit: "604e5a4",
     holds_elections: false,
     has_deadlines: false,
+    has_format_6: false,
 };
 /// The second build of 0.1.0.
 pub const SECOND: Release = Release {
     commit: "7b37152",
     holds_elections: false,
     has_deadlines: false,
+    has_format_6: false,
 };
 pub const V0_2_0: Release = Release {
     commit: "e74669e",
     holds_elections: true,
     has_deadlines: false,
+    has_format_6: false,
 };
 pub const V0_3_0: Release = Release {
     commit: "97328c3",
     holds_elections: true,
     has_deadlines: true,
+    has_format_6: false,
 };
 pub const V0_4_0: Release = Release {
     commit: "e7772f5",
     ..V0_3_0
 };
+pub const V0_5_0: Release = Release {
+    commit: "03f41c4",
+    has_format_6: true,
+    ..V0_4_0
+};
 
-pub const EARLIER: [Release; 4] = [FIRST, SECOND, V0_2_0, V0_3_0];
-pub const LATEST: Release = V0_4_0;
+pub const EARLIER: [Release; 5] = [FIRST, SECOND, V0_2_0, V0_3_0, V0_4_0];
+pub const LATEST: Release = V0_5_0;
 
 impl Release {
     pub fn programs(self) -> Binaries {
@@ -76,7 +87,8 @@ pub async fn refuses_deadlines(api: &Api) {
 macro_rules! with_each_release {
     ($($test:ident),+) => {
         $($crate::with_releases!($test: earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND,
-            earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0, latest_release LATEST);)+
+            earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0, earlier_release_e7772f5 V0_4_0,
+            latest_release LATEST);)+
     };
 }
 
