@@ -1,6 +1,6 @@
 //! A cluster from the files of `init` and `install`, through the loss of one machine and of all disks.
 //!
-//! `assets/package/drill` does the same with the packages and systemd.
+//! `tests/package/drill` does the same with the packages and systemd.
 
 use std::{
     fs::{self, File},
