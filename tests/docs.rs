@@ -7,7 +7,7 @@ use std::{
 
 use test_support::binaries::workspace;
 
-/// The files with this extension, outside `target` and hidden directories.
+/// The files with this extension, outside `target` and hidden directories, without symbolic links.
 fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).expect("readable") {
@@ -15,7 +15,7 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
         let name = path.file_name().expect("a name").to_string_lossy();
         if path.is_dir() && name != "target" && !name.starts_with('.') {
             found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|is| is == extension) {
+        } else if path.extension().is_some_and(|is| is == extension) && !path.is_symlink() {
             found.push(path);
         }
     }

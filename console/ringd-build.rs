@@ -1,0 +1,1 @@
+../daemon/ringd/build.rs
