@@ -1,5 +1,6 @@
 //! Test support that needs none of the project's programs, and of its crates only `shared`, so that any unit test may depend on it.
 
+pub mod bound;
 pub mod ids;
 pub mod memo;
 pub mod openssl;

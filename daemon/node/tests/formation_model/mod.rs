@@ -13,7 +13,7 @@ use ringd_base::identity::FoundingClaim;
 use ringd_rpc::frames::Standing;
 use ringmaster_shared::id::{ClusterId, NodeId};
 use stateright::{Checker, HasDiscoveries, Model, Property};
-use test_base::memo::Memo;
+use test_base::{bound::Bound, memo::Memo};
 
 use super::rules::{Next, Own, SeedAnswer, next, to_ask};
 
@@ -21,6 +21,8 @@ const NODES: usize = 4;
 /// Number of the address that leads to any node.
 const BALANCER: usize = NODES;
 const ADDRESSES: usize = NODES + 1;
+/// The largest search has 13 million states, and visits each several times.
+const BOUND: Bound = Bound::steps(500_000_000);
 
 /// One bit for each node or address.
 type Set = u8;
@@ -387,9 +389,11 @@ fn search(model: Formation) -> (usize, bool, bool) {
     let done = model
         .checker()
         .threads(2)
+        .target_state_count(BOUND.limit)
         .finish_when(HasDiscoveries::AnyFailures)
         .spawn_dfs()
         .join();
+    BOUND.report(done.state_count());
     (
         done.unique_state_count(),
         [

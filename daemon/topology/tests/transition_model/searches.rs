@@ -2,10 +2,13 @@
 //! write for each condition that is left out.
 
 use stateright::{Checker, HasDiscoveries};
+use test_base::bound::Bound;
 
 use super::*;
 
 const THREADS: usize = 2;
+/// The searches with a lost store have up to 170 million states, and visit each several times.
+const BOUND: Bound = Bound::steps(3_000_000_000);
 
 #[test]
 fn no_read_misses_an_acknowledged_write() {
@@ -49,8 +52,10 @@ fn lose_in_every_way(victim: usize, epochs: usize) {
     let checker = TransitionModel::losing(Fault::None, victim, epochs)
         .checker()
         .threads(THREADS)
+        .target_state_count(BOUND.limit)
         .spawn_dfs()
         .join();
+    BOUND.report(checker.state_count());
     let (states, deep) = (checker.unique_state_count(), checker.max_depth());
     println!("{victim} in {epochs} epochs: {states} states, {deep} steps deep");
     checker.assert_properties();

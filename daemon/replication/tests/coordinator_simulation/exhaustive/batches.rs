@@ -14,6 +14,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use ringd_base::failpoints::while_broken;
 use ringmaster_shared::{proposal::WriteBallot, version::Record};
 use rustc_hash::FxHashSet;
+use test_base::bound::Bound;
 
 use self::coordinator::{
     Coordinator, DUE,
@@ -31,6 +32,8 @@ use crate::{
     },
     testing::{fails, record},
 };
+
+const BOUND: Bound = Bound::states(10_000_000);
 
 #[derive(Debug, Clone)]
 struct InFlight {
@@ -288,12 +291,14 @@ fn ballot_of(request: &ReplicaRequest) -> Option<WriteBallot> {
 
 type Outcomes = BTreeSet<(WriteId, usize, Outcome)>;
 
-/// Visits every state. Returns how the operations can end, or a broken promise with its events.
+/// Visits every state, up to [`BOUND`]. Returns how the operations can end, or a broken promise with its events.
 fn search(first: World) -> Result<Outcomes, String> {
     let (mut visited, mut outcomes) = (FxHashSet::default(), Outcomes::new());
     let hasher = RandomState::new();
     let mut stack = vec![(first, Vec::new())];
-    while let Some((world, path)) = stack.pop() {
+    while visited.len() < BOUND.limit
+        && let Some((world, path)) = stack.pop()
+    {
         if let Some(broken) = world.judge() {
             return Err(format!("{broken}: {path:?}"));
         }
@@ -307,7 +312,7 @@ fn search(first: World) -> Result<Outcomes, String> {
             }
         }
     }
-    eprintln!("{} states", visited.len());
+    BOUND.report(visited.len());
     Ok(outcomes)
 }
 

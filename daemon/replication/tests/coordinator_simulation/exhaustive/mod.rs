@@ -44,7 +44,6 @@ const RELEASE: Op = Delete(Matches(First));
 fn holds(scenario: Scenario) {
     let programs = scenario.programs.clone();
     let searched = search(scenario);
-    eprintln!("{} states", searched.states);
     if let Some(counterexample) = searched.counterexample {
         panic!("{counterexample}");
     }
@@ -282,7 +281,6 @@ fn an_acknowledged_element_outlasts_a_write_that_reaches_no_quorum() {
 /// How the operation with this number can end, in runs that all keep the promise.
 fn outcomes(scenario: &Scenario, id: WriteId) -> Vec<Outcome> {
     let searched = search(scenario.clone());
-    eprintln!("{} states", searched.states);
     assert_eq!(searched.counterexample, None);
     let own = searched.outcomes.into_iter().filter(|(of, _)| *of == id);
     own.map(|(_, outcome)| outcome).collect()

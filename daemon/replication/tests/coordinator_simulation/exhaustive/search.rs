@@ -21,6 +21,7 @@ use std::{
 use ringd_rpc::frames::TombstoneState;
 use ringmaster_shared::version::Record;
 use rustc_hash::FxHashSet;
+use test_base::bound::Bound;
 
 use super::{
     super::replica::{REPLICAS, Refusal, Replica},
@@ -35,6 +36,8 @@ use crate::{
     testing::fails,
 };
 
+/// The largest scenario has 25 million states.
+const BOUND: Bound = Bound::states(30_000_000);
 /// In place of a client: no coordinator waits for the answer.
 const ABANDONED: u8 = u8::MAX;
 /// The least tombstone GC watermark. Operations are issued at it until the first check, and above the watermark from
@@ -527,14 +530,13 @@ impl Search {
 
 #[derive(Debug)]
 pub struct Searched {
-    pub states: usize,
     /// How each operation has ended in some run.
     pub outcomes: BTreeSet<(WriteId, Outcome)>,
     /// The broken promise, and the events that lead to it. Requests without an answer are not listed.
     pub counterexample: Option<String>,
 }
 
-/// Searches depth first, until a promise is broken.
+/// Searches depth first, until a promise is broken or [`BOUND`] is reached.
 pub fn search(scenario: Scenario) -> Searched {
     let Scenario {
         promise,
@@ -577,7 +579,9 @@ pub fn search(scenario: Scenario) -> Searched {
     let mut stack = vec![(0, Event::Fault("the run begins"), first)];
     let mut path = Vec::new();
     let mut counterexample = None;
-    while let Some((depth, event, state)) = stack.pop() {
+    while visited.len() < BOUND.limit
+        && let Some((depth, event, state)) = stack.pop()
+    {
         path.truncate(depth);
         path.push(event);
         match search.successors(&state) {
@@ -596,8 +600,8 @@ pub fn search(scenario: Scenario) -> Searched {
             }
         }
     }
+    BOUND.report(visited.len());
     Searched {
-        states: visited.len(),
         outcomes: search.steps.outcomes,
         counterexample,
     }
