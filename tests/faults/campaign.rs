@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rand::{SeedableRng, rngs::StdRng};
+use rand::{SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use reqwest::Method;
 use test_support::{
     checks::{Check, ended::FinalState, expiry, mixed, record::Seen},
@@ -31,6 +31,8 @@ const KILL_CYCLES: u64 = 10;
 const ROUND: Duration = Duration::from_secs(60);
 /// The same for kill cycles.
 const ROUND_CYCLES: usize = 25;
+/// Maximum number of keys of earlier rounds that a round reads again. The end of a run reads all.
+const SAMPLED_KEYS: usize = 200;
 /// Time for replicas to converge without load. Anti-entropy runs every minute.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(150);
 
@@ -183,6 +185,7 @@ impl Campaign {
             };
             round(self, &enough).await;
         }
+        self.check_all_rounds().await;
         let has_stranded = self
             .nemesis
             .done
@@ -266,21 +269,42 @@ impl Campaign {
         self.rounds += 1;
     }
 
-    /// Checks the values of earlier rounds, and stores those of this one.
+    /// Checks a sample of the values of earlier rounds, and stores those of this one.
     async fn check_earlier_rounds(&mut self, end: &FinalState) {
-        let keys: Vec<String> = self.kept.keys().cloned().collect();
-        let now =
-            wait_for_convergence(&self.cluster.named_apis(), &keys, CONVERGENCE_TIMEOUT).await;
-        for (key, was) in &self.kept {
-            // the version vector may be gone after tombstone GC
-            let contents = |seen: &Seen| (seen.found, seen.values.clone());
-            let is = now.seen(key).map(contents);
-            assert_eq!(is, Some(contents(was)), "{key} of an earlier round");
-        }
+        let mut random = StdRng::seed_from_u64(self.next_round().1);
+        let keys = self.kept.keys().cloned();
+        self.check_kept(&keys.choose_multiple(&mut random, SAMPLED_KEYS))
+            .await;
         for key in end.keys.keys() {
             if let Some(seen) = end.seen(key) {
                 self.kept.insert(key.clone(), seen.clone());
             }
+        }
+    }
+
+    /// Checks the values of all rounds. A single round has just read its own.
+    async fn check_all_rounds(&self) {
+        if self.rounds > 1 {
+            let keys: Vec<String> = self.kept.keys().cloned().collect();
+            // one timeout would not last for the keys of an hour
+            for keys in keys.chunks(SAMPLED_KEYS) {
+                self.check_kept(keys).await;
+            }
+            eprintln!(
+                "{} keys of {} rounds are unchanged",
+                keys.len(),
+                self.rounds
+            );
+        }
+    }
+
+    async fn check_kept(&self, keys: &[String]) {
+        let now = wait_for_convergence(&self.cluster.named_apis(), keys, CONVERGENCE_TIMEOUT).await;
+        // the version vector may be gone after tombstone GC
+        let contents = |seen: &Seen| (seen.found, seen.values.clone());
+        for key in keys {
+            let (is, was) = (now.seen(key).map(contents), contents(&self.kept[key]));
+            assert_eq!(is, Some(was), "{key} of an earlier round");
         }
     }
 }
@@ -346,6 +370,7 @@ async fn kill_cycles() {
             .round(|nemesis| nemesis.done.faults.len() >= until)
             .await;
     }
+    campaign.check_all_rounds().await;
     assert!(campaign.overdue > 0, "no request came after a deadline");
     let done = &campaign.nemesis.done;
     let seconds = began.elapsed().as_secs();
