@@ -1,6 +1,7 @@
 //! Tests with real processes: the operations guide, the API, and the guarantees under faults.
 
 mod authorization;
+mod checklist;
 mod client;
 mod console;
 mod contract;
