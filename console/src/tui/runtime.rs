@@ -429,8 +429,7 @@ impl Loop {
                             .current_addresses()
                             .await;
                         let client = client.with_endpoints(&members);
-                        Runner::new(client, job, progress, cancelled)
-                            .expecting(targets)
+                        Runner::new(client, targets, job, progress, cancelled)
                             .run()
                             .await;
                     })

@@ -35,13 +35,30 @@ pub enum Probes {
     OpenToAnyToken,
 }
 
-#[derive(Clone)]
+impl Probes {
+    /// The paths of a node that fail their probes; none if it is not asked.
+    async fn run(self, node: Node<'_>, status: &StatusResponse) -> Vec<UnreachedMember> {
+        let is_asked = match self {
+            Self::None => false,
+            Self::All => true,
+            Self::OpenToAnyToken => status
+                .access
+                .as_ref()
+                .is_none_or(|access| access.enforced || !access.login),
+        };
+        if !is_asked || !takes_part(status.node.lifecycle) {
+            return Vec::new();
+        }
+        let probed = node.try_paths().await;
+        probed.map(|probed| probed.unreached).unwrap_or_default()
+    }
+}
+
 pub struct Collector {
     client: Client,
     /// For a second attempt, if no endpoint answers within the timeout of `client`.
     patient: Option<Client>,
     known: Vec<Target>,
-    probes: Probes,
 }
 
 impl Collector {
@@ -50,13 +67,7 @@ impl Collector {
             client: client.clone(),
             patient: None,
             known: Vec::new(),
-            probes: Probes::None,
         }
-    }
-
-    #[must_use]
-    pub fn with_probes(self, probes: Probes) -> Self {
-        Self { probes, ..self }
     }
 
     /// A slower node counts as unreachable, unless all endpoints are slower.
@@ -91,10 +102,10 @@ impl Collector {
     }
 
     /// The views of the endpoints and of all members. An error only if no endpoint answers.
-    pub async fn views(&self) -> Result<Snapshot, ClientError> {
+    pub async fn snapshot(&self, probes: Probes) -> Result<Snapshot, ClientError> {
         let mut snapshot = self.some_endpoint().await?;
         self.ask_members(&mut snapshot).await;
-        self.probe_paths(&mut snapshot).await;
+        self.probe_paths(&mut snapshot, probes).await;
         Ok(snapshot)
     }
 
@@ -112,14 +123,14 @@ impl Collector {
     }
 
     /// Has the nodes of the cluster probe their paths, and adds the failures to their statuses.
-    pub(crate) async fn probe_paths(&self, snapshot: &mut Snapshot) {
+    pub(crate) async fn probe_paths(&self, snapshot: &mut Snapshot, probes: Probes) {
         let own = Identity::of_cluster(&snapshot.cluster_id);
         let probe = async |answer: &mut Answer| {
             let status = &mut answer.view.as_mut().ok()?.status;
             if own.excludes_cluster(&status.cluster.cluster_id) {
                 return None;
             }
-            let failed = self.failed_paths(&answer.address, status).await;
+            let failed = probes.run(self.client.node(&answer.address), status).await;
             add_failed_paths(status, &failed);
             let cut = |path| CutPath::new(&status.node.id, path);
             Some(failed.iter().map(cut).collect::<Vec<_>>())
@@ -167,23 +178,6 @@ impl Collector {
             (target.clone(), ask(target).await)
         });
         join_all(answers).await.into_iter().unzip()
-    }
-
-    /// The paths of a node that fail their probes; none if it cannot be asked.
-    async fn failed_paths(&self, address: &str, status: &StatusResponse) -> Vec<UnreachedMember> {
-        let is_asked = match self.probes {
-            Probes::None => false,
-            Probes::All => true,
-            Probes::OpenToAnyToken => status
-                .access
-                .as_ref()
-                .is_none_or(|access| access.enforced || !access.login),
-        };
-        if !is_asked || !takes_part(status.node.lifecycle) {
-            return Vec::new();
-        }
-        let probed = self.client.node(address).try_paths().await;
-        probed.map(|probed| probed.unreached).unwrap_or_default()
     }
 }
 

@@ -59,10 +59,7 @@ impl Diagnosis {
     /// endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
         let collector = Collector::new(client).with_timeout(ANSWER_TIMEOUT);
-        let survey = collector
-            .with_probes(Probes::OpenToAnyToken)
-            .survey()
-            .await?;
+        let survey = collector.survey(Probes::OpenToAnyToken).await?;
         let mut diagnosis = Self {
             cluster: Cluster::default(),
             findings: Vec::new(),
@@ -97,7 +94,7 @@ impl Diagnosis {
             let collector =
                 Collector::new(&diagnosis.client).expecting(&diagnosis.cluster.targets());
             // without an answer, the last round counts
-            if let Ok(survey) = collector.survey().await {
+            if let Ok(survey) = collector.survey(Probes::None).await {
                 diagnosis.judge(survey).await;
             }
         }

@@ -47,7 +47,7 @@ pub async fn wait(
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let client = client.with_timeout(left.clamp(ANSWER_TIMEOUT_LAST, ANSWER_TIMEOUT));
-            let collector = Collector::new(&client).with_probes(Probes::OpenToAnyToken);
+            let collector = Collector::new(&client);
             let mut snapshot = collector.endpoints().await;
             collector.ask_members(&mut snapshot).await;
             found = readiness(&snapshot, goal);
@@ -85,7 +85,8 @@ async fn with_paths(
     deadline: Instant,
 ) -> Readiness {
     let deadline = deadline.max(Instant::now() + ANSWER_TIMEOUT_LAST);
-    let probed = timeout_at(deadline, collector.probe_paths(snapshot)).await;
+    let probes = collector.probe_paths(snapshot, Probes::OpenToAnyToken);
+    let probed = timeout_at(deadline, probes).await;
     let mut found = readiness(snapshot, goal);
     if probed.is_err() {
         found

@@ -127,10 +127,7 @@ impl Job<'_> {
     }
 
     async fn ask_nodes(&self, client: &Client) -> Result<Nodes, String> {
-        let snapshot = Collector::new(client)
-            .with_probes(Probes::All)
-            .views()
-            .await;
+        let snapshot = Collector::new(client).snapshot(Probes::All).await;
         let snapshot = snapshot.map_err(|error| format!("no node answers: {error}"))?;
         let ordinal = |id: &NodeId| {
             set_and_ordinal(id.as_str()).and_then(|(set, n)| (set == self.names.set).then_some(n))

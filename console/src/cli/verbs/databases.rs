@@ -1,7 +1,10 @@
 //! `ringmaster enable-databases`: names the Redis clients that would leave database 0, and lets them.
 
 use ringmaster_client::{Client, admin::Node};
-use ringmaster_ops::{collect::Collector, doctor::redis_refusals};
+use ringmaster_ops::{
+    collect::{Collector, Probes},
+    doctor::redis_refusals,
+};
 use serde_json::json;
 
 use crate::{
@@ -29,7 +32,7 @@ pub async fn run(client: &Client, args: &EnableDatabasesArgs) -> Result<Exit> {
         )?;
         return Ok(exit::OK);
     }
-    let snapshot = Collector::new(client).views().await?;
+    let snapshot = Collector::new(client).snapshot(Probes::None).await?;
     let mut asking = redis_refusals::merged(snapshot.statuses());
     asking.retain(|refusal| refusal.is_of_database);
     let mut lines = vec![match asking.len() {

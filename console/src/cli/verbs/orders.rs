@@ -73,10 +73,7 @@ async fn plan_or_send(
     if yes {
         return send(client, nodes, order, output).await;
     }
-    let snapshot = Collector::new(client)
-        .with_probes(Probes::All)
-        .views()
-        .await?;
+    let snapshot = Collector::new(client).snapshot(Probes::All).await?;
     refuse_foreign(&snapshot, nodes)?;
     if let Some(id) = nodes.iter().find(|id| snapshot.target(id).is_none()) {
         return Err(CliError::refused(format!(
@@ -103,7 +100,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     } else {
         Probes::None
     };
-    let snapshot = Collector::new(client).with_probes(probes).views().await?;
+    let snapshot = Collector::new(client).snapshot(probes).await?;
     // the operator names no nodes for a dismissal, so the other members still get it
     if order != NodeOrder::Dismiss {
         refuse_foreign(&snapshot, &nodes)?;

@@ -46,10 +46,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         _ => RestartAction::Begin(ProcedureKind::RollingRestart),
     };
     let output = args.output.output;
-    let snapshot = Collector::new(client)
-        .with_probes(Probes::All)
-        .views()
-        .await?;
+    let snapshot = Collector::new(client).snapshot(Probes::All).await?;
     let pause = args.pause.unwrap_or(PAUSE);
     let (title, plan) = plan(&snapshot.cluster(), what, pause)?;
     print_plan(title, &plan, output);
@@ -92,9 +89,7 @@ async fn carry_out(
     let (progress, mut reports) = mpsc::channel(16);
     let (cancel, cancelled) = watch::channel(false);
     let kind = job.kind();
-    let runner = Runner::new(client.clone(), job, progress, cancelled)
-        .with_pause(pause)
-        .expecting(members);
+    let runner = Runner::new(client.clone(), members, job, progress, cancelled).with_pause(pause);
     let mut last = runner.progress().clone();
     let mut run = std::pin::pin!(runner.run());
     let mut interrupts = std::pin::pin!(interrupts);

@@ -24,7 +24,7 @@ use super::{Bundle, Look, NodeAnswers};
 use crate::{
     cluster::same_address,
     collect::{
-        Collector,
+        Collector, Probes,
         collector::survey::{ANSWER_TIMEOUT, Survey, timed_status},
         diagnosis::ROUND_PAUSE,
     },
@@ -45,7 +45,7 @@ impl Recorder {
             client: client.with_timeout(ANSWER_TIMEOUT),
             survey: Collector::new(client)
                 .with_timeout(ANSWER_TIMEOUT)
-                .survey()
+                .survey(Probes::None)
                 .await?,
         })
     }

@@ -43,7 +43,7 @@ impl Survey {
 
 impl Collector {
     /// An error only if no endpoint answers.
-    pub async fn survey(&self) -> Result<Survey, ClientError> {
+    pub async fn survey(&self, probes: Probes) -> Result<Survey, ClientError> {
         let (endpoints, began) = (self.client.endpoints(), Instant::now());
         let members = async {
             let mut snapshot = self.some_endpoint().await?;
@@ -53,7 +53,7 @@ impl Collector {
                     if endpoints.contains(&address) {
                         return None;
                     }
-                    Some(self.status_and_paths(&address, Some(&member)).await)
+                    Some(self.status_and_paths(&address, Some(&member), probes).await)
                 }
             };
             let (targets, answers) = self.each_member(&snapshot, ask).await;
@@ -61,7 +61,11 @@ impl Collector {
             Ok::<_, ClientError>((snapshot, answers))
         };
         // Not after the views: the timeouts would add up, and a node that has just answered is not paused.
-        let of_endpoints = join_all(endpoints.iter().map(|at| self.status_and_paths(at, None)));
+        let of_endpoints = join_all(
+            endpoints
+                .iter()
+                .map(|at| self.status_and_paths(at, None, probes)),
+        );
         let (mut answers, members) = join(of_endpoints, members).await;
         let (snapshot, of_members) = members?;
         let addresses = snapshot.addresses();
@@ -79,7 +83,7 @@ impl Collector {
             reports,
         };
         // probes change what the nodes report about a cut path
-        if (has_cut && self.probes != Probes::None) || began.elapsed() > SPREAD_MAX {
+        if (has_cut && probes != Probes::None) || began.elapsed() > SPREAD_MAX {
             self.ask_again(&mut survey).await;
         }
         for (report, failed) in survey.reports.iter_mut().zip(failed) {
@@ -90,16 +94,17 @@ impl Collector {
         Ok(survey)
     }
 
-    /// Another node at the address of `member` is not asked to probe.
+    /// Another node than `member` does not probe. An endpoint does, whichever node it is.
     async fn status_and_paths(
         &self,
         address: &str,
         member: Option<&Target>,
+        probes: Probes,
     ) -> (NodeReport, Vec<UnreachedMember>) {
         let report = timed_status(&self.client, address).await;
         let failed = match &report.result {
             Ok(status) if member.is_none_or(|member| member.check(status).is_ok()) => {
-                self.failed_paths(address, status).await
+                probes.run(self.client.node(address), status).await
             }
             _ => Vec::new(),
         };

@@ -33,7 +33,7 @@ use serde::de::IgnoredAny;
 
 use super::{Clock, Cluster, reading::Found};
 use crate::{
-    collect::{Collector, snapshot::clusters},
+    collect::{Collector, Probes, snapshot::clusters},
     data::{
         archive::{Entry, Value},
         backup::is_lock,
@@ -329,8 +329,8 @@ impl Cluster {
     /// The doctor's finding, if full or failed disks make the cluster refuse writes.
     pub async fn lost_write_quorum(&self) -> Option<String> {
         let quick = self.client.with_timeout(clusters::TIMEOUT);
-        let mut findings =
-            doctor::findings(&Collector::new(&quick).views().await.ok()?.cluster()).into_iter();
+        let snapshot = Collector::new(&quick).snapshot(Probes::None).await.ok()?;
+        let mut findings = doctor::findings(&snapshot.cluster()).into_iter();
         Some(findings.find(|f| f.code == Code::WriteQuorumLost)?.title)
     }
 

@@ -32,7 +32,7 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
     let (mut plan, planner) = answer.await?;
     let collector = Collector::new(&quick.with_endpoints(&endpoints_beside(&asked, planner)));
     // the node has just answered; if it is slow now, its plan counts as it is
-    if let Ok(snapshot) = collector.with_probes(Probes::All).views().await {
+    if let Ok(snapshot) = collector.snapshot(Probes::All).await {
         plan.obstacles.extend(obstacle(&snapshot, change));
     }
     Ok((plan, one_by_one))

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     cluster::Target,
-    collect::{Collector, Snapshot, connect::operator},
+    collect::{Collector, Probes, Snapshot, connect::operator},
     format::with_node_id,
     operations::progress::{
         Job, Procedure, ProcedureKind, Progress, StepState,
@@ -89,7 +89,7 @@ enum Meanwhile<'a> {
 pub struct Runner {
     client: Client,
     job: Job,
-    /// The members that the operator has confirmed.
+    /// Those that the operator has confirmed. The run stays with their cluster, whatever answers at the endpoints.
     members: Vec<Target>,
     /// On all nodes, once the plan is made.
     lease: Option<Lease>,
@@ -113,6 +113,7 @@ impl Runner {
     /// run stops at the next safe point.
     pub fn new(
         client: Client,
+        members: Vec<Target>,
         job: Job,
         progress: mpsc::Sender<Progress>,
         cancel: watch::Receiver<bool>,
@@ -122,7 +123,7 @@ impl Runner {
             cancel,
             record: Record::new(job.kind().title(), progress),
             job,
-            members: Vec::new(),
+            members,
             lease: None,
             renewals: None,
             pause: PAUSE,
@@ -137,17 +138,6 @@ impl Runner {
     pub fn with_pause(mut self, pause: Duration) -> Self {
         self.pause = pause;
         self
-    }
-
-    /// The run stays with the cluster of these members, whatever answers at the endpoints by then.
-    #[must_use]
-    pub fn expecting(mut self, members: Vec<Target>) -> Self {
-        self.members = members;
-        self
-    }
-
-    fn collector(&self, client: &Client) -> Collector {
-        Collector::new(client).expecting(&self.members)
     }
 
     pub fn progress(&self) -> &Progress {
@@ -230,6 +220,11 @@ impl Runner {
         self.check()
     }
 
+    async fn snapshot(&self, probes: Probes) -> Result<Snapshot, ClientError> {
+        let collector = Collector::new(&self.client).expecting(&self.members);
+        collector.snapshot(probes).await
+    }
+
     fn orders(&self) -> Result<Client, Stop> {
         let lease = self.lease.as_ref().map(Lease::orders);
         lease.ok_or_else(|| Stop::Failed("a bug: an order without a lease".to_owned()))
@@ -308,9 +303,9 @@ impl Runner {
         client: &Client,
         gate: impl Fn(&Snapshot) -> Gate,
     ) -> Result<String, Stop> {
-        let collector = self.collector(client);
+        let collector = Collector::new(client).expecting(&self.members);
         self.gate(|| async {
-            match collector.views().await {
+            match collector.snapshot(Probes::None).await {
                 Ok(snapshot) => gate(&snapshot),
                 Err(error) => Gate::Waiting(error.to_string()),
             }

@@ -20,7 +20,7 @@ use crate::{
         restart::{DrainCause, is_progressing},
         state::describe_state,
     },
-    collect::{Snapshot, collector::ask_each},
+    collect::{Probes, Snapshot, collector::ask_each},
     format::with_node_id,
     operations::{
         procedure::{
@@ -42,13 +42,13 @@ impl Runner {
         let titles = ["take over", "start all"].map(str::to_owned).to_vec();
         self.record.lay_out(taken.nodes.clone(), titles);
         self.record.open(0);
-        let snapshot = self.collector(&self.client).views().await?;
+        let snapshot = self.snapshot(Probes::None).await?;
         self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
         let done = format!("from {}", taken.operator);
         self.record.close(StepState::Done, done);
         self.open(1).await?;
         // again, because the other console gave orders until now
-        let snapshot = self.collector(&self.client).views().await?;
+        let snapshot = self.snapshot(Probes::None).await?;
         let held = snapshot.members().filter(|(_, view)| match view {
             Ok(view) => {
                 view.status.node.lifecycle == Lifecycle::Standby

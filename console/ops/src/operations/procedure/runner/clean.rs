@@ -37,17 +37,13 @@ use crate::{
 impl Runner {
     pub(super) async fn clean(&mut self) -> Result<String, Stop> {
         let began = Instant::now();
-        let mut snapshot = self
-            .collector(&self.client)
-            .with_probes(Probes::All)
-            .views()
-            .await?;
+        let mut snapshot = self.snapshot(Probes::All).await?;
         let plan = if let Job::Finish(taken) = self.job.clone() {
             self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
             // the previous console may have ordered nodes to stop just before the takeover
             self.snapshot_gate(&self.client.clone(), gates::none_stops)
                 .await?;
-            snapshot = self.collector(&self.client).views().await?;
+            snapshot = self.snapshot(Probes::None).await?;
             let own = self.lease.as_ref().map(Lease::id);
             clean::plan(&snapshot.cluster(), own.as_deref()).map_err(|r| Stop::Failed(r.0))?
         } else {

@@ -24,11 +24,7 @@ use crate::{
 impl Runner {
     pub(super) async fn rolling(&mut self) -> Result<String, Stop> {
         let began = Instant::now();
-        let snapshot = self
-            .collector(&self.client)
-            .with_probes(Probes::All)
-            .views()
-            .await?;
+        let snapshot = self.snapshot(Probes::All).await?;
         // after a takeover the node of the current step restarts again: it is unknown whether it did
         let (order, done, detail) = if let Job::Finish(taken) = &self.job {
             let order = snapshot.in_order_of(&taken.nodes);
@@ -143,7 +139,7 @@ impl Runner {
         let collector = Collector::new(everyone).expecting(members);
         let detail = self
             .gate_with_moves(Meanwhile::Nothing, || async {
-                match collector.views().await {
+                match collector.snapshot(Probes::None).await {
                     Ok(now) => {
                         let to = Move::Begins(rolling::stage(&now, &target.id, old));
                         let gate = rolling::is_back(&now, &target.id, old);
