@@ -27,6 +27,12 @@ pub struct LifecycleState {
     pub finishes_requests: bool,
 }
 
+impl Default for LifecycleState {
+    fn default() -> Self {
+        Self::new(Lifecycle::Joining, None)
+    }
+}
+
 impl LifecycleState {
     pub fn new(lifecycle: Lifecycle, waiting_for: Option<String>) -> Self {
         Self {

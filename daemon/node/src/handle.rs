@@ -1,7 +1,7 @@
 //! What a node has from the opening of its port until it stops. The parts that come later are in its [`Stage`].
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -167,30 +167,10 @@ impl Node {
             cluster_id: identity.cluster_id(),
             lifecycle: lifecycle.state(),
             topology: topology.current(),
-            members: None,
-            store: None,
-            overloaded: false,
             background: jobs.status(),
-            redis_refusals: Vec::new(),
-            redis_queues: None,
-            limits: None,
-            gossip: None,
-            refill_blocked: None,
-            copying: None,
-            votes_forgotten: None,
-            procedure: None,
-            failed_paths: HashMap::new(),
-            pauses: None,
-            usage: None,
-            processes: Arc::default(),
-            refused_per_s: 0,
-            failures: None,
-            program_replaced: false,
-            restart_missed: false,
-            restart_cancelled: false,
-            setting_warnings: Vec::new(),
             access: access.snapshot(&config),
             uniform: uniform::of(&config, &access, encryption.as_ref()),
+            ..NodeSnapshot::default()
         };
         let load_log = LoadLog::open(&config.data_dir, &config.node_id);
         let processes = Arc::new(identity.processes());

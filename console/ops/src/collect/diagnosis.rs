@@ -104,12 +104,8 @@ impl Diagnosis {
     /// Adds one round of statuses, with the events of their nodes.
     async fn judge(&mut self, survey: Survey) {
         let viewer = survey.viewer_address();
-        let Survey {
-            snapshot,
-            newest,
-            reports: nodes,
-        } = survey;
-        self.newest = newest;
+        let (snapshot, nodes) = (&survey.snapshot, survey.reports);
+        self.newest = survey.newest;
         // the next round must not depend on the endpoints alone: they may be what fails
         let mut endpoints = self.client.endpoints().to_vec();
         for node in &nodes {
@@ -118,13 +114,12 @@ impl Diagnosis {
             }
         }
         self.client = self.client.with_endpoints(&endpoints);
-        let events = join_all(
-            nodes
-                .iter()
-                .map(|node| events_of(&self.client, &snapshot, node)),
-        );
-        let viewer = self.client.node(&viewer);
-        let (events, observations) = join(events, viewer.observations(ObservationScope::All)).await;
+        let events = nodes.iter().map(|n| events_of(&self.client, snapshot, n));
+        let observations = self
+            .client
+            .node(&viewer)
+            .observations(ObservationScope::All);
+        let (events, observations) = join(join_all(events), observations).await;
         let at = Arrival {
             now_ms: self.began.elapsed().as_millis() as u64,
             utc: Timestamp::now(),

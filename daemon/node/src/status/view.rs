@@ -99,7 +99,7 @@ pub struct StoreSnapshot {
 }
 
 /// Everything the views are built from, at one moment.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct NodeSnapshot {
     pub now: Timestamp,
     pub cluster_id: Option<ClusterId>,
