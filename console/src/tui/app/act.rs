@@ -188,7 +188,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
             ctx.effects.push(Effect::Order(order, targets));
         }
         ConfirmAction::Change(change, plan) => {
-            ring_change::confirmed(procedures, ctx, change, *plan)?
+            ring_change::confirmed(procedures, ctx, change, *plan)?;
         }
         ConfirmAction::Merge { plan, into } => {
             ctx.may_start()?;

@@ -107,7 +107,7 @@ impl Table<'_> {
         let room = width.saturating_sub(indent + MARGIN);
         let wanted = |(i, column): (usize, &Column)| {
             let cells = self.rows.iter().filter_map(|row| row.get(i));
-            let widest = cells.map(|cell| cell.width()).max().unwrap_or(0);
+            let widest = widget::widest(cells, Line::width);
             let widest = widest.max(format::width(&self.title(i, theme)));
             (i, widest.min(column.max).max(column.min))
         };

@@ -63,7 +63,7 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
 
 fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
     let target = |id: &NodeId| {
-        let members = &members?.value;
+        let members = &ctx.cluster.members.as_ref()?.value;
         let listed = members.cluster_members.get(id)?;
         Some(Target::new(
             id.clone(),
