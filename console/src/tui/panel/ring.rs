@@ -91,11 +91,9 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
     bands.extend(key_bands(view, &arcs, circle));
     render(view, buf, inside.full, &arcs, bands, Vec::new(), is_tall);
     centre::draw(view, buf, inside.full, circle);
-    for member in selection
-        .partition
-        .map(|p| replicas(view, p))
-        .unwrap_or_default()
-    {
+    let marked = selection.partition.map(usize::from);
+    let marked = marked.and_then(|partition| view.ring.parts.get(partition));
+    for &member in marked.iter().flat_map(|part| &part.replicas) {
         let at = cell_of(circle.point(arcs.middle(member), circle.radius - arcs.thickness / 2.0));
         let place = Rect::new(at.x.saturating_sub(1), at.y, 3, 1).intersection(inside.full);
         let mark = Line::styled(" ◆ ", view.theme.bold().reversed());
@@ -125,25 +123,12 @@ fn render(
     }
 }
 
-fn replicas(view: &View, partition: PartitionId) -> Vec<usize> {
-    let part = view.ring.parts.get(usize::from(partition));
-    part.map(|part| part.replicas.clone()).unwrap_or_default()
-}
-
 /// The node itself, then those that it shares partitions with.
 fn partners(view: &View, id: &NodeId) -> Option<Vec<usize>> {
     let member = view.ring.index_of(id)?;
     let shared = view.ring.shared_with(member).into_iter().enumerate();
-    Some(
-        [member]
-            .into_iter()
-            .chain(
-                shared
-                    .filter(|(_, count)| *count > 0)
-                    .map(|(other, _)| other),
-            )
-            .collect(),
-    )
+    let others = shared.filter_map(|(other, count)| (count > 0).then_some(other));
+    Some([member].into_iter().chain(others).collect())
 }
 
 /// One band for each class of keys. The worst is centred on the first node that does not count.

@@ -1,8 +1,9 @@
-//! A ring without keys: a key's replicas joined by lines, or a node joined to each that it shares partitions with.
+//! A ring without keys: a node joined to each that it shares partitions with.
 
 use ratatui::{buffer::Buffer, layout::Rect};
+use ringmaster_shared::id::NodeId;
 
-use super::{Arcs, RADIUS_MIN, Selection, circle, partners, render, replicas};
+use super::{Arcs, RADIUS_MIN, circle, partners, render};
 use crate::tui::{
     theme::Tone,
     view::{NAMED_NODES_MAX, View},
@@ -31,31 +32,15 @@ pub fn fits_small(view: &View, area: Rect) -> bool {
     has_room && !view.theme.is_ascii() && !view.ring.is_empty()
 }
 
-/// Draws nothing unless [`fits_small`].
-pub fn draw_small(view: &View, buf: &mut Buffer, area: Rect, selection: Selection) {
-    if !fits_small(view, area) {
-        return;
-    }
+/// The caller checks [`fits_small`] first.
+pub fn draw_small(view: &View, buf: &mut Buffer, area: Rect, node: &NodeId) {
     let circle = circle(area, radius(area.width, area.height), 0);
-    let (kept, pairs): (Vec<usize>, Vec<(usize, usize)>) =
-        if let Some(partition) = selection.partition {
-            let all = replicas(view, partition);
-            let next = all.iter().copied().cycle().skip(1);
-            let pairs = all.iter().copied().zip(next).collect();
-            (all, pairs)
-        } else {
-            let all = selection
-                .node
-                .and_then(|id| partners(view, id))
-                .unwrap_or_default();
-            // more lines would fill the ring
-            let joined = all.iter().filter(|_| all.len() <= NAMED_NODES_MAX);
-            let pairs = joined.map(|other| (all[0], *other)).collect();
-            (all, pairs)
-        };
-    let arcs = Arcs::new(view, circle, Some(kept), selection.node);
+    let kept = partners(view, node).unwrap_or_default();
+    let arcs = Arcs::new(view, circle, Some(kept.clone()), Some(node));
     let end = |member| circle.point(arcs.middle(member), circle.radius - arcs.thickness - 1.0);
-    let pairs = pairs.into_iter().filter(|(from, to)| from != to);
-    let lines = pairs.map(|(from, to)| (end(from), end(to), view.theme.ink(Tone::Quiet)));
+    // more lines would fill the ring
+    let has_lines = kept.len() <= NAMED_NODES_MAX;
+    let joined = kept.iter().filter(|other| has_lines && **other != kept[0]);
+    let lines = joined.map(|other| (end(kept[0]), end(*other), view.theme.ink(Tone::Quiet)));
     render(view, buf, area, &arcs, arcs.bands(), lines.collect(), false);
 }

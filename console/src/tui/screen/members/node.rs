@@ -15,7 +15,7 @@ use crate::tui::{
     panel::{
         KeyHint, Panel, events,
         graphs::{self, Chart},
-        ring::{self, SMALL, Selection},
+        ring::{self, SMALL},
     },
     target::Target,
     theme::Tone,
@@ -81,11 +81,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow, names_ma
     let [picture, rest] = beside(inside, width);
     let mut lists = inside;
     if rest.width > LIST_MIN && ring::fits_small(view, picture) {
-        let selection = Selection {
-            node: Some(&row.id),
-            partition: None,
-        };
-        ring::draw_small(view, buf, picture, selection);
+        ring::draw_small(view, buf, picture, &row.id);
         [_, lists] = beside(rest, 1);
     }
     let mut rows = Rows::new(lists);
