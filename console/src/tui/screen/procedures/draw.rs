@@ -40,13 +40,7 @@ const MENU_NARROW: u16 = 30;
 const MENU_WIDE: u16 = 48;
 
 pub fn draw(view: &View, state: &Procedures, buf: &mut Buffer, area: Rect) {
-    let size = Size::of(area);
-    let page = Page {
-        view,
-        state,
-        area,
-        size,
-    };
+    let page = Page { view, state, area };
     match state.layer(view.ctx) {
         Layer::Plan(planned) => plan::draw(page, buf, planned),
         Layer::Choosing(choosing) => menu::draw_choosing(page, buf, choosing),
@@ -64,12 +58,11 @@ struct Page<'a> {
     view: &'a View<'a>,
     state: &'a Procedures,
     area: Rect,
-    size: Size,
 }
 
 impl Page<'_> {
     fn is_compact(self) -> bool {
-        self.size == Size::Compact
+        Size::of(self.area) == Size::Compact
     }
 
     /// The most rows of the top panel.
