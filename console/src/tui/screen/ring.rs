@@ -58,7 +58,6 @@ pub struct Ring {
 pub struct Located {
     pub key: String,
     pub hash: u64,
-    pub partition: PartitionId,
 }
 
 impl Screen for Ring {
@@ -221,7 +220,6 @@ impl Ring {
         self.located = Some(Located {
             key: text.to_owned(),
             hash: key.hash(),
-            partition: self.cursor,
         });
         Ok(())
     }

@@ -216,8 +216,9 @@ fn the_ring_finds_a_key_while_it_is_typed() {
         .ring
         .partitions;
     let key = ringmaster_shared::key::Key::new("test:cluster").expect("valid");
-    let located = app.screens.ring.located.clone().expect("found");
-    assert_eq!(located.partition, key.partition(partitions));
+    let partition = key.partition(partitions);
+    assert!(app.screens.ring.located.is_some());
+    assert_eq!(app.screens.ring.cursor, partition);
     press(&mut app, KeyCode::Enter);
     assert!(app.prompt.is_none() && app.screens.ring.located.is_some());
     press(&mut app, KeyCode::Right);
@@ -225,10 +226,7 @@ fn the_ring_finds_a_key_while_it_is_typed() {
         app.screens.ring.located.is_none(),
         "moving the cursor clears the located key"
     );
-    assert_eq!(
-        app.screens.ring.cursor,
-        (located.partition + 1) % partitions
-    );
+    assert_eq!(app.screens.ring.cursor, (partition + 1) % partitions);
 }
 
 #[test]
