@@ -383,7 +383,7 @@ impl Loop {
                     .ctx
                     .warn_on(ended.map_err(|why| format!("{why:#}")));
             }
-            Effect::Procedure(command) => self.command(command),
+            Effect::Procedure(command) => self.command(command, client),
             Effect::Order(order, targets) => {
                 self.tasks.spawn(give(client, order, targets, sender));
             }
@@ -407,42 +407,32 @@ impl Loop {
         Ok(None)
     }
 
-    fn begin(
-        &mut self,
-        start: impl FnOnce(mpsc::Sender<Progress>, watch::Receiver<bool>) -> JoinHandle<()>,
-    ) {
+    fn begin<F>(&mut self, start: impl FnOnce(mpsc::Sender<Progress>, watch::Receiver<bool>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         let (cancel, cancelled) = watch::channel(false);
         let (progress, steps) = mpsc::channel(PROGRESS_QUEUE);
         self.tasks.spawn(forward(steps, self.sender.clone()));
-        let task = start(progress, cancelled);
+        let task = tokio::spawn(start(progress, cancelled));
         self.procedure = Some(Run { cancel, task });
     }
 
-    fn command(&mut self, command: ProcedureCommand) {
+    fn command(&mut self, command: ProcedureCommand, client: Client) {
         match command {
-            ProcedureCommand::Start(job, targets) => {
-                let client = self.client.clone();
-                self.begin(|progress, cancelled| {
-                    tokio::spawn(async move {
-                        let members = Collector::new(&client)
-                            .expecting(&targets)
-                            .current_addresses()
-                            .await;
-                        let client = client.with_endpoints(&members);
-                        Runner::new(client, targets, job, progress, cancelled)
-                            .run()
-                            .await;
-                    })
-                });
-            }
-            ProcedureCommand::Merge { plan, into } => {
-                let client = self.client.clone();
-                self.begin(|progress, cancelled| {
-                    tokio::spawn(merge::run_as_procedure(
-                        client, plan, into, progress, cancelled,
-                    ))
-                });
-            }
+            ProcedureCommand::Start(job, targets) => self.begin(|progress, cancelled| async move {
+                let members = Collector::new(&client)
+                    .expecting(&targets)
+                    .current_addresses()
+                    .await;
+                let client = client.with_endpoints(&members);
+                Runner::new(client, targets, job, progress, cancelled)
+                    .run()
+                    .await;
+            }),
+            ProcedureCommand::Merge { plan, into } => self.begin(|progress, cancelled| {
+                merge::run_as_procedure(client, plan, into, progress, cancelled)
+            }),
             ProcedureCommand::Cancel => {
                 if let Some(run) = &self.procedure {
                     run.cancel.send_replace(true);
