@@ -234,16 +234,16 @@ impl Loop {
     }
 
     fn draw(&mut self, screen: &mut Screen) -> io::Result<()> {
-        let (now_ms, utc) = self.now();
-        self.app.ctx.set_time(now_ms, utc);
+        self.set_clocks();
         screen.draw(|buf, area| frame::draw(buf, area, &self.app))?;
         self.draw_at = None;
         self.drawn = Instant::now();
         Ok(())
     }
 
-    fn now(&self) -> (u64, Timestamp) {
-        (self.epoch.elapsed().as_millis() as u64, Timestamp::now())
+    fn set_clocks(&mut self) {
+        let now_ms = self.epoch.elapsed().as_millis() as u64;
+        self.app.ctx.set_time(now_ms, Timestamp::now());
     }
 
     fn input(&mut self, input: Input, screen: &mut Screen) -> anyhow::Result<Step> {
@@ -275,8 +275,7 @@ impl Loop {
     }
 
     fn take(&mut self, msg: Msg, screen: &mut Screen) -> anyhow::Result<Step> {
-        let (now_ms, utc) = self.now();
-        self.app.ctx.set_time(now_ms, utc);
+        self.set_clocks();
         let pause = match &msg {
             _ if self.app.ctx.cluster.members.is_none() => FRAME,
             Msg::Report(Report::Node(_) | Report::Observations { .. } | Report::Figures { .. }) => {
