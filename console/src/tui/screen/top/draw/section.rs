@@ -65,15 +65,6 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// For the figures that a client narrows too.
-    pub fn name_scope(&mut self) {
-        self.name_prefix();
-        if let Some(client) = &self.top.reports.scope().client {
-            let name = format::printable(client.name());
-            self.title = format!("{} of {name}", self.title);
-        }
-    }
-
     /// Takes the state of the report that fills the panel; `what` is its name.
     pub fn shows<T, const EVERY_MS: u64>(&mut self, report: &Polled<T, EVERY_MS>, what: &str) {
         let link = &self.view.ctx.link;
@@ -90,7 +81,12 @@ impl<'a> Section<'a> {
 
     pub fn shows_load(&mut self) {
         let load = &self.top.reports.load;
-        self.name_scope();
+        self.name_prefix();
+        // a client narrows only the load
+        if let Some(client) = &self.top.reports.scope().client {
+            let name = format::printable(client.name());
+            self.title = format!("{} of {name}", self.title);
+        }
         if let Some(at) = self.top.reports.at {
             self.title = format!("{} at {}", self.title, format::clock(at));
         }
