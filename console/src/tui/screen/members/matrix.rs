@@ -70,14 +70,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     {
         matrix = Matrix::of(&seen.value, true);
     }
-    draw_inside(
-        view,
-        buf,
-        inside,
-        &matrix,
-        &Scroll::default(),
-        &Scroll::default(),
-    );
+    let unscrolled = Scroll::default();
+    draw_inside(view, buf, inside, &matrix, &unscrolled, &unscrolled);
 }
 
 pub fn draw_whole(view: &View, buf: &mut Buffer, area: Rect, down: &Scroll, across: &Scroll) {
@@ -91,17 +85,11 @@ pub fn draw_whole(view: &View, buf: &mut Buffer, area: Rect, down: &Scroll, acro
         .scrolls(NAME)
         .draw(view, buf, area)
         .text;
-    match &view.cluster.observations {
-        Some(seen) => draw_inside(
-            view,
-            buf,
-            inside,
-            &Matrix::of(&seen.value, false),
-            down,
-            across,
-        ),
-        None => draw_none(view, buf, inside),
-    }
+    let Some(seen) = &view.cluster.observations else {
+        return draw_none(view, buf, inside);
+    };
+    let matrix = Matrix::of(&seen.value, false);
+    draw_inside(view, buf, inside, &matrix, down, across);
 }
 
 fn draw_none(view: &View, buf: &mut Buffer, area: Rect) {

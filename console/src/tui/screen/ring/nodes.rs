@@ -40,15 +40,13 @@ pub fn height(view: &View, width: u16) -> u16 {
 
 /// With a blank row between two bars.
 pub fn airy_height(view: &View, width: u16) -> u16 {
-    if is_grid(view) || !is_well(view) {
-        return height(view, width)
-            + if is_grid(view) {
-                cells(view.ring.zones.len())
-            } else {
-                0
-            };
+    if is_grid(view) {
+        height(view, width) + cells(view.ring.zones.len())
+    } else if is_well(view) {
+        cells(view.ring.members.len() * 2) + 3
+    } else {
+        height(view, width)
     }
-    cells(view.ring.members.len() * 2) + 3
 }
 
 fn is_well(view: &View) -> bool {
