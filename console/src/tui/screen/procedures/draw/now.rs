@@ -137,6 +137,18 @@ pub fn keys_lines(view: &View, lanes: &Lanes, width: u16) -> Lines {
 /// Returns the area below the panel.
 pub fn draw_own(view: &View, buf: &mut Buffer, area: Rect, progress: &Progress) -> Rect {
     let (theme, width, lanes) = (&view.theme, text::width_in(area), progress.lanes.as_ref());
+    let gate = progress.waiting_for.as_ref().map_or(Vec::new(), |gate| {
+        text::sentence(theme, Tone::Busy, &format!("waiting for: {gate}"), width)
+    });
+    let step = progress.steps.iter().find(|s| s.state != StepState::Done);
+    // after a failure, the runner starts the nodes again before it ends
+    if let Some(failed) = step.filter(|step| step.state == StepState::Failed) {
+        let mut rows = text::sentence(theme, Tone::Bad, &failed.detail, width);
+        rows.extend(gate);
+        let panel = panel(view, None, "the restart ends early");
+        return text::draw_above(view, buf, area, panel, rows);
+    }
+
     let mut rows = Vec::new();
     if let Some((_, about)) = lanes.and_then(words) {
         rows.extend(text::wrapped(about, width, theme.plain()));
@@ -148,27 +160,13 @@ pub fn draw_own(view: &View, buf: &mut Buffer, area: Rect, progress: &Progress) 
     } else if let Some(lanes) = lanes {
         rows.extend(keys_lines(view, lanes, width));
     }
-    let is_stalled = lanes.is_none_or(|lanes| is_stalled(view, lanes));
-    if let Some(gate) = progress.waiting_for.as_ref().filter(|_| is_stalled) {
-        let gate = format!("waiting for: {gate}");
-        rows.extend(text::sentence(theme, Tone::Busy, &gate, width));
+    if lanes.is_none_or(|lanes| is_stalled(view, lanes)) {
+        rows.extend(gate);
     }
     rows.resize(rows.len().max(ROWS), Line::default());
-    let step = progress.steps.iter().find(|s| s.state != StepState::Done);
-    // after a failure, the runner starts the nodes again before it ends
-    let panel = if let Some(failed) = step.filter(|step| step.state == StepState::Failed) {
-        rows = text::sentence(theme, Tone::Bad, &failed.detail, width);
-        let gate = progress
-            .waiting_for
-            .iter()
-            .map(|gate| format!("waiting for: {gate}"));
-        rows.extend(gate.flat_map(|gate| text::sentence(theme, Tone::Busy, &gate, width)));
-        panel(view, None, "the restart ends early")
-    } else {
-        let next = lanes.and_then(next).unwrap_or_default();
-        rows.extend(text::wrapped(&next, width, theme.quiet()));
-        panel(view, lanes, step.map_or("done", |step| &step.title))
-    };
+    let next = lanes.and_then(next).unwrap_or_default();
+    rows.extend(text::wrapped(&next, width, theme.quiet()));
+    let panel = panel(view, lanes, step.map_or("done", |step| &step.title));
     text::draw_above(view, buf, area, panel, rows)
 }
 
