@@ -74,14 +74,9 @@ fn draw_steps(page: Page, buf: &mut Buffer, run: &Run) -> Rect {
     rows.skip(gap);
     widget::draw_ends(buf, rows.take(1), phases, &times);
     rows.skip((usize::from(rows.left()) > run.steps.len()).into());
+    let wide = step::title_width(&run.steps);
     for step in &run.steps {
-        step::draw(
-            &view.theme,
-            buf,
-            rows.take(1),
-            step,
-            step::title_width(&run.steps),
-        );
+        step::draw(&view.theme, buf, rows.take(1), step, wide);
     }
     rows.skip(gap);
     if let Some(copying) = copying {
