@@ -129,8 +129,6 @@ pub struct MemberRow {
     pub moves: Option<RingRole>,
     /// It reports that it refuses writes.
     pub read_only: bool,
-    /// Why it did not answer this console.
-    pub error: Option<String>,
     pub trouble: Option<Trouble>,
 }
 
@@ -300,9 +298,6 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
             !theirs.is_empty() && members.is_some_and(|m| m.cluster_id != *theirs)
         }),
         is_current: members.is_some_and(|m| m.current_node == id),
-        error: node
-            .and_then(|n| n.error.as_ref())
-            .map(|e| e.message.clone()),
         trouble: cluster.troubles.get(&id).copied(),
         id,
     }
