@@ -43,11 +43,7 @@ impl Copies {
     }
 
     pub fn glyph(self, theme: &Theme) -> &'static str {
-        match self {
-            Self::NoQuorum => theme.glyphs.bad,
-            Self::Short => theme.glyphs.warn,
-            Self::All => theme.glyphs.good,
-        }
+        theme.glyph(self.tone())
     }
 }
 
