@@ -40,7 +40,7 @@ pub fn draw_small(view: &View, buf: &mut Buffer, area: Rect, node: &NodeId) {
     let end = |member| circle.point(arcs.middle(member), circle.radius - arcs.thickness - 1.0);
     // more lines would fill the ring
     let has_lines = kept.len() <= NAMED_NODES_MAX;
-    let joined = kept.iter().filter(|other| has_lines && **other != kept[0]);
+    let joined = kept.iter().skip(1).filter(|_| has_lines);
     let lines = joined.map(|other| (end(kept[0]), end(*other), view.theme.ink(Tone::Quiet)));
     render(view, buf, area, &arcs, arcs.bands(), lines.collect(), false);
 }

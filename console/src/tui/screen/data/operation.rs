@@ -261,13 +261,8 @@ pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
         || data.has_old_deadline(ctx)
     {
         let (id, key) = (ctx.next_request(), data.key.clone());
-        let (request, endpoint) = (
-            DataRequest {
-                id,
-                op: DataOp::Get { key },
-            },
-            endpoint.to_owned(),
-        );
+        let op = DataOp::Get { key };
+        let (request, endpoint) = (DataRequest { id, op }, endpoint.to_owned());
         data.following = Some(InFlight {
             request: request.clone(),
             then: None,
