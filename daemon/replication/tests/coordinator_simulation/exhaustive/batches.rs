@@ -347,7 +347,8 @@ fn each_key_of_a_batch_is_linearizable() {
 }
 
 #[test]
-fn each_key_of_a_batch_learns_its_own_outcome() {
+#[ignore = "takes up to a minute"]
+fn long_run_each_key_of_a_batch_learns_its_own_outcome() {
     let world = World::new(&[(Writes, &[0, 1])], 1);
     for rule in ["batch-serials", "batch-answers"] {
         let broken = while_broken(rule, || search(world.clone()));

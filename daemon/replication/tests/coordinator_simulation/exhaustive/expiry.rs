@@ -165,7 +165,8 @@ fn a_lock_is_renewed_or_changes_hands() {
 }
 
 #[test]
-fn an_error_says_whether_a_renewal_may_take_effect() {
+#[ignore = "takes up to a minute"]
+fn long_run_an_error_says_whether_a_renewal_may_take_effect() {
     let scenario = expiring(Register)
         .client(2, &[RENEW])
         .client(2, &[Sweep])

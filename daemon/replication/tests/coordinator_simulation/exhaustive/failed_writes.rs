@@ -66,7 +66,8 @@ fn a_failed_write_undoes_no_later_election() {
 }
 
 #[test]
-fn a_failed_delete_frees_no_lock_whose_predecessor_was_collected() {
+#[ignore = "takes up to a minute"]
+fn long_run_a_failed_delete_frees_no_lock_whose_predecessor_was_collected() {
     let scenario = after_a_failure(Scenario::present(Mixed), Delete(Always), &[RELEASE, TAKE]);
     needs(&["cutoff"], scenario.with(|faults| faults.collections = 1));
 }
@@ -146,7 +147,8 @@ fn a_put_succeeds_after_the_ballot_of_a_fast_clock() {
 }
 
 #[test]
-fn only_a_read_that_overlaps_the_election_returns_a_write_that_it_hides() {
+#[ignore = "takes up to a minute"]
+fn long_run_only_a_read_that_overlaps_the_election_returns_a_write_that_it_hides() {
     let scenario = |promise| {
         let scenario = after_a_failure(Scenario::present(promise), Put(Always), &[Apply(Swap)]);
         scenario.client(0, &[Read, Read])

@@ -81,7 +81,8 @@ fn one_of_two_deletes_finds_a_value() {
 }
 
 #[test]
-fn a_refusal_is_final_although_a_plain_write_is_under_way() {
+#[ignore = "takes up to a minute"]
+fn long_run_a_refusal_is_final_although_a_plain_write_is_under_way() {
     for (scenario, plain, repeated) in [
         (Scenario::present(Mixed), Delete(Always), TAKE),
         (Scenario::absent(Mixed), Put(Always), Put(Present)),

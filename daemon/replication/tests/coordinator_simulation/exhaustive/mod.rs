@@ -169,7 +169,8 @@ fn rounds_may_differ_and_replicas_may_coordinate() {
 }
 
 #[test]
-fn a_lock_has_one_holder() {
+#[ignore = "takes up to a minute"]
+fn long_run_a_lock_has_one_holder() {
     holds(a_lock_changes_hands());
 }
 
@@ -183,7 +184,8 @@ fn a_round_decides_one_write() {
 }
 
 #[test]
-fn promises_outlast_a_restart() {
+#[ignore = "takes up to a minute"]
+fn long_run_promises_outlast_a_restart() {
     needs(
         &["promise-bound"],
         two_writes(2).with(|faults| faults.restarts = 1),
@@ -191,7 +193,8 @@ fn promises_outlast_a_restart() {
 }
 
 #[test]
-fn votes_outlast_a_lost_data_directory() {
+#[ignore = "takes up to a minute"]
+fn long_run_votes_outlast_a_lost_data_directory() {
     let scenario = Scenario::present(Register)
         .client(1, &[REPLACE])
         .client(2, &[REPLACE]);
