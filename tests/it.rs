@@ -5,6 +5,7 @@ mod checklist;
 mod client;
 mod console;
 mod contract;
+mod deferred;
 mod discovery;
 mod faults;
 mod guide;
