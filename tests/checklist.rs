@@ -45,7 +45,7 @@ impl Checkout {
             "(.ci/release {arguments} || echo exit $?) |
              sed -E 's/.*in an earlier run$/kept/; s/ +/ /; s/ in [0-9:]+//; s/(; see|: the) .*//'"
         ));
-        Vec::from_iter(printed.lines()).join(" | ")
+        printed.trim_end().replace('\n', " | ")
     }
 }
 
