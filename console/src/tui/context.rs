@@ -23,7 +23,12 @@ use crate::{
         Display,
         clusters::{Clusters, NameColor},
     },
-    tui::{action::ScreenId, keymap::Keymap, message::Effect, target::Targets},
+    tui::{
+        action::ScreenId,
+        keymap::Keymap,
+        message::{Effect, Op, Request},
+        target::Targets,
+    },
 };
 pub use dialog::{Choice, Confirm, ConfirmAction, LINE_MAX, MenuEntry, Prompt, PromptKind};
 pub use notification::{Cause, Toast, Tone};
@@ -190,6 +195,14 @@ impl Context {
     pub fn next_request(&mut self) -> u64 {
         self.last_request += 1;
         self.last_request
+    }
+
+    /// Adds a request to the effects, and returns its ID.
+    pub fn request(&mut self, endpoint: impl Into<String>, op: Op) -> u64 {
+        let (id, endpoint) = (self.next_request(), endpoint.into());
+        let request = Request { id, endpoint, op };
+        self.effects.push(Effect::Request(request));
+        id
     }
 
     pub fn toggle_freeze(&mut self) {

@@ -21,11 +21,41 @@ use ringmaster_ops::cluster::LinkState;
 use super::{
     app::App,
     context::{Context, LinkChange},
+    message::{DataOp, Effect, Op, Request},
 };
 
 pub fn accept_deadlines(app: &mut App, accepts: bool) {
     let ring = app.ctx.cluster.ring.as_mut().expect("a ring");
     ring.value.accepts_deadlines = accepts;
+}
+
+impl Effect {
+    /// What it asks for, if it is a request.
+    pub fn op(&self) -> Option<&Op> {
+        match self {
+            Self::Request(request) => Some(&request.op),
+            _ => None,
+        }
+    }
+}
+
+impl Request {
+    #[track_caller]
+    pub fn data_op(&self) -> &DataOp {
+        match &self.op {
+            Op::Data(op) | Op::Follow(op) => op,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// The only effect, which must be a data operation of the operator.
+#[track_caller]
+pub fn operation(effects: &[Effect]) -> Request {
+    match effects {
+        [Effect::Request(request)] if matches!(request.op, Op::Data(_)) => request.clone(),
+        other => panic!("one operation, not {other:?}"),
+    }
 }
 
 /// Tests reach the context without naming it: `app.cluster`.

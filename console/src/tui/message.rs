@@ -26,6 +26,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{
     api::{
+        contents::PrefixSize,
         data::{ListResponse, ReadResponse, ReplicasResponse, WriteResponse},
         limits::{LimitOrder, LimitsResponse},
         ring::{ApplyResponse, Change, PlanResponse},
@@ -35,6 +36,8 @@ use ringmaster_shared::{
 use serde_json::Value;
 
 /// An input of the console. The state's clocks are set before each message.
+///
+/// The number in an answer is the ID of its request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Msg {
     Key(KeyEvent),
@@ -49,23 +52,25 @@ pub enum Msg {
     Link(Box<LinkView>),
     Report(Report),
     Answer(Box<DataAnswer>),
-    /// The replicas after a later look, with the id of the operation.
+    /// The replicas after a later look.
     Replicas(u64, Box<ReplicasResponse>),
-    /// The answer to a [`KeysRequest`], with its id.
+    /// The answer to [`Op::Keys`].
     Keys(u64, Result<ListResponse, KeysFailure>),
-    Folder(folder::FolderRequest, Box<folder::FolderAnswer>),
-    /// The answer to [`Effect::Follow`].
+    /// The answer to [`Op::Sizes`]: empty after a failure, and `None` if the node's version reports no sizes.
+    Sizes(u64, Option<Vec<PrefixSize>>),
+    Folder(u64, folder::FolderRequest, Box<folder::FolderAnswer>),
+    /// The answer to [`Op::Follow`].
     Followed(Box<DataAnswer>),
-    /// The changes that a [`WatchRequest`] has found, with its id.
+    /// The changes that a [`WatchRequest`] has found.
     Watched(u64, Batch),
-    /// The answer to [`Effect::Top`], with its id.
+    /// The answer to [`Op::Top`].
     Top(u64, Box<top::Answer>),
-    /// The answer to [`Effect::Limit`].
+    /// The answer to [`Op::Limit`].
     Limited(Result<LimitsResponse, String>),
-    /// The answer to [`Effect::Siblings`].
+    /// The answer to [`Op::Siblings`].
     Siblings(Result<Vec<String>, String>),
     /// The answer to a [`ChangeRequest`].
-    ChangeAnswered(Box<ChangeAnswer>),
+    ChangeAnswered(u64, Box<Result<ChangeOutcome, DataFailure>>),
     Progress(Box<Progress>),
     /// The text that the operator saved in the editor, `None` without saving, or why it failed.
     Edited(Result<Option<String>, String>),
@@ -86,62 +91,52 @@ pub enum Effect {
     Switch(String),
     /// Move to the cluster with this ID, which answers at the same endpoints.
     AcceptCluster(String),
-    Data {
-        endpoint: String,
-        request: DataRequest,
-    },
-    /// Read the key under the cursor, unless another such effect follows at once.
-    Follow {
-        endpoint: String,
-        request: DataRequest,
-    },
-    Folder(folder::FolderRequest),
+    Request(Request),
     /// Stop the count or the delete of a folder.
     StopFolder,
-    /// Read a page of keys, in place of the one on its way.
-    Keys {
-        endpoint: String,
-        id: u64,
-        request: KeysRequest,
-    },
-    /// Read a report for the top screen, in place of the one of its kind that is on its way.
-    Top {
-        endpoint: String,
-        id: u64,
-        request: top::Request,
-    },
     /// Read the log lines of a node, after the line with this number.
     Log {
         target: Target,
         after: Option<u64>,
     },
-    /// Plan or apply a ring change.
-    Change {
-        endpoint: String,
-        id: u64,
-        order: ChangeRequest,
-    },
-    Limit {
-        endpoint: String,
-        order: LimitOrder,
-    },
-    /// Find the keys with siblings.
-    Siblings {
-        endpoint: String,
-    },
     Subcommand(Subcommand),
     Procedure(ProcedureCommand),
     Order(NodeOrder, Vec<Target>),
     PlanMerge(Sides),
-    /// Read the reports that name the causes of findings.
-    Inquire {
-        endpoint: String,
-        inquiry: Inquiry,
-    },
     /// Open this text in the operator's editor.
     Editor(String),
     /// Copy text to the terminal's clipboard.
     Yank(String),
+}
+
+/// A request to the connected node.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Request {
+    /// Identifies late answers.
+    pub id: u64,
+    pub endpoint: String,
+    pub op: Op,
+}
+
+/// What a [`Request`] asks for.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Op {
+    Data(DataOp),
+    /// Read the key under the cursor, unless another such request follows at once.
+    Follow(DataOp),
+    /// Read a page of keys, in place of the one on its way.
+    Keys(KeysRequest),
+    /// Read the sizes of this folder's subfolders, in place of those on their way.
+    Sizes(String),
+    Folder(folder::FolderRequest),
+    /// Read a report for the top screen, in place of the one of its kind that is on its way.
+    Top(top::Request),
+    Change(ChangeRequest),
+    Limit(LimitOrder),
+    /// Find the keys with siblings.
+    Siblings,
+    /// Read the reports that name the causes of findings.
+    Inquire(Inquiry),
 }
 
 /// A subcommand of the console that runs in the dashboard's terminal.
@@ -163,13 +158,6 @@ impl Subcommand {
             ..Self::default()
         }
     }
-}
-
-/// A data operation; `id` identifies late answers.
-#[derive(Debug, Clone, PartialEq)]
-pub struct DataRequest {
-    pub id: u64,
-    pub op: DataOp,
 }
 
 /// A watch. It is no [`Effect`]: the runtime runs it for as long as the state has it, so none is left behind.
@@ -444,13 +432,6 @@ impl ChangeRequest {
             Self::Plan(change) | Self::Apply { change, .. } => change,
         }
     }
-}
-
-/// `id` identifies late answers.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ChangeAnswer {
-    pub id: u64,
-    pub result: Result<ChangeOutcome, DataFailure>,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -5,7 +5,9 @@
 
 mod data;
 mod folder;
+mod request;
 mod subcommand;
+mod task;
 
 use std::{
     io,
@@ -23,7 +25,6 @@ use ringmaster_ops::{
         link::driver::{self, LinkHandle},
     },
     operations::{
-        change,
         merge::{self, Sides},
         order::NodeOrder,
         procedure::{lease::LEASE_SECONDS, runner::Runner},
@@ -32,7 +33,7 @@ use ringmaster_ops::{
 };
 use tokio::{
     sync::{mpsc, watch},
-    task::{JoinHandle, JoinSet},
+    task::JoinHandle,
     time::{MissedTickBehavior, interval, sleep_until, timeout},
 };
 
@@ -45,10 +46,11 @@ use crate::{
         app::{App, update},
         context::{Context, Tone},
         editor, frame,
-        message::{ChangeAnswer, ChangeOutcome, ChangeRequest, Effect, Msg, top},
+        message::{Effect, Msg},
         terminal::{self, Input, Screen},
     },
 };
+use request::Requests;
 
 /// Queued network messages; network tasks wait while the queue is full.
 const QUEUE: usize = 256;
@@ -116,20 +118,9 @@ struct Loop {
     app: App,
     /// Zero of the console's clock.
     epoch: Instant,
-    client: Client,
     link: LinkHandle,
     messages: mpsc::Receiver<Msg>,
-    sender: mpsc::Sender<Msg>,
-    /// Running requests; aborted when the console ends.
-    tasks: JoinSet<()>,
-    /// Among them the page of keys, and the read that follows the cursor.
-    listing: data::Latest,
-    following: data::Latest,
-    /// The reports of the top screen, one of each kind.
-    reports: [data::Latest; top::Request::KINDS],
-    folders: folder::Folders,
-    /// And the watches of the listed folder and the selected key.
-    watches: [data::Watching; 2],
+    requests: Requests,
     /// The procedure that was started last.
     procedure: Option<Run>,
     /// Set if something has changed since the last draw.
@@ -172,16 +163,9 @@ impl Loop {
             settings,
             app,
             epoch,
-            client,
             link,
             messages,
-            sender,
-            tasks: JoinSet::new(),
-            listing: data::Latest::default(),
-            following: data::Latest::default(),
-            reports: Default::default(),
-            folders: folder::Folders::default(),
-            watches: Default::default(),
+            requests: Requests::new(client, sender),
             procedure: None,
             draw_at: Some(epoch),
             drawn: epoch,
@@ -202,7 +186,7 @@ impl Loop {
                 _ = seconds.tick() => self.take(Msg::Second, screen)?,
                 () = sleep_until(draw_at.into()), if self.draw_at.is_some() => None,
                 // Tasks send their results themselves.
-                Some(_) = self.tasks.join_next() => None,
+                Some(_) = self.requests.tasks.join_next() => None,
             };
             if let Some(exit) = step {
                 return Ok(exit);
@@ -292,14 +276,12 @@ impl Loop {
             }
         }
         let wanted = self.app.screens.data.live.requests();
-        for (watching, request) in self.watches.iter_mut().zip(wanted) {
-            watching.set(request, &mut self.tasks, &self.client, &self.sender);
-        }
+        self.requests.watch(wanted, &self.app.ctx.link.cluster_ids);
         Ok(None)
     }
 
     fn effect(&mut self, effect: Effect, screen: &mut Screen) -> anyhow::Result<Step> {
-        let (client, sender) = (self.client.clone(), self.sender.clone());
+        let ids = &self.app.ctx.link.cluster_ids;
         match effect {
             Effect::Quit => return Ok(Some(exit::OK)),
             Effect::Suspend => screen.suspend()?,
@@ -316,65 +298,11 @@ impl Loop {
                     }
                 }
             }
-            Effect::Data { endpoint, request } => {
-                let ids = self.app.ctx.link.cluster_ids.clone();
-                self.tasks
-                    .spawn(data::run(client, endpoint, ids, request, sender));
-            }
-            Effect::Folder(request) => {
-                let (tasks, ids) = (&mut self.tasks, &self.app.ctx.link.cluster_ids);
-                self.folders.start(request, tasks, &client, ids, sender);
-            }
-            Effect::StopFolder => self.folders.stop(),
-            Effect::Follow { endpoint, request } => {
-                let read = data::follow(client, endpoint, request, sender);
-                self.following.spawn(&mut self.tasks, read);
-            }
-            Effect::Keys {
-                endpoint,
-                id,
-                request,
-            } => {
-                let page = data::list(client, endpoint, id, request, sender);
-                self.listing.spawn(&mut self.tasks, page);
-            }
-            Effect::Top {
-                endpoint,
-                id,
-                request,
-            } => {
-                self.reports[request.kind()].spawn(&mut self.tasks, async move {
-                    let answer = request.send(&client, &endpoint).await;
-                    let _ = sender.send(Msg::Top(id, Box::new(answer))).await;
-                });
-            }
+            Effect::Request(request) => self.requests.start(request, ids),
+            Effect::StopFolder => self.requests.stop_folder(),
             Effect::Log { target, after } => {
-                self.tasks.spawn(async move {
-                    let answer = target.node(&client).log(after).await;
-                    let answer = answer.map_err(|error| error.why().to_owned());
-                    let _ = sender
-                        .send(Msg::Report(Report::Log(target.id, answer)))
-                        .await;
-                });
-            }
-            Effect::Change {
-                endpoint,
-                id,
-                order,
-            } => {
-                self.tasks
-                    .spawn(change(client, endpoint, id, order, sender));
-            }
-            Effect::Limit { endpoint, order } => {
-                self.tasks.spawn(async move {
-                    let answer = client.node(&endpoint).change_limit(&order).await;
-                    let answer = answer.map_err(|error| error.why().to_owned());
-                    let _ = sender.send(Msg::Limited(answer)).await;
-                });
-            }
-            Effect::Siblings { endpoint } => {
-                self.tasks
-                    .spawn(data::siblings(client.with_endpoints(&[endpoint]), sender));
+                self.requests
+                    .spawn(|client| read_log(client, target, after));
             }
             Effect::Subcommand(wanted) => {
                 let ended = screen.lend(|| subcommand::run(&wanted, &self.app.ctx.link))?;
@@ -382,20 +310,11 @@ impl Loop {
                     .ctx
                     .warn_on(ended.map_err(|why| format!("{why:#}")));
             }
-            Effect::Procedure(command) => self.command(command, client),
+            Effect::Procedure(command) => self.command(command),
             Effect::Order(order, targets) => {
-                self.tasks.spawn(give(client, order, targets, sender));
+                self.requests.spawn(|client| give(client, order, targets));
             }
-            Effect::PlanMerge(sides) => {
-                self.tasks.spawn(plan_merge(client, sides, sender));
-            }
-            Effect::Inquire { endpoint, inquiry } => {
-                self.tasks.spawn(async move {
-                    for report in inquiry.ask(&client, &endpoint).await {
-                        let _ = sender.send(Msg::Report(report)).await;
-                    }
-                });
-            }
+            Effect::PlanMerge(sides) => self.requests.spawn(|client| plan_merge(client, sides)),
             Effect::Yank(text) => yank(&mut self.app, &text),
             Effect::Editor(text) => {
                 let edited = screen.lend(|| editor::edit(&text))?;
@@ -406,20 +325,12 @@ impl Loop {
         Ok(None)
     }
 
-    fn begin<F>(&mut self, start: impl FnOnce(mpsc::Sender<Progress>, watch::Receiver<bool>) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
+    fn command(&mut self, command: ProcedureCommand) {
+        let client = self.requests.client.clone();
         let (cancel, cancelled) = watch::channel(false);
         let (progress, steps) = mpsc::channel(PROGRESS_QUEUE);
-        self.tasks.spawn(forward(steps, self.sender.clone()));
-        let task = tokio::spawn(start(progress, cancelled));
-        self.procedure = Some(Run { cancel, task });
-    }
-
-    fn command(&mut self, command: ProcedureCommand, client: Client) {
-        match command {
-            ProcedureCommand::Start(job, targets) => self.begin(|progress, cancelled| async move {
+        let task = match command {
+            ProcedureCommand::Start(job, targets) => tokio::spawn(async move {
                 let members = Collector::new(&client)
                     .expecting(&targets)
                     .current_addresses()
@@ -429,15 +340,19 @@ impl Loop {
                     .run()
                     .await;
             }),
-            ProcedureCommand::Merge { plan, into } => self.begin(|progress, cancelled| {
-                merge::run_as_procedure(client, plan, into, progress, cancelled)
-            }),
+            ProcedureCommand::Merge { plan, into } => tokio::spawn(merge::run_as_procedure(
+                client, plan, into, progress, cancelled,
+            )),
             ProcedureCommand::Cancel => {
                 if let Some(run) = &self.procedure {
                     run.cancel.send_replace(true);
                 }
+                return;
             }
-        }
+        };
+        let Requests { tasks, sender, .. } = &mut self.requests;
+        tasks.spawn(forward(steps, sender.clone()));
+        self.procedure = Some(Run { cancel, task });
     }
 }
 
@@ -457,43 +372,23 @@ async fn forward(mut steps: mpsc::Receiver<Progress>, sender: mpsc::Sender<Msg>)
 }
 
 /// Asks the nodes of all clusters, and plans to merge all that answer.
-async fn plan_merge(client: Client, sides: Sides, sender: mpsc::Sender<Msg>) {
+async fn plan_merge(client: Client, sides: Sides) -> Msg {
     let survey = merge::survey_whole(&client.into(), &sides).await;
     let plan = survey.map_err(|e| e.to_string());
     let plan = plan.and_then(|survey| merge::plan(&survey).map_err(|refusal| refusal.0));
-    let _ = sender.send(Msg::MergePlanned(sides, plan)).await;
+    Msg::MergePlanned(sides, plan)
 }
 
 /// Gives an order to all `targets` at once.
-async fn give(client: Client, order: NodeOrder, targets: Vec<Target>, sender: mpsc::Sender<Msg>) {
+async fn give(client: Client, order: NodeOrder, targets: Vec<Target>) -> Msg {
     let confirmed = join_all(targets.iter().map(|t| t.clone().confirmed(&client))).await;
     let ids = targets.into_iter().map(|t| t.id);
     let results = order.send_to(&client, ids.zip(confirmed)).await;
-    let _ = sender.send(Msg::Ordered(results)).await;
+    Msg::Ordered(results)
 }
 
-/// Plans or applies a ring change.
-async fn change(
-    client: Client,
-    endpoint: String,
-    id: u64,
-    order: ChangeRequest,
-    sender: mpsc::Sender<Msg>,
-) {
-    let client = client.with_endpoints(&[endpoint]);
-    let result = match &order {
-        ChangeRequest::Plan(wanted) => {
-            let planned = change::plan(&client, wanted).await;
-            planned.map(|(plan, _)| ChangeOutcome::Planned(Box::new(plan)))
-        }
-        ChangeRequest::Apply { plan_id, .. } => {
-            let applied = change::apply(&client, plan_id, false).await;
-            applied.map(ChangeOutcome::Applied)
-        }
-    };
-    let answer = ChangeAnswer {
-        id,
-        result: result.map_err(Into::into),
-    };
-    let _ = sender.send(Msg::ChangeAnswered(Box::new(answer))).await;
+async fn read_log(client: Client, target: Target, after: Option<u64>) -> Msg {
+    let answer = target.node(&client).log(after).await;
+    let answer = answer.map_err(|error| error.why().to_owned());
+    Msg::Report(Report::Log(target.id, answer))
 }

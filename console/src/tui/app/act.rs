@@ -10,7 +10,7 @@ use crate::{
         action::{Action, ScreenId},
         command::Command,
         context::{Cause, ConfirmAction, Context, PromptKind, Tone, rows},
-        message::Effect,
+        message::{Effect, Op},
         screen::{
             Screen,
             data::{edit, guard, operation, siblings, undo},
@@ -170,8 +170,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
         ConfirmAction::Release(op) => release::confirmed(&mut app.screens.top, ctx, op)?,
         ConfirmAction::Limit(order) => {
             ctx.may_operate()?;
-            let endpoint = ctx.link.target()?;
-            ctx.effects.push(Effect::Limit { endpoint, order });
+            ctx.request(ctx.link.target()?, Op::Limit(order));
         }
         ConfirmAction::DeleteFolder(folder) => app.screens.data.deletion.confirmed(ctx, folder)?,
         ConfirmAction::Order { order, targets } => {

@@ -12,7 +12,7 @@ use crate::tui::{
     action::ScreenId,
     context::{Cause, Context, LinkChange, Tone},
     keymap::{self, Meaning},
-    message::{Effect, Msg},
+    message::{Effect, Msg, Op, Request},
     screen::{
         KEYMAP,
         data::{deletion, edit, live, operation, siblings},
@@ -31,7 +31,7 @@ const LINK_LOG_MAX: usize = 100;
 /// Handles one message. The caller has set the clocks of the context.
 pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
     if let Msg::Answer(_)
-    | Msg::ChangeAnswered(_)
+    | Msg::ChangeAnswered(..)
     | Msg::Ordered(_)
     | Msg::Limited(_)
     | Msg::Siblings(_) = msg
@@ -46,15 +46,12 @@ pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
         app.screens.get_mut(screen).poll(&mut app.ctx, is_second);
     }
     let effects = std::mem::take(&mut app.ctx.effects);
-    let is_awaited = |e: &&Effect| {
-        matches!(
-            e,
-            Effect::Data { .. }
-                | Effect::Change { .. }
-                | Effect::Order(..)
-                | Effect::Limit { .. }
-                | Effect::Siblings { .. }
-        )
+    let is_awaited = |effect: &&Effect| match effect {
+        Effect::Request(Request { op, .. }) => matches!(
+            op,
+            Op::Data(_) | Op::Change(_) | Op::Limit(_) | Op::Siblings
+        ),
+        other => matches!(other, Effect::Order(..)),
     };
     app.unanswered += effects.iter().filter(is_awaited).count();
     effects
@@ -92,10 +89,11 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Edited(result) => edit::edited(data, ctx, result),
         Msg::Replicas(id, replicas) => operation::compared(data, id, *replicas),
         Msg::Keys(id, page) => data.browser.answered(ctx, id, page),
-        Msg::Folder(request, answer) => deletion::answered(data, ctx, request, *answer),
+        Msg::Sizes(id, sizes) => data.browser.sizes.answered(ctx.now_ms, id, sizes),
+        Msg::Folder(id, request, answer) => deletion::answered(data, ctx, id, &request, *answer),
         Msg::Followed(answer) => operation::followed(data, ctx, *answer),
         Msg::Watched(id, batch) => live::watched(data, ctx, id, batch),
-        Msg::ChangeAnswered(answer) => ring_change::answered(procedures, ctx, *answer),
+        Msg::ChangeAnswered(id, result) => ring_change::answered(procedures, ctx, id, *result),
         Msg::Progress(progress) => {
             if matches!(progress.outcome, Some(Err(_))) {
                 app.switching.merge_target = None;

@@ -33,16 +33,6 @@ pub enum Failure {
 }
 
 impl Request {
-    pub const KINDS: usize = 3;
-
-    pub fn kind(&self) -> usize {
-        match self {
-            Self::Load(_) => 0,
-            Self::Sizes(_) => 1,
-            Self::Locks(_) => 2,
-        }
-    }
-
     pub async fn send(&self, client: &Client, endpoint: &str) -> Answer {
         let node = client.node(endpoint);
         match self {

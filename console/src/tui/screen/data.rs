@@ -34,7 +34,7 @@ use super::interface::{
 };
 use crate::tui::{
     context::{PromptKind, Tone},
-    message::{DataAnswer, DataOp, DataRequest},
+    message::{DataAnswer, DataOp},
     scroll::{Scroll, Window},
 };
 use browser::Browser;
@@ -339,7 +339,8 @@ pub enum Then {
 /// An operation that has not been answered yet.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InFlight {
-    pub request: DataRequest,
+    pub id: u64,
+    pub op: DataOp,
     pub then: Option<Then>,
     /// Console clock.
     pub since_ms: u64,

@@ -35,7 +35,7 @@ use crate::tui::{
     app::{App, update},
     context::{ConfirmAction, Prompt, PromptKind, Tone, rows},
     fixture,
-    message::{DataAnswer, DataFailure, DataOp, DataOutcome, Effect, Msg},
+    message::{DataAnswer, DataFailure, DataOp, DataOutcome, Effect, Msg, Op},
 };
 
 /// A healthy cluster of three, and a console that may write.
@@ -59,7 +59,7 @@ fn plan(app: &App) -> ringmaster_ops::operations::progress::Preview {
 /// The effects of a key press, without the reads that the data screen makes by itself.
 fn press(app: &mut App, code: KeyCode) -> Vec<Effect> {
     let mut effects = update(app, Msg::Key(KeyEvent::new(code, KeyModifiers::NONE)));
-    effects.retain(|effect| !matches!(effect, Effect::Keys { .. } | Effect::Follow { .. }));
+    effects.retain(|effect| !matches!(effect.op(), Some(Op::Keys(_) | Op::Follow(_))));
     effects
 }
 
@@ -356,8 +356,9 @@ fn no_key_on_any_screen_panics_or_writes() {
                     app.screen = screen;
                     let mut effects = press(&mut app, *first);
                     effects.extend(press(&mut app, second));
-                    let writes =
-                        |e: &Effect| matches!(e, Effect::Data { .. } | Effect::Procedure(_));
+                    let writes = |e: &Effect| {
+                        matches!(e.op(), Some(Op::Data(_))) || matches!(e, Effect::Procedure(_))
+                    };
                     assert!(
                         !effects.iter().any(writes),
                         "{screen:?} {first:?} {second:?}"

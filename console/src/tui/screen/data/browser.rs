@@ -19,7 +19,7 @@ use super::{
 };
 use crate::tui::{
     context::Context,
-    message::{Effect, KeysFailure, KeysRequest, Listed},
+    message::{KeysFailure, KeysRequest, Listed, Op},
 };
 
 /// Beyond so many loaded folders, those that are not on the screen are dropped.
@@ -462,14 +462,8 @@ impl Browser {
                     || subfolder == Some(prefix)
             });
         }
-        let id = ctx.next_request();
-        self.awaited = Some((id, request.clone()));
+        self.awaited = Some((ctx.request(endpoint, Op::Keys(request.clone())), request));
         self.overtaking.clear();
-        ctx.effects.push(Effect::Keys {
-            endpoint,
-            id,
-            request,
-        });
     }
 
     fn next_page(&self, now_ms: u64, row: usize, subfolder: Option<&str>) -> Option<KeysRequest> {

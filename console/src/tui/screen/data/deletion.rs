@@ -9,7 +9,7 @@ use crate::tui::{
     action::ScreenId,
     context::{Confirm, ConfirmAction, Context, Tone},
     message::{
-        Effect,
+        Effect, Op,
         folder::{FolderAnswer, FolderOp, FolderRequest},
     },
 };
@@ -22,16 +22,20 @@ const EXAMPLE_WIDTH: usize = 40;
 pub enum Deletion {
     #[default]
     Idle,
-    /// A count or a delete.
-    Running {
-        request: FolderRequest,
-        keys: u64,
-        /// Console clock.
-        since_ms: u64,
-        is_stopping: bool,
-    },
+    Running(Walk),
     /// With its report.
     Incomplete(String),
+}
+
+/// A count or a delete that is running.
+#[derive(Debug, Clone)]
+pub struct Walk {
+    id: u64,
+    request: FolderRequest,
+    keys: u64,
+    /// Console clock.
+    since_ms: u64,
+    is_stopping: bool,
 }
 
 fn keys_text(keys: u64) -> String {
@@ -42,28 +46,23 @@ impl Deletion {
     fn start(&mut self, ctx: &mut Context, prefix: String, op: FolderOp) -> Result<(), String> {
         ctx.may_write()?;
         ctx.token_may_write(&prefix)?;
-        if let Self::Running { request, .. } = self {
-            let other = quoted(&request.prefix);
+        if let Self::Running(walk) = self {
+            let other = quoted(&walk.request.prefix);
             return Err(format!("still working on {other}; Esc stops that"));
         }
-        let request = FolderRequest {
-            endpoint: ctx.link.target()?,
-            id: ctx.next_request(),
-            prefix,
-            op,
-        };
-        ctx.effects.push(Effect::Folder(request.clone()));
-        *self = Self::Running {
+        let request = FolderRequest { prefix, op };
+        *self = Self::Running(Walk {
+            id: ctx.request(ctx.link.target()?, Op::Folder(request.clone())),
             request,
             keys: 0,
             since_ms: ctx.now_ms,
             is_stopping: false,
-        };
+        });
         Ok(())
     }
 
     pub fn is_running(&self) -> bool {
-        matches!(self, Self::Running { .. })
+        matches!(self, Self::Running(_))
     }
 
     pub fn begin(&mut self, ctx: &mut Context, folder: String) -> Result<(), String> {
@@ -79,15 +78,11 @@ impl Deletion {
 
     /// False if no delete was running. The report follows.
     pub fn stop(&mut self, ctx: &mut Context) -> bool {
-        let Self::Running {
-            request,
-            is_stopping,
-            ..
-        } = self
-        else {
+        let Self::Running(walk) = self else {
             return false;
         };
-        let stops = request.op == FolderOp::Delete && !std::mem::replace(is_stopping, true);
+        let is_delete = walk.request.op == FolderOp::Delete;
+        let stops = is_delete && !std::mem::replace(&mut walk.is_stopping, true);
         if stops {
             ctx.effects.push(Effect::StopFolder);
         }
@@ -98,10 +93,8 @@ impl Deletion {
     pub fn back(&mut self, ctx: &mut Context) -> bool {
         match self {
             Self::Idle => return false,
-            Self::Running { request, .. } if request.op == FolderOp::Delete => {
-                return self.stop(ctx);
-            }
-            Self::Running { .. } => ctx.effects.push(Effect::StopFolder),
+            Self::Running(walk) if walk.request.op == FolderOp::Delete => return self.stop(ctx),
+            Self::Running(_) => ctx.effects.push(Effect::StopFolder),
             Self::Incomplete(_) => {}
         }
         *self = Self::Idle;
@@ -112,7 +105,7 @@ impl Deletion {
     pub fn note(&self) -> Option<(bool, String)> {
         match self {
             Self::Idle => None,
-            Self::Running { request, keys, .. } => {
+            Self::Running(Walk { request, keys, .. }) => {
                 let verb = if request.op == FolderOp::Delete {
                     "Deleting"
                 } else {
@@ -129,28 +122,26 @@ impl Deletion {
     }
 }
 
-pub fn answered(data: &mut Data, ctx: &mut Context, request: FolderRequest, answer: FolderAnswer) {
+pub fn answered(
+    data: &mut Data,
+    ctx: &mut Context,
+    id: u64,
+    request: &FolderRequest,
+    answer: FolderAnswer,
+) {
     let running = match &mut data.deletion {
-        Deletion::Running {
-            request: own,
-            keys,
-            since_ms,
-            ..
-        } if own.id == request.id => Some((keys, *since_ms)),
+        Deletion::Running(walk) if walk.id == id => Some(walk),
         _ => None,
     };
-    let sizes = &mut data.browser.sizes;
     match (answer, running) {
-        (FolderAnswer::Sizes(found), _) => sizes.answered(ctx.now_ms, request, Some(found)),
-        (FolderAnswer::NoSizes, _) => sizes.answered(ctx.now_ms, request, None),
-        (FolderAnswer::Progress(so_far), Some((keys, _))) => *keys = so_far,
+        (FolderAnswer::Progress(so_far), Some(walk)) => walk.keys = so_far,
         (FolderAnswer::Ended(tally, why), Some(_)) if request.op == FolderOp::Count => {
             data.deletion = Deletion::Idle;
             let asked = why.map_or_else(|| ask(ctx, &request.prefix, &tally), Err);
             let folder = quoted(&request.prefix);
             ctx.warn_on(asked.map_err(|why| format!("nothing deleted in {folder}: {why}")));
         }
-        (FolderAnswer::Ended(tally, why), Some((_, since_ms))) => {
+        (FolderAnswer::Ended(tally, why), Some(&mut Walk { since_ms, .. })) => {
             finish(data, ctx, &request.prefix, &tally, why.as_deref(), since_ms);
         }
         // the console has switched to another cluster since

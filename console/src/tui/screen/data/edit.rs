@@ -44,7 +44,7 @@ pub fn edit(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), Str
     ctx.token_may_write(&data.key)?;
     let key = data.key.clone();
     if let Some(flight) = data.in_flight.as_mut()
-        && flight.request.op.key() == key
+        && flight.op.key() == key
     {
         if !matches!(flight.then, None | Some(Then::Edit(_))) {
             return check_idle(data);

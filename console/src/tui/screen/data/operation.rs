@@ -18,7 +18,7 @@ use super::{Answered, Data, DataLine, FailedWrite, InFlight, Then, countdown, ed
 use crate::tui::{
     action::ScreenId,
     context::{Context, Tone},
-    message::{DataAnswer, DataOp, DataOutcome, DataRequest, Effect},
+    message::{DataAnswer, DataOp, DataOutcome, Op},
 };
 
 /// Failed writes that are kept.
@@ -88,7 +88,7 @@ impl Data {
             let may_be_written = key == self.key
                 || self.failed_write(key).is_some()
                 || self.draft.as_ref().is_some_and(|draft| draft.key == key)
-                || (self.in_flight.as_ref()).is_some_and(|f| f.request.op.key() == key);
+                || (self.in_flight.as_ref()).is_some_and(|f| f.op.key() == key);
             may_be_written && key != version.answer.op.key()
         });
         seen.push(version.clone());
@@ -211,7 +211,7 @@ pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), S
 
 pub fn check_idle(data: &Data) -> Result<(), String> {
     match &data.in_flight {
-        Some(flight) => Err(format!("still waiting for {}", flight.request.op.verb())),
+        Some(flight) => Err(format!("still waiting for {}", flight.op.verb())),
         None => Ok(()),
     }
 }
@@ -227,22 +227,20 @@ pub fn send_then(
     then: Option<Then>,
 ) -> Result<(), String> {
     let endpoint = ctx.link.target()?;
-    let id = ctx.next_request();
     data.reveal(op.key());
-    let request = DataRequest { id, op };
     data.in_flight = Some(InFlight {
-        request: request.clone(),
+        id: ctx.request(endpoint, Op::Data(op.clone())),
+        op,
         then,
         since_ms: ctx.now_ms,
     });
-    ctx.effects.push(Effect::Data { endpoint, request });
     Ok(())
 }
 
 /// Reads the selected key unless its latest version is displayed. The runtime waits a moment, so a cursor that moves on
 /// costs nothing.
 pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
-    let is_selected = |flight: &InFlight| flight.request.op.key() == data.key;
+    let is_selected = |flight: &InFlight| flight.op.key() == data.key;
     let displayed = data.displayed().map(|shown| shown.answer.condition());
     if data.key.is_empty()
         || (displayed.is_some() && data.is_being_written(ctx))
@@ -260,26 +258,21 @@ pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
     if displayed.is_none_or(|version| data.live.has_other_version(version.as_ref()))
         || data.has_old_deadline(ctx)
     {
-        let (id, key) = (ctx.next_request(), data.key.clone());
+        let key = data.key.clone();
         let op = DataOp::Get { key };
-        let (request, endpoint) = (DataRequest { id, op }, endpoint.to_owned());
         data.following = Some(InFlight {
-            request: request.clone(),
+            id: ctx.request(endpoint, Op::Follow(op.clone())),
+            op,
             then: None,
             since_ms: ctx.now_ms,
         });
-        ctx.effects.push(Effect::Follow { endpoint, request });
     }
     data.live.set_unread(false);
 }
 
 /// An answer for a key that the cursor has left is dropped.
 pub fn followed(data: &mut Data, ctx: &Context, answer: DataAnswer) {
-    if data
-        .following
-        .take_if(|f| f.request.id == answer.id)
-        .is_some()
-    {
+    if data.following.take_if(|f| f.id == answer.id).is_some() {
         // a value that changes under the operator's eyes keeps its place
         let top = data.scroll.top;
         data.take(Answered::new(answer, ctx.utc, ctx.now_ms));
@@ -288,7 +281,7 @@ pub fn followed(data: &mut Data, ctx: &Context, answer: DataAnswer) {
 }
 
 pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
-    let awaited = data.in_flight.take_if(|f| f.request.id == answer.id);
+    let awaited = data.in_flight.take_if(|f| f.id == answer.id);
     let Some(InFlight { then, .. }) = awaited else {
         return;
     };

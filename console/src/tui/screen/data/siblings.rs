@@ -5,13 +5,13 @@ use ringmaster_ops::format;
 use super::{Data, operation};
 use crate::tui::{
     context::{Context, Tone},
-    message::{DataOp, Effect},
+    message::{DataOp, Op},
 };
 
 pub fn search(ctx: &mut Context) -> Result<(), String> {
     let endpoint = ctx.link.target()?;
     ctx.notify(Tone::Info, "reading all keys to find those with siblings");
-    ctx.effects.push(Effect::Siblings { endpoint });
+    ctx.request(endpoint, Op::Siblings);
     Ok(())
 }
 

@@ -6,13 +6,7 @@ use std::collections::BTreeMap;
 use ringmaster_shared::api::contents::{PrefixSize, Size};
 
 use super::browser::parent;
-use crate::tui::{
-    context::Context,
-    message::{
-        Effect,
-        folder::{FolderOp, FolderRequest},
-    },
-};
+use crate::tui::{context::Context, message::Op};
 
 /// From an answer to the next request for the same folder.
 const EVERY_MS: u64 = 30_000;
@@ -21,7 +15,8 @@ const EVERY_MS: u64 = 30_000;
 pub struct Sizes {
     /// By the parent of the folders.
     below: BTreeMap<String, Subfolders>,
-    awaited: Option<u64>,
+    /// The ID, the endpoint and the folder of the request on its way.
+    awaited: Option<(u64, String, String)>,
     /// The endpoint, if its version reports no sizes.
     older_node: Option<String>,
 }
@@ -55,37 +50,26 @@ impl Sizes {
         self.below
             .retain(|prefix, known| now_ms < known.due_ms || shown.contains(&prefix.as_str()));
         let is_due = |prefix: &&&str| self.below.get(**prefix).is_none_or(|k| now_ms >= k.due_ms);
-        if let (None, Some(prefix)) = (self.awaited, shown.iter().find(is_due)) {
-            let id = ctx.next_request();
-            self.awaited = Some(id);
-            ctx.effects.push(Effect::Folder(FolderRequest {
-                id,
-                endpoint: endpoint.to_owned(),
-                prefix: (*prefix).to_owned(),
-                op: FolderOp::Sizes,
-            }));
+        if let (None, Some(&prefix)) = (&self.awaited, shown.iter().find(is_due)) {
+            let id = ctx.request(endpoint, Op::Sizes(prefix.to_owned()));
+            self.awaited = Some((id, endpoint.to_owned(), prefix.to_owned()));
         }
     }
 
     /// `None` from a node that reports no sizes.
-    pub fn answered(
-        &mut self,
-        now_ms: u64,
-        request: FolderRequest,
-        sizes: Option<Vec<PrefixSize>>,
-    ) {
-        if self.awaited.take_if(|id| *id == request.id).is_none() {
+    pub fn answered(&mut self, now_ms: u64, id: u64, sizes: Option<Vec<PrefixSize>>) {
+        let Some((_, endpoint, prefix)) = self.awaited.take_if(|(own, ..)| *own == id) else {
             return;
-        }
+        };
         let Some(sizes) = sizes else {
             self.below.clear();
-            self.older_node = Some(request.endpoint);
+            self.older_node = Some(endpoint);
             return;
         };
         let subfolders = Subfolders {
             sizes: sizes.into_iter().map(|p| (p.prefix, p.size)).collect(),
             due_ms: now_ms + EVERY_MS,
         };
-        self.below.insert(request.prefix, subfolders);
+        self.below.insert(prefix, subfolders);
     }
 }

@@ -10,7 +10,7 @@ use ringmaster_ops::{
 use crate::tui::{
     command::Command,
     context::{Context, Tone},
-    message::Effect,
+    message::Op,
     panel::finding::{self, steps::Steps},
     proposal::{Proposal, proposals},
     scroll::Scroll,
@@ -50,7 +50,7 @@ impl Doctor {
             }
         }
         if inquiry != Inquiry::default() {
-            ctx.effects.push(Effect::Inquire { endpoint, inquiry });
+            ctx.request(endpoint, Op::Inquire(inquiry));
         }
     }
 

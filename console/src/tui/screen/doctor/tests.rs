@@ -1,12 +1,12 @@
 //! Findings on the doctor's screen and in the panel of the overview.
 
-use crate::ops_fixture::changes::read_only_node;
+use crate::{ops_fixture::changes::read_only_node, tui::message::Op};
 
 use crate::tui::{
     action::ScreenId,
     app::{App, update},
     fixture::{self, operator::Operator},
-    message::{Effect, Msg},
+    message::Msg,
 };
 
 /// Every node is a service on its own machine.
@@ -97,7 +97,7 @@ fn sizes_are_requested_rarely_and_only_for_a_full_disk_on_this_screen() {
         app.ctx.screen = screen;
         let effects = (0..3).flat_map(|_| update(&mut app, Msg::Second));
         effects
-            .filter(|e| matches!(e, Effect::Inquire { .. }))
+            .filter(|e| matches!(e.op(), Some(Op::Inquire(_))))
             .count()
     };
     assert_eq!(requests(read_only_node().into(), ScreenId::Doctor), 1);

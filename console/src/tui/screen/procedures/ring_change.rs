@@ -26,7 +26,7 @@ use super::Procedures;
 use crate::tui::{
     action::ScreenId,
     context::{Cause, Confirm, ConfirmAction, Context, Tone},
-    message::{ChangeAnswer, ChangeOutcome, ChangeRequest, DataFailure, Effect},
+    message::{ChangeOutcome, ChangeRequest, DataFailure, Op},
     scroll::Scroll,
     view::work::RING_CHANGE_STEPS,
 };
@@ -180,16 +180,10 @@ fn ask(state: &mut Procedures, ctx: &mut Context, order: ChangeRequest) {
         Ok(endpoint) => endpoint,
         Err(why) => return ctx.notify(Tone::Warning, why),
     };
-    let id = ctx.next_request();
     state.change.asked = Some(PendingRequest {
-        id,
-        order: order.clone(),
-        since_ms: ctx.now_ms,
-    });
-    ctx.effects.push(Effect::Change {
-        endpoint,
-        id,
+        id: ctx.request(endpoint, Op::Change(order.clone())),
         order,
+        since_ms: ctx.now_ms,
     });
 }
 
@@ -249,11 +243,16 @@ pub fn confirmed(
 }
 
 /// Handles the daemon's answer to a plan or apply request.
-pub fn answered(state: &mut Procedures, ctx: &mut Context, answer: ChangeAnswer) {
-    let Some(asked) = state.change.asked.take_if(|asked| asked.id == answer.id) else {
+pub fn answered(
+    state: &mut Procedures,
+    ctx: &mut Context,
+    id: u64,
+    result: Result<ChangeOutcome, DataFailure>,
+) {
+    let Some(asked) = state.change.asked.take_if(|asked| asked.id == id) else {
         return;
     };
-    match answer.result {
+    match result {
         Ok(ChangeOutcome::Planned(plan)) => {
             if plan.obstacles.is_empty() {
                 ctx.end_notification(Cause::Obstacle);

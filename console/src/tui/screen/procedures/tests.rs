@@ -9,7 +9,7 @@ use crate::tui::{
     app::{App, update},
     fixture::{self, procedures},
     frame,
-    message::{ChangeRequest, Effect, Msg},
+    message::{ChangeRequest, Effect, Msg, Op},
 };
 
 fn drawn(app: &App, width: u16, height: u16) -> String {
@@ -55,8 +55,11 @@ fn place_of(app: &App, target: &Target) -> Rect {
 
 fn changes_something(effect: &Effect) -> bool {
     match effect {
-        Effect::Change { order, .. } => matches!(order, ChangeRequest::Apply { .. }),
-        Effect::Procedure(_) | Effect::Order(..) | Effect::Data { .. } => true,
+        Effect::Request(request) => matches!(
+            request.op,
+            Op::Data(_) | Op::Change(ChangeRequest::Apply { .. })
+        ),
+        Effect::Procedure(_) | Effect::Order(..) => true,
         _ => false,
     }
 }

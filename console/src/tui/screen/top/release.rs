@@ -6,7 +6,7 @@ use ringmaster_ops::format;
 use super::Top;
 use crate::tui::{
     context::{Confirm, ConfirmAction, Context, Tone},
-    message::{DataAnswer, DataOp, DataRequest, Effect},
+    message::{DataAnswer, DataOp, Op},
 };
 
 /// Opens the dialog for the selected lock.
@@ -57,10 +57,7 @@ fn check(top: &Top, ctx: &Context) -> Result<(), String> {
 
 pub fn confirmed(top: &mut Top, ctx: &mut Context, op: DataOp) -> Result<(), String> {
     check(top, ctx)?;
-    let (endpoint, id) = (ctx.link.target()?, ctx.next_request());
-    top.releasing = Some(id);
-    let request = DataRequest { id, op };
-    ctx.effects.push(Effect::Data { endpoint, request });
+    top.releasing = Some(ctx.request(ctx.link.target()?, Op::Data(op)));
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use ringmaster_shared::api::{
 use crate::tui::{
     context::{Context, moment::time_of},
     message::{
-        Effect,
+        Op,
         top::{Answer, Failure, Locks, ROWS, Request},
     },
 };
@@ -90,13 +90,8 @@ impl<T, const EVERY_MS: u64> Polled<T, EVERY_MS> {
 
     fn poll(&mut self, ctx: &mut Context, endpoint: &str, request: impl FnOnce() -> Request) {
         if self.is_due(ctx, endpoint) {
-            let (id, endpoint, request) = (ctx.next_request(), endpoint.to_owned(), request());
-            (self.awaited, self.asked) = (Some(id), Some((endpoint.clone(), ctx.now_ms)));
-            ctx.effects.push(Effect::Top {
-                endpoint,
-                id,
-                request,
-            });
+            self.awaited = Some(ctx.request(endpoint, Op::Top(request())));
+            self.asked = Some((endpoint.to_owned(), ctx.now_ms));
         }
     }
 

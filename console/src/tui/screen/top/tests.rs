@@ -60,9 +60,14 @@ impl Session {
     }
 
     /// Requests for the load, the sizes and the locks since the last call.
-    fn asked(&mut self) -> [usize; Request::KINDS] {
+    fn asked(&mut self) -> [usize; 3] {
         let asked = std::mem::take(&mut self.node.asked);
-        std::array::from_fn(|kind| asked.iter().filter(|r| r.kind() == kind).count())
+        let kind = |request: &Request| match request {
+            Request::Load(_) => 0,
+            Request::Sizes(_) => 1,
+            Request::Locks(_) => 2,
+        };
+        std::array::from_fn(|at| asked.iter().filter(|r| kind(r) == at).count())
     }
 }
 
@@ -236,11 +241,9 @@ fn release(other_client: impl FnOnce(&mut Store)) -> (Operator, Store) {
     session.node = Reporter::of(&store);
     session.waits(2);
     let effects = session.types("lock\n");
-    let [Effect::Data { endpoint, request }] = &effects[..] else {
-        panic!("{effects:?}");
-    };
-    assert_eq!(request.op.expects(), shown.as_ref());
-    let answer = store.operate(&session.operator.app, endpoint, request);
+    let request = fixture::operation(&effects);
+    assert_eq!(request.data_op().expects(), shown.as_ref());
+    let answer = store.operate(&session.operator.app, &request);
     update(&mut session.operator.app, answer);
     (session.operator, store)
 }

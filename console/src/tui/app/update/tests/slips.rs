@@ -17,7 +17,7 @@ use crate::tui::{
     },
     frame,
     message::{
-        ChangeRequest, DataRequest,
+        ChangeRequest, Request,
         folder::{FolderOp, FolderRequest},
     },
 };
@@ -230,39 +230,21 @@ impl World {
 
     fn deliver(&mut self, msg: Msg, consent: &Consent) {
         for effect in update(&mut self.app, msg) {
-            if let Effect::Data { endpoint, .. }
-            | Effect::Follow { endpoint, .. }
-            | Effect::Keys { endpoint, .. }
-            | Effect::Top { endpoint, .. }
-            | Effect::Limit { endpoint, .. }
-            | Effect::Folder(FolderRequest { endpoint, .. })
-            | Effect::Change { endpoint, .. } = &effect
+            // an inquiry only reads reports
+            if let Effect::Request(Request { endpoint, op, .. }) = &effect
+                && !matches!(op, Op::Inquire(_))
             {
                 let is_own = endpoint == CLUSTERS[self.cluster].1
                     && !self.app.link.cluster_ids.others.contains_key(endpoint);
                 self.require(is_own, "a request to another cluster");
             }
             match &effect {
-                Effect::Data { endpoint, request } => self.operate(endpoint, request, consent),
-                Effect::Top { id, request, .. } => {
-                    self.require(
-                        self.app.screen == ScreenId::Top,
-                        "a report that is not shown",
-                    );
-                    let answer = Reporter::of(&self.store).answer(request);
-                    self.deliver(Msg::Top(*id, Box::new(answer)), &Consent::None);
-                }
-                Effect::Folder(request) if request.op == FolderOp::Delete => {
-                    self.delete_folder(request, consent);
-                }
+                Effect::Request(request) => self.request(request, consent),
                 Effect::Editor(text) => {
                     let saved = [text.as_str(), "8"]
                         .choose(&mut self.rng)
                         .map(|s| (*s).to_owned());
                     self.input(Msg::Edited(Ok(saved)));
-                }
-                Effect::Limit { order, .. } => {
-                    self.require_dialog("limit", consent, &[&order.selector.describe(true)]);
                 }
                 Effect::Order(_, targets) => {
                     let names: Vec<&str> = targets.iter().map(|t| t.id.as_str()).collect();
@@ -271,27 +253,50 @@ impl World {
                 Effect::Procedure(ProcedureCommand::Start(_, targets)) => {
                     self.require_dialog("restart", consent, &[&targets.len().to_string()]);
                 }
-                Effect::Procedure(ProcedureCommand::Merge { .. })
-                | Effect::Change {
-                    order: ChangeRequest::Apply { .. },
-                    ..
-                } => self.require_dialog("ring change", consent, &[]),
+                Effect::Procedure(ProcedureCommand::Merge { .. }) => {
+                    self.require_dialog("ring change", consent, &[])
+                }
                 Effect::AcceptCluster(id) => {
                     self.require_dialog("switch", consent, &[id]);
                     self.switch();
                 }
-                _ => {
-                    if let Some(answer) = self.store.answer(&self.app, &effect) {
-                        self.deliver(answer, &Consent::None);
-                    }
+                _ => {}
+            }
+        }
+    }
+
+    fn request(&mut self, request: &Request, consent: &Consent) {
+        match &request.op {
+            Op::Data(_) => self.operate(request, consent),
+            Op::Top(report) => {
+                self.require(
+                    self.app.screen == ScreenId::Top,
+                    "a report that is not shown",
+                );
+                let answer = Reporter::of(&self.store).answer(report);
+                self.deliver(Msg::Top(request.id, Box::new(answer)), &Consent::None);
+            }
+            Op::Folder(folder) if folder.op == FolderOp::Delete => {
+                self.delete_folder(request.id, folder, consent);
+            }
+            Op::Limit(order) => {
+                self.require_dialog("limit", consent, &[&order.selector.describe(true)]);
+            }
+            Op::Change(ChangeRequest::Apply { .. }) => {
+                self.require_dialog("ring change", consent, &[]);
+            }
+            _ => {
+                let effect = Effect::Request(request.clone());
+                if let Some(answer) = self.store.answer(&self.app, &effect) {
+                    self.deliver(answer, &Consent::None);
                 }
             }
         }
     }
 
     /// Judges a write by what it does to the store.
-    fn operate(&mut self, endpoint: &str, request: &DataRequest, consent: &Consent) {
-        let key = request.op.key();
+    fn operate(&mut self, request: &Request, consent: &Consent) {
+        let (op, key) = (request.data_op(), request.data_op().key());
         let state = |store: &Store| {
             let deadline_ms = store.deadlines_ms.get(key).copied();
             (
@@ -300,9 +305,9 @@ impl World {
             )
         };
         let before = state(&self.store);
-        let answer = self.store.operate(&self.app, endpoint, request);
+        let answer = self.store.operate(&self.app, request);
         let after = state(&self.store);
-        if request.op.is_write() && matches!(&answer, Msg::Answer(a) if a.result.is_ok()) {
+        if op.is_write() && matches!(&answer, Msg::Answer(a) if a.result.is_ok()) {
             let began_here = self.opened_in.is_none_or(|cluster| cluster == self.cluster);
             self.require(began_here && !self.is_gone, "a write for another cluster");
             let name = &format!("{key:?}");
@@ -336,7 +341,7 @@ impl World {
                         _ => false,
                     };
                     self.require(is_saved, "a write without a save");
-                    let renews = matches!(request.op, DataOp::SetTtl { ttl: Some(_), .. });
+                    let renews = matches!(op, DataOp::SetTtl { ttl: Some(_), .. });
                     self.require(before != after || renews, "a write that changes nothing");
                     self.checked.insert("save");
                 }
@@ -346,7 +351,7 @@ impl World {
         self.deliver(answer, consent);
     }
 
-    fn delete_folder(&mut self, request: &FolderRequest, consent: &Consent) {
+    fn delete_folder(&mut self, id: u64, request: &FolderRequest, consent: &Consent) {
         let began_here = self.opened_in == Some(self.cluster);
         self.require(began_here && !self.is_gone, "a delete for another cluster");
         self.require(!request.prefix.is_empty(), "a delete of all keys");
@@ -356,7 +361,7 @@ impl World {
         let prefix = format!("prefix {:?}", request.prefix);
         self.require_dialog("folder", consent, &[&prefix, "cannot undo"]);
         let answer = Box::new(self.store.folder(request));
-        self.deliver(Msg::Folder(request.clone(), answer), &Consent::None);
+        self.deliver(Msg::Folder(id, request.clone(), answer), &Consent::None);
     }
 
     fn require_dialog(&mut self, kind: &'static str, consent: &Consent, names: &[&str]) {

@@ -4,6 +4,7 @@ use ringmaster_client::admin::Content;
 use ringmaster_ops::data::lifetime::Lifetime;
 
 use super::*;
+use crate::tui::{fixture::operation, message::Request};
 
 type Spoil = fn(&mut App);
 
@@ -41,15 +42,14 @@ fn writes_are_refused_on_stale_data_and_say_why() {
 fn a_read_goes_to_the_current_endpoint_and_late_answers_are_dropped() {
     let mut app = app();
     let effects = typed(&mut app, ":get user:42\n");
-    let [Effect::Data { endpoint, request }] = &effects[..] else {
-        panic!("{effects:?}");
-    };
+    let request = operation(&effects);
+    let endpoint = &request.endpoint;
     assert_eq!(Some(endpoint), app.link.endpoint.as_ref());
     assert_eq!(app.screen, ScreenId::Data);
     let answer = |id| {
         Msg::Answer(Box::new(DataAnswer {
             id,
-            op: request.op.clone(),
+            op: request.data_op().clone(),
             endpoint: endpoint.clone(),
             took_ms: 3,
             result: Err(DataFailure {
@@ -79,8 +79,8 @@ fn a_read_goes_to_the_current_endpoint_and_late_answers_are_dropped() {
 fn answer(app: &mut App, result: Result<DataOutcome, DataFailure>) -> Vec<Effect> {
     let flight = app.screens.data.in_flight.clone().expect("in flight");
     let answer = DataAnswer {
-        id: flight.request.id,
-        op: flight.request.op,
+        id: flight.id,
+        op: flight.op,
         endpoint: "localhost:8081".into(),
         took_ms: 4,
         result,
@@ -122,12 +122,9 @@ fn failure(code: ErrorCode) -> DataFailure {
 
 /// The condition of the only write among the effects.
 fn condition(effects: &[Effect]) -> Option<Condition> {
-    match effects {
-        [Effect::Data { request, .. }] => match &request.op {
-            DataOp::Put { expects, .. } | DataOp::Delete { expects, .. } => expects.clone(),
-            DataOp::Get { .. } | DataOp::SetTtl { .. } => panic!("{request:?}"),
-        },
-        _ => panic!("{effects:?}"),
+    match operation(effects).data_op() {
+        DataOp::Put { expects, .. } | DataOp::Delete { expects, .. } => expects.clone(),
+        DataOp::Get { .. } | DataOp::SetTtl { .. } => panic!("{effects:?}"),
     }
 }
 
@@ -141,10 +138,7 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
 
     // another client has written the key: it is read again, and both values are there
     let again = answer(&mut app, Err(failure(ErrorCode::PreconditionFailed)));
-    assert!(
-        matches!(&again[..], [Effect::Data { request, .. }] if request.op.verb() == "get"),
-        "{again:?}"
-    );
+    assert_eq!(operation(&again).data_op().verb(), "get");
     answer(&mut app, Ok(read(json!({"n": 7}), "second")));
     let failed = app.screens.data.failed().expect("kept");
     assert!(matches!(&failed.op, DataOp::Put { value, .. } if value.clone().into_bytes() == b"2"));
@@ -158,8 +152,8 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
     );
     let sent = typed(&mut app, "1\n");
     assert_eq!(condition(&sent), Some(Condition::Match("second".into())));
-    assert!(matches!(&sent[..], [Effect::Data { request, .. }]
-        if matches!(&request.op, DataOp::Put { value, .. } if value.clone().into_bytes() == b"21")));
+    assert!(matches!(operation(&sent).data_op(),
+        DataOp::Put { value, .. } if value.clone().into_bytes() == b"21"));
 
     // any other failure keeps the value, too
     answer(&mut app, Err(failure(ErrorCode::QuorumNotMet)));
@@ -259,8 +253,8 @@ fn only_a_saved_text_of_the_editor_is_written() {
     later(&mut app, 60_000);
     let sent = edited(&mut app, Some("{\n \"n\": 2 }\n"));
     assert_eq!(condition(&sent), Some(Condition::Match("first".into())));
-    assert!(matches!(&sent[..], [Effect::Data { request, .. }]
-        if matches!(&request.op, DataOp::Put { value, .. } if value.clone().into_bytes() == b"{\"n\":2}")));
+    assert!(matches!(operation(&sent).data_op(),
+        DataOp::Put { value, .. } if value.clone().into_bytes() == b"{\"n\":2}"));
 
     let mut app = super::app();
     typed(&mut app, ":get photo\n");
@@ -292,7 +286,7 @@ fn after_a_failed_delete_the_key_is_read_before_it_is_edited() {
     assert_eq!(condition(&sent), Some(Condition::Match("first".into())));
     answer(&mut app, Err(failure(ErrorCode::QuorumNotMet)));
     let reads = typed(&mut app, "e");
-    assert!(matches!(&reads[..], [Effect::Data { request, .. }] if request.op.verb() == "get"));
+    assert_eq!(operation(&reads).data_op().verb(), "get");
     assert!(app.prompt.is_none());
 }
 
@@ -318,7 +312,14 @@ fn a_listed_key_is_read_before_it_is_edited() {
         &mut app,
         Msg::Key(KeyEvent::new(KeyCode::Char('5'), KeyModifiers::NONE)),
     );
-    let [Effect::Keys { id, .. }] = &effects[..] else {
+    let [
+        Effect::Request(Request {
+            id,
+            op: Op::Keys(_),
+            ..
+        }),
+    ] = &effects[..]
+    else {
         panic!("{effects:?}");
     };
     let page = ListResponse {
@@ -328,7 +329,7 @@ fn a_listed_key_is_read_before_it_is_edited() {
     update(&mut app, Msg::Keys(*id, Ok(page)));
     assert_eq!(app.screens.data.key, "a b");
     let sent = typed(&mut app, "\ne");
-    assert!(matches!(&sent[..], [Effect::Data { request, .. }] if request.op.key() == "a b"));
+    assert_eq!(operation(&sent).data_op().key(), "a b");
     answer(&mut app, Ok(read(json!("x\u{202e}"), "c")));
     let text = app.prompt.as_ref().map(|p| p.input.value().to_owned());
     assert_eq!(text.as_deref(), Some("\"x\\u202e\""));
@@ -341,7 +342,7 @@ fn a_listed_key_is_read_before_it_is_edited() {
     press(&mut app, KeyCode::Left);
     let sent = typed(&mut app, "y\n");
     assert_eq!(condition(&sent), Some(Condition::Match("c".into())));
-    assert!(matches!(&sent[..], [Effect::Data { request, .. }] if request.op.key() == "a b"));
+    assert_eq!(operation(&sent).data_op().key(), "a b");
 }
 
 #[test]
@@ -352,12 +353,10 @@ fn values_are_json_when_they_are_json() {
     ] {
         let mut app = app();
         let effects = typed(&mut app, line);
-        let [Effect::Data { request, .. }] = &effects[..] else {
-            panic!("{effects:?}");
-        };
+        let request = operation(&effects);
         let key = "k".to_owned();
         assert_eq!(
-            request.op,
+            *request.data_op(),
             DataOp::Put {
                 key,
                 value: Content::Json(want.into()),
@@ -439,10 +438,8 @@ fn a_delete_is_confirmed_by_typing_and_keeps_its_target() {
         press(&mut app, KeyCode::Backspace);
     }
     let effects = typed(&mut app, "user:42\n");
-    let [Effect::Data { request, .. }] = &effects[..] else {
-        panic!("{effects:?}");
-    };
-    assert_eq!(request.op.key(), "user:42");
+    let request = operation(&effects);
+    assert_eq!(request.data_op().key(), "user:42");
     assert!(app.confirm.is_none());
 }
 

@@ -94,14 +94,9 @@ pub fn draw(
         .as_ref()
         .or(data.following.as_ref().filter(|_| shown.is_none()));
     if let Some(flight) = awaited {
-        let op = &flight.request.op;
-        let age = Duration::from_millis(view.ctx.now_ms.saturating_sub(flight.since_ms));
-        let text = format!(
-            "◐ {} {} … {}",
-            op.verb(),
-            short(op.key(), width / 2),
-            format::age_short(age)
-        );
+        let (verb, key) = (flight.op.verb(), short(flight.op.key(), width / 2));
+        let age = format::age_short(view.ctx.elapsed(flight.since_ms));
+        let text = format!("◐ {verb} {key} … {age}");
         facts.insert(0, Line::styled(text, view.theme.style(Tone::Busy)));
     }
     let [text, below] = above(

@@ -6,10 +6,10 @@ use ringmaster_shared::api::data::SiblingInfo;
 use super::{Console, WIDE, key};
 use crate::tui::{
     fixture::{
-        self, NOW_MS, accept_deadlines,
+        self, NOW_MS, accept_deadlines, operation,
         store::{LOCK, Store},
     },
-    message::{DataFailure, DataOutcome, Effect, Msg},
+    message::{DataFailure, DataOutcome, Effect, Msg, Op},
 };
 
 /// With the cursor on `k`, which has this value and so many seconds left.
@@ -27,9 +27,11 @@ impl Console {
     /// Runs the operations that follow a message, and returns the number of writes.
     fn handle(&mut self, msg: Msg) -> usize {
         let (mut effects, mut writes) = (self.store.serve(&mut self.app, msg), 0);
-        while let Some(Effect::Data { endpoint, request }) = effects.pop() {
-            writes += usize::from(request.op.is_write());
-            let answer = self.store.operate(&self.app, &endpoint, &request);
+        while let Some(Effect::Request(request)) = effects.pop()
+            && let Op::Data(op) = &request.op
+        {
+            writes += usize::from(op.is_write());
+            let answer = self.store.operate(&self.app, &request);
             effects = self.store.serve(&mut self.app, answer);
         }
         writes
@@ -115,10 +117,8 @@ fn discarding_siblings_asks() {
         ttl: None,
         expires_at: None,
     };
-    let [Effect::Data { endpoint, request }] = &console.press("\n")[..] else {
-        panic!("no read");
-    };
-    let mut msg = console.store.operate(&console.app, endpoint, request);
+    let request = operation(&console.press("\n"));
+    let mut msg = console.store.operate(&console.app, &request);
     if let Msg::Answer(answer) = &mut msg
         && let Ok(DataOutcome::Read(read)) = &mut answer.result
     {
@@ -204,10 +204,8 @@ fn a_write_with_an_unknown_outcome_is_undone_only_if_the_key_shows_it() {
     ] {
         let mut console = open("1", None);
         console.run("e2\n");
-        let [Effect::Data { endpoint, request }] = &console.press(keys)[..] else {
-            panic!("no write");
-        };
-        let mut msg = console.store.operate(&console.app, endpoint, request);
+        let request = operation(&console.press(keys));
+        let mut msg = console.store.operate(&console.app, &request);
         if let Msg::Answer(answer) = &mut msg {
             answer.result = Err(DataFailure {
                 one_copy: None,

@@ -8,8 +8,8 @@ use ringmaster_shared::error::ErrorCode;
 
 use super::{COMPACT, Console, WIDE, numbered};
 use crate::tui::{
-    fixture::{NOW_MS, accept_deadlines, before, store::Store},
-    message::{DataAnswer, DataFailure, DataOp, Effect, Listed, Msg},
+    fixture::{NOW_MS, accept_deadlines, before, operation, store::Store},
+    message::{DataAnswer, DataFailure, DataOp, Listed, Msg},
 };
 
 /// Keys with the seconds that they have left, and `z`, which never expires.
@@ -38,17 +38,14 @@ impl Console {
 
     /// The only operation that these keys cause.
     fn order(&mut self, keys: &str) -> DataOp {
-        match &self.press(keys)[..] {
-            [Effect::Data { request, .. }] => request.op.clone(),
-            other => panic!("{other:?}\n{}", self.text()),
-        }
+        operation(&self.press(keys)).data_op().clone()
     }
 
     fn refuse(&mut self, code: ErrorCode) {
         let flight = self.app.screens.data.in_flight.clone().expect("in flight");
         let answer = DataAnswer {
-            id: flight.request.id,
-            op: flight.request.op,
+            id: flight.id,
+            op: flight.op,
             endpoint: String::new(),
             took_ms: 1,
             result: Err(DataFailure {

@@ -9,28 +9,34 @@ use crate::tui::{
         store::{LOCK, Store, shop},
     },
     message::{
-        Effect, Msg,
+        Effect, Msg, Op, Request,
         folder::{FolderAnswer, FolderOp, FolderRequest},
     },
 };
 
 impl Console {
-    /// Confirms the dialog, and returns the delete that it starts.
-    fn confirm(&mut self, word: &str) -> FolderRequest {
+    /// Confirms the dialog, and returns the delete that it starts, with its ID.
+    fn confirm(&mut self, word: &str) -> (u64, FolderRequest) {
         match self.press(&format!("{word}\n")).as_slice() {
-            [Effect::Folder(request)] if request.op == FolderOp::Delete => request.clone(),
+            [
+                Effect::Request(Request {
+                    id,
+                    op: Op::Folder(request),
+                    ..
+                }),
+            ] if request.op == FolderOp::Delete => (*id, request.clone()),
             other => panic!("{other:?}\n{}", self.text()),
         }
     }
 
-    fn gets(&mut self, request: &FolderRequest, answer: FolderAnswer) {
-        let msg = Msg::Folder(request.clone(), Box::new(answer));
+    fn gets(&mut self, (id, request): &(u64, FolderRequest), answer: FolderAnswer) {
+        let msg = Msg::Folder(*id, request.clone(), Box::new(answer));
         self.store.serve(&mut self.app, msg);
     }
 
     fn deletes(&mut self, word: &str) {
         let request = self.confirm(word);
-        let answer = self.store.folder(&request);
+        let answer = self.store.folder(&request.1);
         self.gets(&request, answer);
     }
 }

@@ -6,7 +6,7 @@ use ringmaster_ops::data::watch::batches::{Batch, Liveness};
 use super::{COMPACT, Console, WIDE, key, numbered};
 use crate::tui::{
     app::update,
-    fixture::store::Store,
+    fixture::{operation, store::Store},
     message::{Effect, Listed, Msg},
 };
 
@@ -170,11 +170,11 @@ fn the_value_follows_but_not_while_it_is_edited() {
         console.write("k", "3");
         console.press(begin);
         console.write("k", "4");
-        let sent = console.press(end);
-        let [Effect::Data { request, .. }] = &sent[..] else {
-            panic!("{sent:?}");
-        };
-        assert_eq!(request.op.expects(), Some(&Condition::Match("k 3".into())));
+        let request = operation(&console.press(end));
+        assert_eq!(
+            request.data_op().expects(),
+            Some(&Condition::Match("k 3".into()))
+        );
     }
 }
 

@@ -19,7 +19,7 @@ use crate::tui::{
         changes::{begin, plan_of},
         id,
     },
-    message::Msg,
+    message::{Effect, Msg, Op, Request},
     screen::procedures::MenuEntry,
 };
 
@@ -56,16 +56,19 @@ fn plan_now(app: &App) -> PlanResponse {
 /// The only request, with its ID.
 fn only(effects: &[Effect]) -> (u64, ChangeRequest) {
     match effects {
-        [Effect::Change { id, order, .. }] => (*id, order.clone()),
+        [
+            Effect::Request(Request {
+                id,
+                op: Op::Change(order),
+                ..
+            }),
+        ] => (*id, order.clone()),
         other => panic!("one request, not {other:?}"),
     }
 }
 
 fn answer(app: &mut App, id: u64, result: Result<ChangeOutcome, DataFailure>) -> Vec<Effect> {
-    update(
-        app,
-        Msg::ChangeAnswered(Box::new(ChangeAnswer { id, result })),
-    )
+    update(app, Msg::ChangeAnswered(id, Box::new(result)))
 }
 
 fn planned_now(app: &mut App, effects: &[Effect]) {
