@@ -3,7 +3,7 @@
 use ringmaster_ops::format;
 use ringmaster_shared::event::EventCode;
 
-const PAGE: &str = include_str!("../../../../../docs/reference/events.md");
+const PAGE: &str = include_str!("../../../../events.md");
 
 /// The meaning of the event, and the action of the operator, which is empty if there is none.
 pub fn of(code: EventCode) -> (String, String) {
