@@ -20,7 +20,6 @@ use ratatui::{
     text::{Line, Span},
     widgets::{Block, Widget},
 };
-use ringmaster_ops::format;
 
 pub use crate::tui::keymap::KeyHint;
 use crate::tui::{

@@ -85,8 +85,8 @@ async fn with_paths(
     deadline: Instant,
 ) -> Readiness {
     let deadline = deadline.max(Instant::now() + ANSWER_TIMEOUT_LAST);
-    let probes = collector.probe_paths(snapshot, Probes::OpenToAnyToken);
-    let probed = timeout_at(deadline, probes).await;
+    let paths = collector.probe_paths(snapshot, Probes::OpenToAnyToken);
+    let probed = timeout_at(deadline, paths).await;
     let mut found = readiness(snapshot, goal);
     if probed.is_err() {
         found

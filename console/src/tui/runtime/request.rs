@@ -10,7 +10,7 @@ use std::{
 
 use ringmaster_client::{Client, admin::Scope};
 use ringmaster_ops::{
-    cluster::{Report, link::ClusterIds},
+    cluster::link::ClusterIds,
     data::{siblings, watch::batches},
     operations::change,
 };

@@ -9,7 +9,7 @@ pub use crate::tui::{
     action::{Action, ScreenId},
     command::Command,
     context::Context,
-    keymap::{BACK, Char, Code, KeyHint, Keys, MOVE, SELECT, on},
+    keymap::{BACK, Char, Code, Keys, MOVE, SELECT, on},
     target::Target,
     view::{Size, View},
 };

@@ -177,7 +177,10 @@ fn a_node_behind_a_forwarded_port_fails_only_with_that_port() {
         };
         cluster.apply(Report::Node(Box::new(report)), at(1_000));
         let node = &cluster.nodes[&id];
-        (node.error.is_none(), node.target(&id).address)
+        (
+            node.error.is_none(),
+            cluster.target(&id).expect("known").address,
+        )
     };
     let forwarded = "gateway:9001".to_owned();
     assert_eq!(asked(&forwarded, true), (true, forwarded.clone()));

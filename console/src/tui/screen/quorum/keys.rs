@@ -7,7 +7,6 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::format;
 use ringmaster_shared::quorum::LostQuorums;
 
 use super::stop;

@@ -13,7 +13,6 @@ use ringmaster_client::{
 use ringmaster_shared::{
     api::admin::{StandbyOrder, StartOrder},
     id::NodeId,
-    member::Lifecycle,
 };
 
 use super::{HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop};

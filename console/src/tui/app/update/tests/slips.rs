@@ -254,7 +254,7 @@ impl World {
                     self.require_dialog("restart", consent, &[&targets.len().to_string()]);
                 }
                 Effect::Procedure(ProcedureCommand::Merge { .. }) => {
-                    self.require_dialog("ring change", consent, &[])
+                    self.require_dialog("ring change", consent, &[]);
                 }
                 Effect::AcceptCluster(id) => {
                     self.require_dialog("switch", consent, &[id]);
