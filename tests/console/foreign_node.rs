@@ -91,8 +91,9 @@ impl Site {
         }
     }
 
+    /// The dashboard shortens the IDs.
     fn names_both(&self, text: &str) -> bool {
-        self.ids.iter().all(|id| text.contains(id))
+        self.ids.iter().all(|id| text.contains(&id[..8]))
     }
 
     /// What an admin command would change on the foreign node.
@@ -198,19 +199,23 @@ async fn the_dashboard_neither_changes_nor_reads_a_foreign_node() {
     let site = Site::start("node-3").await;
     let before = site.foreign_state().await;
     let mut console = open(&endpoints(&site.cluster)[..1]);
-    console.resize(40, 220);
     console.wait_for("both clusters", GENEROUS, |s| {
         s.contains("Split brain") && connected_to(s).is_some()
     });
+    let refuses = |screen: &str| {
+        screen
+            .lines()
+            .any(|line| line.contains("node-3 does not answer") && site.names_both(line))
+    };
     for command in ["drain", "resume", "standby", "start", "restart", "repair"] {
         console.press(&format!(":{command} node-3\r"));
-        console.wait_for(command, GENEROUS, |s| site.names_both(s));
+        console.wait_for(command, GENEROUS, refuses);
         console.press("\x1b");
-        console.wait_for("no refusal", GENEROUS, |s| !site.names_both(s));
+        console.wait_for("no refusal", GENEROUS, |s| !refuses(s));
     }
-    console.press("2Gl");
+    console.press(":node node-3\rl");
     console.wait_for("no log", GENEROUS, |s| {
-        s.contains("Log of node-3") && site.names_both(s)
+        s.contains("Log of node-3") && s.contains("cannot be read") && s.contains(&site.ids[1])
     });
     quits(&mut console);
     assert_eq!(site.foreign_state().await, before);

@@ -1,9 +1,10 @@
 //! Nodes of other clusters. Their responses never count as those of a member, even with its ID and at its address.
 
 use ringmaster_client::admin::Identity;
-use ringmaster_shared::api::health::StatusResponse;
+use ringmaster_shared::{api::health::StatusResponse, id::NodeId};
 
 use super::{Cluster, FailureCause, Known, NodeError, same_address};
+use crate::format;
 
 impl Cluster {
     /// Whether this is the status of a node of another cluster.
@@ -34,15 +35,22 @@ impl Cluster {
         foreign: &StatusResponse,
         now_ms: u64,
     ) {
+        let is_there = |id: &&NodeId| same_address(&self.nodes[*id].address, address);
         let there = self
             .nodes
-            .iter()
-            .filter(|(id, node)| self.is_listed(id) && same_address(&node.address, address));
-        let displaced: Vec<_> = there.filter_map(|(id, _)| self.target(id)).collect();
+            .keys()
+            .filter(|id| self.is_listed(id))
+            .filter(is_there);
+        let displaced: Vec<_> = there.filter_map(|id| self.target(id)).collect();
+        // short IDs, as in the dashboard's header, so that the error fits into one line
+        let theirs = format::cluster_id(&foreign.cluster.cluster_id);
         for member in displaced {
-            if let (Err(error), Some(node)) =
-                (member.check(foreign), self.nodes.get_mut(&member.id))
-            {
+            let expected = Identity {
+                cluster: format::cluster_id(&member.cluster),
+                ..member.identity()
+            };
+            let checked = expected.check(address, &foreign.node.id, theirs);
+            if let (Err(error), Some(node)) = (checked, self.nodes.get_mut(&member.id)) {
                 node.fail(NodeError {
                     message: error.why().to_owned(),
                     cause: FailureCause::Other,
@@ -94,7 +102,7 @@ mod tests {
             assert_eq!(node.answer(now.now_ms).is_some(), answers, "{name} at {at}");
             let why = node.error.as_ref().map_or("", |error| &error.message);
             assert_eq!(
-                why.contains(OTHER) && why.contains(fixture::CLUSTER),
+                why.contains(&OTHER[..8]) && why.contains(&fixture::CLUSTER[..8]),
                 !answers,
                 "{why}"
             );

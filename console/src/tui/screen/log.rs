@@ -171,8 +171,11 @@ impl Screen for Log {
             } else {
                 format!("{glyph} No new lines: {problem}")
             };
-            let line = Line::styled(text, view.theme.style(Tone::Warn));
-            rows.fitted(buf, line);
+            let (style, most) = (
+                view.theme.style(Tone::Warn),
+                if log.lines.is_empty() { 3 } else { 1 },
+            );
+            rows.lines(buf, widget::wrap(&text, style, width, 2, most));
         }
         if shown.is_empty() && !log.lines.is_empty() {
             rows.line(buf, &Line::styled("No line matches.", view.theme.quiet()));
