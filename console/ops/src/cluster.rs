@@ -265,7 +265,7 @@ pub struct Cluster {
     pub observations: Option<Known<ObservationsResponse>>,
     /// What the connected node has heard from the members; read it through [`Self::figures`].
     pub relayed_figures: Option<Known<FiguresResponse>>,
-    /// Requested only for [some findings](crate::doctor::culprits::Inquiry). They contain the names of keys.
+    /// Requested only for some findings. They contain the names of keys.
     pub top: Option<Known<TopResponse>>,
     pub sizes: Option<Known<SizesResponse>>,
     pub locks: Option<Known<locks::Locks>>,

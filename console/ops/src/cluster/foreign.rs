@@ -85,6 +85,7 @@ mod tests {
                 .expect("a status")
                 .value;
             (status.node.id, status.cluster.cluster_id) = (id(name), OTHER.to_owned());
+            status.replication.total_nodes = 1;
             let report = NodeReport {
                 address: at.clone(),
                 result: Ok(status),
