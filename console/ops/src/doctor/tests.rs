@@ -5,6 +5,7 @@ mod access;
 mod commands;
 mod containers;
 mod culprits;
+mod foreign;
 mod progress;
 mod proposals;
 mod quorum;
