@@ -39,20 +39,12 @@ const REFUSED: [&str; 21] = [
 ];
 /// These judge the cluster, in which the member is dead.
 const JUDGING: [&str; 6] = ["status", "members", "quorum", "doctor", "check", "wait"];
-/// These ask the members too, and go on without the dead one. The unit tests of `lock` check its failover.
-const WITHOUT_IT: [&str; 8] = [
-    "remove",
-    "replace",
-    "join",
-    "rebalance",
-    "ring",
-    "enable-databases",
-    "lock",
-    "kubernetes",
-];
+/// These skip the foreign node, also if it is an endpoint. The unit tests of `lock` check its failover.
+const WITHOUT_IT: &str =
+    "remove replace join rebalance ring limit keyring enable-databases lock kubernetes";
 /// These send their requests to endpoints or to no node. A few also read the members' clocks, with their cluster IDs.
-const NOT_TO_MEMBERS: &str = "top limit du open get list put renew del watch backup verify restore export import \
-                              adopt demo init install cert token keyring completions man";
+const NOT_TO_MEMBERS: &str = "top du open get list put renew del watch backup verify restore export import \
+                              adopt demo init install cert token completions man";
 
 struct Site {
     cluster: Cluster,
@@ -167,7 +159,19 @@ async fn no_subcommand_reaches(name: &str) {
     );
     assert_eq!(run(one, "wait --timeout 0").await.code, Some(1));
 
-    // the remedy goes to our cluster, although the foreign node is the first endpoint
+    // these go to our cluster, although the foreign node is the first endpoint
+    for line in [
+        "limit add --prefix x --rate 5 --for 1m",
+        "enable-databases --yes",
+        "ring",
+    ] {
+        let ended = run(&foreign_first, line).await;
+        assert!(
+            ended.code == Some(0) && site.names_both(&ended.err),
+            "{line}: {ended:?}"
+        );
+    }
+    assert!(run(one, "limit list").await.out.contains("limited to 5"));
     succeeds(&foreign_first, &["remove", "node-3", "--yes"]).await;
     succeeds(one, &["repair"]).await;
     assert_eq!(site.foreign_state().await, before);
@@ -234,7 +238,7 @@ async fn the_lists_have_every_subcommand() {
     let refused = REFUSED.iter().filter_map(|line| line.split(' ').next());
     let listed = refused
         .chain(JUDGING)
-        .chain(WITHOUT_IT)
+        .chain(WITHOUT_IT.split(' '))
         .chain(NOT_TO_MEMBERS.split_whitespace());
     assert_eq!(listed.collect::<BTreeSet<_>>(), all);
 }

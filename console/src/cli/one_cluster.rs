@@ -12,6 +12,18 @@ use crate::output::report;
 
 /// How long a finished request waits for the check.
 const GRACE: Duration = Duration::from_millis(50);
+/// For an endpoint to show its cluster.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Drops the endpoints at which a foreign node answers in place of a member. It would apply a change to its own cluster.
+pub async fn without_foreign_nodes(client: &Client) -> Client {
+    let mut endpoints = client.endpoints().to_vec();
+    for error in clusters::foreign_endpoints(client, ANSWER_TIMEOUT).await.1 {
+        report!("warning: {error}; skipping that endpoint");
+        endpoints.retain(|at| at != error.endpoint());
+    }
+    client.with_endpoints(&endpoints)
+}
 
 /// An error if the endpoints that answer belong to several clusters.
 pub async fn ensure(client: &Client) -> anyhow::Result<()> {

@@ -72,6 +72,7 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
         &common.access
     };
     let client = match connect::client(&common.endpoints, access) {
+        Ok(client) if is_cluster_wide(verb) => one_cluster::without_foreign_nodes(&client).await,
         Ok(client) => client,
         Err(error) => return end(Err(CliError::usage(error)), false),
     };
@@ -110,6 +111,16 @@ fn prefix(verb: &BatchVerb) -> Option<&str> {
         V::Del(args) => args.prefix.as_ref().map(Prefix::as_str),
         _ => None,
     }
+}
+
+/// Whether any one endpoint runs the subcommand for its whole cluster. Those for keys [warn](OnSplit) instead, which costs no time.
+fn is_cluster_wide(verb: &BatchVerb) -> bool {
+    use BatchVerb as V;
+    let is_admin = matches!(
+        verb,
+        V::Ring(_) | V::Change(_) | V::Limit(_) | V::Keyring(_) | V::EnableDatabases(_)
+    );
+    is_admin && !verb.is_local()
 }
 
 /// Whether the subcommand prints between its steps, which must not wait for the reader.

@@ -13,7 +13,7 @@ use ringmaster_client::{Error as ClientError, admin::Identity};
 use ringmaster_shared::{
     api::{
         health::StatusResponse,
-        ring::{ClusterResponse, topology_from_response},
+        ring::{ClusterResponse, RingNode, topology_from_response},
     },
     id::{ClusterId, NodeId},
     topology::Topology,
@@ -121,6 +121,17 @@ impl Snapshot {
             .into_iter()
             .filter_map(|id| self.view_of(self.target(id)?).err());
         errors.find(ClientError::is_foreign)
+    }
+
+    /// An error for each address at which a node of another cluster has answered in place of a member: with its
+    /// address, or with its ID.
+    pub fn foreign_answers(&self) -> Vec<ClientError> {
+        let errors = self.all_views().filter_map(|(at, view)| {
+            let id = &view.status.node.id;
+            let member = self.target_at(at).or(self.target(id))?;
+            member.identity().check(at, id, cluster_of(view)).err()
+        });
+        errors.filter(ClientError::is_foreign).collect()
     }
 
     /// The members that answered.
@@ -243,27 +254,26 @@ fn report((target, view): (&Target, Result<&ClusterResponse, ClientError>)) -> N
     }
 }
 
-/// Of several clusters, the one whose ring lists the most endpoints; of equals, the one with the newest ring.
-///
-/// A foreign node at a member's address therefore does not decide, whatever its epoch.
+/// Of several clusters, the one for which most endpoints answer. Of equals, it is the one whose ring lists most
+/// endpoints, and then the one with the newest ring.
 fn named_cluster(answers: &[Answer]) -> &str {
     let views = || answers.iter().flat_map(|answer| &answer.view);
-    let listed = |own: Vec<&ClusterResponse>| {
-        let members = newest_of(own.into_iter())
-            .into_iter()
-            .flat_map(|view| &view.ring.nodes);
-        members
-            .filter(|node| {
-                answers
-                    .iter()
-                    .any(|a| same_address(&a.address, &node.address))
-            })
-            .count()
+    let is_endpoint = |node: &&RingNode| {
+        answers
+            .iter()
+            .any(|a| same_address(&a.address, &node.address))
+    };
+    let weight = |own: Vec<&ClusterResponse>| {
+        let ring = newest_of(own.iter().copied()).map(|view| &view.ring.nodes);
+        (
+            own.len(),
+            ring.into_iter().flatten().filter(is_endpoint).count(),
+        )
     };
     let clusters = by_cluster(views().map(|view| (cluster_of(view), view))).into_iter();
-    let counts: BTreeMap<&str, usize> = clusters.map(|(id, own)| (id, listed(own))).collect();
-    let most = counts.values().max();
-    newest_of(views().filter(|view| counts.get(cluster_of(view)) == most)).map_or("", cluster_of)
+    let weights: BTreeMap<&str, _> = clusters.map(|(id, own)| (id, weight(own))).collect();
+    let most = weights.values().max();
+    newest_of(views().filter(|view| weights.get(cluster_of(view)) == most)).map_or("", cluster_of)
 }
 
 fn cluster_of(view: &ClusterResponse) -> &str {

@@ -113,7 +113,9 @@ fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
     let size = |nodes: &[(&String, &StatusResponse)]| {
         nodes.iter().map(|(_, s)| s.replication.total_nodes).max()
     };
-    let largest = clusters.iter().max_by_key(|(id, nodes)| (size(nodes), *id));
+    let largest = clusters
+        .iter()
+        .max_by_key(|(id, nodes)| (size(nodes), nodes.len(), *id));
     let addresses = |nodes: &[(&String, &StatusResponse)]| -> Vec<String> {
         nodes.iter().map(|(at, _)| (*at).clone()).collect()
     };

@@ -164,9 +164,8 @@ fn refuse_foreign<'a>(
     snapshot: &Snapshot,
     nodes: impl IntoIterator<Item = &'a NodeId>,
 ) -> Result<()> {
-    snapshot
-        .foreign(nodes)
-        .map_or(Ok(()), |error| Err(CliError::refused(error)))
+    let refusal = |error| CliError::refused(format!("{error}; see `ringmaster doctor`"));
+    snapshot.foreign(nodes).map(refusal).map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

@@ -29,6 +29,11 @@ pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
         Err(error) if error.is_wrong_node() => return Err(CliError::refused(error)),
         status => status?,
     };
+    if status.cluster.cluster_id != target.cluster {
+        return Err(CliError::refused(format!(
+            "{node} has not joined the cluster yet"
+        )));
+    }
     let problems = &status.cluster.problems;
     let reported = |code: &ProblemCode| problems.iter().find(|p| p.known_code() == Some(*code));
     let Some(problem) = CODES.iter().find_map(reported) else {
@@ -128,6 +133,8 @@ mod tests {
         assert_eq!(ordered(|_| {}).await, (exit::OK, 1));
         let stranger = ordered(|s| s.node.id = id("node-9")).await;
         assert_eq!(stranger, (exit::REFUSED, 0), "another node answers there");
+        let wiped = ordered(|s| s.cluster.cluster_id.clear()).await;
+        assert_eq!(wiped, (exit::REFUSED, 0), "it belongs to no cluster");
         let moved = ordered(|s| s.cluster.cluster_id = "0f3e9a11".to_owned()).await;
         assert_eq!(moved, (exit::REFUSED, 0), "it belongs to another cluster");
     }

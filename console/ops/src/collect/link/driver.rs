@@ -29,10 +29,13 @@ use tokio::{
 
 use self::statuses::ASK_TICK_MS;
 use super::{
-    FrameKind, Input, Link, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId, seen::TaskReport,
-    websocket,
+    FrameKind, HEDGE_MS, Input, Link, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId,
+    seen::TaskReport, websocket,
 };
-use crate::cluster::{FailureCause, LinkView, Report, link::ClusterIds, sees_only_itself};
+use crate::{
+    cluster::{FailureCause, LinkView, Report, link::ClusterIds, sees_only_itself},
+    collect::snapshot::clusters::foreign_endpoints,
+};
 
 /// Queued reports of network tasks.
 const SEEN_QUEUE: usize = 256;
@@ -78,8 +81,16 @@ pub fn spawn<M: From<Update> + Send + 'static>(
 ) -> LinkHandle {
     let (commands, orders) = mpsc::channel(COMMAND_QUEUE);
     let (seen_tx, seen_rx) = mpsc::channel(SEEN_QUEUE);
-    let driver = Driver::new(client, epoch, out, seen_tx);
-    tokio::spawn(driver.run(orders, seen_rx));
+    let client = client.clone();
+    tokio::spawn(async move {
+        let (cluster, foreign) = foreign_endpoints(&client, Duration::from_millis(HEDGE_MS)).await;
+        let mut driver = Driver::new(&client, epoch, out, seen_tx);
+        // otherwise a foreign node at the first endpoint would choose the cluster
+        if !foreign.is_empty() {
+            driver.cluster_ids.accept(cluster);
+        }
+        driver.run(orders, seen_rx).await;
+    });
     LinkHandle { commands }
 }
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ringmaster_client::Client;
+use ringmaster_client::{Client, Error as ClientError};
 
-use crate::cluster::split::several_clusters;
+use crate::{cluster::split::several_clusters, collect::Collector};
 
 /// A slower endpoint is left out of [`of_endpoints`].
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,4 +36,16 @@ pub(crate) fn describe_endpoints<'a>(
 ) -> Option<String> {
     let (count, list) = several_clusters(nodes, |id, at| format!("{at} to {id}"))?;
     Some(format!("the endpoints belong to {count} clusters: {list}"))
+}
+
+/// The cluster that the endpoints name, and the [foreign nodes](super::Snapshot::foreign_answers) among them.
+pub async fn foreign_endpoints(client: &Client, timeout: Duration) -> (String, Vec<ClientError>) {
+    if client.endpoints().len() < 2 {
+        return Default::default();
+    }
+    let snapshot = Collector::new(&client.with_timeout(timeout))
+        .endpoints()
+        .await;
+    let foreign = snapshot.foreign_answers();
+    (snapshot.cluster_id, foreign)
 }

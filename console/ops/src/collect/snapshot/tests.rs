@@ -94,18 +94,38 @@ fn a_member_counts_only_with_its_node_id_and_its_cluster() {
 
 #[test]
 fn a_foreign_node_with_a_newer_ring_does_not_choose_the_cluster() {
-    let mut answers = snapshot(&["a", "b"], &[5, 5]).answers;
-    answers[0] = snapshot(&["a"], &[9]).answers.remove(0);
-    let foreign = answers[0].view.as_mut().expect("a view");
-    (
-        foreign.status.cluster.cluster_id,
-        foreign.members.cluster_id,
-    ) = (OTHER.into(), OTHER.into());
-    let both = Snapshot::of(answers.clone());
-    assert_eq!((both.cluster_id.as_str(), both.targets.len()), (CLUSTER, 2));
-    assert_eq!(both.newest().expect("a view").status.node.id, id("b"));
-    let replaced = Snapshot::of_cluster(CLUSTER.to_owned(), answers[..1].to_vec());
-    assert!(replaced.newest().expect_err("none of ours").is_foreign());
+    let all = ["a", "b", "c"];
+    // the ring of the foreign node, the number of endpoints, and whether they are forwarded ports
+    for (theirs, endpoints, is_forwarded) in [
+        (&all[..1], 2, false),
+        (&all[..], 3, false),
+        (&all[..1], 3, true),
+    ] {
+        let mut answers = snapshot(&all, &[5, 5, 5]).answers;
+        answers.truncate(endpoints);
+        answers[0] = snapshot(theirs, &[9]).answers.remove(0);
+        let foreign = answers[0].view.as_mut().expect("a view");
+        (
+            foreign.status.cluster.cluster_id,
+            foreign.members.cluster_id,
+        ) = (OTHER.into(), OTHER.into());
+        for answer in answers.iter_mut().filter(|_| is_forwarded) {
+            answer.address.push('9');
+        }
+        let both = Snapshot::of(answers.clone());
+        assert_eq!((both.cluster_id.as_str(), both.targets.len()), (CLUSTER, 3));
+        assert_eq!(both.newest().expect("a view").status.node.id, id("b"));
+        let foreign = both.foreign_answers();
+        assert_eq!(
+            foreign
+                .iter()
+                .map(ClientError::endpoint)
+                .collect::<Vec<_>>(),
+            [&answers[0].address]
+        );
+        let replaced = Snapshot::of_cluster(CLUSTER.to_owned(), answers[..1].to_vec());
+        assert!(replaced.newest().expect_err("none of ours").is_foreign());
+    }
 }
 
 /// The view of a node in this lifecycle, with or without gossip.

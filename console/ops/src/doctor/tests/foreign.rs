@@ -22,7 +22,6 @@ fn a_foreign_node_never_counts_as_a_member() {
             .expect("a status")
             .value;
         (status.node.id, status.cluster.cluster_id) = (id(name), OTHER.to_owned());
-        status.replication.total_nodes = 1;
         let report = NodeReport {
             address: at.clone(),
             result: Ok(status),
@@ -52,4 +51,15 @@ fn a_foreign_node_never_counts_as_a_member() {
         let merge = &split.expect("it is reported").commands()[0];
         assert!(merge.contains(&format!("--endpoints {at} ")), "{merge}");
     }
+}
+
+/// As from an old data directory.
+#[test]
+fn a_lone_node_of_an_equally_large_cluster_is_merged_into_the_nodes_that_serve() {
+    let mut scene = fixture::healthy();
+    super::change_status(&mut scene, "node-3", |s| {
+        s.cluster.cluster_id = OTHER.to_owned();
+    });
+    let merge = "ringmaster adopt --endpoints localhost:8083 --into localhost:8081,localhost:8082";
+    assert_eq!(findings(&scene.cluster)[0].commands(), [merge]);
 }

@@ -20,29 +20,19 @@ const ANSWER_TIME: Duration = Duration::from_secs(1);
 ///
 /// A node that sees only itself is asked last, because it would consider all others down.
 pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Client), ClientError> {
-    let quick = client.with_timeout(ANSWER_TIME);
-    let asked = Collector::new(&quick).endpoints().await;
-    // a foreign node at a member's address would plan the change for its own cluster
-    let mut endpoints = client.endpoints().to_vec();
-    endpoints.retain(|at| !is_displaced(&asked, at));
-    let ranked = rank_endpoints(&client.with_endpoints(&endpoints)).await;
+    let ranked = rank_endpoints(client).await;
     let one_by_one = ranked.without_hedging().with_timeout(PATIENT_TIMEOUT);
     let answer =
         one_by_one.read(|node| async move { Ok((node.plan(change).await?, node.address())) });
     let (mut plan, planner) = answer.await?;
+    let quick = client.with_timeout(ANSWER_TIME);
+    let asked = Collector::new(&quick).endpoints().await;
     let collector = Collector::new(&quick.with_endpoints(&endpoints_beside(&asked, planner)));
     // the node has just answered; if it is slow now, its plan counts as it is
     if let Ok(snapshot) = collector.snapshot(Probes::All).await {
         plan.obstacles.extend(obstacle(&snapshot, change));
     }
     Ok((plan, one_by_one))
-}
-
-/// Whether a node of another cluster has answered at this endpoint, which is the address of a member.
-fn is_displaced(asked: &Snapshot, endpoint: &str) -> bool {
-    let view = asked.answer_at(endpoint).and_then(|a| a.view.as_ref().ok());
-    let both = asked.target_at(endpoint).zip(view);
-    both.is_some_and(|(member, view)| member.check(&view.status).is_err_and(|e| e.is_foreign()))
 }
 
 /// The planner and the other endpoints of its cluster. Behind forwarded ports, members answer only there.
