@@ -28,6 +28,8 @@ mod pipes;
 mod refilled;
 mod remedies;
 mod restart;
+mod restart_cures;
+mod restart_unnoticed;
 mod restore;
 mod rolling;
 mod screens;

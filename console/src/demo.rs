@@ -309,7 +309,7 @@ async fn answers_from(client: &Client, target: &Target, group: Option<Pid>) -> G
 async fn all_agree(client: &Client, targets: &[Target]) -> Gate {
     let ids: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();
     let views = ask_each(client, targets, Node::members).await;
-    match agreed(&ids, &views) {
+    match agreed(&ids, &[], &views) {
         Gate::Met(_) => {}
         waiting => return waiting,
     }

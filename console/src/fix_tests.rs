@@ -96,7 +96,7 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
             Command::Order(NodeOrder::Dismiss, vec![id("n1"), id("n2")])
         }
         BatchVerb::Restart(args) if args.outdated => Command::Restart(Job::Upgrade),
-        BatchVerb::Restart(args) => Command::Restart(Job::Begin(if args.clean {
+        BatchVerb::Restart(args) => Command::Restart(Job::begin(if args.clean {
             ProcedureKind::CleanRestart
         } else {
             ProcedureKind::RollingRestart
@@ -185,7 +185,7 @@ fn no_proposal_stops_a_cluster_that_serves() {
         for Proposal { command, .. } in found.iter().flat_map(proposals) {
             let stops = matches!(
                 command,
-                Command::Restart(Job::Begin(ProcedureKind::CleanRestart))
+                Command::Restart(Job::begin(ProcedureKind::CleanRestart))
                     | Command::Change(Change::Leave { .. })
             );
             assert!(!stops, "{name}: {command:?}");

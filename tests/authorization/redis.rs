@@ -7,6 +7,7 @@ use test_support::{
     client::provider,
     cluster::Cluster,
     redis::{Redis, Resp},
+    restarts::ByHand,
     wait::{GENEROUS, eventually, holds},
 };
 use tokio::net::TcpStream;
@@ -149,4 +150,38 @@ async fn a_pipelined_command_that_still_waits_loses_its_token() {
         slow.read().await.expect("a reply");
     }
     assert!(slow.read().await.expect("a reply").is_error("NOAUTH"));
+}
+
+#[tokio::test]
+async fn encrypted_connections_outlive_a_clean_restart_with_their_tokens() {
+    let files = AccessFiles::create(1);
+    let names = ["kept", "removed"];
+    for name in names {
+        files.add_token(name, &["--write", "k"]);
+    }
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "60s");
+    cluster.form_secure(1, &files).await;
+    let mut clients = Vec::new();
+    for name in names {
+        let token = fs::read_to_string(files.path(&format!("{name}.token"))).expect("read");
+        let mut redis = connect(&cluster, &files).await.expect("connected");
+        assert_eq!(
+            redis.call(&format!("AUTH {}", token.trim())).await,
+            Resp::ok()
+        );
+        clients.push(redis);
+    }
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    let api = cluster.api(0);
+    let put = tokio::spawn(async move { api.put("k2", &1.into()).await });
+    for redis in &mut clients {
+        redis.write(b"SET k 1\r\n").await.expect("sent");
+    }
+    remove_token(&files.path("tokens.toml"), "removed");
+    restart.standby().await;
+    restart.start().await;
+    assert_eq!(put.await.expect("it ran").expect("a response").status, 200);
+    assert_eq!(clients[0].read().await.expect("a reply"), Resp::ok());
+    assert!(clients[1].read().await.expect("a reply").is_error("NOAUTH"));
 }

@@ -141,7 +141,7 @@ async fn a_new_console_finds_a_node_that_died_in_a_clean_restart() {
         .await
         .expect("text")
         .expect("a line")
-        .contains("node-3 holds")
+        .contains("node-3 holds until")
     {}
     cluster.nodes[2].kill9();
     eventually("the doctor names it", LONG, async || {

@@ -54,7 +54,7 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
     console.wait_for("its progress", GENEROUS, running);
     let seen = console.wait_for("its end", LONG, |s| s.contains("clean restart done in"));
     assert_lanes_are_done(&seen);
-    assert!(seen.contains("Writes were refused for"), "{seen}");
+    assert!(seen.contains("Requests waited up to"), "{seen}");
     console.press("l");
     let steps = ["preflight", "bootstrap node-", "start node-", "verify"];
     console.wait_for("its steps and its log", GENEROUS, |s| {
@@ -135,7 +135,7 @@ async fn from_a_script_after_a_plan() {
     assert_eq!(report["procedure"], "clean_restart");
     assert_eq!(report["ok"], true);
     assert_eq!(report["nodes"].as_array().map(Vec::len), Some(3));
-    assert!(report["writes_refused_ms"].as_u64() > Some(0), "{report}");
+    assert_eq!(report["writes_refused_ms"], 0, "{report}");
     let steps = report["steps"].as_array().expect("steps");
     assert!(steps.iter().all(|step| step["state"] == "done"), "{report}");
     restarted_with_data(&mut cluster, &before).await;
@@ -163,11 +163,11 @@ async fn refused_while_a_member_is_down() {
         let status = api.status().await.expect("response");
         assert_eq!(status.node.lifecycle, Lifecycle::Serving);
     }
-    // the dashboard refuses too
+    // the dashboard refuses a rolling restart too
     cluster.sees_alive(0, 2).await;
     let mut console = open(&all[..1]);
     console.wait_for("the dead node", GENEROUS, |s| s.contains("2 of 3 serve"));
-    console.press(":restart clean\r");
+    console.press(":restart rolling\r");
     let seen = console.wait_for("why not", GENEROUS, |s| s.contains("node-3"));
     assert!(!seen.contains("Ready to start"), "{seen}");
     console.press("\r");

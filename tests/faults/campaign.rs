@@ -21,7 +21,7 @@ use test_support::{
         watchers::Watchers,
     },
     history::Recorder,
-    nemesis::{ALL, Fault, KILLS, Nemesis, Way},
+    nemesis::{ALL, Casualty, Fault, KILLS, Nemesis, Way},
     observer::wait_for_convergence,
 };
 
@@ -325,6 +325,8 @@ async fn a_campaign_of_all_faults() {
     let faults = enabled_faults(
         ALL.into_iter()
             .filter(|f| !SLOW_FAULTS.contains(f) && !matches!(f, Fault::Strand(_)))
+            // each failure in a clean restart takes up to a lease
+            .filter(|f| !matches!(f, Fault::CleanRestart(c) if *c != Casualty::None))
             .collect(),
     );
     let mut campaign = Campaign::new("campaign", Cluster::empty_in_namespaces(), &faults).await;

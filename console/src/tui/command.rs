@@ -73,12 +73,9 @@ pub enum Command {
 const RESTARTS: [(&str, Command); 5] = [
     (
         "clean",
-        Command::Restart(Job::Begin(ProcedureKind::CleanRestart)),
+        Command::Restart(Job::begin(ProcedureKind::CleanRestart)),
     ),
-    (
-        "rolling",
-        Command::Restart(Job::Begin(ProcedureKind::RollingRestart)),
-    ),
+    ("rolling", Command::Restart(Job::Rolling)),
     ("outdated", Command::Restart(Job::Upgrade)),
     ("finish", Command::TakeOver { aborts: false }),
     ("abort", Command::TakeOver { aborts: true }),
@@ -326,7 +323,7 @@ mod tests {
             ("locate k", Command::Locate("k".into())),
             (
                 "restart clean",
-                Command::Restart(Job::Begin(ProcedureKind::CleanRestart)),
+                Command::Restart(Job::begin(ProcedureKind::CleanRestart)),
             ),
             ("filter", Command::Filter(String::new())),
             ("start", Command::Order(NodeOrder::Start, vec![])),

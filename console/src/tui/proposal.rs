@@ -52,7 +52,7 @@ impl Proposal {
         };
         let restart = |kind: ProcedureKind| {
             let label = format!("preview a {}", kind.title().to_lowercase());
-            (label, Command::Restart(Job::Begin(kind)))
+            (label, Command::Restart(Job::begin(kind)))
         };
         let plan = |what: String, change| (format!("plan to {what}"), Command::Change(change));
         let (label, command) = match operation.clone() {

@@ -219,6 +219,11 @@ impl IdentityStore {
         })
     }
 
+    /// Whether no other handle exists, so that dropping this one unlocks the data directory.
+    pub fn is_last_handle(&self) -> bool {
+        Arc::strong_count(&self.inner) == 1
+    }
+
     pub fn node_id(&self) -> &NodeId {
         &self.inner.node_id
     }

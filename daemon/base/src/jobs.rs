@@ -143,6 +143,14 @@ impl Jobs {
         }))
     }
 
+    /// Forgets the tasks, failures and progress of a generation whose store stays open.
+    pub fn reset(&self, share: u8) {
+        self.0.supervisor.clear();
+        let mut state = self.0.state.lock();
+        state.pacer = Pacer::new(share);
+        state.progress.clear();
+    }
+
     pub fn clients(&self) -> &ClientLoad {
         &self.0.clients
     }

@@ -144,6 +144,11 @@ impl Admission {
         })
     }
 
+    /// Continues with the limits that the previous generation has found, because its clients are still there.
+    pub fn resume(&self, load: Load) {
+        self.slots.lock().controller.resume(load);
+    }
+
     /// `distance` is the round trip to the farthest replica.
     pub fn set_distance(&self, distance: Duration) {
         let us = distance.as_micros() as u64;

@@ -33,6 +33,7 @@ use crate::discovery::Service;
 use spelling::{boolean, bytes, whole};
 
 pub use environment::Environment;
+pub use file::ConfigFile;
 pub use layers::Layers;
 pub use ringmaster_shared::settings;
 
@@ -73,6 +74,7 @@ pub struct Config {
     pub start_flags: Vec<String>,
     /// The process runs in the container image.
     pub is_in_image: bool,
+    pub file: Option<ConfigFile>,
 }
 
 /// How a node that is not in the ring gets into it.
@@ -188,6 +190,7 @@ impl Config {
         let mut config = Self {
             start_flags: Vec::new(),
             is_in_image: layers.is_in_image,
+            file: layers.file.clone(),
             node_id,
             port,
             redis_port,

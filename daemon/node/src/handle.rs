@@ -1,4 +1,4 @@
-//! What a node has from the opening of its port until it stops. The parts that come later are in its [`Stage`].
+//! What one generation of a node has until it stops. The parts that come later are in its [`Stage`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,13 +39,15 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Build,
+    ProcessParts,
     access::Access,
     admission::{Admission, Bounds},
     config::{Config, JoinMode, warnings},
     container,
     redis::RedisState,
     restart::{
+        hold::Hold,
+        in_process,
         orders::{Order, OrderSender},
         procedure::Leases,
         program::{self, Program},
@@ -59,7 +61,7 @@ use crate::{
         health::history::HealthHistory,
         load_log::LoadLog,
         metrics::{Metrics, rates::Summary},
-        paths::{FailedPath, Paths},
+        paths::{FailedPath, Paths, unlisted},
         pauses::PauseLog,
         reached::Reached,
         uniform,
@@ -83,6 +85,7 @@ pub struct Node {
     pub lifecycle: LifecycleHandle,
     /// The restart procedure this node takes part in.
     pub leases: Leases,
+    pub hold: Arc<Hold>,
     pub events: Events,
     pub jobs: Jobs,
     pub metrics: Arc<Metrics>,
@@ -110,11 +113,9 @@ pub struct Node {
     pub(crate) is_forming: AtomicBool,
     /// How the other members were started, as far as this node knows.
     pub processes: watch::Sender<Arc<BTreeMap<NodeId, ProcessInfo>>>,
-    program: Program,
+    pub(crate) program: Arc<Program>,
     /// Ends background work and feeds.
     pub stop: CancellationToken,
-    /// Ends HTTP, as the last step.
-    pub stop_serving: CancellationToken,
 }
 
 impl Node {
@@ -130,9 +131,9 @@ impl Node {
         access: Access,
         orders: OrderSender,
         phase: ProcessPhase,
-        build: Build,
+        process: &ProcessParts,
     ) -> Result<SharedNode, Failure> {
-        let program = Program::of_this_process();
+        let program = process.program.clone();
         let facts = NodeFacts {
             id: config.node_id.clone(),
             address: config.advertise.clone(),
@@ -145,7 +146,7 @@ impl Node {
             unit: program::systemd_unit(),
             container: config.is_in_image.then(container::of_this_process),
             program: program.path(),
-            build,
+            build: process.build,
         };
         let events = Events::stored(config.node_id.clone(), &config.data_dir);
         let topology = TopologyHandle::new(identity.clone(), events.clone())
@@ -160,7 +161,8 @@ impl Node {
             value_bytes: limits.value_bytes,
             timeout: limits.request_timeout,
         };
-        let jobs = Jobs::new(limits.background_share);
+        let jobs = process.jobs.clone();
+        jobs.reset(limits.background_share);
         let admission = Admission::new(bounds, events.clone());
         let look = NodeSnapshot {
             now: facts.start_time,
@@ -191,7 +193,8 @@ impl Node {
             leases: Leases::default(),
             events,
             jobs,
-            metrics: Arc::default(),
+            hold: process.hold.clone(),
+            metrics: process.metrics.clone(),
             orders,
             admission,
             seeds: Arc::new(watch::Sender::new(Vec::new())),
@@ -203,14 +206,13 @@ impl Node {
             load_log: Mutex::new(load_log),
             usage: Mutex::default(),
             figures: Mutex::default(),
-            recorder: Arc::default(),
-            redis: RedisState::default(),
+            recorder: process.recorder.clone(),
+            redis: RedisState::new(process.scripts.clone()),
             paths: Mutex::default(),
             pauses: Mutex::default(),
             processes: watch::Sender::new(processes),
             program,
             stop: CancellationToken::new(),
-            stop_serving: CancellationToken::new(),
         }))
     }
 
@@ -253,6 +255,7 @@ impl Node {
         let repair = repair.unwrap_or_default();
         let members = running.map(|r| r.gossip.members());
         let failed_paths = members.as_ref().map(|m| self.paths.lock().failed(m));
+        let unlisted = members.as_ref().map(|m| unlisted::unreached(self, m));
         let factor = topology.as_ref().map(|ring| ring.replication_factor);
         let factor = factor.and_then(|n| warnings::replication_factor(&self.config, n));
         NodeSnapshot {
@@ -285,6 +288,7 @@ impl Node {
             gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),
             failed_paths: failed_paths.unwrap_or_default(),
+            unlisted: unlisted.unwrap_or_default(),
             pauses: self.pauses.lock().recent(),
             usage: self.usage.lock().latest(),
             processes: self.processes.borrow().clone(),
@@ -293,6 +297,7 @@ impl Node {
             program_replaced: self.program.is_replaced(),
             restart_missed: self.leases.missed_restart(&self.facts.id),
             restart_cancelled: self.leases.was_cancelled(),
+            clean_restart: Some(self.hold.status(in_process::obstacle(self))),
             setting_warnings: factor
                 .into_iter()
                 .chain(warnings::address(&self.config))

@@ -1,6 +1,6 @@
 //! The parts of a running node, from its settings to its metrics.
 //!
-//! [`Node`] exists as long as the port is open. [`start`] takes it through its [`stage`]s: store, cluster, gossip,
+//! A [`Node`] is one generation. [`start`] takes it through its [`stage`]s: store, cluster, gossip,
 //! coordinator. The binary adds the HTTP API and decides when to stop.
 
 #[cfg(test)]
@@ -13,12 +13,14 @@ pub mod config;
 pub mod container;
 pub mod data_dir;
 pub mod discovery;
+mod file_version;
 #[cfg(test)]
 mod fixtures;
 mod handle;
 pub mod keys;
 pub mod membership;
 pub mod peer_server;
+mod process;
 pub mod redis;
 pub mod restart;
 pub mod stage;
@@ -32,3 +34,4 @@ pub mod usage;
 
 pub use build_info::Build;
 pub use handle::{Node, SharedNode};
+pub use process::ProcessParts;

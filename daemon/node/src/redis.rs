@@ -37,6 +37,13 @@ pub struct RedisState {
 }
 
 impl RedisState {
+    pub(crate) fn new(scripts: Arc<Scripts>) -> Self {
+        Self {
+            scripts,
+            ..Self::default()
+        }
+    }
+
     pub fn note_refusal(
         &self,
         client: ClientId,

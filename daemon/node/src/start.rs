@@ -2,11 +2,12 @@
 
 mod cache_size;
 mod first_quorum;
-mod store;
+pub(crate) mod store;
 
 use std::{net::UdpSocket, sync::Arc};
 
 use ringd_base::{
+    failpoints::broken,
     failure::Failure,
     lifecycle::facts::ProcessPhase,
     time::{WRITTEN_UNIX_MS, unix_ms},
@@ -41,7 +42,11 @@ use crate::{
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
     restart::shutdown_cause::Started,
     stage::{Opened, Running, Stage},
-    status::{announce, figures, formed, load_log, paths::prober, poller, reached},
+    status::{
+        announce, figures, formed, load_log,
+        paths::{prober, unlisted},
+        poller, reached,
+    },
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -126,7 +131,7 @@ pub async fn start(
     Ok(Started::Runs)
 }
 
-/// Opens the store, unless the check before a merge has done so.
+/// Opens the store, unless the previous generation or the check before a merge has done so.
 pub(crate) async fn isolated_store(node: &SharedNode) -> Result<Store, Failure> {
     if let Stage::Isolated(store) = &*node.stage() {
         return Ok(store.clone());
@@ -326,11 +331,15 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     workers.spawn("remembered_members", remembered::persist);
     workers.spawn("figures", figures::keep_current);
     workers.spawn("path_probes", prober::run);
+    workers.spawn("unlisted_probes", unlisted::run);
     workers.spawn("formation", formed::wait);
     workers.spawn("limits", crate::usage::limits::exchange::run);
     node.spawn_worker("past_load", crate::usage::past::run(node.clone()));
     workers.spawn("reachability", reached::wait);
     workers.spawn("cluster_merge", auto_merge::watch_foreign);
+    if broken("old-task") {
+        tokio::spawn(running.server.replica.promises.clone().keep_bound_ahead());
+    }
     let message = format!(
         "{} runs at {} (version {}, generation {})",
         node.facts.id, node.facts.address, node.facts.build.version, node.facts.generation

@@ -58,8 +58,18 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use error::not_serving;
 use forwarding::Forwarder;
 use query::{NoParameters, Query};
-use server::Routes;
+use server::{Backend, Routes};
 pub use state::ApiState;
+
+/// Serves both ports for one generation.
+pub fn backend(state: ApiState) -> Backend {
+    let has_redis = state.node.config.redis_port.is_some();
+    Backend {
+        tls: state.node.access.tls.clone(),
+        redis: has_redis.then(|| redis::RedisApi::new(state.clone())),
+        routes: router(state),
+    }
+}
 
 /// All paths of one node.
 #[expect(
@@ -131,6 +141,7 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(admin::drain))
         .routes(routes!(admin::resume))
         .routes(routes!(admin::restart))
+        .routes(routes!(admin::quiesce))
         .routes(routes!(admin::standby))
         .routes(routes!(admin::start))
         .routes(routes!(procedure::lease))

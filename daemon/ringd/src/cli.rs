@@ -1,7 +1,7 @@
 //! From the command line to a running node, and from its end to an exit code.
 //!
 //! Guarantees: misuse gives one sentence on stderr and exit code 2, any other failure one sentence and
-//! 1, a clean stop 0. A restart replaces the process image. If that fails, the node starts again inside
+//! 1, a clean stop 0. A restart that gets here replaces the process image. If that fails, the node starts again inside
 //! this process so that the cluster does not lose a member. After a request to stop, however late, it
 //! does not start again.
 
@@ -9,7 +9,7 @@ mod arguments;
 mod check;
 mod ready;
 
-use std::{io::Write, mem::ManuallyDrop, path::PathBuf, process::ExitCode};
+use std::{io::Write, mem::ManuallyDrop, process::ExitCode};
 
 use ringd_base::failure::Failure;
 use ringd_node::{
@@ -21,7 +21,9 @@ use ringd_node::{
 
 use crate::{
     exec::Program,
-    logging, parent_watch, run,
+    listeners::Listeners,
+    logging, parent_watch,
+    run::{self, Leftovers},
     signals::{self, Signals},
     user,
 };
@@ -47,7 +49,7 @@ fn run() -> Result<ExitCode, Failure> {
         Invocation::Check(flags) => {
             signals::unblock();
             let settings = Settings::load(flags)?;
-            let text = check::check(&settings.node, settings.file.as_deref())?;
+            let text = check::check(&settings.node)?;
             // a misspelt variable is the same mistake as at a start
             let _log = logging::start(&settings.log)?;
             settings.environment.log_remarks();
@@ -60,6 +62,7 @@ fn run() -> Result<ExitCode, Failure> {
             Ok(print("ready\n"))
         }
         Invocation::Run(flags) => {
+            let listeners = Listeners::inherited();
             let signals = Signals::listen().map_err(|e| cannot_listen(&e))?;
             if flags.exit_with_parent {
                 parent_watch::start()
@@ -68,7 +71,7 @@ fn run() -> Result<ExitCode, Failure> {
             let settings = Settings::load(flags)?;
             let _log = logging::start(&settings.log)?;
             settings.environment.log_remarks();
-            keep_running(&settings.node, &program, signals)
+            keep_running(&settings.node, &program, signals, listeners)
         }
     }
 }
@@ -84,7 +87,6 @@ struct Settings {
     environment: Environment,
     log: LogConfig,
     node: Config,
-    file: Option<PathBuf>,
 }
 
 impl Settings {
@@ -98,7 +100,6 @@ impl Settings {
         Ok(Self {
             log: LogConfig::resolve(&layers)?,
             node: Config::resolve(&layers)?,
-            file: layers.file,
             environment,
         })
     }
@@ -118,11 +119,15 @@ fn keep_running(
     config: &Config,
     program: &Program,
     mut signals: Signals,
+    listeners: Listeners,
 ) -> Result<ExitCode, Failure> {
     let mut ticket = StandbyTicket::from_environment();
-    let mut table = ManuallyDrop::new(None);
+    let mut left = ManuallyDrop::new(Leftovers {
+        table: None,
+        listeners,
+    });
     loop {
-        let node = || run::run(config, program, ticket.take(), &signals, &mut table);
+        let node = || run::run(config, program, ticket.take(), &signals, &mut left);
         let End::Replace { standby, adopts } = user::for_owner(&config.data_dir, node)? else {
             return Ok(ExitCode::SUCCESS);
         };
@@ -141,13 +146,13 @@ fn keep_running(
             return Ok(ExitCode::SUCCESS);
         }
         let why = match checked {
-            Ok(checked) => program.replace(checked, standby.as_ref(), &signals),
+            Ok(checked) => program.replace(checked, standby.as_ref(), &signals, &left.listeners),
             Err(why) => why,
         };
         signals.resume().map_err(|e| cannot_listen(&e))?;
         logging::begin_generation();
         tracing::error!("cannot start again ({why}); restarting inside the old process");
         ticket = standby;
-        *table = None;
+        left.table = None;
     }
 }

@@ -20,6 +20,7 @@ use ringd_node::restart::ticket::{self, StandbyTicket};
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use crate::{
+    listeners::Listeners,
     signals::{self, HANDOVER, Signals},
     user,
 };
@@ -30,6 +31,9 @@ pub const CHECK: &str = "check";
 pub const CAN_START: &str = "can start";
 /// A check that a node has asked for also prints this line. Earlier versions do not, and never unblock a signal.
 pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
+/// It also prints this, and the PID of its parent. Earlier versions fail if they inherit their port, and a wrapper script
+/// that forks would keep the port open for good.
+pub const ADOPTS_LISTENERS: &str = "adopts the listeners of";
 /// Reading the settings takes milliseconds, but the machine may be busy.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
 /// This version reads data directories of format 1 only.
@@ -49,6 +53,7 @@ pub struct Program {
 #[derive(Debug, Clone, Copy)]
 pub struct Checked {
     unblocks_signals: bool,
+    adopts_listeners: bool,
 }
 
 impl Program {
@@ -65,6 +70,10 @@ impl Program {
             arg0,
             args: words.collect(),
         }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     fn command(&self) -> Command {
@@ -90,6 +99,7 @@ impl Program {
         checked: Checked,
         standby: Option<&StandbyTicket>,
         signals: &Signals,
+        listeners: &Listeners,
     ) -> String {
         let mut command = self.command();
         command.args(&self.args).env(HANDOVER, signals.handover());
@@ -99,7 +109,11 @@ impl Program {
         if !checked.unblocks_signals {
             signals::unblock();
         }
-        let error = command.exec();
+        let error = if checked.adopts_listeners {
+            listeners.exec(&mut command)
+        } else {
+            command.exec()
+        };
         signals::block();
         format!("{} cannot be executed: {error}", self.path.display())
     }
@@ -113,8 +127,10 @@ impl Program {
         command.arg(format!("--{CHECK}")).args(&self.args);
         command.env(HANDOVER, CHECK);
         let (printed, complaint) = self.output(command).await?;
+        let adopts = format!("{ADOPTS_LISTENERS} {}", std::process::id());
         let checked = Checked {
             unblocks_signals: printed.lines().any(|line| line == UNBLOCKS_SIGNALS),
+            adopts_listeners: printed.lines().any(|line| line == adopts),
         };
         match verdict(&printed, &complaint) {
             Verdict::Passes => Ok(checked),

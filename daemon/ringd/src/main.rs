@@ -9,6 +9,7 @@ mod cli;
 mod exec;
 #[cfg(test)]
 mod fixtures;
+mod listeners;
 mod logging;
 mod parent_watch;
 mod run;

@@ -174,8 +174,10 @@ impl Signals {
     pub fn stop(&self, orders: OrderSender) {
         let mut first = self.actions.stop.subscribe();
         tokio::spawn(async move {
-            let asked = first.wait_for(Option::is_some).await;
-            let stop = asked.ok().and_then(|stop| *stop);
+            let stop = tokio::select! {
+                asked = first.wait_for(Option::is_some) => asked.ok().and_then(|stop| *stop),
+                () = orders.closed() => None,
+            };
             if let Some(stop) = stop {
                 let why = stop.why.to_owned();
                 // fails if the node has ended; `asked` is checked before it would start again

@@ -183,6 +183,15 @@ impl Peers {
         Self::with_limits(local, PeerLimits::default())
     }
 
+    /// Fails pending and later calls. An attempt to connect may continue, but keeps no part of the node alive.
+    pub fn close(&self) {
+        *self.inner.book.write() = None;
+        *self.inner.written.write() = None;
+        for (_, slot) in self.inner.slots.lock().drain() {
+            slot.clear();
+        }
+    }
+
     pub fn with_limits(local: LocalPeer, limits: PeerLimits) -> Self {
         Self {
             inner: Arc::new(Inner {

@@ -60,6 +60,15 @@ struct Inner {
     plain: Mutex<BTreeMap<String, PlainNode>>,
 }
 
+/// A connection may outlive these certificates in a clean restart, and the next ones could not revoke it.
+impl Drop for Inner {
+    fn drop(&mut self) {
+        for admitted in self.admitted.get_mut().iter().filter_map(Weak::upgrade) {
+            admitted.revoked.cancel();
+        }
+    }
+}
+
 /// A node that accepted no TLS while it was not enforced.
 #[derive(Debug, Clone)]
 struct PlainNode {

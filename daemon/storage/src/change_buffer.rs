@@ -135,6 +135,11 @@ impl ChangeBuffer {
         }
     }
 
+    /// Ends the polls that wait with a gap.
+    pub fn interrupt(&self) {
+        self.state.lock().stop_keeping();
+    }
+
     /// Ends all polls, which would keep the store open.
     pub fn close(&self) {
         let mut state = self.state.lock();

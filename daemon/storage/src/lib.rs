@@ -22,6 +22,7 @@ mod digest;
 mod dirty;
 mod filter;
 mod gc_watermarks;
+mod handover;
 mod hinting;
 mod hints;
 mod own_files;
@@ -141,7 +142,7 @@ struct Inner {
     guard: Arc<Guard>,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
     /// Released last.
-    _lock: File,
+    lock: File,
 }
 
 impl Drop for Inner {
@@ -203,7 +204,7 @@ impl Store {
             closed: AtomicBool::new(false),
             guard,
             threads: Mutex::new(started.map_err(failed)?),
-            _lock: recovered.lock,
+            lock: recovered.lock,
         };
         let inner = Arc::new(inner);
         Ok((Self { inner }, report))

@@ -31,6 +31,7 @@ macro_rules! features {
 
 features! {
     LEASES: "post /api/v1/admin/procedure", "hold the lease of a restart";
+    QUIESCE: "post /api/v1/admin/quiesce", "hold requests during a clean restart";
     REFILL: "post /api/v1/admin/refill", "accept a loss of data";
     FOLDERS: "get /api/v1/data ?delimiter", "list folders";
     FOLDER_COUNTS: "get /api/v1/data ?counts", "count the keys of folders";

@@ -9,7 +9,10 @@ use utoipa::ToSchema;
 
 use super::top::ClientId;
 use crate::{
-    api::{background::BackgroundStatus, procedure::ProcedureStatus},
+    api::{
+        background::BackgroundStatus,
+        procedure::{CleanRestartStatus, ProcedureStatus},
+    },
     event::Severity,
     id::{Epoch, Generation, NodeId},
     member::{Lifecycle, MemberStatus},
@@ -306,6 +309,9 @@ pub struct NodeStatus {
     /// With `restart_missed`: its operator has cancelled it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restart_cancelled: bool,
+    /// Absent from 0.5.0 and earlier, where a clean restart always replaces the process.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clean_restart: Option<CleanRestartStatus>,
     /// Absent if it is off, and from 0.4.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis_port: Option<u16>,

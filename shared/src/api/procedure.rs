@@ -127,6 +127,20 @@ impl ProcedureStatus {
     }
 }
 
+/// What a clean restart means for the clients of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CleanRestartStatus {
+    /// Why the next one would replace the process, and so refuse requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces_process: Option<String>,
+    /// Whether new requests for keys wait for the end of a restart.
+    pub holds_requests: bool,
+    /// The longest that a request could wait in the current or latest hold of this process.
+    pub waited_ms: u64,
+    /// For how long that hold outlasted the time that a request may wait.
+    pub overdue_ms: u64,
+}
+
 /// Response to a lease request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeaseResponse {

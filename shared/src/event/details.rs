@@ -90,6 +90,7 @@ pub enum AdminCommand {
     Drain,
     Resume,
     Restart,
+    Quiesce,
     Standby,
     Start,
     ClearGossip,

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod balancer;
 pub mod binaries;
+pub mod callers;
 pub mod campaign;
 pub mod checks;
 pub mod client;

@@ -3,6 +3,7 @@
 //! After each fault, all links work and all nodes run, so the cluster can recover automatically. Faults
 //! that delete data wait until all replicas are complete.
 
+mod clean_restart;
 mod clocks;
 mod merge;
 mod storage;
@@ -22,7 +23,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use self::clocks::Clocks;
-pub use self::strand::Way;
+pub use self::{clean_restart::Casualty, strand::Way};
 use crate::{
     cluster::{Cluster, id},
     crowd::{Clients, mixed::Mixed},
@@ -51,6 +52,8 @@ pub enum Fault {
     Pause,
     /// Graceful stop and start.
     Restart,
+    /// The console restarts all nodes at once.
+    CleanRestart(Casualty),
     /// Disconnected from all others.
     Isolate,
     /// One link is cut.
@@ -80,11 +83,15 @@ pub enum Fault {
     Strand(Way),
 }
 
-pub const ALL: [Fault; 22] = [
+pub const ALL: [Fault; 26] = [
     Fault::Kill,
     Fault::KillTwice,
     Fault::Pause,
     Fault::Restart,
+    Fault::CleanRestart(Casualty::None),
+    Fault::CleanRestart(Casualty::KilledNode),
+    Fault::CleanRestart(Casualty::PausedNode),
+    Fault::CleanRestart(Casualty::Console),
     Fault::Isolate,
     Fault::Cut,
     Fault::Wipe,
@@ -227,6 +234,7 @@ impl Nemesis {
                 start(cluster, victim);
                 serves_or_exits(cluster, victim).await
             }
+            Fault::CleanRestart(casualty) => self.clean_restart(cluster, victim, casualty).await,
             Fault::Isolate => {
                 cluster.network().isolate(victim, Traffic::All);
                 self.wait(1000..7000).await;

@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use anyhow::bail;
+use reqwest::Method;
 use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle};
 use rustix::process::Signal;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::{
+    binaries::{binaries, install},
+    client::Api,
     cluster::Cluster,
     command::{endpoints, signal, spawn, wait},
     lifecycle::PATIENT,
@@ -27,8 +31,15 @@ pub async fn start_with_keys() -> Cluster {
 }
 
 /// Like [`start_with_keys`]. An incomplete request holds up the restart of such a node until it is dropped.
+/// Their binary is replaced, because a restart inside the process would not wait for it.
 pub async fn start_patient_with_keys() -> Cluster {
-    let mut cluster = Cluster::start_with(3, &PATIENT).await;
+    let mut cluster = Cluster::empty();
+    for (name, value) in PATIENT {
+        cluster.set_env(name, value);
+    }
+    let program = cluster.install(&binaries().ringd);
+    cluster.form(3).await;
+    install(&binaries().ringd, &program);
     cluster.seed_keys(KEYS).await;
     cluster
 }
@@ -112,5 +123,51 @@ pub async fn paused_when(
         }
         signal(&console, Signal::CONT);
         sleep(STEP).await;
+    }
+}
+
+/// A clean restart of one node by the admin API, so that a test can act between its steps.
+pub struct ByHand(Api);
+
+impl ByHand {
+    pub async fn quiesce(api: Api) -> Self {
+        let this = Self(api);
+        this.lease("begin", 60).await;
+        this.post("quiesce", &json!({})).await;
+        this
+    }
+
+    pub async fn lease(&self, action: &str, seconds: u64) {
+        let procedure = json!({"id": "by-hand", "kind": "clean_restart", "operator": "test", "step": 1, "title": "stop all", "nodes": []});
+        let order = json!({"action": action, "lease_seconds": seconds, "procedure": procedure});
+        self.post("procedure", &order).await;
+    }
+
+    pub async fn standby(&self) {
+        self.post("standby", &json!({})).await;
+        self.0.becomes(Lifecycle::Standby).await;
+    }
+
+    pub async fn start(&self) {
+        self.post("start", &json!({})).await;
+        self.0.becomes(Lifecycle::Serving).await;
+        self.lease("end", 1).await;
+    }
+
+    async fn post(&self, verb: &str, body: &Value) {
+        let request = self
+            .0
+            .request(Method::POST, &format!("/api/v1/admin/{verb}"));
+        let response = request
+            .header("x-procedure-id", "by-hand")
+            .json(body)
+            .send()
+            .await;
+        let response = response.expect("a response");
+        assert!(
+            response.status().is_success(),
+            "{verb}: {:?}",
+            response.text().await
+        );
     }
 }

@@ -204,6 +204,13 @@ impl Node<'_> {
         self.using_any(feature, response).await
     }
 
+    /// Has the node hold new requests for keys; returns when those in flight have ended. Needs a lease.
+    pub async fn quiesce(self) -> Result<OrderResponse> {
+        let node = self.with_timeout(PATIENT_TIMEOUT);
+        let response = node.post("/api/v1/admin/quiesce", &json!({})).await;
+        self.using(Feature::QUIESCE, response).await
+    }
+
     pub async fn clear_gossip(self) -> Result<ClearGossipResponse> {
         self.post("/api/v1/admin/clear-gossip", &json!({})).await
     }

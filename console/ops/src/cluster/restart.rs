@@ -46,6 +46,12 @@ pub fn is_progressing(status: &StatusResponse) -> bool {
     ) || DrainCause::of(status) == Some(DrainCause::Stopping)
 }
 
+/// Whether requests for keys wait at the node for the end of a clean restart.
+pub fn holds_requests(status: &StatusResponse) -> bool {
+    let own = status.node.clean_restart.as_ref();
+    own.is_some_and(|own| own.holds_requests)
+}
+
 /// Whether the program file of the node was replaced, or an interrupted restart did not come to it.
 pub fn awaits_restart(node: &NodeStatus) -> bool {
     node.program_replaced || node.restart_missed
@@ -91,6 +97,17 @@ impl Cluster {
         let nodes = restart.iter().flat_map(|r| works_on(&r.procedure));
         let nodes = nodes.filter(|id| !self.has_failed(id, now_ms));
         nodes.cloned().collect()
+    }
+
+    /// Whether a clean restart fails requests: some node does not serve, and cannot keep them waiting.
+    pub fn restart_refuses_requests(&self, now_ms: u64) -> bool {
+        let mut answers = self.answers(now_ms).peekable();
+        answers.peek().is_none()
+            || answers.any(|status| match &status.node.clean_restart {
+                Some(own) if own.holds_requests => own.overdue_ms > 0,
+                Some(_) => status.node.lifecycle != Lifecycle::Serving,
+                None => true,
+            })
     }
 
     /// Whether the node is silent, and marked dead or away for longer than the exchange of its process takes.

@@ -2,6 +2,54 @@
 
 use std::collections::BTreeMap;
 
+use ringmaster_shared::api::health::StatusResponse;
+
+use super::Cluster;
+
+/// How many nodes of the remaining cluster a merge names.
+const SEEDS_NAMED: usize = 3;
+
+/// The clusters to merge, each by some of its nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sides {
+    /// Nodes of the clusters that are merged into the remaining one, `host:port`.
+    pub losing: Vec<String>,
+    /// Nodes of the cluster that remains.
+    pub into: Vec<String>,
+}
+
+impl Cluster {
+    /// The members that answer and the nodes of other clusters, each with its address.
+    pub fn answers_of_all_clusters(&self, now_ms: u64) -> Vec<(&String, &StatusResponse)> {
+        let nodes = self.nodes.values();
+        let nodes = nodes.filter_map(|node| Some((&node.address, node.answer(now_ms)?)));
+        let outsiders = self.outsiders.iter().map(|(at, own)| (at, &own.value));
+        nodes
+            .chain(outsiders.filter(|(_, s)| self.is_foreign(s)))
+            .collect()
+    }
+
+    /// The merge that cures a split brain: into the largest cluster. `None` if there is only one.
+    pub fn proposed_merge(&self, now_ms: u64) -> Option<Sides> {
+        let all = self.answers_of_all_clusters(now_ms).into_iter();
+        let mut clusters = by_cluster(all.map(|(at, s)| (&*s.cluster.cluster_id, (at, s))));
+        let (&largest, _) = clusters.iter().max_by_key(|(id, nodes)| {
+            // as its own nodes count: this console may know only some of them
+            let size = nodes.iter().map(|(_, s)| s.replication.total_nodes).max();
+            (size, nodes.len(), *id)
+        })?;
+        let into = clusters.remove(largest)?.into_iter().take(SEEDS_NAMED);
+        (!clusters.is_empty()).then(|| Sides {
+            losing: clusters
+                .values()
+                .flatten()
+                .map(|&(at, _)| at.clone())
+                .collect(),
+            into: into.map(|(at, _)| at.clone()).collect(),
+        })
+    }
+}
+
 /// Groups nodes, each given with its cluster ID, and keeps their order.
 pub fn by_cluster<'a, T>(
     nodes: impl IntoIterator<Item = (&'a str, T)>,

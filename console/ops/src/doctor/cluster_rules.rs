@@ -20,14 +20,16 @@ use super::{
 };
 use crate::{
     cluster::{
-        members::RETURNS_S, messages, paths::uptime_s, restart::awaits_restart, same_address,
-        split::by_cluster,
+        members::RETURNS_S,
+        messages,
+        paths::uptime_s,
+        restart::awaits_restart,
+        same_address,
+        split::{Sides, by_cluster},
     },
     format,
 };
 
-/// Nodes of the remaining cluster in the command that merges the others into it.
-const SEEDS_NAMED: usize = 3;
 /// Disagreements listed as evidence.
 const DISAGREEMENTS_MAX: usize = 4;
 
@@ -41,9 +43,6 @@ const MEMBERSHIP_CHANGES: [EventCode; 7] = [
     EventCode::MemberSuspected,
 ];
 
-/// The addresses and statuses of the answering nodes, by cluster ID.
-type Clusters<'a> = BTreeMap<&'a str, Vec<(&'a String, &'a StatusResponse)>>;
-
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(split_brain(case).or_else(|| other_cluster(case)));
     if !has_code(found, Code::SplitBrain) {
@@ -55,21 +54,11 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
 
 /// Problem 1 of the guide.
 fn split_brain(case: &Case) -> Option<Finding> {
-    let nodes = case.cluster.nodes.values();
-    let nodes = nodes.filter_map(|node| Some((&node.address, node.answer(case.now_ms)?)));
-    let outsiders = case
-        .cluster
-        .outsiders
-        .iter()
-        .map(|(at, own)| (at, &own.value));
-    let mut all: Vec<_> = nodes
-        .chain(outsiders.filter(|(_, s)| case.cluster.is_foreign(s)))
-        .collect();
+    let mut all = case.cluster.answers_of_all_clusters(case.now_ms);
     let clusters = by_cluster(all.iter().map(|&(at, s)| (&*s.cluster.cluster_id, (at, s))));
-    let finding = if clusters.len() > 1 {
-        several_clusters(case, &clusters)
-    } else {
-        isolated_nodes(case)?
+    let finding = match case.cluster.proposed_merge(case.now_ms) {
+        Some(sides) => several_clusters(case, clusters.len(), sides),
+        None => isolated_nodes(case)?,
     };
     // the smaller clusters first, because some readers show only a part
     all.sort_by_key(|(_, s)| clusters.get(&*s.cluster.cluster_id).map_or(0, Vec::len));
@@ -108,24 +97,7 @@ fn isolated_nodes(case: &Case) -> Option<Finding> {
     })
 }
 
-fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
-    // as its own nodes count: this console may know only some of them
-    let size = |nodes: &[(&String, &StatusResponse)]| {
-        nodes.iter().map(|(_, s)| s.replication.total_nodes).max()
-    };
-    let largest = clusters
-        .iter()
-        .max_by_key(|(id, nodes)| (size(nodes), nodes.len(), *id));
-    let addresses = |nodes: &[(&String, &StatusResponse)]| -> Vec<String> {
-        nodes.iter().map(|(at, _)| (*at).clone()).collect()
-    };
-    let mut into = largest.map_or(Vec::new(), |(_, nodes)| addresses(nodes));
-    into.truncate(SEEDS_NAMED);
-    let others = clusters
-        .iter()
-        .filter(|(id, _)| largest.is_none_or(|(kept, _)| kept != *id));
-    let losing = others.flat_map(|(_, nodes)| addresses(nodes)).collect();
-    let count = clusters.len();
+fn several_clusters(case: &Case, count: usize, Sides { losing, into }: Sides) -> Finding {
     let title = format!("Split brain: the nodes belong to {count} clusters");
     Finding::error(Code::SplitBrain, title)
         .explain(

@@ -29,8 +29,11 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         .collect();
     found.extend(failed);
     let (severity, effect) = if is_clean {
-        let effect = "All nodes stop and start again. Reads and writes are refused until a quorum \
-                      is back.";
+        let effect = if case.cluster.restart_refuses_requests(case.now_ms) {
+            "All nodes stop and start again. Reads and writes are refused until a quorum is back."
+        } else {
+            "All nodes stop and start again. Reads and writes wait until a quorum is back."
+        };
         (Severity::Warning, effect)
     } else {
         let effect =
@@ -69,7 +72,7 @@ fn lost_in_clean_restart(case: &Case, id: &NodeId) -> Option<Finding> {
     let error = case.cluster.silence_of(id)?;
     let title = format!("{id} has stopped answering during the clean restart");
     let finding = Finding::new(Severity::Error, Code::MemberDead, title)
-        .explain("The restart waits for it until its step times out, and the other nodes stay in standby for so long.")
+        .explain("The other nodes stay in standby until the console of the restart starts them, or its lease expires.")
         .evidence([format!("{id}: {}", error.message)])
         .steps(case.start_advice("Start it again:", [id]))
         .advise("Or abort the restart, so that the other nodes serve without it:")

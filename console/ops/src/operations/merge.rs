@@ -17,17 +17,9 @@ use ringmaster_shared::{
 };
 use serde::Serialize;
 
+pub use crate::cluster::split::Sides;
 use crate::operations::procedure::Refusal;
 pub use runner::{COUNTING, run, run_as_procedure};
-
-/// The clusters to merge, each by some of its nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sides {
-    /// Nodes of the clusters that are merged into the remaining one, `host:port`.
-    pub losing: Vec<String>,
-    /// Nodes of the cluster that remains.
-    pub into: Vec<String>,
-}
 
 /// One node of a losing cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -8,7 +8,10 @@ use jiff::Timestamp;
 pub use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
 use ringmaster_shared::id::NodeId;
 
-use crate::{cluster::Target, operations::merge::Plan};
+use crate::{
+    cluster::{Target, split::Sides},
+    operations::merge::Plan,
+};
 use lanes::Lanes;
 
 /// Default timeout of ring changes and of each step of `adopt`, seconds.
@@ -19,7 +22,8 @@ pub const MERGE_TITLE: &str = "Merge";
 /// The task of one run of the runner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Job {
-    Begin(ProcedureKind),
+    Clean(CleanOptions),
+    Rolling,
     /// A rolling restart of the nodes whose program file was replaced.
     Upgrade,
     /// Take over the procedure that another console began, and continue it.
@@ -28,11 +32,34 @@ pub enum Job {
     Abort(Procedure),
 }
 
+/// What the operator allows a clean restart to do.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CleanOptions {
+    /// Merge these clusters first.
+    pub merge: Option<Sides>,
+    /// Leave out these members, which do not answer.
+    pub without: Vec<NodeId>,
+    /// Replace all processes.
+    pub processes: bool,
+}
+
 impl Job {
+    /// Without options.
+    pub const fn begin(kind: ProcedureKind) -> Self {
+        match kind {
+            ProcedureKind::CleanRestart => Self::Clean(CleanOptions {
+                merge: None,
+                without: Vec::new(),
+                processes: false,
+            }),
+            ProcedureKind::RollingRestart => Self::Rolling,
+        }
+    }
+
     pub fn kind(&self) -> ProcedureKind {
         match self {
-            Self::Begin(kind) => *kind,
-            Self::Upgrade => ProcedureKind::RollingRestart,
+            Self::Clean(_) => ProcedureKind::CleanRestart,
+            Self::Rolling | Self::Upgrade => ProcedureKind::RollingRestart,
             Self::Finish(taken) | Self::Abort(taken) => taken.kind,
         }
     }
@@ -88,6 +115,10 @@ pub struct Progress {
     /// How long client writes were refused, in total.
     pub writes_refused_ms: u64,
     pub writes_refused_utc: Option<Timestamp>,
+    /// No write is known to have succeeded since.
+    pub writes_still_refused: bool,
+    /// The longest that a node could keep a write waiting; `None` if none held requests.
+    pub longest_wait_ms: Option<u64>,
     /// The outcome in a sentence; `None` while it runs.
     pub outcome: Option<Result<String, String>>,
     /// Oldest first; the runner drops the oldest beyond a limit.
@@ -110,10 +141,34 @@ impl Progress {
             waiting_for: None,
             writes_refused_ms: 0,
             writes_refused_utc: None,
+            writes_still_refused: false,
+            longest_wait_ms: None,
             outcome: None,
             log: Vec::new(),
             log_dropped: 0,
         }
+    }
+
+    /// What clients have noticed, as a part of a sentence.
+    pub fn effect_on_clients(&self) -> Option<String> {
+        let seconds = |ms: u64| format!("{:.2} s", ms as f64 / 1000.0);
+        let refused = (self.writes_refused_ms > 0).then(|| {
+            let more = if self.writes_still_refused {
+                " or longer"
+            } else {
+                ""
+            };
+            format!(
+                "reads and writes were refused for {}{more}",
+                seconds(self.writes_refused_ms)
+            )
+        });
+        let waited = self.longest_wait_ms;
+        let waited = waited.map(|ms| format!("requests waited up to {}", seconds(ms)));
+        waited
+            .into_iter()
+            .chain(refused)
+            .reduce(|first, second| format!("{first}, and {second}"))
     }
 
     pub fn is_running(&self) -> bool {

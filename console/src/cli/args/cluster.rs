@@ -101,6 +101,9 @@ pub struct AdoptArgs {
     pub output: OutputArgs,
 }
 
+/// `requires` does not apply beside another member of the group.
+const NOT_CLEAN: [&str; 5] = ["node", "rolling", "finish", "abort", "dismiss"];
+
 #[derive(Debug, Clone, Args)]
 #[group(id = "restart")]
 #[command(group = ArgGroup::new("what").args(["node", "clean", "rolling", "finish", "abort", "dismiss"]))]
@@ -111,6 +114,15 @@ pub struct RestartArgs {
     /// Put all nodes in standby, clear their gossip state, and start them again
     #[arg(long)]
     pub clean: bool,
+    /// With --clean: after a split brain, first merge all clusters into the largest; this cannot be undone
+    #[arg(long, requires = "clean", conflicts_with_all = NOT_CLEAN)]
+    pub merge: bool,
+    /// With --clean: leave out these members, which do not answer; they stay in the ring
+    #[arg(long, value_name = "NODE", value_delimiter = ',', requires = "clean", conflicts_with_all = NOT_CLEAN)]
+    pub without: Vec<NodeId>,
+    /// With --clean: replace every process; requests are refused until the stores are open again
+    #[arg(long, requires = "clean", conflicts_with_all = NOT_CLEAN)]
+    pub processes: bool,
     /// One node at a time, only while every partition keeps its quorum
     #[arg(long)]
     pub rolling: bool,

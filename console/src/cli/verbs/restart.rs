@@ -8,16 +8,18 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    cluster::Target,
+    cluster::{Cluster, Target},
     collect::{Collector, Probes},
+    doctor::fix::connection_flags,
     operations::{
         procedure::{
+            Refusal, clean,
             lease::LEASE_SECONDS,
             plan::{RestartAction, plan},
             rolling::PAUSE,
-            runner::Runner,
+            runner::{Runner, merge_first},
         },
-        progress::{Job, Preview, ProcedureKind, Progress, StepState, StepView},
+        progress::{CleanOptions, Job, Preview, ProcedureKind, Progress, StepState, StepView},
     },
 };
 use ringmaster_shared::api::procedure::CANCELLED;
@@ -38,21 +40,38 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     if args.dismiss {
         return super::orders::dismiss(client, args).await;
     }
-    let what = match args {
-        _ if args.clean => RestartAction::Begin(ProcedureKind::CleanRestart),
-        _ if args.finish => RestartAction::Finish,
-        _ if args.abort => RestartAction::Abort,
-        _ if args.outdated => RestartAction::Upgrade,
-        _ => RestartAction::Begin(ProcedureKind::RollingRestart),
-    };
     let output = args.output.output;
     let snapshot = Collector::new(client).snapshot(Probes::All).await?;
+    let cluster = snapshot.cluster();
+    let options = CleanOptions {
+        merge: cluster
+            .proposed_merge(cluster.picture_ms())
+            .filter(|_| args.merge),
+        without: args.without.clone(),
+        processes: args.processes,
+    };
+    let what = match args {
+        _ if args.clean => RestartAction::Begin(Job::Clean(options.clone())),
+        _ if args.finish => RestartAction::Finish,
+        _ if args.abort => RestartAction::Abort,
+        _ if args.outdated => RestartAction::Begin(Job::Upgrade),
+        _ => RestartAction::Begin(Job::Rolling),
+    };
     let pause = args.pause.unwrap_or(PAUSE);
-    let (title, plan) = plan(&snapshot.cluster(), what, pause)?;
+    let (title, plan) = plan(&cluster, &what, pause).map_err(|Refusal(why)| {
+        let remedy = remedy(client, &cluster, &options, args.yes).filter(|_| args.clean);
+        Refusal(why + &remedy.unwrap_or_default())
+    })?;
+    if let Some(sides) = &options.merge {
+        merge_first::plan(client, sides).await?;
+    }
     print_plan(title, &plan, output);
     if args.yes {
         let job = plan.job;
-        let (kind, begins) = (job.kind(), matches!(job, Job::Begin(_) | Job::Upgrade));
+        let (kind, begins) = (
+            job.kind(),
+            matches!(job, Job::Clean(_) | Job::Rolling | Job::Upgrade),
+        );
         let interrupts = signals::interrupts()?;
         let run = carry_out(client, snapshot.targets, job, pause, output, interrupts);
         let (progress, interrupted) = run.await;
@@ -68,6 +87,29 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     output.json(&json!({"steps": plan.steps, "effects": plan.effects}))?;
     report!("this is only the plan, nothing was changed; --yes applies it");
     Ok(exit::OK)
+}
+
+/// A sentence with the command of a clean restart that could run, if the refused one lacks only flags.
+fn remedy(client: &Client, cluster: &Cluster, given: &CleanOptions, yes: bool) -> Option<String> {
+    let needed = clean::needed(cluster, given);
+    plan(
+        cluster,
+        &RestartAction::Begin(Job::Clean(needed.clone())),
+        PAUSE,
+    )
+    .ok()?;
+    let mut words = connection_flags(Some(&client.endpoints().join(",")), client.access());
+    words.push("restart --clean".to_owned());
+    words.extend(needed.processes.then(|| "--processes".to_owned()));
+    words.extend(needed.without.iter().map(|id| format!("--without {id}")));
+    let (command, yes) = (words.join(" "), if yes { " --yes" } else { "" });
+    Some(match needed.merge {
+        // a merge cannot be undone, so its plan comes first
+        Some(_) => format!(
+            ". This plans to merge them and then restart, and --yes applies it: `ringmaster {command} --merge`"
+        ),
+        None => format!(". This restarts the members that answer: `ringmaster {command}{yes}`"),
+    })
 }
 
 fn print_plan(title: String, plan: &Preview, output: Output) {
@@ -201,15 +243,13 @@ fn print_end(kind: ProcedureKind, progress: &Progress, output: Output) -> Result
         Some(Err(message)) => (false, message.as_str()),
         None => (false, "the procedure did not finish"),
     };
+    let line = match progress.effect_on_clients() {
+        Some(effect) => format!("{message}; {effect}"),
+        None => message.to_owned(),
+    };
     match output {
-        Output::Table if ok && progress.writes_refused_ms > 0 => {
-            let seconds = progress.writes_refused_ms as f64 / 1000.0;
-            print_lines([format!(
-                "{message}; reads and writes were refused for {seconds:.1} s"
-            )]);
-        }
-        Output::Table if ok => print_lines([message.to_owned()]),
-        Output::Table => report!("{message}"),
+        Output::Table if ok => print_lines([line]),
+        Output::Table => report!("{line}"),
         Output::Json => output.json(&document(kind, progress, ok, message))?,
     }
     Ok(exit::ok_if(ok))
@@ -229,7 +269,8 @@ fn document(kind: ProcedureKind, progress: &Progress, ok: bool, message: &str) -
     let steps: Vec<Value> = progress.steps.iter().map(step).collect();
     json!({
         "procedure": kind, "ok": ok, "message": message, "nodes": progress.nodes,
-        "writes_refused_ms": progress.writes_refused_ms, "steps": steps, "log": progress.log,
+        "writes_refused_ms": progress.writes_refused_ms, "longest_write_wait_ms": progress.longest_wait_ms,
+        "steps": steps, "log": progress.log,
     })
 }
 

@@ -105,6 +105,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             ctx.open(ScreenId::Procedures);
             restart::preview(&mut screens.procedures, ctx, &job);
         }
+        Command::TakeOver { aborts: true } if ctx.running().is_some() => restart::ask_cancel(ctx),
         Command::TakeOver { aborts } => {
             ctx.open(ScreenId::Procedures);
             takeover::ask(ctx, if aborts { Job::Abort } else { Job::Finish });

@@ -230,7 +230,7 @@ impl Procedures {
             _ if self.change.plan.is_some() => ring_change::confirm(self, ctx),
             _ if self.change.choosing.is_some() => ring_change::chosen(self, ctx),
             _ if self.preview.is_some() => restart::confirm(self, ctx),
-            MenuEntry::Restart(kind) => restart::preview(self, ctx, &Job::Begin(kind)),
+            MenuEntry::Restart(kind) => restart::preview(self, ctx, &Job::begin(kind)),
             MenuEntry::Change(verb) => ring_change::choose(self, ctx, verb),
         }
     }

@@ -306,6 +306,9 @@ fn brief_effect(view: &View, level: Level) -> Option<String> {
         (Level::Settling | Level::RollingRestart | Level::NeedsAttention, _) => {
             "All keys are available.".to_owned()
         }
+        (Level::CleanRestart, _) if !view.cluster.restart_refuses_requests(view.now_ms) => {
+            "Requests wait.".to_owned()
+        }
         (Level::CleanRestart, _) => "Requests are refused.".to_owned(),
         (Level::Healthy, _) => format!("All keys have {}.", ring.label(Copies::All)),
         _ => return None,
@@ -345,6 +348,9 @@ fn effect(view: &View, level: Level) -> String {
         // a replica that is up may still lack hints or partitions
         (Level::Settling | Level::RollingRestart, _) => {
             "Every key can be read and written.".to_owned()
+        }
+        (Level::CleanRestart, _) if !view.cluster.restart_refuses_requests(view.now_ms) => {
+            "Requests wait until a quorum is back.".to_owned()
         }
         (Level::CleanRestart, _) => "Requests are refused until a quorum is back.".to_owned(),
         (_, Copies::Short) => format!(

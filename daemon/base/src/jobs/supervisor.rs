@@ -22,6 +22,10 @@ impl Supervisor {
         workers.names.insert(id, name);
     }
 
+    pub fn clear(&self) {
+        *self.0.lock() = Workers::default();
+    }
+
     /// The message of each panic, by the name of its task.
     pub fn failures(&self) -> BTreeMap<&'static str, String> {
         let mut workers = self.0.lock();

@@ -290,6 +290,11 @@ impl Controller {
         }
     }
 
+    pub fn resume(&mut self, load: Load) {
+        self.small.limit = self.small.limit.max(load.small.1);
+        self.large.limit = self.large.limit.max(load.large.1);
+    }
+
     /// `distance` is the round trip to the farthest replica.
     pub fn set_distance(&mut self, distance: Duration) {
         let small = &mut self.small;

@@ -1,6 +1,6 @@
 //! The TOML file: flat keys and sections, every key known.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ringd_base::{failure::Failure, permissions};
 use ringmaster_shared::{text, variables};
@@ -10,11 +10,36 @@ use super::{
     layers::{Given, Layer, Origin},
     settings::{self, SETTINGS},
 };
+use crate::file_version::FileVersion;
 
 /// Largest accepted file, bytes.
 const BYTES_MAX: u64 = 1 << 20;
 
-pub fn load(path: &str) -> Result<Layer, Failure> {
+/// The config file as the process has read it.
+#[derive(Debug, Clone)]
+pub struct ConfigFile {
+    pub path: PathBuf,
+    version: Option<FileVersion>,
+    pub(super) layer: Layer,
+}
+
+impl ConfigFile {
+    pub(super) fn read(path: PathBuf) -> Result<Self, Failure> {
+        Ok(Self {
+            version: FileVersion::of(&path),
+            layer: load(&path.display().to_string())?,
+            path,
+        })
+    }
+
+    /// Whether a new process would read other settings, or fail to. Comments and order do not count.
+    pub fn has_changed(&self) -> bool {
+        FileVersion::of(&self.path) != self.version
+            && !Self::read(self.path.clone()).is_ok_and(|now| now.layer == self.layer)
+    }
+}
+
+fn load(path: &str) -> Result<Layer, Failure> {
     let fail = |why: String| Failure::Usage(format!("config file {path}: {why}"));
     let unreadable = |e| fail(reason(&permissions::explained(Path::new(path), e)));
     let size = std::fs::metadata(path).map_err(unreadable)?.len();

@@ -8,7 +8,7 @@ use std::{
 
 use ringd_base::failure::Failure;
 
-use super::{environment::Environment, file, path, settings};
+use super::{environment::Environment, file::ConfigFile, path, settings};
 
 /// The source of a text, for messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub struct Layers {
     /// The directory for `~`.
     home: Option<PathBuf>,
     /// The config file; `None` also for a pipe, which no other process could read.
-    pub file: Option<PathBuf>,
+    pub file: Option<ConfigFile>,
     pub is_in_image: bool,
 }
 
@@ -88,9 +88,9 @@ impl Layers {
         let variable = environment.config.as_deref();
         if let Some((origin, text)) = config.or(variable.map(|path| ("RINGD_CONFIG", path))) {
             let refuse = |why| Failure::Usage(format!("{origin}: {text:?}: {why}"));
-            let path = this.path(text).map_err(refuse)?;
-            this.sources.push(file::load(&path.display().to_string())?);
-            this.file = path.is_file().then_some(path);
+            let file = ConfigFile::read(this.path(text).map_err(refuse)?)?;
+            this.sources.push(file.layer.clone());
+            this.file = file.path.is_file().then_some(file);
         }
         environment.check_seeds(|key| !this.all(&[key]).is_empty())?;
         Ok(this)

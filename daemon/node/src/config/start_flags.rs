@@ -16,7 +16,7 @@ use crate::discovery::Service;
 /// absolute, so that the flags work in any directory. Seeds and `--adopt` are left out: the node knows its members by
 /// now, and the operator names a seed that runs.
 pub fn of(layers: &Layers, resolved: &Config) -> Vec<String> {
-    let config = layers.file.as_deref();
+    let config = layers.file.as_ref().map(|file| &*file.path);
     let config = config.map(|file| format!("--config={}", absolute(file)));
     let left_out = ["seed_node", "seed_nodes", "adopt"];
     let settings = SETTINGS.iter();

@@ -91,6 +91,7 @@ impl TestNode {
         let config = Config::resolve(&Layers::of_flags(flags.into())).expect("valid");
         let (orders, _) = orders::channel();
         let (identity, encryption) = (self.identity.clone(), self.encryption.clone());
+        let process = crate::testing::process(&config);
         let node = Node::new(
             config,
             identity,
@@ -98,7 +99,7 @@ impl TestNode {
             Access::default(),
             orders,
             ProcessPhase::Running,
-            crate::testing::BUILD,
+            &process,
         )
         .expect("starts");
         node.enter(Stage::Running(Arc::new(Running {

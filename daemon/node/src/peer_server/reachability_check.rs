@@ -110,8 +110,11 @@ pub async fn check(local: LocalPeer, member: &MemberState, needs_udp: bool) -> R
     }
     let number = rand::random();
     let question = Request::Formation(FormationRequest::Heard { number });
-    let asked = visit.call(&question, 2 * DATAGRAM);
-    let ((), answer) = tokio::join!(send(address, number), asked);
+    let mut asked = std::pin::pin!(visit.call(&question, 2 * DATAGRAM));
+    let answer = tokio::select! {
+        answer = &mut asked => answer,
+        () = send(address, number) => asked.await,
+    };
     match answer {
         Ok(Response::Formation(FormationResponse::Declined { reason })) => {
             Err(unreachable("UDP", &reason))

@@ -207,6 +207,15 @@ impl Leases {
         held.map(|lease| lease.status(now))
     }
 
+    /// Returns when no procedure holds a lease.
+    pub async fn ended(&self) {
+        let mut changes = self.watch();
+        while let Some(held) = self.status() {
+            let left = Duration::from_millis(held.lease_ms + 1);
+            let _ = tokio::time::timeout(left, changes.changed()).await;
+        }
+    }
+
     /// Whether a rolling restart ended within the last hour, before it came to this process.
     pub fn missed_restart(&self, me: &NodeId) -> bool {
         missed(self.lease.borrow().as_ref(), me, Instant::now())

@@ -1,76 +1,33 @@
 //! The binary of this process, and the systemd unit that runs it.
 
-use std::{
-    fs,
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+use std::{fs, path::PathBuf};
 
-use parking_lot::Mutex;
-
-/// How often the file is looked at.
-const CHECK_EVERY: Duration = Duration::from_secs(5);
+use crate::file_version::FileVersion;
 
 /// Notices when the program file is replaced, as by an upgrade that waits for a restart.
 pub struct Program {
-    path: PathBuf,
-    started: Option<Version>,
-    /// When it was last checked, and the result.
-    last: Mutex<(Option<Instant>, bool)>,
-}
-
-/// Identifies the content of a file without reading it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Version {
-    device: u64,
-    inode: u64,
-    changed_s: i64,
-    bytes: u64,
-}
-
-impl Version {
-    fn of(path: &Path) -> Option<Self> {
-        let file = fs::metadata(path).ok()?;
-        Some(Self {
-            device: file.dev(),
-            inode: file.ino(),
-            changed_s: file.mtime(),
-            bytes: file.len(),
-        })
-    }
+    /// The running binary, and the path that a restart executes: that may be a symlink or a wrapper script.
+    files: [(PathBuf, Option<FileVersion>); 2],
 }
 
 impl Program {
-    pub fn of_this_process() -> Self {
-        Self::at(std::env::current_exe().unwrap_or_default())
-    }
-
-    fn at(path: PathBuf) -> Self {
+    pub fn at(executed: PathBuf) -> Self {
+        let paths = [std::env::current_exe().unwrap_or_default(), executed];
         Self {
-            started: Version::of(&path),
-            path,
-            last: Mutex::default(),
+            files: paths.map(|path| (path.clone(), FileVersion::of(&path))),
         }
     }
 
     pub fn path(&self) -> Option<String> {
-        let path = self.path.display().to_string();
+        let path = self.files[0].0.display().to_string();
         (!path.is_empty()).then_some(path)
     }
 
     /// Whether another program is at its path. A missing one is not: it is being replaced, or the disk is
     /// not mounted.
     pub fn is_replaced(&self) -> bool {
-        let mut last = self.last.lock();
-        if last.0.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
-            let there = Version::of(&self.path);
-            *last = (
-                Some(Instant::now()),
-                there.is_some() && there != self.started,
-            );
-        }
-        last.1
+        let mut files = self.files.iter();
+        files.any(|(path, started)| FileVersion::of(path).is_some_and(|now| Some(now) != *started))
     }
 }
 
@@ -104,15 +61,26 @@ mod tests {
         let now = || Program::at(path.clone());
         let program = now();
         assert!(!program.is_replaced());
-        let recheck = |program: &Program| {
-            program.last.lock().0 = None;
-            program.is_replaced()
-        };
         fs::remove_file(&path).expect("removed");
-        assert!(!recheck(&program), "it is being replaced");
+        assert!(!program.is_replaced(), "it is being replaced");
         fs::write(&path, "newer").expect("written");
-        assert!(recheck(&program));
+        assert!(program.is_replaced());
         assert!(!now().is_replaced(), "after the restart");
+    }
+
+    #[test]
+    fn a_switched_symlink_is_noticed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let link = dir.path().join("ringd");
+        let point_to = |name: &str| {
+            fs::write(dir.path().join(name), name).expect("written");
+            std::os::unix::fs::symlink(name, &link).expect("linked");
+        };
+        point_to("old");
+        let program = Program::at(link.clone());
+        fs::remove_file(&link).expect("removed");
+        point_to("new");
+        assert!(program.is_replaced());
     }
 
     #[test]

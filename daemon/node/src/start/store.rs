@@ -81,9 +81,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         node.events
             .info(EventCode::StorageRecovered, Some(&node.facts.id), message);
     }
-    let settings = repair_settings(node);
-    node.topology
-        .before_gaining(drop_old_copies(store.clone(), settings));
+    attach(node, &store);
     if report.lost_data {
         mark_data_lost(node, "its stored data could not be used").await?;
     } else if report.empty && node.identity.had_store() {
@@ -93,7 +91,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         // the tombstone GC watermarks were lost as well, and delayed writes may arrive before the data
         // is back. Not earlier: a store with entries does not count as wiped
         let count = node.topology.current().map_or(0, |t| t.partition_count());
-        let watermark = settings.initial_gc_watermark(unix_ms());
+        let watermark = repair_settings(node).initial_gc_watermark(unix_ms());
         let watermarks = (0..count).map(|p| (p, watermark)).collect();
         let raised = store.raise_gc_watermarks(watermarks).await;
         raised.map_err(|e| Failure::Failed(e.to_string()))?;
@@ -106,6 +104,12 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     })
     .await?;
     Ok(store)
+}
+
+/// Has the node drop its old copy of a partition before it gains that again.
+pub fn attach(node: &SharedNode, store: &Store) {
+    node.topology
+        .before_gaining(drop_old_copies(store.clone(), repair_settings(node)));
 }
 
 pub fn repair_settings(node: &SharedNode) -> RepairSettings {

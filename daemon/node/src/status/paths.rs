@@ -9,9 +9,10 @@
 pub mod prober;
 #[cfg(test)]
 mod tests;
+pub(crate) mod unlisted;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     time::{Duration, Instant},
 };
 
@@ -20,7 +21,7 @@ use ringd_gossip::MemberView;
 use ringd_replication::is_reachable;
 use ringd_rpc::peers::{Pooled, ProbeFailure};
 use ringmaster_shared::{
-    api::health::PathFault,
+    api::health::{PathFault, UnreachedMember},
     id::{Generation, NodeId},
 };
 
@@ -62,6 +63,8 @@ impl FailedPath {
 #[derive(Default)]
 pub struct Paths {
     paths: HashMap<NodeId, Path>,
+    /// The failed probes of [`unlisted`].
+    unlisted: BTreeMap<NodeId, UnreachedMember>,
     watched: Option<Instant>,
 }
 

@@ -54,6 +54,8 @@ struct Poller {
 /// load.
 pub async fn run(node: SharedNode) {
     let mut poller = Poller {
+        // the store may come from the previous generation
+        read_only_times: node.stage().store().map_or(0, Store::times_read_only),
         node,
         quorum: QuorumWatch::default(),
         built: None,
@@ -62,7 +64,6 @@ pub async fn run(node: SharedNode) {
         disk_sampled: Instant::now(),
         failure_reported: false,
         full_disk_reported: false,
-        read_only_times: 0,
         restart: None,
     };
     loop {

@@ -24,7 +24,7 @@ use ringmaster_shared::{
             StalledBacklog, StatusResponse, StorageStatus, UnreachedMember, Usage,
         },
         membership::{MemberInfo, MembersResponse},
-        procedure::ProcedureStatus,
+        procedure::{CleanRestartStatus, ProcedureStatus},
         ring::{LocateResponse, LocatedReplica, RingResponse},
     },
     id::{ClusterId, Generation, NodeId},
@@ -125,6 +125,8 @@ pub struct NodeSnapshot {
     pub procedure: Option<ProcedureStatus>,
     /// Members whose probes fail.
     pub failed_paths: HashMap<NodeId, FailedPath>,
+    /// Members of the ring that neither gossip nor a probe has reached.
+    pub unlisted: Vec<UnreachedMember>,
     pub pauses: Option<Pauses>,
     pub usage: Option<Usage>,
     /// The last known processes of the other members.
@@ -135,6 +137,7 @@ pub struct NodeSnapshot {
     /// A rolling restart ended before it came to this process.
     pub restart_missed: bool,
     pub restart_cancelled: bool,
+    pub clean_restart: Option<CleanRestartStatus>,
     pub setting_warnings: Vec<String>,
     pub access: AccessSnapshot,
     /// What must be equal on all nodes.
@@ -252,6 +255,7 @@ fn status(
     let counts = quorum.counts;
     let others = members.iter().filter(|m| m.state.id != facts.id);
     let missed = others.filter_map(|m| unreached(m, look.failed_paths.get(&m.state.id)));
+    let missed = missed.chain(look.unlisted.iter().cloned());
     let none = StoreSnapshot::default();
     let store = look.store.as_ref().unwrap_or(&none);
     let found = findings(&HealthInput {
@@ -339,6 +343,7 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         program_replaced: look.program_replaced,
         restart_missed: look.restart_missed,
         restart_cancelled: look.restart_missed && look.restart_cancelled,
+        clean_restart: look.clean_restart.clone(),
         redis_port: facts.redis_port,
         setting_warnings: look.setting_warnings.clone(),
         procedure: look.procedure.clone(),

@@ -102,6 +102,39 @@ pub async fn restart(
     ))
 }
 
+/// Holds new requests for keys until a clean restart has ended; responds when those in flight have ended.
+#[utoipa::path(post, path = "/api/v1/admin/quiesce", tag = "operating", security(("token" = ["operate"])),
+    params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that holds the lease")),
+    responses((status = 200, body = OrderResponse), (status = 409, description = "Without the lease, or could not start again")))]
+pub async fn quiesce(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    _: NoQuery,
+    headers: HeaderMap,
+) -> Accepted {
+    if !procedure::admit(&node, &headers)? {
+        return Err(conflict(
+            &node,
+            "holds requests only for a restart procedure that has its lease",
+        ));
+    }
+    starts_again(&node, &api).await?;
+    match node.control.facts().phase {
+        ProcessPhase::Stopping => return Err(conflict(&node, STOPPING)),
+        ProcessPhase::Standby => return Ok(done(&node, StatusCode::OK, "is in standby already")),
+        ProcessPhase::Starting | ProcessPhase::Running => {}
+    }
+    log_request(&node, AdminCommand::Quiesce, "hold new requests");
+    let message = match node.hold.quiesce().await {
+        0 => "holds new requests".to_owned(),
+        n => format!(
+            "holds new requests; {} did not end in time, and may fail",
+            plural(n, "request")
+        ),
+    };
+    Ok(done(&node, StatusCode::OK, &message))
+}
+
 /// Restarts into standby; for a node in standby, sets a new hold time.
 #[utoipa::path(post, path = "/api/v1/admin/standby", tag = "operating", security(("token" = ["operate"])), request_body = Option<StandbyOrder>,
     params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
@@ -118,7 +151,8 @@ pub async fn standby(
         )));
     }
     let is_of_procedure = procedure::admit(&node, &headers)?;
-    if node.lifecycle.get() != Lifecycle::Standby {
+    // a quiesced node has passed the check, and its clients are waiting
+    if node.lifecycle.get() != Lifecycle::Standby && !node.hold.is_active() {
         starts_again(&node, &api).await?;
     }
     let why = reason(order.reason.as_deref());

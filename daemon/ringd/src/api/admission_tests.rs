@@ -50,6 +50,7 @@ impl Front {
         let identity = IdentityStore::open(temp_dir.path(), &id("a")).expect("identity");
         identity.set_cluster(cluster()).expect("cluster");
         let (orders, _) = orders::channel();
+        let process = crate::fixtures::node::process(&config);
         let node = Node::new(
             config,
             identity,
@@ -57,7 +58,7 @@ impl Front {
             Access::default(),
             orders,
             ProcessPhase::Starting,
-            crate::fixtures::node::BUILD,
+            &process,
         );
         let node = node.unwrap_or_else(|error| panic!("{error}"));
         node.lifecycle.set(Lifecycle::Serving, None);

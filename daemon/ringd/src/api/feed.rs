@@ -82,7 +82,9 @@ pub async fn connect(
         .max_frame_size(CLIENT_FRAME_MAX_BYTES)
         .max_write_buffer_size(WRITE_BUFFER_MAX)
         .on_upgrade(async move |socket| {
-            let permit = extensions.get::<Permit>();
+            let mut extensions = extensions;
+            // a permit would keep the node alive
+            let permit = extensions.remove::<Permit>();
             let _open = node.metrics.feed_guard();
             let events = node.events.subscribe();
             let feed = Feed {
@@ -96,6 +98,7 @@ pub async fn connect(
                     None => CancellationToken::new(),
                 },
             };
+            drop(permit);
             feed.run().await;
             // frees the slot of the connection
             drop((slot, extensions));
@@ -156,7 +159,12 @@ type Step = Result<(), Ended>;
 
 impl Feed {
     async fn run(mut self) {
-        let Err(Ended::Closed(code, reason)) = self.serve().await else {
+        let stop = self.node.stop.clone();
+        let ended = stop.run_until_cancelled(self.serve()).await;
+        let ended = ended.unwrap_or(Err(Ended::Closed(GOING_AWAY, "the node is stopping")));
+        // the next generation must not wait for a slow client
+        drop(self.node);
+        let Err(Ended::Closed(code, reason)) = ended else {
             return;
         };
         let frame = CloseFrame {
@@ -174,7 +182,7 @@ impl Feed {
     }
 
     async fn serve(&mut self) -> Step {
-        let (stop, revoked) = (self.node.stop.clone(), self.revoked.clone());
+        let revoked = self.revoked.clone();
         let mut board = self.node.published_views.subscribe();
         let mut heartbeat = interval(Duration::from_millis(HEARTBEAT_MS));
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -183,9 +191,6 @@ impl Feed {
         self.snapshot().await?;
         loop {
             tokio::select! {
-                () = stop.cancelled() => {
-                    return Err(Ended::Closed(GOING_AWAY, "the node is stopping"));
-                }
                 () = revoked.cancelled() => {
                     return Err(Ended::Closed(POLICY, "the token of this client was changed or removed"));
                 }

@@ -28,7 +28,7 @@ use ringd_gossip::MemberView;
 use ringd_node::Node;
 use ringd_rpc::{frames::MemberState, peers::handshake::Hello};
 use ringmaster_shared::{
-    api::HEADER_FORWARDED_BY,
+    api::{HEADER_FORWARDED_BY, procedure::ProcedureKind},
     member::{Lifecycle, MemberStatus},
 };
 use tokio::time::{Instant, sleep, timeout_at};
@@ -37,6 +37,7 @@ use utoipa::openapi::OpenApi;
 use self::hop::{Hop, Target};
 use super::{
     body::answer_write,
+    client_connection::ARRIVED,
     data::{batch, service::serves, wait},
     error::{ApiResult, not_serving},
     recording::Waited,
@@ -144,7 +145,7 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     let (parts, body) = request.into_parts();
     // read in any case, so that the connection can be reused
     let body = whole(state, &parts, body).await?;
-    let arrived = Instant::now();
+    let arrived = ARRIVED.try_get().unwrap_or_else(|_| Instant::now());
     let deadline = arrived + node.config.limits.request_timeout;
     let _slot = node.admission.enter(body.len())?;
     let mut states = node.lifecycle.watch();
@@ -213,6 +214,8 @@ fn starts(node: &Node) -> bool {
 /// of them still answer.
 fn targets(node: &Node) -> Vec<Target> {
     let mut targets = match node.running() {
+        // two stopping nodes that forward to each other would each wait for the other's next process
+        Some(_) if stops_with_all(node) => Vec::new(),
         Some(running) => serving(node, &running.gossip.members()),
         // gossip starts only after the store was opened, which takes long for a large one
         None if starts(node) => remembered(node),
@@ -222,6 +225,11 @@ fn targets(node: &Node) -> Vec<Target> {
     targets.sort_by_key(|target| target.is_suspect);
     targets.truncate(TARGETS_MAX);
     targets
+}
+
+fn stops_with_all(node: &Node) -> bool {
+    let restart = node.leases.status().map(|lease| lease.procedure.kind);
+    node.lifecycle.get() == Lifecycle::Draining && restart == Some(ProcedureKind::CleanRestart)
 }
 
 fn serving(node: &Node, members: &[MemberView]) -> Vec<Target> {

@@ -147,6 +147,7 @@ mod tests {
         let config = Config::resolve(&Layers::of_flags(settings.into())).expect("valid");
         let identity = IdentityStore::open(dir.path(), &id("a")).expect("opens");
         let (orders, _) = orders::channel();
+        let process = crate::fixtures::node::process(&config);
         let node = Node::new(
             config,
             identity,
@@ -154,7 +155,7 @@ mod tests {
             Access::default(),
             orders,
             ProcessPhase::Running,
-            crate::fixtures::node::BUILD,
+            &process,
         );
         let state = ApiState::new(
             node.expect("starts"),

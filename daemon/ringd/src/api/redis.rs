@@ -7,6 +7,7 @@ mod connection;
 mod credentials;
 mod ended;
 mod execute;
+mod parked;
 mod pipeline;
 mod recording;
 mod several_keys;
@@ -15,32 +16,27 @@ mod transport;
 use std::sync::Arc;
 
 use ringd_node::SharedNode;
-use ringd_redis::{Abilities, Identity, Port, Reply};
+use ringd_redis::{Abilities, Reply};
 use ringmaster_shared::error::ErrorCode;
+use tokio_util::sync::CancellationToken;
 
-pub use self::{connection::Connection, transport::Transport};
+pub use self::{connection::Connection, parked::Parked, transport::Transport};
 use super::{error::ApiError, state::ApiState};
 
 /// Of the requests of a connection, and of its replies: the connection itself takes about as much memory.
 const UNCOUNTED_BYTES: usize = 16 << 10;
 
-/// What the connections of the port share.
+/// One generation, as the connections of the port share it.
 pub struct RedisApi {
     state: ApiState,
-    port: Port,
+    /// Cancelled when connections have to move on to the next generation.
+    pub detached: CancellationToken,
 }
 
 impl RedisApi {
     pub fn new(state: ApiState) -> Arc<Self> {
-        let (node, measured) = (&state.node, state.node.clone());
-        let identity = Identity {
-            node_id: node.facts.id.to_string(),
-            version: node.facts.build.version,
-            memory_bytes: Box::new(move || measured.memory_bytes().unwrap_or(0)),
-        };
-        let (value_bytes, scripts) = (node.config.limits.value_bytes, node.redis.scripts.clone());
-        let port = Port::new(identity, value_bytes, scripts, rand::random());
-        Arc::new(Self { state, port })
+        let detached = CancellationToken::new();
+        Arc::new(Self { state, detached })
     }
 
     pub fn node(&self) -> &SharedNode {

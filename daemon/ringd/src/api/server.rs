@@ -1,6 +1,8 @@
 //! HTTP connections: accepted up to a limit, closed when the client sends nothing or reads nothing.
 
+mod backend;
 mod connection_slots;
+mod dispatch;
 mod entrance;
 mod next_head;
 mod redis_port;
@@ -13,7 +15,7 @@ use std::{
     io,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -22,17 +24,14 @@ use std::{
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderValue, StatusCode, Uri, Version, header},
+    http::{HeaderValue, StatusCode, Version, header},
     response::Response,
 };
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
-use ringd_node::admission::CALLER;
-use ringd_node::status::metrics::Metrics;
-use ringd_rpc::{
-    accept::PEER_PATH,
-    tls::{Accepted, Tls},
-};
+use parking_lot::Mutex;
+use ringd_node::{admission::CALLER, restart::hold::Hold, status::metrics::Metrics};
+use ringd_rpc::{accept::PEER_PATH, tls::Accepted};
 use ringmaster_shared::{
     api::{HEADER_REQUEST_ID, watch::WATCH_PATH},
     error::ErrorCode,
@@ -40,25 +39,30 @@ use ringmaster_shared::{
 use tokio::{
     io::AsyncWrite,
     net::{TcpListener, TcpStream},
+    sync::Notify,
+    time::{Instant, sleep_until},
 };
 use tokio_util::{io::InspectReader, sync::CancellationToken, task::TaskTracker};
-use tower::{Service, util::BoxCloneSyncService};
+use tower::util::BoxCloneSyncService;
 
 use super::{
     client_connection::{
-        CONNECTED_FROM, SENDING_HALF,
+        CONNECTED_FROM,
         sending_half::{Half, SendingHalf},
     },
-    data::{wait, watch},
+    data::watch,
     error::ApiError,
 };
+use backend::Backends;
 use connection_slots::ConnectionSlots;
+use dispatch::{Dispatcher, is_watch};
 use entrance::Entrance;
 use next_head::HeadTimer;
 use refusals::Refusals;
 use refused_nodes::RefusedNodes;
 use stalling::Stalling;
 
+pub use backend::Backend;
 pub use connection_slots::ConnectionSlot;
 
 /// Pause after a failed accept: file descriptors are used up, and some will be free again.
@@ -67,6 +71,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// A client that reads nothing of its response for this long is disconnected.
 const WRITE_STALL: Duration = Duration::from_secs(30);
+/// Before a restart, a connection is closed only after so much silence, because its next request may be on its way. It is
+/// not a whole second, the interval of many clients.
+const SILENCE: Duration = Duration::from_millis(1200);
 
 /// This request is cancelled when its client disconnects, because it makes the node leave its cluster.
 const ENDS_WITH_CLIENT: &str = "/api/v1/admin/adopt";
@@ -84,11 +91,12 @@ pub struct ServerLimits {
     pub header_timeout: Duration,
 }
 
-/// What the server takes from the node.
-pub struct ServerParts<'a> {
-    pub metrics: &'a Arc<Metrics>,
-    /// `None`: connections are not encrypted.
-    pub tls: Option<Tls>,
+/// The process that takes over the listeners.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Successor {
+    Serving,
+    /// It refuses requests, so waiting for those of kept-alive connections would only lengthen an outage.
+    InStandby,
 }
 
 /// A running server.
@@ -97,20 +105,25 @@ pub struct Server {
 }
 
 impl Server {
-    /// Serves at once on all of `listeners`, until `stop`.
+    /// Accepts connections at once. Their requests wait for [`Self::attach`].
     pub fn start(
         listeners: Vec<TcpListener>,
-        router: Routes,
         limits: &ServerLimits,
-        parts: ServerParts<'_>,
-        stop: CancellationToken,
+        metrics: Arc<Metrics>,
+        hold: Arc<Hold>,
     ) -> Self {
+        let stop = CancellationToken::new();
         let acceptor = Acceptor {
-            router,
-            places: ConnectionSlots::new(limits.clients, limits.newcomers, parts.metrics.clone()),
+            backends: Arc::new(Backends {
+                current: tokio::sync::watch::Sender::new(None),
+                hold,
+                stragglers: Notify::new(),
+                stop: stop.clone(),
+            }),
+            places: ConnectionSlots::new(limits.clients, limits.newcomers, metrics.clone()),
             header_timeout: limits.header_timeout,
-            metrics: parts.metrics.clone(),
-            tls: parts.tls,
+            metrics,
+            successor: Arc::default(),
             refused_nodes: Arc::default(),
             connections: TaskTracker::new(),
             stop,
@@ -122,11 +135,33 @@ impl Server {
         Self { acceptor }
     }
 
+    pub fn attach(&self, backend: Backend) {
+        self.acceptor.backends.current.send_replace(Some(backend));
+    }
+
+    /// All requests wait for the next backend.
+    pub fn detach(&self) {
+        let old = self.acceptor.backends.current.send_replace(None);
+        if let Some(redis) = old.and_then(|old| old.redis) {
+            redis.detached.cancel();
+        }
+    }
+
+    /// Closes the connections that still use the detached backend.
+    pub fn disconnect_stragglers(&self) {
+        self.acceptor.backends.stragglers.notify_waiters();
+    }
+
+    /// From now on, each response ends its connection.
+    pub fn expect(&self, successor: Successor) {
+        self.acceptor.successor.get_or_init(|| successor);
+    }
+
     /// Lets requests in flight end, then closes all connections; waits no longer than `most`.
-    pub async fn close(self, most: Duration) {
+    pub async fn close(&self, most: Duration) {
         let Acceptor {
             connections, stop, ..
-        } = self.acceptor;
+        } = &self.acceptor;
         stop.cancel();
         connections.close();
         // the rest is aborted when the runtime ends
@@ -136,11 +171,11 @@ impl Server {
 
 #[derive(Clone)]
 struct Acceptor {
-    router: Routes,
+    backends: Arc<Backends>,
     places: Arc<ConnectionSlots>,
     header_timeout: Duration,
     metrics: Arc<Metrics>,
-    tls: Option<Tls>,
+    successor: Arc<OnceLock<Successor>>,
     refused_nodes: Arc<RefusedNodes>,
     connections: TaskTracker,
     stop: CancellationToken,
@@ -166,8 +201,9 @@ impl Acceptor {
                         continue;
                     }
                     let place = tokio::select! {
-                        () = self.stop.cancelled() => return,
+                        biased;
                         place = self.places.enter() => place,
+                        () = self.stop.cancelled() => return,
                     };
                     let Some(place) = place else { return };
                     let serving = serve(self.clone(), stream, from, place);
@@ -187,63 +223,70 @@ impl Acceptor {
         }
     }
 
+    /// Returns when the server has stopped, and expects no further request on a connection.
+    async fn closing(&self, opened: Instant, last_request: impl Fn() -> Option<Instant>) {
+        self.stop.cancelled().await;
+        match (self.successor.get(), last_request()) {
+            (None, _) | (Some(Successor::InStandby), Some(_)) => {}
+            (Some(_), last) => sleep_until(last.unwrap_or(opened) + SILENCE).await,
+        }
+    }
+
     async fn serve(self, stream: TcpStream, from: SocketAddr, place: ConnectionSlot) {
         let _open = self.metrics.connection_guard();
-        let Some(tls) = self.tls.clone() else {
+        let Some(tls) = self.backends.get(|backend| backend.tls.clone()).await else {
+            return;
+        };
+        let Some(tls) = tls else {
             let (reads, writes) = stream.into_split();
-            let entrance = Entrance::Open;
             return self
-                .exchange(Half::Tcp(reads), writes, entrance, from, place)
+                .exchange(Half::Tcp(reads), writes, None, from, place)
                 .await;
         };
         let accepted = tokio::select! {
             accepted = tokio::time::timeout(self.header_timeout, tls.accept(stream)) => accepted,
             () = place.dropped() => return,
-            () = self.stop.cancelled() => return,
+            () = self.closing(Instant::now(), || None) => return,
         };
-        match accepted {
+        let plain = if tls.is_enforced() {
+            Entrance::Probes
+        } else {
+            Entrance::Open
+        };
+        // the connection may outlive the generation of these certificates
+        drop(tls);
+        let (stream, entrance) = match accepted {
             Ok(Ok(Accepted::Plain(stream))) => {
                 let (reads, writes) = stream.into_split();
-                let entrance = if tls.is_enforced() {
-                    Entrance::Probes
-                } else {
-                    Entrance::Open
-                };
-                self.exchange(Half::Tcp(reads), writes, entrance, from, place)
+                return self
+                    .exchange(Half::Tcp(reads), writes, Some(plain), from, place)
                     .await;
             }
-            Ok(Ok(Accepted::Client(stream))) => {
-                let (reads, writes) = tokio::io::split(stream);
-                let reads = Half::Tls(reads, None);
-                self.exchange(reads, writes, Entrance::Clients, from, place)
-                    .await;
-            }
-            Ok(Ok(Accepted::Node(stream, admitted))) => {
-                let (reads, writes) = tokio::io::split(stream);
-                let reads = Half::Tls(reads, None);
-                let entrance = Entrance::Nodes(admitted);
-                self.exchange(reads, writes, entrance, from, place).await;
-            }
+            Ok(Ok(Accepted::Client(stream))) => (stream, Entrance::Clients),
+            Ok(Ok(Accepted::Node(stream, admitted))) => (stream, Entrance::Nodes(admitted)),
             Ok(Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
-                self.refused_nodes.report(from.ip(), &error);
+                return self.refused_nodes.report(from.ip(), &error);
             }
-            Ok(Err(error)) => tracing::debug!("{from}: no TLS: {error}"),
-            Err(_) => tracing::debug!("{from}: sent no whole TLS handshake in time"),
-        }
+            Ok(Err(error)) => return tracing::debug!("{from}: no TLS: {error}"),
+            Err(_) => return tracing::debug!("{from}: sent no whole TLS handshake in time"),
+        };
+        let (reads, writes) = tokio::io::split(stream);
+        self.exchange(Half::Tls(reads, None), writes, Some(entrance), from, place)
+            .await;
     }
 
-    /// Answers the requests of one connection.
+    /// Answers the requests of one connection. A node without TLS has no `entrance`.
     async fn exchange(
         self,
         reads: Half,
         writes: impl AsyncWrite + Send + Unpin + 'static,
-        entrance: Entrance,
+        entrance: Option<Entrance>,
         from: SocketAddr,
         place: ConnectionSlot,
     ) {
         let writes = Refusals::new(Stalling::new(writes, WRITE_STALL));
         let reads = SendingHalf::new(reads);
-        let client = reads.clone();
+        let dispatcher = &Dispatcher::new(self.backends.clone(), reads.clone());
         let received = Arc::new(AtomicBool::new(false));
         let timer_received = received.clone();
         let reads = InspectReader::new(reads, move |_| received.store(true, Ordering::Relaxed));
@@ -254,14 +297,11 @@ impl Acceptor {
             received: timer_received,
             header_timeout: self.header_timeout,
         };
-        let (router, slot, has_tls) = (self.router, place.clone(), self.tls.is_some());
-        let entrance = Arc::new(entrance);
-        let proved = Arc::clone(&entrance);
-        let has_request = Arc::new(AtomicBool::new(false));
-        let requested = has_request.clone();
+        let (slot, has_tls, successor) = (&place, entrance.is_some(), &*self.successor);
+        let entrance = &entrance.unwrap_or(Entrance::Open);
+        let last_request = &Mutex::new(None);
         let service = service_fn(move |request: hyper::Request<Incoming>| {
-            requested.store(true, Ordering::Relaxed);
-            let (router, slot, client) = (router.clone(), slot.clone(), client.clone());
+            *last_request.lock() = Some(Instant::now());
             let refusal = entrance
                 .refusal(&request)
                 .or_else(|| host_refusal(&request));
@@ -276,19 +316,20 @@ impl Acceptor {
                     return Ok(refused(refusal));
                 }
                 if request.uri().path() != ENDS_WITH_CLIENT {
-                    let mut answer = answer(router, slot, &client, request).await?;
-                    if ends {
+                    let mut answer = answer(dispatcher, slot, request).await?;
+                    let is_upgrade = answer.status() == StatusCode::SWITCHING_PROTOCOLS;
+                    if ends || (successor.get().is_some() && !is_upgrade) {
                         let close = HeaderValue::from_static("close");
                         answer.headers_mut().insert(header::CONNECTION, close);
                     }
                     return Ok(answer);
                 }
                 // boxed, so that every other request needs less memory
-                let answered = Box::pin(answer(router, slot, &client, request));
+                let answered = Box::pin(answer(dispatcher, slot, request));
                 tokio::select! {
                     biased;
                     answer = answered => answer,
-                    () = client.closed() => Err(io::ErrorKind::ConnectionAborted.into()),
+                    () = dispatcher.client.closed() => Err(io::ErrorKind::ConnectionAborted.into()),
                 }
             }
         });
@@ -304,16 +345,17 @@ impl Acceptor {
         tokio::pin!(connection);
         let ended = tokio::select! {
             biased;
-            () = proved.revoked() => return,
+            () = entrance.revoked() => return,
             // before the stop, so that a request that has arrived is answered
             ended = connection.as_mut() => ended,
             () = place.dropped() => {
                 tracing::debug!("all connections are in use; dropped {from}, which was idle");
                 return;
             }
-            () = self.stop.cancelled() => {
+            () = dispatcher.is_in_the_way() => return,
+            () = self.closing(Instant::now(), || *last_request.lock()) => {
                 // hyper would wait for the rest of a first head that has begun
-                if !has_request.load(Ordering::Relaxed) {
+                if last_request.lock().is_none() {
                     return;
                 }
                 connection.as_mut().graceful_shutdown();
@@ -327,9 +369,8 @@ impl Acceptor {
 }
 
 async fn answer(
-    mut router: Routes,
-    place: Arc<ConnectionSlot>,
-    client: &SendingHalf,
+    dispatcher: &Dispatcher,
+    place: &Arc<ConnectionSlot>,
     mut request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
     let mut is_over_limit = false;
@@ -340,14 +381,13 @@ async fn answer(
         }
         // a live feed keeps both after the upgrade
         if request.headers().contains_key(header::UPGRADE) {
-            request.extensions_mut().insert(client.clone());
-            request.extensions_mut().insert(place);
+            request.extensions_mut().insert(dispatcher.client.clone());
+            request.extensions_mut().insert(place.clone());
         } else if is_watch(request.uri()) {
-            request.extensions_mut().insert(client.clone());
+            request.extensions_mut().insert(dispatcher.client.clone());
         }
     }
-    let answering = router.call(request.map(Body::new));
-    let Ok(mut answer) = SENDING_HALF.scope(client.clone(), answering).await;
+    let mut answer = dispatcher.answer(request.map(Body::new)).await;
     if is_over_limit {
         let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(header::CONNECTION, close);
@@ -357,11 +397,6 @@ async fn answer(
         answer.headers_mut().remove(header::CONTENT_LENGTH);
     }
     Ok(answer)
-}
-
-/// A stream or a blocking read, which ends when its client closes the connection.
-fn is_watch(uri: &Uri) -> bool {
-    uri.path() == WATCH_PATH || wait::is_requested(uri)
 }
 
 /// These are answered in the slot of a newcomer, so that an operator can see, drain and restart a node whose clients
@@ -420,175 +455,4 @@ fn is_of_one_connection(error: &io::Error) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use axum::{Router, routing::get};
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-    use super::*;
-
-    struct Running {
-        address: SocketAddr,
-        server: Server,
-    }
-
-    async fn start(clients: usize) -> Running {
-        start_with(&ServerLimits {
-            clients,
-            newcomers: 1,
-            header_timeout: Duration::from_millis(200),
-        })
-        .await
-    }
-
-    async fn start_with(limits: &ServerLimits) -> Running {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("bound");
-        let slow = async || {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            "slow"
-        };
-        let router = Router::new()
-            .route("/", get(async || "hello"))
-            .route("/slow", get(slow))
-            .route(ENDS_WITH_CLIENT, get(std::future::pending::<&str>));
-        let metrics = Arc::default();
-        let stop = CancellationToken::new();
-        let parts = ServerParts {
-            metrics: &metrics,
-            tls: None,
-        };
-        let server = Server::start(vec![listener], Routes::new(router), limits, parts, stop);
-        Running { address, server }
-    }
-
-    async fn received(stream: &mut TcpStream) -> String {
-        let mut all = Vec::new();
-        let read = stream.read_to_end(&mut all);
-        let ended = tokio::time::timeout(Duration::from_secs(20), read).await;
-        ended.expect("the server ends the connection").ok();
-        String::from_utf8_lossy(&all).into_owned()
-    }
-
-    #[tokio::test]
-    async fn a_client_that_sends_no_request_is_disconnected() {
-        let running = start(8).await;
-        for half in ["", "GET / HTTP/1.1\r\nHost: x\r\n"] {
-            let mut stream = TcpStream::connect(running.address).await.expect("open");
-            stream.write_all(half.as_bytes()).await.expect("sent");
-            let answer = received(&mut stream).await;
-            assert!(!answer.contains("200 OK"), "{answer}");
-        }
-        let mut stream = TcpStream::connect(running.address).await.expect("open");
-        stream.write_all(b"nonsense\r\n\r\n").await.expect("sent");
-        assert!(received(&mut stream).await.starts_with("HTTP/1.1 400"));
-    }
-
-    #[tokio::test]
-    async fn a_client_that_closes_its_sending_half_is_answered() {
-        let running = start(8).await;
-        let mut stream = TcpStream::connect(running.address).await.expect("open");
-        let request = b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n";
-        stream.write_all(request).await.expect("sent");
-        stream.shutdown().await.expect("half closed");
-        let answer = received(&mut stream).await;
-        assert!(answer.ends_with("slow"), "{answer:?}");
-        // except for the request that must not outlive its client
-        let mut stream = TcpStream::connect(running.address).await.expect("open");
-        let request = format!("GET {ENDS_WITH_CLIENT} HTTP/1.1\r\nHost: x\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.expect("sent");
-        stream.shutdown().await.expect("half closed");
-        assert_eq!(received(&mut stream).await, "");
-    }
-
-    /// Sends a request and reads the start of its answer.
-    async fn exchange(address: SocketAddr, path: &str) -> (TcpStream, String) {
-        let mut stream = TcpStream::connect(address).await.expect("open");
-        let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.expect("sent");
-        let mut start = [0; 12];
-        stream.read_exact(&mut start).await.expect("an answer");
-        (stream, String::from_utf8_lossy(&start).into_owned())
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_idle_connection_outlives_those_of_load_balancers() {
-        let running = start(8).await;
-        for (next, shortest, longest) in [("", 601, 700), ("GET / HTTP/1.1\r\n", 0, 1)] {
-            let (mut stream, answer) = exchange(running.address, "/").await;
-            assert_eq!(answer, "HTTP/1.1 200");
-            stream.write_all(next.as_bytes()).await.expect("sent");
-            let begun = tokio::time::Instant::now();
-            stream.read_to_end(&mut Vec::new()).await.ok();
-            let open = begun.elapsed().as_secs();
-            assert!((shortest..=longest).contains(&open), "{next:?}: {open} s");
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_idle_connection_makes_room_for_a_new_client() {
-        let running = start(1).await;
-        let (mut idle, _) = exchange(running.address, "/").await;
-        let (_, refused) = exchange(running.address, "/").await;
-        assert_eq!(refused, "HTTP/1.1 503", "the other may be about to send");
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        let (_open, answer) = exchange(running.address, "/").await;
-        assert_eq!(answer, "HTTP/1.1 200");
-        assert!(received(&mut idle).await.ends_with("hello"));
-    }
-
-    #[tokio::test]
-    async fn connections_without_a_request_do_not_delay_the_stop() {
-        const NEVER: Duration = Duration::from_secs(3600);
-        let limits = ServerLimits {
-            clients: 8,
-            newcomers: 8,
-            header_timeout: NEVER,
-        };
-        let running = start_with(&limits).await;
-        let mut open = Vec::new();
-        for sent in ["", "GET / HT"] {
-            let new = TcpStream::connect(running.address).await.expect("open");
-            let (used, _) = exchange(running.address, "/").await;
-            for mut stream in [new, used] {
-                stream.write_all(sent.as_bytes()).await.expect("sent");
-                open.push(stream);
-            }
-        }
-        // the server reads the incomplete heads during this request
-        exchange(running.address, "/slow").await;
-        let closed = tokio::time::timeout(Duration::from_secs(20), running.server.close(NEVER));
-        closed.await.expect("no connection is waited for");
-    }
-
-    #[tokio::test]
-    async fn connections_are_limited_and_closed_on_stop() {
-        let running = start(1).await;
-        let mut first = TcpStream::connect(running.address).await.expect("open");
-        first
-            .write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-            .await
-            .expect("sent");
-        let mut start_of_answer = [0_u8; 15];
-        first
-            .read_exact(&mut start_of_answer)
-            .await
-            .expect("an answer");
-        assert_eq!(&start_of_answer, b"HTTP/1.1 200 OK");
-
-        let mut second = TcpStream::connect(running.address).await.expect("open");
-        let request = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n";
-        second.write_all(request).await.expect("sent");
-        let refusal = received(&mut second).await;
-        assert!(refusal.starts_with("HTTP/1.1 503"), "{refusal}");
-        let (head, body) = refusal.split_once("\r\n\r\n").expect("head and body");
-        assert!(
-            head.contains(&format!("content-length: {}", body.len())),
-            "{refusal}"
-        );
-        assert!(body.contains("TOO_BUSY"));
-
-        running.server.close(Duration::from_secs(5)).await;
-        let rest = received(&mut first).await;
-        assert!(rest.ends_with("hello"), "closed after the answer: {rest:?}");
-    }
-}
+mod tests;

@@ -22,20 +22,20 @@ use ringd_node::{
 use ringd_storage::{Store, free_bytes};
 
 use crate::{
-    exec::{CAN_START, UNBLOCKS_SIGNALS},
+    exec::{ADOPTS_LISTENERS, CAN_START, UNBLOCKS_SIGNALS},
     signals::HANDOVER,
     user,
 };
 
-/// Returns a sentence about the success. `file`: the config file.
-pub fn check(config: &Config, file: Option<&Path>) -> Result<String, Failure> {
+/// Returns a sentence about the success.
+pub fn check(config: &Config) -> Result<String, Failure> {
     let dir = &config.data_dir;
-    let check_as_user = |owner| user::as_user(owner, || check_as(Some(owner), config, file));
+    let check_as_user = |owner| user::as_user(owner, || check_as(Some(owner), config));
     let mut text = match user::service_user(dir) {
-        None => check_as(None, config, file)?,
+        None => check_as(None, config)?,
         Some(owner) if user::runs_as_service(dir) => check_as_user(owner)?,
         Some(owner) => {
-            let mut text = user::for_owner(dir, || check_as(None, config, file))?;
+            let mut text = user::for_owner(dir, || check_as(None, config))?;
             if let Err(why) = check_as_user(owner) {
                 let owner = permissions::user(owner.uid);
                 text.extend([format!("warning: a start as {owner} would fail: {why}\n")]);
@@ -44,14 +44,15 @@ pub fn check(config: &Config, file: Option<&Path>) -> Result<String, Failure> {
         }
     };
     if std::env::var_os(HANDOVER).is_some() {
-        text.extend([UNBLOCKS_SIGNALS, "\n"]);
+        let parent = std::os::unix::process::parent_id();
+        text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
     }
     Ok(text)
 }
 
 /// `owner`: the user that root has switched to.
-fn check_as(owner: Option<Owner>, config: &Config, file: Option<&Path>) -> Result<String, Failure> {
-    if let Some(file) = file {
+fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
+    if let Some(file) = config.file.as_ref().map(|file| &file.path) {
         permissions::check(file, Need::Read)
             .map_err(|why| Failure::Usage(format!("config file {}: {why}", file.display())))?;
     }

@@ -16,6 +16,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use crate::listeners::Listeners;
+
 /// The kernel releases the ports of a killed process within tens of milliseconds, later when it used much
 /// memory.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -33,8 +35,15 @@ pub struct Sockets {
     pub udp: UdpSocket,
 }
 
-pub async fn bind(ip: IpAddr, port: u16) -> Result<Sockets, Failure> {
-    with_retries(ip, "--port", || try_bind(ip, port)).await
+pub async fn bind(ip: IpAddr, port: u16, inherited: Listeners) -> Result<Sockets, Failure> {
+    let (at, what) = (SocketAddr::new(ip, port), "UDP");
+    let tcp = match inherited.adopt(at) {
+        Some(tcp) => tcp,
+        None => with_retries(ip, "--port", || try_listen(at)).await?,
+    };
+    let try_udp = || UdpSocket::bind(at).map_err(|error| Refused { at, what, error });
+    let udp = with_retries(ip, "--port", try_udp).await?;
+    Ok(Sockets { tcp, udp })
 }
 
 pub async fn bind_redis(ip: IpAddr, port: u16) -> Result<Vec<TcpListener>, Failure> {
@@ -77,13 +86,6 @@ struct Refused {
     /// TCP or UDP.
     what: &'static str,
     error: io::Error,
-}
-
-fn try_bind(ip: IpAddr, port: u16) -> Result<Sockets, Refused> {
-    let at = SocketAddr::new(ip, port);
-    let (tcp, what) = (try_listen(at)?, "UDP");
-    let udp = UdpSocket::bind(at).map_err(|error| Refused { at, what, error })?;
-    Ok(Sockets { tcp, udp })
 }
 
 fn try_listen(at: SocketAddr) -> Result<Vec<TcpListener>, Refused> {
@@ -178,7 +180,7 @@ mod tests {
             sleep(PATIENCE / 4).await;
             drop(udp);
         };
-        let (bound, ()) = tokio::join!(bind(LOCAL, port), free);
+        let (bound, ()) = tokio::join!(bind(LOCAL, port, Listeners::default()), free);
         bound.expect("free in time");
     }
 
@@ -186,17 +188,25 @@ mod tests {
     async fn a_taken_port_is_reported() {
         let tcp = TcpListener::bind((LOCAL, 0)).expect("a port");
         let port = tcp.local_addr().expect("bound").port();
-        let error = bind(LOCAL, port).await.expect_err("taken").to_string();
+        let error = bind(LOCAL, port, Listeners::default())
+            .await
+            .expect_err("taken")
+            .to_string();
         assert!(error.contains(&format!("port {port} is taken")), "{error}");
 
         let port = free_port();
         let _udp = UdpSocket::bind((LOCAL, port)).expect("a port");
-        let error = bind(LOCAL, port).await.expect_err("taken").to_string();
+        let error = bind(LOCAL, port, Listeners::default())
+            .await
+            .expect_err("taken")
+            .to_string();
         assert!(error.contains("for UDP on"), "{error}");
 
         let elsewhere = "203.0.113.7".parse().expect("an address");
         let began = Instant::now();
-        let error = bind(elsewhere, 1).await.expect_err("not ours");
+        let error = bind(elsewhere, 1, Listeners::default())
+            .await
+            .expect_err("not ours");
         assert!(began.elapsed() >= ADDRESS_PATIENCE);
         // it may come later, as the port may be released
         assert_eq!(error.exit_code(), 1);

@@ -9,17 +9,20 @@ use ringd_node::{
     SharedNode,
     membership::{duplicates, merge},
     restart::{
+        in_process,
         orders::{Order, OrderReceiver},
         shutdown_cause::{Cause, End, NextProcess},
         ticket::StandbyTicket,
     },
+    status::load_log,
 };
 use ringd_replication::coordinator::Coordinator;
 use ringd_storage::Store;
 use ringmaster_shared::{event::EventCode, member::STOPPING_REASON};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::server::Server;
+use super::generation::Generation;
+use crate::api::server::{Server, Successor};
 
 /// For the leave message; if it takes longer, the other nodes detect the failure.
 const LEAVE_MESSAGE: Duration = Duration::from_secs(2);
@@ -27,34 +30,35 @@ const LEAVE_MESSAGE: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(60);
 /// For clients to receive the last responses.
 const LAST_ANSWERS: Duration = Duration::from_secs(3);
-/// Requests are only counted, so that none of them pays for a notification.
+/// For the leave message of a quiesced node. Clients wait meanwhile, and nodes that stop too may never acknowledge it.
+const QUICK_LEAVE_MESSAGE: Duration = Duration::from_millis(20);
+/// How often shutdown polls the count of running requests.
 const POLL_EVERY: Duration = Duration::from_millis(1);
 
-pub async fn shutdown(
-    node: &SharedNode,
-    server: Server,
-    cause: Cause,
-    received: &mut OrderReceiver,
-) -> Result<End, Failure> {
+pub enum Stopped {
+    /// The store and the server are open, for a generation that begins in standby.
+    Generation(Store, StandbyTicket),
+    Process(Result<End, Failure>),
+}
+
+pub async fn shutdown(generation: &mut Generation, server: &Server, cause: Cause) -> Stopped {
+    let node = &generation.node;
     stop_taking(node, &cause);
+    let keeps_process = keeps_process(node, &cause);
     let mut ending = Ending {
         node,
-        received,
+        received: &mut generation.received,
         cause,
     };
+    if keeps_process {
+        node.hold.keep_for_restart();
+        ending.during(leave_quickly(node)).await;
+    } else {
+        turn_clients_away(node, server, &ending.cause);
+        ending.during(leave(node)).await;
+    }
     // the start has ended or was dropped, so the stage is final
     let stage = node.stage();
-    ending.during(finish_requests(node)).await;
-    if let Some(opened) = stage.opened() {
-        ending
-            .during(duplicates::introduce(node, &opened.peers))
-            .await;
-    }
-    if let Some(running) = stage.running() {
-        ending
-            .during(send_leave_message(node, &running.gossip))
-            .await;
-    }
     // a node that restarts keeps its registration
     if let Some(lookup) = stage.opened().and_then(|opened| opened.lookup.as_ref())
         && !matches!(ending.cause, Cause::Replace(_))
@@ -67,7 +71,82 @@ pub async fn shutdown(
             .during(close_coordinator(running.coordinator.clone()))
             .await;
     }
-    let closed = match stage.store() {
+    ending.during(load_log::save_at_end(node)).await;
+    let kept = stage.store().zip(standby_ticket(&ending.cause));
+    let stopped = if let Some((store, ticket)) = kept.filter(|_| keeps_process) {
+        server.detach();
+        if let Some(opened) = stage.opened() {
+            opened.peers.close();
+        }
+        tracing::info!("stopped; the process keeps its store and its clients");
+        Stopped::Generation(store.clone(), with_lease(node, ticket.clone()))
+    } else {
+        Stopped::Process(end_process(ending, server).await)
+    };
+    node.events.flush();
+    stopped
+}
+
+fn standby_ticket(cause: &Cause) -> Option<&StandbyTicket> {
+    match cause {
+        Cause::Replace(next) if next.adopt.is_none() => next.standby.as_ref(),
+        _ => None,
+    }
+}
+
+/// Only a quiesced node enters standby inside its process.
+fn keeps_process(node: &SharedNode, cause: &Cause) -> bool {
+    if !node.hold.is_active() || standby_ticket(cause).is_none() {
+        return false;
+    }
+    let obstacle = in_process::obstacle(node);
+    if let Some(why) = obstacle {
+        tracing::info!("replacing the process, because {why}");
+    }
+    obstacle.is_none()
+}
+
+/// Clients do not wait for a process that ends, and their next requests should take new connections.
+fn turn_clients_away(node: &SharedNode, server: &Server, cause: &Cause) {
+    node.hold.release(node.admission.spare_slots(0));
+    if let Cause::Replace(next) = cause {
+        server.expect(match next.standby {
+            Some(_) => Successor::InStandby,
+            None => Successor::Serving,
+        });
+    }
+}
+
+/// Finishes the requests in flight, and notifies the other nodes.
+async fn leave(node: &SharedNode) {
+    finish_requests(node).await;
+    if let Some(opened) = node.stage().opened() {
+        duplicates::introduce(node, &opened.peers).await;
+    }
+    if let Some(running) = node.running() {
+        send_leave_message(node, &running.gossip).await;
+    }
+}
+
+async fn leave_quickly(node: &SharedNode) {
+    node.control.update(|facts| facts.awaits_requests = false);
+    if let Some(running) = node.running() {
+        let _ = timeout(QUICK_LEAVE_MESSAGE, running.gossip.announce_stopped()).await;
+    }
+}
+
+/// Closes what a [`Stopped::Generation`] has left open, if no generation can follow it.
+pub async fn close_remains(server: &Server, store: &Store) {
+    server.expect(Successor::InStandby);
+    // a failure is logged, and the next process replays the log
+    let _ = tokio::join!(server.close(LAST_ANSWERS), close_store(store));
+}
+
+async fn end_process(mut ending: Ending<'_>, server: &Server) -> Result<End, Failure> {
+    let node = ending.node;
+    // a signal may have cancelled a restart inside the process
+    turn_clients_away(node, server, &ending.cause);
+    let closed = match node.stage().store() {
         Some(store) => ending.during(close_store(store)).await,
         None => Ok(()),
     };
@@ -210,7 +289,7 @@ async fn finish_requests(node: &SharedNode) {
 }
 
 /// Forwarded requests need nothing of this node but its port, so they are awaited only here.
-async fn close_server(node: &SharedNode, server: Server) {
+async fn close_server(node: &SharedNode, server: &Server) {
     let forwarded = || node.metrics.requests_elsewhere();
     let most = match forwarded() {
         0 => LAST_ANSWERS,

@@ -145,7 +145,7 @@ impl Kind {
         match command {
             A::BeginRestart { kind } => Self::RestartBegun(*kind),
             A::EndRestart { kind, .. } => Self::RestartEnded(*kind),
-            A::Restart | A::Standby | A::Drain => Self::StopOrder,
+            A::Restart | A::Quiesce | A::Standby | A::Drain => Self::StopOrder,
             A::Start | A::ClearGossip | A::Resume => Self::StartOrder,
             A::ChangeRing => Self::Plan,
             A::ChangeKeys => Self::KeyOrder,

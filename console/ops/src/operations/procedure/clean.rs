@@ -1,10 +1,11 @@
 //! The plan of a clean restart, and the reasons to refuse it. Pure, like its [`gates`].
 //!
-//! **All** members must be in standby before **any** gossip state is cleared, and it must be cleared on
+//! **All** running members must be in standby before **any** gossip state is cleared, and it must be cleared on
 //! all before any starts. A single survivor would spread the old state again (`scylladb#14991`,
 //! `#3192`).
 
 pub mod gates;
+pub mod merge_first;
 
 use std::collections::BTreeMap;
 
@@ -12,10 +13,15 @@ use ringmaster_shared::{
     api::health::StatusResponse,
     id::{ClusterId, Epoch, NodeId},
     member::Lifecycle,
+    quorum::partition_counts,
 };
 
 use super::{Gate, Refusal, lease::LEASE_SECONDS, not_serving, preflight};
-use crate::cluster::{Cluster, Target, change::transition};
+use crate::{
+    cluster::{Cluster, Target, change::transition},
+    format,
+    operations::progress::CleanOptions,
+};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -23,6 +29,14 @@ pub struct Plan {
     /// The bootstrap node first, then by ID.
     pub order: Vec<Target>,
     pub epoch: Epoch,
+    /// Members that are left out.
+    pub without: Vec<NodeId>,
+    /// Whether the nodes in `order` are a quorum for every key.
+    pub has_quorum: bool,
+    /// The nodes that can hold their requests.
+    pub holding: Vec<Target>,
+    /// Why some processes are replaced, if so.
+    pub replacement: Option<String>,
     /// Problems that do not prevent the restart.
     pub notes: Vec<String>,
 }
@@ -51,40 +65,115 @@ impl Plan {
                 .skip(1)
                 .map(|t| format!("start {} at the same time, with seed {seed}", t.id)),
         );
-        steps.push(
-            "verify: the same members and epoch everywhere, quorum, a write and a read through every node"
-                .to_owned(),
-        );
+        let service = if self.has_quorum {
+            ", quorum, a write and a read through every node"
+        } else {
+            ""
+        };
+        steps.push(format!(
+            "verify: the same members and epoch everywhere{service}"
+        ));
         steps
     }
 
     /// What clients will notice, and existing problems.
     pub fn effects(&self) -> Vec<String> {
-        let mut effects = vec![
-            "reads and writes are refused from the first step until a quorum is back".to_owned(),
-            format!(
-                "without contact to this console, nodes start automatically after {LEASE_SECONDS} s"
-            ),
-        ];
+        let mut effects: Vec<String> = self.left_out().into_iter().collect();
+        effects.extend(effects_on_clients(self.replacement.as_deref()));
         effects.extend(self.notes.iter().cloned());
         effects
     }
+
+    /// Names the members that are left out, and what no restart can do about them.
+    pub fn left_out(&self) -> Option<String> {
+        let names = format::names(&self.without);
+        let effect = if self.has_quorum {
+            "the ring is unchanged, so keys lack those replicas until you start or remove them"
+        } else {
+            "some keys have no quorum, which no restart can cure: start the missing members"
+        };
+        (!self.without.is_empty()).then(|| format!("without {names} (no answer): {effect}"))
+    }
+}
+
+fn effects_on_clients(replacement: Option<&str>) -> Vec<String> {
+    let mut effects = match replacement {
+        None => vec!["requests wait until the nodes serve again, and keep their connections".to_owned()],
+        Some(why) => vec![
+            format!("processes are replaced: {why}"),
+            "there, reads and writes are refused until the stores are open again, which takes longer with more \
+             data; limits and loaded scripts may be lost. A rolling restart (--rolling) avoids the outage"
+                .to_owned(),
+        ],
+    };
+    effects.push(format!(
+        "without contact to this console, nodes start automatically after {LEASE_SECONDS} s"
+    ));
+    effects
+}
+
+/// Each reason to replace processes, with its nodes.
+fn replacement(statuses: &[&StatusResponse], options: &CleanOptions) -> Option<String> {
+    if options.processes {
+        return Some("--processes asks for it".to_owned());
+    }
+    let mut reasons: BTreeMap<&str, Vec<&NodeId>> = BTreeMap::new();
+    for StatusResponse { node, .. } in statuses {
+        let why = match &node.clean_restart {
+            Some(own) => own.replaces_process.as_deref(),
+            None => Some("the version cannot hold requests"),
+        };
+        if let Some(why) = why {
+            reasons.entry(why).or_default().push(&node.id);
+        }
+    }
+    let parts = reasons
+        .iter()
+        .map(|(why, nodes)| format!("{why} on {}", format::names(nodes)));
+    parts.reduce(|first, next| format!("{first}; {next}"))
+}
+
+/// `options` with all that the operator has to allow in this cluster.
+pub fn needed(cluster: &Cluster, options: &CleanOptions) -> CleanOptions {
+    let merge = cluster.proposed_merge(cluster.picture_ms());
+    let silent = cluster.roster().into_iter();
+    let silent = silent.filter(|(_, own)| own.is_err() && merge.is_none());
+    CleanOptions {
+        without: silent.map(|(target, _)| target.id).collect(),
+        processes: options.processes,
+        merge,
+    }
+}
+
+/// Exactly the members that do not answer must be left out.
+fn check_members(cluster: &Cluster, without: &[NodeId]) -> Result<(), Refusal> {
+    let roster = cluster.roster();
+    for id in without {
+        let why = match roster.iter().find(|(target, _)| target.id == *id) {
+            None => "is no member of the ring",
+            Some((_, Ok(_))) => "answers, and would spread the old gossip state",
+            Some((_, Err(_))) => continue,
+        };
+        return Err(Refusal(format!("cannot leave out {id}: it {why}")));
+    }
+    let needed = roster.iter().filter(|(t, _)| !without.contains(&t.id));
+    let missing: Vec<String> = needed
+        .filter_map(|(t, own)| own.err().map(|why| format!("{} ({why})", t.id)))
+        .collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(Refusal(format!(
+        "a clean restart needs every running member, because a missing one would restore the old gossip state: no answer from {}",
+        missing.join(", ")
+    )))
 }
 
 /// Makes the plan, or returns why there is none. `own` is the ID of the procedure if it took over from
 /// another console: the nodes may then be in any state between serving and standby.
-pub fn plan(cluster: &Cluster, own: Option<&str>) -> Result<Plan, Refusal> {
+pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Result<Plan, Refusal> {
     preflight(cluster, own)?;
-    let roster = cluster.roster().into_iter();
-    let missing: Vec<String> = roster
-        .filter_map(|(t, own)| own.err().map(|why| format!("{} ({why})", t.id)))
-        .collect();
-    if !missing.is_empty() {
-        return Err(Refusal(format!(
-            "a clean restart needs every member, because a missing one would restore the old gossip state: no answer from {}",
-            missing.join(", ")
-        )));
-    }
+    check_members(cluster, &options.without)?;
     let statuses: Vec<&StatusResponse> = cluster.statuses().collect();
     let mut ids = statuses.iter().map(|status| &status.cluster.cluster_id);
     let Some(cluster_id) = ids.find(|id| ClusterId::new(id.as_str()).is_ok()) else {
@@ -104,7 +193,7 @@ pub fn plan(cluster: &Cluster, own: Option<&str>) -> Result<Plan, Refusal> {
             return Err(Refusal(why.to_owned()));
         }
     }
-    let strangers = outside(cluster, &statuses);
+    let strangers = outside(cluster);
     if !strangers.is_empty() {
         return Err(Refusal(format!(
             "a clean restart needs every node down at the same time, but can only stop members of the ring: {}",
@@ -116,22 +205,38 @@ pub fn plan(cluster: &Cluster, own: Option<&str>) -> Result<Plan, Refusal> {
     // `statuses` is sorted by ID, so of several with the newest ring the lowest ID bootstraps
     let bootstrap = epochs().position(|own| own == epoch);
     let mut order = cluster.targets();
+    order.retain(|target| !options.without.contains(&target.id));
+    let holding = order.iter().zip(&statuses);
+    let holding = holding.filter(|(_, own)| own.node.clean_restart.is_some() && !options.processes);
+    let holding = holding.map(|(target, _)| target.clone()).collect();
+    let running = order.iter().map(|target| target.id.clone()).collect();
+    let counts = cluster
+        .topology
+        .as_ref()
+        .map(|ring| partition_counts(ring, &running));
     order[..=bootstrap.unwrap_or(0)].rotate_right(1);
     Ok(Plan {
         cluster_id: cluster_id.clone(),
         order,
         epoch,
+        without: options.without.clone(),
+        has_quorum: counts.is_none_or(|counts| counts.unavailable == 0),
+        holding,
+        replacement: replacement(&statuses, options),
         notes: notes(&statuses),
     })
 }
 
 /// Reachable nodes outside the ring, and what to do about each. If one kept running, it would spread the
 /// old gossip state to the restarted members.
-fn outside(cluster: &Cluster, members: &[&StatusResponse]) -> Vec<String> {
+fn outside(cluster: &Cluster) -> Vec<String> {
     let mut outside = BTreeMap::new();
     for list in cluster.member_lists() {
         for (id, member) in &list.cluster_members {
-            let in_ring = members.iter().any(|own| own.node.id == *id);
+            let in_ring = cluster
+                .topology
+                .as_ref()
+                .is_some_and(|ring| ring.contains(id));
             if member.status.is_reachable() && !in_ring {
                 outside.insert(id, member.lifecycle);
             }
@@ -158,143 +263,31 @@ fn notes(statuses: &[&StatusResponse]) -> Vec<String> {
         .any(|(a, b)| a.membership_digest != b.membership_digest)
     {
         notes.push(
-            "the members disagree about which nodes are alive; the clean restart resolves that"
+            "the members disagree about which nodes are alive; the restart verifies that they agree afterwards"
                 .into(),
         );
     }
     if pairs.any(|(a, b)| a.ring_epoch != b.ring_epoch) {
         notes.push("not all members know the newest ring yet; they will learn it".into());
     }
+    let lacks_udp = |own: &&&StatusResponse| {
+        own.gossip
+            .as_ref()
+            .is_some_and(|g| g.own_udp_blocked_since.is_some())
+    };
+    let blocked: Vec<&NodeId> = statuses
+        .iter()
+        .filter(lacks_udp)
+        .map(|own| &own.node.id)
+        .collect();
+    if !blocked.is_empty() {
+        let names = format::names(&blocked);
+        notes.push(format!(
+            "UDP is blocked for {names}, which no restart can cure: open it in the firewall"
+        ));
+    }
     notes
 }
 
 #[cfg(test)]
-mod tests {
-    use ringmaster_shared::{api::ring::ClusterResponse, member::MemberStatus};
-
-    use super::*;
-    use crate::collect::Snapshot;
-    use crate::fixture::procedure::{CLUSTER, cut, heard, id, members, no_answer, snapshot};
-
-    fn plan(snapshot: &Snapshot, own: Option<&str>) -> Result<Plan, Refusal> {
-        super::plan(&snapshot.cluster(), own)
-    }
-
-    #[test]
-    fn the_newest_ring_bootstraps_then_the_lowest_id() {
-        let same = plan(&snapshot(&["a", "b", "c"], &[5, 5, 5]), None).expect("a plan");
-        assert_eq!(same.bootstrap().id, id("a"));
-        let newer = plan(&snapshot(&["a", "b", "c"], &[5, 6, 6]), None).expect("a plan");
-        let order: Vec<&str> = newer.order.iter().map(|t| t.id.as_str()).collect();
-        assert_eq!((order, newer.epoch), (vec!["b", "a", "c"], 6));
-        assert_eq!(newer.steps()[4], "start c at the same time, with seed b:1");
-        assert_eq!(newer.notes.len(), 1);
-    }
-
-    #[test]
-    fn a_cut_path_refuses_it() {
-        let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-        cut(&mut three, "b", "a");
-        let why = plan(&three, None).expect_err("refused").0;
-        assert!(
-            why.starts_with("b does not reach a at a:1 over TCP"),
-            "{why}"
-        );
-        assert!(
-            plan(&three, Some("own")).is_ok(),
-            "the nodes are restarting"
-        );
-    }
-
-    type Edit = fn(&mut ClusterResponse);
-
-    #[test]
-    fn it_is_refused_if_a_member_is_missing_changing_or_foreign() {
-        let mut split = snapshot(&["a"], &[5]);
-        split
-            .answers
-            .extend([heard("z:1", "z", &CLUSTER.replace('0', "1"))]);
-        let why = plan(&split, None).expect_err("refused").0;
-        assert!(why.contains("z:1 (z)"), "{why}");
-
-        let mut missing = snapshot(&["a", "b"], &[5, 5]);
-        missing.answers[1].view = Err(no_answer());
-        let why = plan(&missing, None).expect_err("refused").0;
-        assert!(why.contains("no answer from b ("), "{why}");
-
-        let edits: [(Edit, &str); 4] = [
-            (
-                |v| v.status.cluster.cluster_id = CLUSTER.replace('0', "1"),
-                "ringmaster adopt",
-            ),
-            (|v| v.status.cluster.cluster_id.clear(), "b does not belong"),
-            (
-                |v| v.status.node.lifecycle = Lifecycle::Draining,
-                "b is not serving but draining; resume it",
-            ),
-            (
-                |v| {
-                    v.ring.epoch += 1;
-                    v.ring.transition = Some(ringmaster_shared::api::ring::TransitionInfo {
-                        kind: ringmaster_shared::topology::ChangeKind::Join,
-                        step: ringmaster_shared::topology::Step::Filling,
-                        joining: vec![],
-                        leaving: vec![],
-                        moving: 1,
-                        target: v.ring.table.clone(),
-                    });
-                },
-                "ring change",
-            ),
-        ];
-        for (edit, want) in edits {
-            let mut bad = snapshot(&["a", "b"], &[5, 5]);
-            if let Ok(view) = &mut bad.answers[1].view {
-                edit(view);
-            }
-            let why = plan(&bad, None).expect_err("refused").0;
-            assert!(why.contains(want), "{why}");
-        }
-    }
-
-    #[test]
-    fn it_is_refused_while_a_node_outside_the_ring_is_up() {
-        let with = |status, lifecycle| {
-            let mut s = snapshot(&["a", "b"], &[5, 5]);
-            let stranger = members("b", &[("e", status, lifecycle)]);
-            // one view is enough
-            if let Ok(view) = &mut s.answers[1].view {
-                let all = &mut view.members.cluster_members;
-                all.extend(stranger.cluster_members);
-            }
-            plan(&s, None)
-        };
-        let alive = MemberStatus::Alive;
-        let cases = [
-            (alive, Lifecycle::Candidate, "e is a candidate: stop it"),
-            (
-                MemberStatus::Suspected,
-                Lifecycle::Candidate,
-                "e is a candidate: stop it",
-            ),
-            (alive, Lifecycle::Joining, "e is joining: stop it first"),
-            (
-                alive,
-                Lifecycle::Draining,
-                "e is draining and not in the ring",
-            ),
-        ];
-        for (status, lifecycle, want) in cases {
-            let why = with(status, lifecycle).expect_err("refused").0;
-            assert!(why.contains(want), "{why}");
-            assert!(why.contains("every node down"), "{why}");
-        }
-        for gone in [
-            MemberStatus::Dead,
-            MemberStatus::Stopped,
-            MemberStatus::Left,
-        ] {
-            assert!(with(gone, Lifecycle::Candidate).is_ok(), "{gone:?}");
-        }
-    }
-}
+mod tests;

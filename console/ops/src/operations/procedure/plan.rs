@@ -12,11 +12,9 @@ use crate::{
 const UPGRADE_TITLE: &str = "Rolling restart of the nodes that still run their old binary";
 
 /// What the operator asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RestartAction {
-    Begin(ProcedureKind),
-    /// A rolling restart of the nodes whose program file was replaced.
-    Upgrade,
+    Begin(Job),
     /// Take over the restart of another console and continue it.
     Finish,
     Abort,
@@ -25,27 +23,27 @@ pub enum RestartAction {
 /// The title and the plan. `pause` is that of a rolling restart.
 pub fn plan(
     cluster: &Cluster,
-    action: RestartAction,
+    action: &RestartAction,
     pause: Duration,
 ) -> Result<(String, Preview), Refusal> {
     let (title, job) = match action {
-        RestartAction::Begin(kind) => (kind.title(), Job::Begin(kind)),
-        RestartAction::Upgrade => (UPGRADE_TITLE, Job::Upgrade),
+        RestartAction::Begin(Job::Upgrade) => (UPGRADE_TITLE, Job::Upgrade),
+        RestartAction::Begin(job) => (job.kind().title(), job.clone()),
         RestartAction::Finish | RestartAction::Abort => return plan_takeover(cluster, action),
     };
     Ok((title.to_owned(), plan_begin(cluster, job, pause)?))
 }
 
 fn plan_begin(cluster: &Cluster, job: Job, pause: Duration) -> Result<Preview, Refusal> {
-    let (steps, effects, order) = match job.kind() {
-        ProcedureKind::CleanRestart => {
-            let plan = clean::plan(cluster, None)?;
-            (plan.steps(), plan.effects(), plan.order)
+    let (steps, effects, order) = if let Job::Clean(options) = &job {
+        if let Some(sides) = &options.merge {
+            return clean::merge_first::preview(cluster, sides, options);
         }
-        ProcedureKind::RollingRestart => {
-            let plan = rolling::plan(cluster, job == Job::Upgrade)?;
-            (plan.steps(), rolling::Plan::effects(pause), plan.order)
-        }
+        let plan = clean::plan(cluster, options, None)?;
+        (plan.steps(), plan.effects(), plan.order)
+    } else {
+        let plan = rolling::plan(cluster, job == Job::Upgrade)?;
+        (plan.steps(), rolling::Plan::effects(pause), plan.order)
     };
     Ok(Preview {
         job,
@@ -56,7 +54,7 @@ fn plan_begin(cluster: &Cluster, job: Job, pause: Duration) -> Result<Preview, R
     })
 }
 
-fn plan_takeover(cluster: &Cluster, action: RestartAction) -> Result<(String, Preview), Refusal> {
+fn plan_takeover(cluster: &Cluster, action: &RestartAction) -> Result<(String, Preview), Refusal> {
     let running = cluster.procedure_under_way(cluster.picture_ms());
     let running = running.ok_or_else(|| {
         Refusal(format!(
@@ -82,6 +80,8 @@ fn plan_takeover(cluster: &Cluster, action: RestartAction) -> Result<(String, Pr
 
 /// What `job` would do, as far as the dashboard knows the cluster; it polls only the endpoints in
 /// `asked`. The runner asks all members again before it acts.
+///
+/// The job of the result has the options that a clean restart needs; its effects name them.
 pub fn preview(job: &Job, cluster: &Cluster, asked: &[EndpointView], now_ms: u64) -> Preview {
     let blocked = |why: String| Preview {
         job: job.clone(),
@@ -102,7 +102,11 @@ pub fn preview(job: &Job, cluster: &Cluster, asked: &[EndpointView], now_ms: u64
     if let Some(why) = unpolled_message(job.kind(), &cluster.targets(), asked) {
         return blocked(why);
     }
-    plan_begin(cluster, job.clone(), rolling::PAUSE).unwrap_or_else(|refusal| blocked(refusal.0))
+    let job = match job {
+        Job::Clean(options) => Job::Clean(clean::needed(cluster, options)),
+        other => other.clone(),
+    };
+    plan_begin(cluster, job, rolling::PAUSE).unwrap_or_else(|refusal| blocked(refusal.0))
 }
 
 /// Why the dashboard cannot decide, if so: it polls only a limited number of nodes.
@@ -139,14 +143,14 @@ mod tests {
         let two = fixture::changes::two_clusters();
         for kind in ProcedureKind::ALL {
             let fine = preview(
-                &Job::Begin(kind),
+                &Job::begin(kind),
                 &scene.cluster,
                 &scene.link.endpoints,
                 scene.now_ms,
             );
             assert_eq!(fine.blocked, Vec::<String>::new(), "{kind:?}");
             let split = preview(
-                &Job::Begin(kind),
+                &Job::begin(kind),
                 &two.cluster,
                 &two.link.endpoints,
                 two.now_ms,
@@ -192,7 +196,7 @@ mod tests {
 
     fn preview_of(scene: &fixture::Scene) -> Preview {
         let (cluster, asked) = (&scene.cluster, &scene.link.endpoints);
-        let job = Job::Begin(ProcedureKind::CleanRestart);
+        let job = Job::begin(ProcedureKind::CleanRestart);
         preview(&job, cluster, asked, scene.now_ms)
     }
 }

@@ -8,7 +8,10 @@
 mod back;
 mod canary;
 mod clean;
+pub mod merge_first;
+mod outage;
 mod rolling;
+mod watchdog;
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +24,7 @@ use ringmaster_shared::{api::procedure::CANCELLED, id::NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    Gate,
+    Gate, Refusal,
     gate_timeout::{GateTimeout, StandbyRenewal},
     lease::{Lease, Lost, Renewals},
     rolling::PAUSE,
@@ -55,6 +58,8 @@ pub(super) fn poll_pause(began: Instant) -> Duration {
 enum Stop {
     Cancelled,
     Failed(String),
+    /// A node has died or hangs, for this reason.
+    Lost(NodeId, String),
     /// Another operator's procedure gives the orders.
     TakenOver(String),
 }
@@ -64,6 +69,10 @@ impl Stop {
         match self {
             Self::Cancelled => CANCELLED.to_owned(),
             Self::Failed(why) => why.clone(),
+            Self::Lost(id, why) => format!(
+                "{id} was lost during the restart ({why}), so the other nodes continue without it. Start it and repeat \
+                 the restart, or leave it out with `restart --clean --without {id}`"
+            ),
             Self::TakenOver(why) => format!("taken over by another operator: {why}"),
         }
     }
@@ -72,6 +81,12 @@ impl Stop {
 impl From<ClientError> for Stop {
     fn from(error: ClientError) -> Self {
         Self::Failed(error.to_string())
+    }
+}
+
+impl From<Refusal> for Stop {
+    fn from(Refusal(why): Refusal) -> Self {
+        Self::Failed(why)
     }
 }
 
@@ -105,6 +120,10 @@ pub struct Runner {
     holds: StandbyRenewal,
     /// Nodes that got, or may have got, the order to enter standby.
     sent: BTreeSet<NodeId>,
+    /// When they got it.
+    stopped: Option<Instant>,
+    /// Nodes that have confirmed that they hold their requests.
+    quiesced: BTreeSet<NodeId>,
     canary: Canary,
 }
 
@@ -130,6 +149,8 @@ impl Runner {
             began: Instant::now(),
             holds: StandbyRenewal::new(Duration::ZERO, HOLD),
             sent: BTreeSet::new(),
+            stopped: None,
+            quiesced: BTreeSet::new(),
             canary: Canary::default(),
         }
     }
@@ -189,7 +210,7 @@ impl Runner {
     /// Makes this the only procedure that can give orders to `nodes`, which are in starting order.
     async fn take_lease(&mut self, nodes: &[Target]) -> Result<(), Stop> {
         let (taken, step) = match &self.job {
-            Job::Begin(_) | Job::Upgrade => (None, 0),
+            Job::Clean(_) | Job::Rolling | Job::Upgrade => (None, 0),
             Job::Finish(taken) | Job::Abort(taken) => (Some(taken.id.clone()), taken.step),
         };
         let procedure = Procedure {
@@ -233,16 +254,7 @@ impl Runner {
     async fn order(&mut self, target: &Target, order: &Order) -> Result<(), Stop> {
         self.check()?;
         let orders = self.orders()?;
-        Ok(self.send_order(&orders, target, order).await?)
-    }
-
-    async fn send_order(
-        &mut self,
-        orders: &Client,
-        target: &Target,
-        order: &Order,
-    ) -> Result<(), ClientError> {
-        let answer = target.node(orders).order(order).await?;
+        let answer = target.node(&orders).order(order).await?;
         self.record.log(&with_node_id(&target.id, &answer.message));
         Ok(())
     }
@@ -272,9 +284,11 @@ impl Runner {
         loop {
             self.check()?;
             match meanwhile {
-                Meanwhile::Nothing => {}
                 Meanwhile::Hold(nodes) => self.renew_holds(nodes).await,
-                Meanwhile::WatchWrites(nodes) => self.watch_writes(nodes).await,
+                Meanwhile::WatchWrites(nodes) if self.record.are_writes_refused() => {
+                    self.watch_writes(nodes).await;
+                }
+                Meanwhile::WatchWrites(_) | Meanwhile::Nothing => {}
             }
             let (gate, moved) = ask().await;
             if let Some((nodes, to)) = moved {

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use jiff::Timestamp;
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::procedure::CleanRestartStatus, id::NodeId};
 use tokio::sync::mpsc;
 
 use super::{
@@ -125,12 +125,19 @@ impl Record {
         self.report();
     }
 
-    /// From now on client writes are refused.
-    pub fn writes_are_refused(&mut self) {
-        self.refused_since.get_or_insert_with(Instant::now);
-        self.progress
-            .writes_refused_utc
-            .get_or_insert_with(Timestamp::now);
+    /// Client writes are refused, unless that is known already.
+    pub fn writes_are_refused(&mut self, since: Instant) {
+        if self.progress.writes_refused_utc.is_none() {
+            self.refused_since = Some(since);
+            self.progress.writes_refused_utc = Some(Timestamp::now() - since.elapsed());
+        }
+    }
+
+    /// A node has held requests. It has refused those that waited too long.
+    pub fn requests_were_held(&mut self, hold: &CleanRestartStatus) {
+        let progress = &mut self.progress;
+        progress.longest_wait_ms = progress.longest_wait_ms.max(Some(hold.waited_ms));
+        progress.writes_refused_ms = progress.writes_refused_ms.max(hold.overdue_ms);
     }
 
     /// No node was stopped after all.
@@ -167,6 +174,7 @@ impl Record {
             self.close(StepState::Failed, why.clone());
         }
         self.progress.waiting_for = None;
+        self.progress.writes_still_refused = self.are_writes_refused();
         self.progress.outcome = Some(outcome);
         self.progress.ended_utc = Some(Timestamp::now());
         // the last report must arrive

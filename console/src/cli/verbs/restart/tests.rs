@@ -59,7 +59,7 @@ async fn a_second_interrupt_does_not_wait_for_the_nodes() {
     let heard = stream::unfold(heard, |mut heard| async move {
         heard.recv().await.map(|()| ((), heard))
     });
-    let job = Job::Begin(ProcedureKind::CleanRestart);
+    let job = Job::begin(ProcedureKind::CleanRestart);
     let client = crate::ops_fixture::client(std::slice::from_ref(&node.address));
     let run = carry_out(&client, Vec::new(), job, PAUSE, Output::Json, heard);
     let run = tokio::time::timeout(Duration::from_secs(30), run).await;

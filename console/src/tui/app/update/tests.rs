@@ -48,7 +48,7 @@ fn app() -> App {
 fn plan(app: &App) -> ringmaster_ops::operations::progress::Preview {
     let members = app.cluster.members.as_ref().expect("known");
     ringmaster_ops::operations::progress::Preview {
-        job: Job::Begin(ProcedureKind::RollingRestart),
+        job: Job::Rolling,
         nodes: members.value.cluster_members.keys().cloned().collect(),
         steps: vec![],
         effects: vec![],

@@ -52,8 +52,11 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
         preview.job.kind(),
     );
     let title = format!("{} of {nodes}", kind.title());
-    // names the restart, because a clean restart refuses writes and a rolling one does not
-    let expected = kind.title().to_lowercase();
+    // the words name what happens, because the effects differ
+    let expected = match &preview.job {
+        Job::Clean(options) if options.merge.is_some() => "merge and restart".to_owned(),
+        _ => kind.title().to_lowercase(),
+    };
     let action = ConfirmAction::Procedure {
         job: preview.job,
         targets: targets(ctx, &preview.nodes),
@@ -83,7 +86,7 @@ pub fn confirmed(
 ) -> Result<(), String> {
     ctx.may_start()?;
     match &job {
-        Job::Begin(_) | Job::Upgrade => still_planned(ctx, &job, &agreed)?,
+        Job::Clean(_) | Job::Rolling | Job::Upgrade => still_planned(ctx, &job, &agreed)?,
         Job::Finish(taken) | Job::Abort(taken) => takeover::check_still_running(ctx, &taken.id)?,
     }
     state.preview = None;
@@ -99,7 +102,7 @@ fn still_planned(ctx: &Context, job: &Job, agreed: &[Target]) -> Result<(), Stri
     if let Some(why) = now.blocked.first() {
         return Err(format!("no longer possible: {why}"));
     }
-    if targets(ctx, &now.nodes) != agreed {
+    if now.job != *job || targets(ctx, &now.nodes) != agreed {
         return Err("the members changed since the preview; open it again".to_owned());
     }
     Ok(())

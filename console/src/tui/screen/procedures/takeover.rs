@@ -21,7 +21,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
     let job = job(running.procedure.clone());
     let (verb, (steps, effects)) = match &job {
         Job::Abort(taken) => ("Abort", takeover::aborts(taken)),
-        Job::Begin(_) | Job::Upgrade | Job::Finish(_) => {
+        Job::Clean(_) | Job::Rolling | Job::Upgrade | Job::Finish(_) => {
             ("Finish", takeover::finishes(&running.procedure))
         }
     };

@@ -19,7 +19,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::AT_ONCE;
+use super::{AT_ONCE, unlisted};
 use crate::{Node, SharedNode, membership::processes, stage::Running, status::view};
 
 const ROUND: Duration = Duration::from_secs(1);
@@ -105,11 +105,19 @@ pub async fn probe_all(node: &Node) -> Vec<UnreachedMember> {
         .collect();
     let running = &running;
     let probe = |(id, generation)| async move { probe(node, running, &id, generation).await };
-    stream::iter(due).for_each_concurrent(AT_ONCE, probe).await;
+    let listed = stream::iter(due)
+        .for_each_concurrent(AT_ONCE, probe)
+        .boxed();
+    tokio::join!(listed, unlisted::probe(node, running));
     // also those that gossip has marked dead during their probes
     let failed = node.paths.lock().failed(&members);
     let unreached = |m: &&MemberView| view::unreached(m, Some(failed.get(&m.state.id)?));
-    reachable.iter().filter_map(unreached).collect()
+    let unlisted = unlisted::unreached(node, &running.gossip.members());
+    reachable
+        .iter()
+        .filter_map(unreached)
+        .chain(unlisted)
+        .collect()
 }
 
 fn others<'a>(node: &Node, members: &'a [MemberView]) -> Vec<&'a MemberView> {

@@ -24,6 +24,7 @@ use super::{
     watch::watching::{self, Interruptions},
 };
 use crate::api::{
+    client_connection::ARRIVED,
     error::{ApiError, ApiResult},
     query::{self, Query},
     recording::{Waited, client_of},
@@ -38,7 +39,8 @@ pub async fn read(
     seconds: f64,
     consistency: Consistency,
 ) -> ApiResult<Response> {
-    let time = checked(seconds, consistency)?;
+    let waited = ARRIVED.try_with(Instant::elapsed).unwrap_or_default();
+    let time = checked(seconds, consistency)?.saturating_sub(waited);
     let subject = Subject {
         scope: Scope::Key(key.clone()),
         form: Form::Read,

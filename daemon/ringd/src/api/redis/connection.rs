@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use ringd_base::time::unix_ms;
-use ringd_node::redis::fetch_script;
+use ringd_node::{redis::fetch_script, restart::hold::Pass};
 use ringd_redis::{Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, Work};
 use ringd_rpc::tls::Tls;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
@@ -28,6 +28,7 @@ use super::{
     credentials::Credentials,
     ended::{self, Ended},
     error_reply, execute,
+    parked::{Held, Parked},
     pipeline::Window,
     recording,
 };
@@ -39,17 +40,21 @@ use crate::api::{
     server::ConnectionSlot,
 };
 
-pub struct Connection<'a> {
+/// A connection while it uses one generation.
+pub struct Connection<'a, 'p> {
     api: &'a RedisApi,
     transport: Transport,
     decoder: Decoder,
-    session: Session<'a>,
+    session: Session<'p>,
     credentials: Credentials<'a>,
-    slot: ConnectionSlot,
-    closing: CancellationToken,
+    slot: &'a ConnectionSlot,
+    closing: &'a CancellationToken,
     /// For the input, the running command and the open transaction.
     memory: Option<OwnedSemaphorePermit>,
     backlog: Backlog,
+    held: Option<Held>,
+    /// The client has closed the connection during a hold.
+    has_left: bool,
 }
 
 /// The connection closes, after this reply if there is one.
@@ -67,32 +72,42 @@ impl From<ApiError> for End {
     }
 }
 
-impl<'a> Connection<'a> {
-    pub fn new(
+impl<'a, 'p> Connection<'a, 'p> {
+    pub fn resume(
+        parked: Parked<'p>,
         api: &'a RedisApi,
-        transport: Transport,
         client: ClientConnection,
-        slot: ConnectionSlot,
-        closing: CancellationToken,
+        slot: &'a ConnectionSlot,
+        closing: &'a CancellationToken,
     ) -> Self {
+        // each generation has its own budget
+        drop(parked.memory);
         Self {
             api,
-            transport,
-            decoder: Decoder::default(),
-            session: Session::new(&api.port),
-            credentials: Credentials::new(api.node(), client),
+            transport: parked.transport,
+            decoder: parked.decoder,
+            session: parked.session,
+            credentials: Credentials::new(api.node(), client, parked.secret),
             slot,
             closing,
             memory: None,
             backlog: Backlog::default(),
+            held: parked.held,
+            has_left: false,
         }
     }
 
-    pub async fn serve(mut self) {
-        let End(last) = loop {
-            if let Err(end) = self.exchange().await {
-                break end;
-            }
+    /// Returns the connection if it has to wait for a restart. `turn` is that of the held command.
+    pub async fn serve(mut self, turn: Option<Pass<'_>>) -> Option<Parked<'p>> {
+        let Err(End(last)) = self.exchange_until_held(turn).await else {
+            return Some(Parked {
+                transport: self.transport,
+                decoder: self.decoder,
+                session: self.session,
+                secret: self.credentials.secret,
+                held: self.held,
+                memory: self.memory,
+            });
         };
         if let Some(reply) = last {
             let _ = self.send(reply).await;
@@ -101,11 +116,34 @@ impl<'a> Connection<'a> {
             () = self.transport.close() => {}
             () = self.slot.dropped() => {}
         }
+        None
     }
 
-    async fn exchange(&mut self) -> Result<(), End> {
-        let (words, node) = (self.next_request().await?, self.api.node());
-        let (began, in_flight) = (Instant::now(), node.metrics.request_guard());
+    async fn exchange_until_held(&mut self, turn: Option<Pass<'_>>) -> Result<(), End> {
+        let node = self.api.node();
+        if let Some(Held { words, arrived }) = self.held.take() {
+            self.has_left = self.transport.has_ended().await;
+            if self.closing.is_cancelled() {
+                return Err(not_serving(node).into());
+            }
+            Box::pin(self.exchange(words, arrived)).await?;
+        }
+        drop(turn);
+        while let Some(words) = self.next_request().await? {
+            let arrived = Instant::now();
+            let Some(_pass) = node.hold.try_pass() else {
+                self.take_slot()?;
+                self.held = Some(Held { words, arrived });
+                break;
+            };
+            self.exchange(words, arrived).await?;
+        }
+        Ok(())
+    }
+
+    async fn exchange(&mut self, words: Vec<Bytes>, began: Instant) -> Result<(), End> {
+        let node = self.api.node();
+        let in_flight = node.metrics.request_guard();
         self.check_connection()?;
         let missing = node.redis.scripts.missing(&words);
         if !missing.is_empty() && self.credentials.is_logged_in() {
@@ -142,7 +180,7 @@ impl<'a> Connection<'a> {
                     let mut window = Window::new(name, job);
                     self.take(following, &mut window);
                     drop(in_flight);
-                    return Box::pin(self.run_pipeline(window)).await;
+                    return Box::pin(self.run_pipeline(window, began)).await;
                 }
                 Work::Job(job)
             }
@@ -197,11 +235,13 @@ impl<'a> Connection<'a> {
     }
 
     /// Runs until the window is empty. With `redis_overlap`, further commands join it as they arrive.
-    async fn run_pipeline(&mut self, mut window: Window) -> Result<(), End> {
+    async fn run_pipeline(&mut self, mut window: Window, arrived: Instant) -> Result<(), End> {
         let (mut may_receive, mut since) = (self.api.node().config.redis_overlap, Instant::now());
+        let mut arrived = Some(arrived);
         while window.len() > 0 {
             self.take_overlapping(&mut window);
-            self.start_waiting(&mut window).await?;
+            let began = arrived.take().unwrap_or_else(Instant::now);
+            self.start_waiting(&mut window, began).await?;
             if self.transport.input.is_empty() && window.waiting().next().is_none() {
                 self.backlog = Backlog::default();
             }
@@ -230,6 +270,7 @@ impl<'a> Connection<'a> {
     fn take_overlapping(&mut self, window: &mut Window) {
         if self.api.node().config.redis_overlap
             && !self.transport.input.is_empty()
+            && !self.api.node().hold.is_active()
             && self.check_connection().is_ok()
             && self.credentials.is_logged_in()
             && !self.session.has_moved(self.api.abilities())
@@ -243,8 +284,8 @@ impl<'a> Connection<'a> {
     }
 
     /// Afterwards, a command of the window is running.
-    async fn start_waiting(&mut self, window: &mut Window) -> Result<(), End> {
-        let (node, began) = (self.api.node(), Instant::now());
+    async fn start_waiting(&mut self, window: &mut Window, began: Instant) -> Result<(), End> {
+        let node = self.api.node();
         let is_patient = node.config.redis_overlap && !window.is_lone();
         let patience = node.config.limits.request_timeout / 2 * u32::from(is_patient);
         let (until, is_idle) = (window.first_since + patience, window.running() == 0);
@@ -306,7 +347,8 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    async fn next_request(&mut self) -> Result<Vec<Bytes>, End> {
+    /// `None` at the end of the generation.
+    async fn next_request(&mut self) -> Result<Option<Vec<Bytes>>, End> {
         let limits = &self.api.node().config.limits;
         let (mut since, mut is_idle) = (Instant::now(), false);
         loop {
@@ -317,7 +359,7 @@ impl<'a> Connection<'a> {
                 &mut self.transport.input,
                 &self.credentials,
             )? {
-                return Ok(words);
+                return Ok(Some(words));
             }
             let has_memory = self.memory.is_some();
             if has_memory && !was_counted {
@@ -332,6 +374,7 @@ impl<'a> Connection<'a> {
                 biased;
                 is_open = self.transport.receive() => is_open.then_some(()).ok_or(End(None))?,
                 () = self.closing.cancelled() => return Err(End(None)),
+                () = self.api.detached.cancelled() => return Ok(None),
                 () = self.slot.dropped() => return Err(End(None)),
                 () = sleep_until(since + patience), if has_memory || !is_idle => {
                     if has_memory {
@@ -356,7 +399,7 @@ impl<'a> Connection<'a> {
 
     /// Waits for a node that is starting.
     ///
-    /// After that, a pause of the process or a stall of a whole timeout, the client may have closed the connection and
+    /// After that, a hold, a pause of the process or a stall of a whole timeout, the client may have closed the connection and
     /// written the key through another node. Its old write would undo that, so it is dropped.
     async fn await_turn(&mut self, is_write: bool) -> Result<(), End> {
         let node = self.api.node();
@@ -374,7 +417,7 @@ impl<'a> Connection<'a> {
         }
         let has_stalled = self.backlog.stalled >= node.config.limits.request_timeout;
         let is_late = || is_starting || has_stalled || node.was_paused(Duration::ZERO);
-        if is_write && is_late() && self.transport.has_ended().await {
+        if is_write && (self.has_left || (is_late() && self.transport.has_ended().await)) {
             return Err(abandoned().into());
         }
         Ok(())

@@ -13,19 +13,25 @@ const SECRET_CHARS_MAX: usize = 4096;
 pub struct Credentials<'a> {
     node: &'a SharedNode,
     pub client: ClientConnection,
-    secret: Option<Zeroizing<String>>,
+    pub secret: Option<Zeroizing<String>>,
     /// `None` if the node has no tokens.
     pub permit: Option<Permit>,
 }
 
 impl<'a> Credentials<'a> {
-    pub fn new(node: &'a SharedNode, client: ClientConnection) -> Self {
-        Self {
+    pub fn new(
+        node: &'a SharedNode,
+        client: ClientConnection,
+        secret: Option<Zeroizing<String>>,
+    ) -> Self {
+        let mut credentials = Self {
             node,
             client,
-            secret: None,
+            secret,
             permit: None,
-        }
+        };
+        credentials.refresh();
+        credentials
     }
 
     pub fn refresh(&mut self) {

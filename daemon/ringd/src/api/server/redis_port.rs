@@ -1,12 +1,13 @@
 //! The listeners of the Redis port. Its connections share the slots and the TLS settings of HTTP.
 //!
-//! The protocol has no redirect. So the port is open only while the node serves or is about to, and a balancer's
+//! The protocol has no redirect. So the port is open only while the node serves, starts or holds requests, and a balancer's
 //! connection to any other node fails before it carries a command.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use ringd_base::lifecycle::LifecycleState;
+use ringd_node::Node;
+use ringd_redis::{Identity, Port};
 use ringd_rpc::tls::Accepted;
 use ringmaster_shared::member::Lifecycle;
 use tokio::{
@@ -15,11 +16,11 @@ use tokio::{
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
-use super::{Acceptor, ConnectionSlot, Server, Stalling, WRITE_STALL};
+use super::{Acceptor, Backend, ConnectionSlot, Server, Stalling, WRITE_STALL};
 use crate::{
     api::{
         client_connection::ClientConnection,
-        redis::{Connection, RedisApi, Transport},
+        redis::{Connection, Parked, Transport},
     },
     run::bind,
 };
@@ -27,40 +28,65 @@ use crate::{
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
 impl Server {
-    pub fn serve_redis(&self, listeners: Vec<TcpListener>, api: Arc<RedisApi>) {
+    pub fn serve_redis(&self, listeners: Vec<TcpListener>, node: &Node) {
+        let backends = self.acceptor.backends.clone();
+        let memory_bytes = |backend: &Backend| backend.redis.as_ref()?.node().memory_bytes();
+        let identity = Identity {
+            node_id: node.facts.id.to_string(),
+            version: node.facts.build.version,
+            memory_bytes: Box::new(move || backends.peek(memory_bytes).flatten().unwrap_or(0)),
+        };
+        let (value_bytes, scripts) = (node.config.limits.value_bytes, node.redis.scripts.clone());
+        let port = Arc::new(Port::new(identity, value_bytes, scripts, rand::random()));
         let acceptor = self.acceptor.clone();
         let stop = acceptor.stop.clone();
-        let following = acceptor.follow_lifecycle(listeners, api);
+        let following = acceptor.follow_lifecycle(listeners, port);
         self.acceptor
             .connections
             .spawn(stop.run_until_cancelled_owned(following));
     }
 }
 
-fn is_open(state: &LifecycleState) -> bool {
-    matches!(state.lifecycle, Lifecycle::Serving | Lifecycle::Joining)
-}
-
 impl Acceptor {
-    async fn follow_lifecycle(self, mut listeners: Vec<TcpListener>, api: Arc<RedisApi>) {
+    /// Returns when the port should be open, or closed.
+    async fn until_open_is(&self, wanted: bool) {
+        let (hold, mut backends) = (&self.backends.hold, self.backends.current.subscribe());
+        let of_node = |backend: &Backend| Some(backend.redis.as_ref()?.node().lifecycle.watch());
+        loop {
+            let Some(Some(mut states)) = self.backends.get(of_node).await else {
+                return std::future::pending().await;
+            };
+            // the borrow keeps the lifecycle from changing, so both are of one moment
+            let (lifecycle, holds) = (states.borrow_and_update().lifecycle, hold.is_active());
+            if (holds || matches!(lifecycle, Lifecycle::Serving | Lifecycle::Joining)) == wanted {
+                return;
+            }
+            tokio::select! {
+                _ = backends.changed() => {}
+                _ = states.changed() => {}
+                () = hold.ended(), if holds => {}
+            }
+        }
+    }
+
+    async fn follow_lifecycle(self, mut listeners: Vec<TcpListener>, port: Arc<Port>) {
         let addresses: Vec<_> = listeners.iter().flat_map(TcpListener::local_addr).collect();
-        let mut lifecycle = api.node().lifecycle.watch();
         loop {
             let closing = self.stop.child_token();
             let serve = |acceptor: Self, stream, from, slot| {
-                acceptor.serve_redis(stream, from, slot, Arc::clone(&api), closing.clone())
+                acceptor.serve_redis(stream, from, slot, Arc::clone(&port), closing.clone())
             };
             let accepting = listeners
                 .into_iter()
                 .map(|listener| self.clone().accept(listener, serve));
             tokio::select! {
                 biased;
-                _ = lifecycle.wait_for(|state| !is_open(state)) => {}
+                () = self.until_open_is(false) => {}
                 _ = join_all(accepting) => return,
             }
             let reserved: Vec<_> = addresses.iter().map(|at| bind::reserve(*at)).collect();
             closing.cancel();
-            drop(lifecycle.wait_for(is_open).await);
+            self.until_open_is(true).await;
             drop(reserved);
             listeners = reopen(&addresses).await;
         }
@@ -71,11 +97,15 @@ impl Acceptor {
         stream: TcpStream,
         from: SocketAddr,
         slot: ConnectionSlot,
-        api: Arc<RedisApi>,
+        port: Arc<Port>,
         closing: CancellationToken,
     ) {
         let _open = self.metrics.connection_guard();
-        let accepted = match &self.tls {
+        let backends = &self.backends;
+        let Some(tls) = backends.get(|backend| backend.tls.clone()).await else {
+            return;
+        };
+        let accepted = match tls {
             None => Ok(Ok(Accepted::Plain(stream))),
             Some(tls) => tokio::select! {
                 accepted = timeout(self.header_timeout, tls.accept(stream)) => accepted,
@@ -91,9 +121,21 @@ impl Acceptor {
         let (reads, writes) = tokio::io::split(stream);
         let transport = Transport::new(reads, Stalling::new(writes, WRITE_STALL));
         let client = ClientConnection { from, is_encrypted };
-        Connection::new(&api, transport, client, slot, closing)
-            .serve()
-            .await;
+        let mut next = Some(Parked::new(transport, &port));
+        while let Some(parked) = next {
+            let turn = tokio::select! {
+                turn = parked.turn(&backends.hold) => turn,
+                () = slot.dropped() => return,
+            };
+            let Some(Some(api)) = backends.get(|backend| backend.redis.clone()).await else {
+                return parked.close().await;
+            };
+            next = tokio::select! {
+                biased;
+                next = Connection::resume(parked, &api, client, &slot, &closing).serve(turn) => next,
+                () = backends.stragglers.notified() => None,
+            };
+        }
     }
 }
 

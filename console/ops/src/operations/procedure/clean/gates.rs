@@ -9,18 +9,15 @@ use ringmaster_shared::{
 use super::Plan;
 use crate::{
     cluster::{restart::is_progressing, state::describe_state},
-    collect::Snapshot,
     operations::procedure::{Gate, not_serving},
 };
 
 /// No node is stopping: it would accept no orders.
-pub fn none_stops(snapshot: &Snapshot) -> Gate {
-    for (target, view) in snapshot.members() {
-        match view {
-            Err(why) => return Gate::Waiting(format!("{}: {why}", target.id)),
-            Ok(v) if v.status.node.lifecycle == Lifecycle::Draining => {
-                return Gate::not_yet(&target.id, &v.status);
-            }
+pub fn none_stops(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
+    for (id, status) in statuses {
+        match status {
+            Err(why) => return Gate::Waiting(format!("{id}: {why}")),
+            Ok(s) if s.node.lifecycle == Lifecycle::Draining => return Gate::not_yet(id, s),
             Ok(_) => {}
         }
     }
@@ -48,7 +45,6 @@ pub fn barrier(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
                 working |= is_progressing(s);
                 waiting.push(format!("{id} is {}", describe_state(s)));
             }
-            // the port is closed for a moment while the process restarts
             Err(why) => waiting.push(format!("{id}: {why}")),
         }
     }
@@ -98,14 +94,6 @@ fn gossips(status: &StatusResponse) -> bool {
     is_up(lifecycle) || (lifecycle == Lifecycle::Joining && status.gossip.is_some())
 }
 
-/// The nodes that have started.
-pub fn gossiping(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Vec<NodeId> {
-    let started = statuses
-        .iter()
-        .filter(|(_, s)| s.as_ref().is_ok_and(gossips));
-    started.map(|(id, _)| id.clone()).collect()
-}
-
 /// The state of a node that [`gossips`], for a step that is done.
 fn running_state(status: &StatusResponse) -> &'static str {
     match status.node.lifecycle {
@@ -145,8 +133,13 @@ pub fn started(id: &NodeId, status: &Result<StatusResponse, String>) -> Gate {
     }
 }
 
-/// Every started node sees exactly the started nodes, all alive, with one digest.
-pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
+/// Every started node sees exactly the started nodes, all alive, with one digest. Members that the restart runs
+/// `without` may have returned.
+pub fn agreed(
+    started: &[NodeId],
+    without: &[NodeId],
+    views: &[(NodeId, Result<MembersResponse, String>)],
+) -> Gate {
     // a node that died will not agree, so the restart ends without waiting for the timeout
     for (silent, view) in views {
         let Err(why) = view else { continue };
@@ -173,7 +166,11 @@ pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, Stri
                 Some(_) => {}
             }
         }
-        if let Some(extra) = view.cluster_members.keys().find(|k| !started.contains(k)) {
+        if let Some(extra) = view
+            .cluster_members
+            .keys()
+            .find(|k| !started.contains(k) && !without.contains(k))
+        {
             return Gate::Waiting(format!("{id} lists {extra}, which was not started"));
         }
         digests.push(&view.membership_digest);
@@ -207,7 +204,7 @@ pub fn seen_up(views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
 }
 
 /// After the last start: no node is still joining or recovering, all are at one epoch that is not older than before, and
-/// every partition has a quorum.
+/// every partition has a quorum if the plan expects that.
 pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     // checked first: while a node recovers its data, the others may have no quorum
     for (id, status) in statuses {
@@ -221,7 +218,7 @@ pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>
     for (id, status) in statuses {
         match status {
             Err(why) => return Gate::Waiting(format!("{id}: {why}")),
-            Ok(s) if !s.replication.quorum_available => {
+            Ok(s) if plan.has_quorum && !s.replication.quorum_available => {
                 return Gate::Waiting(format!("{id} has no quorum yet"));
             }
             Ok(s) => epochs.push((s.cluster.ring_epoch, s.cluster.ring_digest.clone())),
@@ -229,11 +226,12 @@ pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>
     }
     match epochs.first() {
         Some(first) if first.0 >= plan.epoch && epochs.iter().all(|e| e == first) => {
-            Gate::Met(format!(
-                "epoch {} on all {}, quorum available",
-                first.0,
-                epochs.len()
-            ))
+            let quorum = if plan.has_quorum {
+                ", quorum available"
+            } else {
+                ""
+            };
+            Gate::Met(format!("epoch {} on all {}{quorum}", first.0, epochs.len()))
         }
         _ => Gate::Waiting("not all members are at the same epoch".to_owned()),
     }
@@ -242,6 +240,7 @@ pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operations::progress::CleanOptions;
     use crate::{
         fixture::procedure::{id, members, snapshot, status},
         operations::procedure::clean::plan,
@@ -268,7 +267,12 @@ mod tests {
 
     #[test]
     fn a_node_that_opens_its_store_is_working() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
+        let plan = plan(
+            &snapshot(&["a", "b"], &[5, 5]).cluster(),
+            &CleanOptions::default(),
+            None,
+        )
+        .expect("a plan");
         let mut opens = status("a", Lifecycle::Joining, 5);
         opens.node.waiting_for = Some("the store to open".into());
         let opens = Ok(opens);
@@ -296,7 +300,7 @@ mod tests {
                 (id("a"), Ok(members("a", &seen))),
                 (id("b"), Err("refused".to_owned())),
             ];
-            agreed(&[id("a"), id("b")], &views)
+            agreed(&[id("a"), id("b")], &[], &views)
         };
         assert!(matches!(gate(MemberStatus::Alive), Gate::Waiting(_)));
         assert!(matches!(gate(MemberStatus::Dead), Gate::Failed(_)));
@@ -304,7 +308,12 @@ mod tests {
 
     #[test]
     fn a_node_that_waits_for_a_quorum_delays_only_the_end() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
+        let plan = plan(
+            &snapshot(&["a", "b"], &[5, 5]).cluster(),
+            &CleanOptions::default(),
+            None,
+        )
+        .expect("a plan");
         let mut waits = status("a", Lifecycle::Joining, 5);
         waits.gossip.get_or_insert_default();
         let waits = Ok(waits);
@@ -317,7 +326,7 @@ mod tests {
             ["a", "b"].map(|who| (id(who), Ok(members(who, &both))))
         };
         let joining = views(Lifecycle::Joining);
-        let gate = agreed(&[id("a"), id("b")], &joining);
+        let gate = agreed(&[id("a"), id("b")], &[], &joining);
         assert!(matches!(gate, Gate::Met(_)), "{gate:?}");
 
         let gate = verified(&plan, &[(id("a"), waits)]);
@@ -330,7 +339,12 @@ mod tests {
     /// It needs the others to recover, so only the last gate waits for it.
     #[test]
     fn a_recovering_node_does_not_delay_the_others() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
+        let plan = plan(
+            &snapshot(&["a", "b"], &[5, 5]).cluster(),
+            &CleanOptions::default(),
+            None,
+        )
+        .expect("a plan");
         let mut recovering = status("a", Lifecycle::Recovering, 5);
         recovering.node.waiting_for = Some("its data to be copied back".into());
         let mut poor = status("b", Lifecycle::Serving, 5);
@@ -345,7 +359,7 @@ mod tests {
         ];
         let ids = [id("a"), id("b")];
         let views = ["a", "b"].map(|who| (id(who), Ok(members(who, &both))));
-        assert!(matches!(agreed(&ids, &views), Gate::Met(_)));
+        assert!(matches!(agreed(&ids, &[], &views), Gate::Met(_)));
         let want = Gate::Working("a is recovering, waiting for its data to be copied back".into());
         let end = [(id("b"), Ok(poor)), (id("a"), recovering)];
         assert_eq!(verified(&plan, &end), want);
@@ -353,7 +367,12 @@ mod tests {
 
     #[test]
     fn a_node_that_lost_its_data_directory_is_reported() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
+        let plan = plan(
+            &snapshot(&["a", "b"], &[5, 5]).cluster(),
+            &CleanOptions::default(),
+            None,
+        )
+        .expect("a plan");
         let stands = |n: &str| (id(n), Ok(status(n, Lifecycle::Standby, 5)));
         assert_eq!(
             lost_data_directory(&plan, &[stands("a"), stands("b")]),
@@ -375,7 +394,7 @@ mod tests {
         let view = |who: &str, all: &[_]| (id(who), Ok(members(who, all)));
         let good = [alive("a"), alive("b")];
         assert!(matches!(
-            agreed(&started, &[view("a", &good), view("b", &good)]),
+            agreed(&started, &[], &[view("a", &good), view("b", &good)]),
             Gate::Met(_)
         ));
         let cases = [
@@ -387,14 +406,19 @@ mod tests {
             (vec![alive("a"), alive("b"), alive("ghost")], "lists ghost"),
         ];
         for (members, want) in cases {
-            let gate = agreed(&started, &[view("a", &good), view("b", &members)]);
+            let gate = agreed(&started, &[], &[view("a", &good), view("b", &members)]);
             assert!(gate.why().is_some_and(|why| why.contains(want)), "{gate:?}");
         }
     }
 
     #[test]
     fn the_end_needs_one_epoch_and_quorum() {
-        let plan = plan(&snapshot(&["a", "b"], &[5, 5]).cluster(), None).expect("a plan");
+        let plan = plan(
+            &snapshot(&["a", "b"], &[5, 5]).cluster(),
+            &CleanOptions::default(),
+            None,
+        )
+        .expect("a plan");
         let at = |n: &str, e| (id(n), Ok(status(n, Lifecycle::Serving, e)));
         assert!(matches!(
             verified(&plan, &[at("a", 5), at("b", 5)]),

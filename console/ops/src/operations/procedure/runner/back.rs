@@ -12,8 +12,12 @@ use ringmaster_shared::{
     id::{Generation, NodeId},
     member::Lifecycle,
 };
+use tokio::time::{sleep, timeout};
 
-use super::{Runner, Stop, poll_pause};
+use super::{
+    POLL_MAX, Runner, Stop, poll_pause,
+    watchdog::{Processes, guarding},
+};
 use crate::{
     cluster::{
         Target,
@@ -29,12 +33,16 @@ use crate::{
             gate_timeout::GateTimeout,
             lease::{LEASE_SECONDS, is_taken_over},
         },
-        progress::{Procedure, StepState},
+        progress::{Procedure, ProcedureKind, StepState},
     },
 };
 
 /// How long a node may be silent before it is left to itself.
 const SILENT_MAX: Duration = Duration::from_secs(LEASE_SECONDS + 2);
+/// One look at the started nodes delays the orders to the others by at most this.
+const LOOK_MAX: Duration = Duration::from_secs(1);
+/// How long the runner waits for the first write after the start. It only measures the outage.
+const MEASURE_MAX: Duration = Duration::from_secs(5);
 
 impl Runner {
     /// Takes a procedure over and has every node serve again.
@@ -58,38 +66,45 @@ impl Runner {
             Err(_) => true,
         });
         self.sent = held.map(|(target, _)| target.id.clone()).collect();
+        self.sent.retain(|id| taken.nodes.contains(id));
         if !self.sent.is_empty() {
-            self.start_all(&snapshot).await;
+            self.start_all(&snapshot, None).await;
         }
         // so that a node that enters standby only now does not wait for orders
         if let Some(lease) = self.lease.take() {
             lease.end(true).await;
         }
-        let client = self.client.clone();
-        let detail = self
-            .gate(|| async {
-                gates::all_serve(&ask_each(&client, &snapshot.targets, Node::status).await)
-            })
-            .await?;
+        let (client, nodes) = (self.client.clone(), snapshot.in_order_of(&taken.nodes));
+        let serve = self
+            .gate(|| async { gates::all_serve(&ask_each(&client, &nodes, Node::status).await) });
+        let detail = match taken.kind {
+            ProcedureKind::CleanRestart => {
+                guarding(&client, &nodes, Processes::Replaced, serve).await?
+            }
+            ProcedureKind::RollingRestart => serve.await?,
+        };
         self.record.close(StepState::Done, detail);
         Ok(format!("{} by {} aborted", taken.kind, taken.operator))
     }
 
     /// Starts all nodes that were sent to standby, at once. Each outcome is logged as soon as it is known.
-    pub(super) async fn start_all(&mut self, before: &Snapshot) {
+    /// A `lost` node that still runs starts automatically when the lease ends.
+    pub(super) async fn start_all(&mut self, before: &Snapshot, lost: Option<&NodeId>) {
         let Ok(orders) = self.orders() else { return };
-        let sent = before.members();
-        let sent = sent.filter(|(target, _)| self.sent.contains(&target.id));
+        let mut open = self.sent.clone();
+        open.retain(|id| Some(id) != lost);
+        let sent = before
+            .members()
+            .filter(|(target, _)| open.contains(&target.id));
         let answers = sent.map(|(target, view)| {
             let old = view.map_or(0, |v| v.status.node.generation);
             let others = before.targets.iter().filter(|t| *t != target);
             let others = others.map(|t| t.advertised.clone()).collect();
             let line = start_node(&orders, target, old, others);
-            async move { (&target.id, line.await) }
+            async move { (target, line.await) }
         });
         let mut answers: FuturesUnordered<_> = answers.collect();
-        let mut open = self.sent.clone();
-        if open.is_empty() {
+        if self.sent.is_empty() {
             self.record.writes_never_refused();
             self.record
                 .log("no node was sent to standby: all continue as before");
@@ -97,18 +112,28 @@ impl Runner {
         }
         self.record
             .log("starting every node in standby from the state on its disk");
+        let mut started = Vec::new();
         while !open.is_empty() {
             let names: Vec<&str> = open.iter().map(NodeId::as_str).collect();
             let names = names.join(", ");
             self.record
                 .waits_for(format!("{names} to enter standby and to start"));
-            let Some((id, line)) = answers.next().await else {
-                break;
-            };
-            open.remove(id);
-            self.record.log(&line);
+            if let Ok(Some((target, line))) = timeout(POLL_MAX, answers.next()).await {
+                open.remove(&target.id);
+                started.extend(line.is_ok().then(|| target.clone()));
+                self.record.log(&line.unwrap_or_else(|why| why));
+            } else {
+                let _ = timeout(LOOK_MAX, self.watch_writes(&started)).await;
+            }
         }
         self.record.met();
+        let measuring = async {
+            let began = Instant::now();
+            while !self.watch_writes(&started).await {
+                sleep(poll_pause(began)).await;
+            }
+        };
+        let _ = timeout(MEASURE_MAX, measuring).await;
     }
 }
 
@@ -120,7 +145,7 @@ async fn start_node(
     target: &Target,
     old: Generation,
     others: Vec<String>,
-) -> String {
+) -> Result<String, String> {
     let began = Instant::now();
     let mut timeout = GateTimeout::new(Duration::ZERO);
     let mut silent_since = None;
@@ -134,13 +159,13 @@ async fn start_node(
                 let seeds = has_no_cluster.then(|| others.clone());
                 let order = Order::Start(StartOrder { seeds });
                 match target.node(orders).order(&order).await {
-                    Ok(answer) => return with_node_id(id, &answer.message),
-                    Err(e) if is_taken_over(&e) => return format!("{id}: {}", e.why()),
+                    Ok(answer) => return Ok(with_node_id(id, &answer.message)),
+                    Err(e) if is_taken_over(&e) => return Err(format!("{id}: {}", e.why())),
                     Err(e) => Gate::Waiting(e.to_string()),
                 }
             }
             Ok(status) if status.node.generation > old && seen != Some(Lifecycle::Draining) => {
-                return format!("{id}: is {} again", status.node.lifecycle.as_str());
+                return Ok(format!("{id}: is {} again", status.node.lifecycle.as_str()));
             }
             Ok(status) => Gate::unmet(
                 is_progressing(&status),
@@ -153,12 +178,12 @@ async fn start_node(
         if seen.is_some() {
             silent_since = None;
         } else if silent.elapsed() > SILENT_MAX {
-            return format!("{id}: does not answer; {}", no_order_advice(None));
+            return Err(format!("{id}: does not answer; {}", no_order_advice(None)));
         }
         if let Some(why) = timeout.ends(&gate, began.elapsed()) {
-            return format!("{id}: {why}; {}", no_order_advice(seen));
+            return Err(format!("{id}: {why}; {}", no_order_advice(seen)));
         }
-        tokio::time::sleep(poll_pause(began)).await;
+        sleep(poll_pause(began)).await;
     }
 }
 

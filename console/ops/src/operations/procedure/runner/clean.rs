@@ -1,4 +1,4 @@
-//! Runs a clean restart: all nodes to standby, gossip state cleared, all nodes started at once.
+//! Runs a clean restart: all nodes hold their requests, then all to standby, gossip state cleared, all nodes started at once.
 //!
 //! A restart that is taken over begins again with "stop all", whatever the state of the nodes: that is as
 //! clean, and simpler than to find out what was done.
@@ -7,18 +7,21 @@ use std::time::Instant;
 
 use futures_util::future::join_all;
 use ringmaster_client::{
-    Outcome,
+    Error as ClientError, Outcome,
     admin::{Node, Order},
 };
 use ringmaster_shared::{
-    api::admin::{StandbyOrder, StartOrder},
+    api::admin::{OrderResponse, StandbyOrder, StartOrder},
     id::NodeId,
 };
 
-use super::{HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop};
+use super::{
+    HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop,
+    watchdog::{Processes, guarding},
+};
 use crate::{
     cluster::Target,
-    collect::{Probes, collector::ask_each},
+    collect::{Probes, Snapshot, collector::ask_each},
     format::with_node_id,
     operations::{
         procedure::{
@@ -27,7 +30,7 @@ use crate::{
             lease::Lease,
         },
         progress::{
-            Job, StepState,
+            CleanOptions, Job, Procedure, StepState,
             lanes::{Move, Stage},
         },
     },
@@ -36,39 +39,74 @@ use crate::{
 impl Runner {
     pub(super) async fn clean(&mut self) -> Result<String, Stop> {
         let began = Instant::now();
-        let mut snapshot = self.snapshot(Probes::All).await?;
-        let plan = if let Job::Finish(taken) = self.job.clone() {
-            self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
-            // the previous console may have ordered nodes to stop just before the takeover
-            self.snapshot_gate(&self.client.clone(), gates::none_stops)
-                .await?;
-            snapshot = self.snapshot(Probes::None).await?;
-            let own = self.lease.as_ref().map(Lease::id);
-            clean::plan(&snapshot.cluster(), own.as_deref()).map_err(|r| Stop::Failed(r.0))?
+        let options = match &self.job {
+            Job::Clean(options) => options.clone(),
+            _ => CleanOptions::default(),
+        };
+        let merged = match &options.merge {
+            Some(sides) => Some(Box::pin(self.merge_first(sides)).await?),
+            None => None,
+        };
+        let snapshot = self.snapshot(Probes::All).await?;
+        let (snapshot, plan) = if let Job::Finish(taken) = self.job.clone() {
+            self.take_over(&snapshot, &taken).await?
         } else {
-            let plan = clean::plan(&snapshot.cluster(), None).map_err(|r| Stop::Failed(r.0))?;
+            let plan = clean::plan(&snapshot.cluster(), &options, None)?;
             self.take_lease(&plan.order).await?;
-            plan
+            (snapshot, plan)
         };
         self.lay_out_clean(&plan);
         self.open(0).await?;
+        let (answering, members) = (plan.order.len(), snapshot.targets.len());
         self.record.close(
             StepState::Done,
-            format!("{0} of {0} answer, epoch {1}", plan.order.len(), plan.epoch),
+            format!("{answering} of {members} answer, epoch {}", plan.epoch),
         );
-        let result = self.clean_steps(&plan).await;
+        let processes = match plan.replacement {
+            Some(_) => Processes::Replaced,
+            None => Processes::Kept,
+        };
+        let client = self.client.clone();
+        let result = guarding(&client, &plan.order, processes, self.clean_steps(&plan)).await;
         if let Err(stop) = &result {
             // reported before the nodes are started, which takes time
             self.record.close(StepState::Failed, stop.sentence());
-            if !matches!(stop, Stop::TakenOver(_)) {
-                self.start_all(&snapshot).await;
+            match stop {
+                Stop::TakenOver(_) => {}
+                Stop::Lost(id, _) => self.start_all(&snapshot, Some(id)).await,
+                Stop::Cancelled | Stop::Failed(_) => self.start_all(&snapshot, None).await,
             }
         }
         result?;
-        Ok(format!(
+        let mut outcome = vec![format!(
             "clean restart done in {:.1} s",
             began.elapsed().as_secs_f64()
-        ))
+        )];
+        outcome.extend(merged.into_iter().chain(plan.left_out()));
+        Ok(outcome.join("; "))
+    }
+
+    /// Takes the lease of another console, and plans again. If this fails, the end of the lease starts the nodes.
+    async fn take_over(
+        &mut self,
+        before: &Snapshot,
+        taken: &Procedure,
+    ) -> Result<(Snapshot, clean::Plan), Stop> {
+        let (client, nodes) = (self.client.clone(), before.in_order_of(&taken.nodes));
+        self.take_lease(&nodes).await?;
+        // the previous console may have ordered nodes to stop just before the takeover
+        let stopped = self
+            .gate(|| async { gates::none_stops(&ask_each(&client, &nodes, Node::status).await) });
+        guarding(&client, &nodes, Processes::Replaced, stopped).await?;
+        let snapshot = self.snapshot(Probes::None).await?;
+        let members = snapshot.targets.iter().map(|target| target.id.clone());
+        let options = CleanOptions {
+            without: members.filter(|id| !taken.nodes.contains(id)).collect(),
+            ..CleanOptions::default()
+        };
+        let own = self.lease.as_ref().map(Lease::id);
+        let plan = clean::plan(&snapshot.cluster(), &options, own.as_deref())?;
+        Ok((snapshot, plan))
     }
 
     fn lay_out_clean(&mut self, plan: &clean::Plan) {
@@ -89,22 +127,7 @@ impl Runner {
         let all: Vec<NodeId> = plan.order.iter().map(|t| t.id.clone()).collect();
         self.open(1).await?;
         let orders = self.orders()?;
-        let order = standby();
-        self.holds = StandbyRenewal::new(self.began.elapsed(), HOLD);
-        for target in &plan.order {
-            self.check()?;
-            // recorded first: the node may get the order although its answer is lost
-            self.sent.insert(target.id.clone());
-            self.record.writes_are_refused();
-            self.record
-                .advance([&target.id], Move::Begins(Stage::Standby));
-            if let Err(error) = self.send_order(&orders, target, &order).await {
-                if error.outcome() == Outcome::NotStored {
-                    self.sent.remove(&target.id);
-                }
-                return Err(error.into());
-            }
-        }
+        self.stop_all(plan).await?;
         // checked twice, in case a node is in standby only for a moment
         let mut detail = String::new();
         for _ in 0..2 {
@@ -117,6 +140,7 @@ impl Runner {
                 .await?;
         }
         let standing = ask_each(&client, &plan.order, Node::status).await;
+        self.note_holds(&standing);
         if let Some(why) = gates::lost_data_directory(plan, &standing) {
             return Err(Stop::Failed(why));
         }
@@ -127,8 +151,8 @@ impl Runner {
         self.record.advance(&all, Move::Begins(Stage::ClearGossip));
         let nodes = plan.order.iter().map(|t| t.node(&orders));
         let clearing: Vec<_> = nodes.map(Node::clear_gossip).collect();
-        for cleared in join_all(clearing).await {
-            cleared?;
+        for (target, cleared) in plan.order.iter().zip(join_all(clearing).await) {
+            cleared.map_err(|error| failure(target, &error))?;
         }
         self.record.advance(&all, Move::Ends(Stage::ClearGossip));
         self.record
@@ -142,7 +166,7 @@ impl Runner {
         let agreed = self
             .gate_with_moves(watch, || async {
                 let views = ask_each(&client, &plan.order, Node::members).await;
-                (gates::agreed(&all, &views), None)
+                (gates::agreed(&all, &plan.without, &views), None)
             })
             .await?;
         let verified = self
@@ -152,7 +176,7 @@ impl Runner {
             })
             .await?;
         self.record.advance(&all, Move::Ends(Stage::Verify));
-        for target in &plan.order {
+        for target in plan.order.iter().filter(|_| plan.has_quorum) {
             self.pass_canary(target).await?;
             self.record.writes_pass();
         }
@@ -162,12 +186,67 @@ impl Runner {
         })
         .await?;
         self.record.advance(&all, Move::Ends(Stage::Seen));
+        self.watch_writes(&plan.order).await;
         self.remove_canary().await;
-        self.record.close(
-            StepState::Done,
-            format!("{agreed}, {verified}, canary through every node"),
-        );
+        let canary = if plan.has_quorum {
+            ", canary through every node"
+        } else {
+            ""
+        };
+        self.record
+            .close(StepState::Done, format!("{agreed}, {verified}{canary}"));
         Ok(())
+    }
+
+    /// No node stops before all have finished their requests, which need the other replicas.
+    async fn stop_all(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
+        let orders = self.orders()?;
+        let all = || plan.order.iter().map(|target| &target.id);
+        self.record.advance(all(), Move::Begins(Stage::Standby));
+        let answers = join_all(plan.holding.iter().map(|t| t.node(&orders).quiesce())).await;
+        self.log_answers(&plan.holding, answers)?;
+        self.quiesced = plan.holding.iter().map(|t| t.id.clone()).collect();
+
+        self.holds = StandbyRenewal::new(self.began.elapsed(), HOLD);
+        self.stopped = Some(Instant::now());
+        if plan.replacement.is_some() {
+            self.record.writes_are_refused(Instant::now());
+        }
+        // a node that has not quiesced may still refuse, and the others should then not have stopped
+        let others = plan.order.iter().filter(|t| !plan.holding.contains(t));
+        let order = standby();
+        for group in others.map(std::slice::from_ref).chain([&plan.holding[..]]) {
+            self.check()?;
+            // recorded first: a node may get the order although its answer is lost
+            self.sent.extend(group.iter().map(|t| t.id.clone()));
+            let answers = join_all(group.iter().map(|t| t.node(&orders).order(&order))).await;
+            for (target, answer) in group.iter().zip(&answers) {
+                if answer
+                    .as_ref()
+                    .is_err_and(|e| e.outcome() == Outcome::NotStored)
+                {
+                    self.sent.remove(&target.id);
+                }
+            }
+            self.log_answers(group, answers)?;
+        }
+        Ok(())
+    }
+
+    /// Fails with the first error.
+    fn log_answers(
+        &mut self,
+        targets: &[Target],
+        answers: Vec<Result<OrderResponse, ClientError>>,
+    ) -> Result<(), Stop> {
+        let mut result = Ok(());
+        for (target, answer) in targets.iter().zip(answers) {
+            match answer {
+                Ok(answer) => self.record.log(&with_node_id(&target.id, &answer.message)),
+                Err(error) => result = result.and(Err(failure(target, &error))),
+            }
+        }
+        result
     }
 
     /// Starts all nodes before it waits for any, so that their stores open at the same time. Each node has a step.
@@ -177,21 +256,23 @@ impl Runner {
         let all = plan.order.iter().map(|t| &t.id);
         self.record.advance(all, Move::Begins(Stage::Start));
         self.send_start_orders(plan).await?;
-        for n in 0..plan.order.len() {
-            if n > 0 {
-                self.open(n + 3).await?;
-            }
+        for (n, target) in plan.order.iter().enumerate() {
+            // not reported to the nodes: that takes n² requests, while clients wait
+            self.record.open(n + 3);
             let detail = self
                 .gate_with_moves(Meanwhile::WatchWrites(&plan.order), || async {
-                    let statuses = ask_each(&client, &plan.order, Node::status).await;
-                    let gate = match &statuses[n] {
-                        (_, status) if n == 0 => gates::bootstrapped(plan, status),
-                        (id, status) => gates::started(id, status),
-                    };
-                    let moved = (gates::gossiping(&statuses), Move::Ends(Stage::Start));
-                    (gate, Some(moved))
+                    let status = target
+                        .node(&client)
+                        .status()
+                        .await
+                        .map_err(|e| e.to_string());
+                    match n {
+                        0 => (gates::bootstrapped(plan, &status), None),
+                        _ => (gates::started(&target.id, &status), None),
+                    }
                 })
                 .await?;
+            self.record.advance([&target.id], Move::Ends(Stage::Start));
             self.record.close(StepState::Done, detail);
         }
         Ok(())
@@ -200,17 +281,12 @@ impl Runner {
     async fn send_start_orders(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
         let start = |seeds| Order::Start(StartOrder { seeds: Some(seeds) });
         let (bootstrap, others) = (plan.bootstrap(), &plan.order[1..]);
-        self.order(bootstrap, &start(Vec::new())).await?;
-        let (orders, order) = (self.orders()?, start(vec![bootstrap.advertised.clone()]));
-        let sent = others.iter().map(|t| t.node(&orders).order(&order));
-        let mut result = Ok(());
-        for (target, answer) in others.iter().zip(join_all(sent).await) {
-            match answer {
-                Ok(answer) => self.record.log(&with_node_id(&target.id, &answer.message)),
-                Err(error) => result = result.and(Err(error.into())),
-            }
-        }
-        result
+        let orders = self.orders()?;
+        let first = bootstrap.node(&orders).order(&start(Vec::new())).await;
+        self.log_answers(&plan.order[..1], vec![first])?;
+        let order = start(vec![bootstrap.advertised.clone()]);
+        let answers = join_all(others.iter().map(|t| t.node(&orders).order(&order))).await;
+        self.log_answers(others, answers)
     }
 
     /// Renews the hold time of nodes in standby that do not know leases, if it is due. Nodes that are still
@@ -234,21 +310,12 @@ impl Runner {
             }
         }
     }
+}
 
-    /// Stops the clock of refused writes as soon as a write succeeds.
-    pub(super) async fn watch_writes(&mut self, started: &[Target]) {
-        if !self.record.are_writes_refused() {
-            return;
-        }
-        let statuses = ask_each(&self.client, started, Node::status).await;
-        for (target, (_, status)) in started.iter().zip(statuses) {
-            // a node that waits for a quorum would hold the write, and with it the gate
-            let has_quorum = status.is_ok_and(|s| s.replication.quorum_available);
-            if has_quorum && self.canary.write(&self.client, target).await.is_ok() {
-                self.record.writes_pass();
-                return;
-            }
-        }
+fn failure(target: &Target, error: &ClientError) -> Stop {
+    match error.status() {
+        None if !error.is_wrong_node() => Stop::Lost(target.id.clone(), error.why().to_owned()),
+        _ => Stop::Failed(error.to_string()),
     }
 }
 

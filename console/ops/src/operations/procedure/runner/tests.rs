@@ -21,7 +21,7 @@ fn runner(
 ) -> (Runner, mpsc::Receiver<Progress>, watch::Sender<bool>) {
     let (progress, reports) = mpsc::channel(10_000);
     let (cancel, cancelled) = watch::channel(false);
-    let runner = Runner::new(client, Vec::new(), Job::Begin(kind), progress, cancelled);
+    let runner = Runner::new(client, Vec::new(), Job::begin(kind), progress, cancelled);
     (runner, reports, cancel)
 }
 
@@ -222,7 +222,7 @@ async fn all_nodes_are_started_before_any_has_opened_its_store() {
         }
     })
     .await;
-    let job = Job::Begin(ProcedureKind::CleanRestart);
+    let job = Job::begin(ProcedureKind::CleanRestart);
     let runner = Runner::new(nodes.client(), Vec::new(), job, progress, cancelled);
     let end = runner.run().await;
     let cancelled = Err("cancelled by the operator".to_owned());

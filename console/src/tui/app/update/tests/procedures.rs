@@ -42,7 +42,7 @@ fn a_blocked_preview_is_refreshed_before_the_confirmation() {
     let blocked = vec!["node-3 must answer first".to_owned()];
     let kind = ProcedureKind::CleanRestart;
     app.screens.procedures.preview = Some(ringmaster_ops::operations::progress::Preview {
-        job: Job::Begin(kind),
+        job: Job::begin(kind),
         blocked,
         ..plan(&app)
     });
@@ -135,6 +135,8 @@ fn quitting_during_a_procedure_takes_two_presses() {
         waiting_for: None,
         writes_refused_ms: 0,
         writes_refused_utc: None,
+        writes_still_refused: false,
+        longest_wait_ms: None,
         outcome: None,
         log: vec![],
         log_dropped: 0,

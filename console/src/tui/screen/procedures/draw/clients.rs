@@ -53,8 +53,6 @@ impl Period {
             let from = since.as_millisecond();
             from..from.saturating_add_unsigned(progress.writes_refused_ms)
         });
-        // after a failure the runner does not check when writes succeed again
-        let is_measured = !matches!(progress.outcome, Some(Err(_)));
         Self {
             what: if progress.title == MERGE_TITLE {
                 "merge"
@@ -63,8 +61,8 @@ impl Period {
             },
             started: progress.started_utc,
             ended: progress.ended_utc,
-            counts_refusals: outage.is_none(),
-            outage: outage.filter(|_| is_measured),
+            counts_refusals: outage.is_none() && progress.writes_refused_ms == 0,
+            outage: outage.filter(|_| !progress.writes_still_refused),
         }
     }
 }

@@ -183,8 +183,8 @@ fn about(kind: ProcedureKind) -> &'static str {
     match kind {
         ProcedureKind::CleanRestart => {
             "Brings all nodes to standby, clears their gossip state, and starts them again from one \
-             node. Use it if no node serves, or if membership views do not converge though all paths are open. Data is kept; \
-             reads and writes are refused for a few seconds."
+             node. Use it after a split brain or a crash, or if membership views do not converge though all paths are open. \
+             Data is kept; the plan says what clients will notice."
         }
         ProcedureKind::RollingRestart => {
             "Restarts one node at a time, each only if every partition keeps quorum without it. Use \

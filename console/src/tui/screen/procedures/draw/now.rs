@@ -16,6 +16,7 @@ use super::text::{self, Lines};
 use crate::tui::{
     panel::Panel,
     theme::Tone,
+    view::standing::Level,
     view::{View, ring_view::Copies},
 };
 
@@ -51,7 +52,7 @@ fn words(lanes: &Lanes) -> Option<(String, &'static str)> {
         ),
         (Stage::Start, CleanRestart) => (
             "All nodes start".to_owned(),
-            "Each opens its store, with the ring on its disk.",
+            "Each starts from the ring on its disk.",
         ),
         (Stage::Seen, RollingRestart) => (
             format!("{node} is back"),
@@ -108,6 +109,11 @@ pub fn keys_lines(view: &View, lanes: &Lanes, width: u16) -> Lines {
     let (ring, worst) = (&view.ring, view.ring.worst());
     if !view.standing.level.is_known() {
         return Vec::new();
+    }
+    if view.standing.level == Level::CleanRestart
+        && !view.cluster.restart_refuses_requests(view.now_ms)
+    {
+        return text::sentence(&view.theme, Tone::Busy, "Requests wait.", width);
     }
     let (share, label) = (ring.share(ring.count(worst)), ring.label(worst));
     let node = lanes.current().map(|(row, _)| &lanes.rows[row].node);

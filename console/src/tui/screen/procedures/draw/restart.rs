@@ -137,22 +137,16 @@ pub fn times(
     line
 }
 
-/// The outcome, and how long writes were refused.
+/// The outcome, and what clients have noticed.
 pub fn closing_lines(theme: &Theme, progress: &Progress, width: u16) -> Lines {
-    let time = format::age(Duration::from_millis(progress.writes_refused_ms));
-    let (outcome, refused) = match &progress.outcome {
-        None => return Vec::new(),
-        Some(Ok(text)) => (text, format!("Writes were refused for {time}.")),
-        // after a failure the console does not check when writes succeed again
-        Some(Err(text)) => (
-            text,
-            format!("Writes may have been refused for {time} or longer."),
-        ),
+    let Some(Ok(outcome) | Err(outcome)) = &progress.outcome else {
+        return Vec::new();
     };
     let outcome = format!("{}.", outcome.trim_end_matches('.'));
     let mut lines = text::wrapped(&outcome, width, theme.plain());
-    if progress.writes_refused_ms > 0 {
-        lines.extend(text::wrapped(&refused, width, theme.bold()));
+    if let Some(effect) = progress.effect_on_clients() {
+        let effect = format!("{}.", format::capitalised(&effect));
+        lines.extend(text::wrapped(&effect, width, theme.bold()));
     }
     lines
 }

@@ -200,6 +200,7 @@ mod tests {
         let config = Config::resolve(&Layers::of_flags(flags.into())).expect("valid");
         let identity = IdentityStore::open(dir, &id).expect("opens");
         let (orders, _) = orders::channel();
+        let process = crate::testing::process(&config);
         let node = Node::new(
             config,
             identity,
@@ -207,7 +208,7 @@ mod tests {
             Access::default(),
             orders,
             ProcessPhase::Starting,
-            crate::testing::BUILD,
+            &process,
         )
         .expect("starts");
         let mut topology = settled(3, &["a", "b", "c"]);

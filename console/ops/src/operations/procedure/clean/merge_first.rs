@@ -1,0 +1,64 @@
+//! The plan of a clean restart that begins with a merge. The restart itself is planned when there is one cluster.
+
+use ringmaster_shared::id::NodeId;
+
+use super::{effects_on_clients, replacement};
+use crate::{
+    cluster::{Cluster, split::Sides},
+    format,
+    operations::{
+        merge::ON_BOTH_SIDES,
+        procedure::Refusal,
+        progress::{CleanOptions, Job, Preview},
+    },
+};
+
+pub fn preview(
+    cluster: &Cluster,
+    sides: &Sides,
+    options: &CleanOptions,
+) -> Result<Preview, Refusal> {
+    if !options.without.is_empty() {
+        return Err(needs_all(&format::names(&options.without)));
+    }
+    let all = cluster.answers_of_all_clusters(cluster.picture_ms());
+    let names = |side: &[String]| {
+        let nodes = all.iter().filter(|(at, _)| side.contains(at));
+        let ids: Vec<&NodeId> = nodes.map(|(_, own)| &own.node.id).collect();
+        format::names(&ids)
+    };
+    let (losing, into) = (names(&sides.losing), names(&sides.into));
+    let statuses: Vec<_> = all.iter().map(|(_, own)| *own).collect();
+    let mut effects = vec![
+        format!(
+            "split brain: merges {losing} into the cluster of {into} first; this cannot be undone"
+        ),
+        "a node refuses requests while it merges".to_owned(),
+    ];
+    effects.extend(ON_BOTH_SIDES.map(str::to_owned));
+    effects.extend(effects_on_clients(
+        replacement(&statuses, options).as_deref(),
+    ));
+    let mut nodes: Vec<NodeId> = statuses.iter().map(|own| own.node.id.clone()).collect();
+    nodes.sort();
+    Ok(Preview {
+        job: Job::Clean(options.clone()),
+        nodes,
+        steps: vec![
+            format!(
+                "merge {losing}, and any other members of those clusters: each pushes its data, and joins"
+            ),
+            "wait for the end of the ring change".to_owned(),
+            "put all in standby, clear their gossip state, start them together, verify".to_owned(),
+        ],
+        effects,
+        blocked: Vec::new(),
+    })
+}
+
+pub fn needs_all(missing: &str) -> Refusal {
+    Refusal(format!(
+        "a merge before a clean restart needs every member of every cluster: start {missing} first. \
+         `ringmaster adopt` can merge the other nodes"
+    ))
+}

@@ -1,0 +1,97 @@
+//! Merges the clusters of a split brain before their clean restart. No lease is held yet, because it forbids a merge.
+
+use std::time::Duration;
+
+use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_shared::id::NodeId;
+
+use super::{Runner, Stop};
+use crate::{
+    cluster::{change::transition, split::Sides},
+    collect::{Collector, Probes},
+    data::siblings,
+    format,
+    operations::{
+        merge::{
+            self,
+            order::{Failure, MergeOrder, Note},
+        },
+        procedure::{
+            Gate, Refusal,
+            clean::{self, merge_first::needs_all},
+        },
+        progress::{CleanOptions, WAIT_SECONDS},
+    },
+};
+
+/// Asks all members of all clusters. A merge cannot be undone, so it is refused if the restart could not follow.
+pub async fn plan(client: &Client, sides: &Sides) -> Result<merge::Plan, Refusal> {
+    let refusal = |error: ClientError| Refusal(error.to_string());
+    let survey = merge::survey_whole(&client.clone().into(), sides).await;
+    let plan = merge::plan(&survey.map_err(refusal)?)?;
+    let remaining = Collector::new(&client.with_endpoints(&sides.into));
+    let remaining = remaining.snapshot(Probes::All).await.map_err(refusal)?;
+    let mut missing = plan.left_out.clone();
+    for (target, view) in remaining.members() {
+        // a member that has lost its data directory may have founded one of the other clusters
+        if view.is_err() && !plan.pending().any(|id| *id == target.id) {
+            missing.push(target.id.to_string());
+        }
+    }
+    if !missing.is_empty() {
+        return Err(needs_all(&missing.join(", ")));
+    }
+    let cut = remaining.cluster().cut_path_message(&[]);
+    cut.map_or(Ok(plan), |why| Err(Refusal(why)))
+}
+
+impl Runner {
+    /// Returns what was merged, when the remaining cluster is ready for its restart.
+    pub(super) async fn merge_first(&mut self, sides: &Sides) -> Result<String, Stop> {
+        let mut plan = plan(&self.client, sides).await?;
+        let nodes: Vec<NodeId> = plan.pending().cloned().collect();
+        self.record.lay_out(nodes.clone(), vec!["merge".to_owned()]);
+        self.open(0).await?;
+        self.client = self
+            .client
+            .with_endpoints(&[&sides.into[..], &sides.losing].concat());
+        self.members.clear();
+        let order = MergeOrder {
+            into: sides.into.clone(),
+            reason: None,
+            timeout: Duration::from_secs(WAIT_SECONDS),
+        };
+        let note = |id: &NodeId, note| match note {
+            Note::Begins(_) => {}
+            Note::Answered(text) => self.record.log(&text),
+            Note::Waits(why) => self.record.waits_for(format!("{id}: {why}")),
+            Note::Merged(done) => self.record.log(&format!("{id} {done}")),
+        };
+        let merging = async {
+            let merged = merge::run(&self.client, &order, &mut plan, note).await;
+            merged.map_err(|(id, Failure(why, _))| Stop::Failed(format!("{id}: {why}")))?;
+            Ok::<_, Stop>(siblings::Count::take(&self.client).await)
+        };
+        let siblings = tokio::select! {
+            biased;
+            counted = merging => counted?,
+            _ = self.cancel.wait_for(|cancelled| *cancelled) => {
+                self.record.log("a node that has its order to merge continues; no node was restarted");
+                return Err(Stop::Cancelled);
+            }
+        };
+        self.snapshot_gate(&self.client.clone(), |snapshot| {
+            let cluster = snapshot.cluster();
+            match clean::plan(&cluster, &CleanOptions::default(), None) {
+                Ok(_) => Gate::Met(String::new()),
+                Err(Refusal(why)) => Gate::unmet(transition(&cluster).is_some(), why),
+            }
+        })
+        .await?;
+        Ok(format!(
+            "merged {}; {}",
+            format::names(&nodes),
+            siblings.sentence(&[])
+        ))
+    }
+}

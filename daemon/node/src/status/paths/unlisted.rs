@@ -1,0 +1,70 @@
+//! Members of the ring that gossip has not found since this node started.
+//!
+//! They are down or cut off. Without a probe, a restart would make the node forget a cut path.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use jiff::Timestamp;
+use ringd_gossip::MemberView;
+use ringmaster_shared::{api::health::UnreachedMember, id::NodeId, topology::RingMember};
+use tokio::time::sleep;
+
+use super::{ABSENT_AFTER, AT_ONCE};
+use crate::{Node, SharedNode, stage::Running, status::health::SETTLE_MS};
+
+/// Ends when gossip lists the whole ring: it never forgets a member of it.
+pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
+    sleep(Duration::from_millis(SETTLE_MS)).await;
+    while !unlisted(&node, &running.gossip.members()).is_empty() {
+        probe(&node, &running).await;
+        sleep(ABSENT_AFTER).await;
+    }
+}
+
+fn unlisted(node: &Node, members: &[MemberView]) -> Vec<RingMember> {
+    let ring = node.topology.current();
+    let all = ring.iter().flat_map(|ring| &ring.members);
+    // a copied cluster begins without addresses
+    let unlisted = all.filter(|m| !m.address.is_empty() && !is_listed(members, &m.id));
+    unlisted.cloned().collect()
+}
+
+fn is_listed(members: &[MemberView], id: &NodeId) -> bool {
+    members.iter().any(|member| member.state.id == *id)
+}
+
+pub(super) async fn probe(node: &Node, running: &Running) {
+    let probe = |RingMember { id, address, .. }| async move {
+        let result = running.peers.probe(&id).await;
+        let failed = &mut node.paths.lock().unlisted;
+        let since = failed
+            .remove(&id)
+            .map_or_else(Timestamp::now, |path| path.since);
+        if let Err(failure) = result {
+            let path = UnreachedMember {
+                node_id: id.clone(),
+                address,
+                tcp: true,
+                udp: true,
+                since,
+                error: failure.why,
+                cause: Some(failure.cause),
+                connected: false,
+            };
+            failed.insert(id, path);
+        }
+    };
+    let due = unlisted(node, &running.gossip.members());
+    stream::iter(due).for_each_concurrent(AT_ONCE, probe).await;
+}
+
+/// Those whose latest probe has failed.
+pub(crate) fn unreached(node: &Node, members: &[MemberView]) -> Vec<UnreachedMember> {
+    let ring = node.topology.current();
+    let failed = &mut node.paths.lock().unlisted;
+    failed.retain(|id, _| {
+        !is_listed(members, id) && ring.as_ref().is_some_and(|ring| ring.contains(id))
+    });
+    failed.values().cloned().collect()
+}

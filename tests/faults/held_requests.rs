@@ -1,0 +1,190 @@
+//! Requests and connections in each step of a clean restart, on one node.
+
+use std::time::Duration;
+
+use reqwest::Method;
+use serde_json::json;
+use test_support::{
+    callers::Http, cluster::Cluster, raw::start_incomplete_request, redis::Resp, restarts::ByHand,
+};
+use tokio::{io::AsyncWriteExt, net::TcpStream};
+
+async fn node(settings: &[(&str, &str)]) -> Cluster {
+    let mut cluster = Cluster::empty().with_redis();
+    for (name, value) in settings {
+        cluster.set_env(name, value);
+    }
+    cluster.form(1).await;
+    cluster
+}
+
+/// No held request becomes overdue in a test.
+const PATIENT: (&str, &str) = ("RINGD_LIMITS_REQUEST_TIMEOUT", "60s");
+
+async fn put(cluster: &Cluster, key: &str) -> Http {
+    let mut http = Http::connect(&cluster.nodes[0].address())
+        .await
+        .expect("open");
+    http.send_put(key).await.expect("sent");
+    http
+}
+
+#[tokio::test]
+async fn a_burst_of_held_writes_passes_admission_control() {
+    let cluster = node(&[PATIENT, ("RINGD_LIMITS_REQUESTS", "16")]).await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    let mut waiting = Vec::new();
+    for n in 0..200 {
+        if n == 100 {
+            restart.standby().await;
+        }
+        waiting.push(put(&cluster, &format!("k{n}")).await);
+    }
+    assert_eq!(cluster.statuses().await[0].storage.key_count, 0);
+    restart.start().await;
+    for mut http in waiting {
+        assert!(
+            http.success().await.expect("stored"),
+            "the connection stays"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_redis_session_keeps_its_transaction_and_a_half_sent_command() {
+    let cluster = node(&[PATIENT]).await;
+    let mut redis = cluster.redis(0).await;
+    for command in ["CLIENT SETNAME shop", "SET k 1", "WATCH k", "MULTI"] {
+        assert_eq!(redis.call(command).await, Resp::ok(), "{command}");
+    }
+    redis.write(b"*2\r\n$4\r\nINCR\r\n").await.expect("sent");
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    restart.standby().await;
+    redis.write(b"$1\r\nk\r\nEXEC\r\n").await.expect("sent");
+    let mut newcomer = cluster.redis(0).await;
+    newcomer.write(b"INCR n\r\nINCR n\r\n").await.expect("sent");
+    restart.start().await;
+    assert_eq!(
+        redis.read().await.expect("a reply"),
+        Resp::Status("QUEUED".into())
+    );
+    assert_eq!(
+        redis.read().await.expect("a reply"),
+        Resp::Array(vec![Resp::Integer(2)])
+    );
+    assert_eq!(redis.call("CLIENT GETNAME").await, Resp::bulk("shop"));
+    for n in [1, 2] {
+        assert_eq!(newcomer.read().await.expect("a reply"), Resp::Integer(n));
+    }
+}
+
+#[tokio::test]
+async fn the_write_of_a_client_that_gave_up_is_dropped() {
+    let cluster = node(&[PATIENT]).await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    let mut http = put(&cluster, "k").await;
+    http.give_up().await;
+    assert!(http.success().await.is_err());
+    let mut tcp = TcpStream::connect(cluster.nodes[0].redis_address())
+        .await
+        .expect("open");
+    tcp.write_all(b"GET k\r\nSET k old\r\n")
+        .await
+        .expect("sent");
+    tcp.shutdown().await.expect("closed");
+    restart.standby().await;
+    restart.start().await;
+    let mut redis = test_support::redis::Redis::over(tcp);
+    assert_eq!(redis.read().await.expect("a reply"), Resp::Nil);
+    assert!(redis.read().await.expect("a reply").is_error("TRYAGAIN"));
+    assert_eq!(cluster.api(0).value("k").await.expect("read"), None);
+}
+
+#[tokio::test]
+async fn an_overdue_request_is_refused_and_keeps_its_connection() {
+    let cluster = node(&[("RINGD_LIMITS_REQUEST_TIMEOUT", "2s")]).await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    restart.standby().await;
+    let (mut http, mut redis) = (put(&cluster, "k").await, cluster.redis(0).await);
+    assert!(redis.call("SET k 1").await.is_error("TRYAGAIN"));
+    let refusal = http.success().await.expect_err("refused").to_string();
+    assert!(refusal.contains("NOT_SERVING"), "{refusal}");
+    restart.start().await;
+    assert_eq!(redis.call("GET k").await, Resp::Nil);
+    let status = cluster.statuses().await.remove(0).node.clean_restart;
+    assert!(status.is_some_and(|own| own.waited_ms == 1600 && own.overdue_ms > 0));
+}
+
+#[tokio::test]
+async fn a_hold_needs_a_lease_and_ends_with_it() {
+    let cluster = node(&[PATIENT]).await;
+    let alone = cluster
+        .api(0)
+        .send(Method::POST, "/api/v1/admin/quiesce", None)
+        .await;
+    assert_eq!(alone.expect("a response").status, 409);
+    for (action, stops) in [("end", false), ("renew", false), ("renew", true)] {
+        let restart = ByHand::quiesce(cluster.api(0)).await;
+        let mut http = put(&cluster, "k").await;
+        if stops {
+            restart.standby().await;
+        }
+        restart.lease(action, 1).await;
+        http.success().await.expect("stored");
+        let status = cluster.statuses().await.remove(0).node.clean_restart;
+        assert!(status.is_some_and(|own| !own.holds_requests), "{action}");
+    }
+}
+
+#[tokio::test]
+async fn a_signal_in_standby_refuses_the_held_requests_and_closes_the_store() {
+    let mut cluster = node(&[PATIENT]).await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    let (mut http, mut redis) = (put(&cluster, "k").await, cluster.redis(0).await);
+    redis.write(b"SET k 1\r\n").await.expect("sent");
+    restart.standby().await;
+    assert!(cluster.nodes[0].stop().await.success());
+    let refusal = http.success().await.expect_err("refused").to_string();
+    assert!(refusal.contains("NOT_SERVING"), "{refusal}");
+    assert!(redis.read().await.expect("a reply").is_error("TRYAGAIN"));
+    assert!(cluster.nodes[0].log().contains("the store is closed"));
+}
+
+#[tokio::test]
+async fn a_blocking_read_continues_in_the_next_generation() {
+    let cluster = node(&[PATIENT]).await;
+    let api = cluster.api(0);
+    let read = api.request(Method::GET, "/api/v1/data/k?wait=200");
+    let read = tokio::spawn(read.timeout(Duration::from_secs(220)).send());
+    api.counts_watchers(1).await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    restart.standby().await;
+    restart.start().await;
+    api.put("k", &json!(1)).await.expect("stored");
+    assert_eq!(
+        read.await.expect("it ran").expect("a response").status(),
+        200
+    );
+}
+
+#[tokio::test]
+async fn clients_that_send_or_read_nothing_do_not_force_a_new_process() {
+    let cluster = node(&[]).await;
+    let (node, large) = (&cluster.nodes[0], "x".repeat(500_000));
+    let mut redis = cluster.redis(0).await;
+    for n in 0..30 {
+        let stored = redis.send(&["SET", &format!("k{n}"), &large]).await;
+        assert_eq!(stored.expect("a reply"), Resp::ok());
+    }
+    let _upload = start_incomplete_request(node).await;
+    let _watch = node.api().stream("prefix=", None).await;
+    redis.write(&b"GET k1\r\n".repeat(100)).await.expect("sent");
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    restart.standby().await;
+    restart.start().await;
+    assert!(
+        !node.log().contains("the store is closed"),
+        "{}",
+        node.log()
+    );
+}
