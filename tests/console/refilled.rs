@@ -26,7 +26,7 @@ fn damage(data_dir: &Path) {
     segment.write_all_at(&other, AT).expect("written");
 }
 
-/// Damages the bootstrap node first, then another one.
+/// Damages the bootstrap node first, then another one. Only a new process reads the log again.
 #[tokio::test]
 async fn a_clean_restart_succeeds_with_a_damaged_store() {
     let mut cluster = start_with_keys().await;
@@ -34,7 +34,11 @@ async fn a_clean_restart_succeeds_with_a_damaged_store() {
     for victim in [0, 1] {
         let before = cluster.statuses().await;
         damage(&cluster.data_dir(victim));
-        let done = ringmaster(&all, &["restart", "--clean", "--yes", "-o", "json"]).await;
+        let done = ringmaster(
+            &all,
+            &["restart", "--clean", "--processes", "--yes", "-o", "json"],
+        )
+        .await;
         assert_eq!(done.code, Some(0), "{done:?}");
         let report = done.json();
         let steps = report["steps"].as_array().expect("steps");

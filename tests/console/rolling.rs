@@ -25,7 +25,7 @@ async fn restart_under_load(cluster: &mut Cluster) {
     assert!(steps.iter().all(|step| step["state"] == "done"), "{report}");
     assert_eq!(steps.len(), 4, "preflight and three nodes: {report}");
     restarted_with_data(cluster, &before).await;
-    tally.assert_retried_without_loss();
+    tally.assert_none_failed();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

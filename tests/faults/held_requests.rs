@@ -54,7 +54,7 @@ async fn a_burst_of_held_writes_passes_admission_control() {
 async fn a_redis_session_keeps_its_transaction_and_a_half_sent_command() {
     let cluster = node(&[PATIENT]).await;
     let mut redis = cluster.redis(0).await;
-    for command in ["CLIENT SETNAME shop", "SET k 1", "WATCH k", "MULTI"] {
+    for command in ["SELECT 2", "SET k 1", "WATCH k", "MULTI"] {
         assert_eq!(redis.call(command).await, Resp::ok(), "{command}");
     }
     redis.write(b"*2\r\n$4\r\nINCR\r\n").await.expect("sent");
@@ -72,7 +72,7 @@ async fn a_redis_session_keeps_its_transaction_and_a_half_sent_command() {
         redis.read().await.expect("a reply"),
         Resp::Array(vec![Resp::Integer(2)])
     );
-    assert_eq!(redis.call("CLIENT GETNAME").await, Resp::bulk("shop"));
+    assert_eq!(redis.call("GET k").await, Resp::bulk("2"));
     for n in [1, 2] {
         assert_eq!(newcomer.read().await.expect("a reply"), Resp::Integer(n));
     }

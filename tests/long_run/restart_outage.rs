@@ -1,112 +1,124 @@
-//! What a clean restart costs clients, beside the programs of 0.2.0 under the same load.
+//! What restarts cost clients that never retry: the figures of `docs/design/benchmarks.md`.
 
-use std::{
-    cell::{Cell, RefCell},
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
-use futures_util::future::join_all;
-use serde_json::json;
+use futures_util::{StreamExt, stream};
+use reqwest::Method;
+use serde_json::{Value, json};
 use test_support::{
     binaries::{Binaries, binaries},
-    client::Api,
+    callers::{Caller, Calls, during},
     cluster::Cluster,
     command::{endpoints, spawn_with, wait},
-    released::V0_2_0,
+    released::V0_5_0,
     wait::{GENEROUS, eventually, holds},
 };
-use tokio::time::sleep;
 
-/// Restarts with each version, in turns. The median counts, so one stall of the machine does not.
-const ROUNDS: usize = 3;
-/// Between two writes of a client.
-const PACE: Duration = Duration::from_millis(30);
+const CALLERS: [Caller; 3] = [Caller::Curl, Caller::KeptAlive, Caller::Redis];
 
-/// A write that got 200.
-struct Acknowledged {
-    key: String,
-    at: Instant,
-}
-
-/// One client for each node. They do not retry.
-#[derive(Default)]
-struct Clients {
-    acknowledged: RefCell<Vec<Acknowledged>>,
-    is_over: Cell<bool>,
-}
-
-impl Clients {
-    async fn write(&self, api: &Api, prefix: String) {
-        let mut n = 0;
-        while !self.is_over.get() {
-            n += 1;
-            let key = format!("{prefix}-{n}");
-            let reply = api.put(&key, &json!(key)).await;
-            if reply.is_ok_and(|reply| reply.status == 200) {
-                let at = Instant::now();
-                let write = Acknowledged { key, at };
-                self.acknowledged.borrow_mut().push(write);
-            }
-            sleep(PACE).await;
-        }
-    }
-
-    async fn await_a_write(&self) {
-        let before = self.acknowledged.borrow().len();
-        eventually("a write is acknowledged", GENEROUS, async || {
-            holds(self.acknowledged.borrow().len() > before, "none yet")
-        })
-        .await;
-    }
-}
-
-async fn start(programs: &Binaries) -> Cluster {
-    let mut cluster = Cluster::empty();
+async fn start(programs: &Binaries, nodes: usize) -> Cluster {
+    let mut cluster = Cluster::empty().with_redis();
     cluster.set_program(&programs.ringd);
-    cluster.form(3).await;
+    cluster.form(nodes).await;
     cluster
 }
 
-/// The longest time in which no node acknowledged a write. Panics if an acknowledged write is lost.
-async fn outage(cluster: &mut Cluster, programs: &Binaries, round: usize) -> Duration {
-    let (apis, all, clients) = (cluster.apis(), endpoints(cluster), Clients::default());
-    let load = apis.iter().enumerate();
-    let load = load.map(|(i, api)| clients.write(api, format!("key-{round}-{i}")));
-    let restart = async {
-        clients.await_a_write().await;
-        let args = ["restart", "--clean", "--yes"];
-        let ended = wait(spawn_with(&programs.ringmaster, &all, &args, &[])).await;
+async fn restart(cluster: &Cluster, programs: &Binaries, how: &str, callers: &[Caller]) -> Calls {
+    cluster.all_agree().await;
+    during(cluster, callers, async {
+        let args = ["restart", how, "--yes"];
+        let ended = wait(spawn_with(
+            &programs.ringmaster,
+            &endpoints(cluster),
+            &args,
+            &[],
+        ))
+        .await;
         assert_eq!(ended.code, Some(0), "{ended:?}");
-        clients.await_a_write().await;
-        clients.is_over.set(true);
-    };
-    tokio::join!(join_all(load), restart);
-    cluster.agree().await;
+    })
+    .await
+}
 
-    let writes = clients.acknowledged.take();
-    let keys: Vec<String> = writes.iter().map(|write| write.key.clone()).collect();
-    let values = apis[0].values(&keys).await.expect("response");
-    for (key, value) in keys.iter().zip(values) {
-        assert_eq!(value, Some(json!(key)), "{key} was acknowledged");
-    }
-    let gaps = writes.windows(2).map(|pair| pair[1].at - pair[0].at);
-    gaps.max().expect("a write before, and one after")
+/// Prints the figures of some restarts. Returns the failed requests, and the median of `time`.
+fn report(name: &str, runs: &[Calls], time: fn(&Calls) -> Duration) -> (usize, Duration) {
+    let failed = runs.iter().map(|calls| calls.failures.len()).sum();
+    let sent: usize = runs.iter().map(|calls| calls.sent).sum();
+    let mut times: Vec<Duration> = runs.iter().map(time).collect();
+    times.sort();
+    let (median, most) = (times[times.len() / 2], times[times.len() - 1]);
+    println!("{name}: {failed} of {sent} failed; median {median:.2?}, at most {most:.2?}");
+    (failed, median)
 }
 
 #[tokio::test]
 #[ignore = "long run"]
-async fn a_clean_restart_has_at_most_half_the_outage_of_0_2_0() {
-    let released = V0_2_0.programs();
-    let ours = binaries();
-    let (mut old_cluster, mut new_cluster) = (start(&released).await, start(ours).await);
-    let (mut old, mut new) = (Vec::new(), Vec::new());
-    for round in 0..ROUNDS {
-        old.push(outage(&mut old_cluster, &released, round).await);
-        new.push(outage(&mut new_cluster, ours, round).await);
+async fn no_request_fails_and_none_waits_as_long_as_the_outage_of_0_5_0() {
+    let (released, ours) = (V0_5_0.programs(), binaries());
+    let (old_cluster, new_cluster) = (start(&released, 3).await, start(ours, 3).await);
+    for (how, rounds, callers) in [
+        ("node-2", 10, &CALLERS[..1]),
+        ("--rolling", 3, &CALLERS[..1]),
+        ("--clean", 50, &CALLERS),
+    ] {
+        let (mut old, mut new) = (Vec::new(), Vec::new());
+        for _ in 0..rounds {
+            old.push(restart(&old_cluster, &released, how, callers).await);
+            new.push(restart(&new_cluster, ours, how, callers).await);
+        }
+        let (_, outage) = report(&format!("{how}, 0.5.0, outage"), &old, |calls| calls.outage);
+        let (failed, waited) = report(&format!("{how}, longest wait"), &new, |calls| calls.longest);
+        assert_eq!(failed, 0, "{new:?}");
+        assert!(how != "--clean" || waited <= outage);
     }
-    old.sort();
-    new.sort();
-    let figures = format!("outages of 0.2.0: {old:.2?}; of this build: {new:.2?}");
-    println!("{figures}");
-    assert!(2 * new[ROUNDS / 2] <= old[ROUNDS / 2], "{figures}");
+}
+
+#[tokio::test]
+#[ignore = "needs a release build"]
+async fn manual_run_clusters_of_other_sizes_fail_no_request() {
+    for nodes in [1, 5, 30] {
+        let (cluster, mut runs) = (start(binaries(), nodes).await, Vec::new());
+        for _ in 0..5 {
+            runs.push(restart(&cluster, binaries(), "--clean", &CALLERS[1..]).await);
+        }
+        let (failed, _) = report(&format!("{nodes} nodes"), &runs, |calls| calls.longest);
+        assert_eq!(failed, 0, "{runs:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a release build"]
+async fn manual_run_a_large_store_fails_no_request() {
+    let cluster = start(binaries(), 3).await;
+    for keys in [0, 1_000_000] {
+        stream::iter(0..keys / 100)
+            .for_each_concurrent(3, |n| write_batch(&cluster, n))
+            .await;
+        let mut runs = Vec::new();
+        for _ in 0..5 {
+            runs.push(restart(&cluster, binaries(), "--clean", &CALLERS).await);
+        }
+        report(&format!("{keys} keys, the first"), &runs[..1], |calls| {
+            calls.longest
+        });
+        let (failed, _) = report(&format!("{keys} keys"), &runs, |calls| calls.longest);
+        assert_eq!(failed, 0, "{runs:?}");
+    }
+}
+
+/// A hundred keys of 1 kB.
+async fn write_batch(cluster: &Cluster, batch: usize) {
+    let entry = |n| json!({"key": format!("{n}:{batch}"), "value": "x".repeat(1000)});
+    let body = json!({"entries": (0..100).map(entry).collect::<Vec<_>>()});
+    eventually("a batch is stored", GENEROUS, async || {
+        let reply = cluster
+            .api(batch % 3)
+            .send(Method::POST, "/api/v1/batch/put", Some(&body))
+            .await?;
+        let results = reply.json::<Value>()?["results"].take();
+        let is_stored = results
+            .as_array()
+            .is_some_and(|all| all.iter().all(|one| one["status"] == 200));
+        holds(is_stored, reply.status)
+    })
+    .await;
 }

@@ -38,7 +38,11 @@ pub struct Calls {
     pub failures: Vec<String>,
     /// How often a node ended a kept-alive connection.
     pub closed: usize,
+    /// The longest that a request took.
     pub longest: Duration,
+    /// The longest time in which no request succeeded.
+    pub outage: Duration,
+    last_success: Option<Instant>,
 }
 
 /// One HTTP connection.
@@ -143,6 +147,7 @@ pub async fn during(cluster: &Cluster, kinds: &[Caller], work: impl Future<Outpu
             redis: None,
         };
         client.call().await.expect("the first request");
+        calls.borrow_mut().last_success = Some(Instant::now());
         begun.set(begun.get() + 1);
         let mut is_last = false;
         while !is_last {
@@ -154,7 +159,11 @@ pub async fn during(cluster: &Cluster, kinds: &[Caller], work: impl Future<Outpu
             calls.sent += 1;
             calls.longest = calls.longest.max(began.elapsed());
             match result {
-                Ok(is_closed) => calls.closed += usize::from(is_closed),
+                Ok(is_closed) => {
+                    calls.closed += usize::from(is_closed);
+                    let previous = calls.last_success.replace(Instant::now());
+                    calls.outage = calls.outage.max(previous.unwrap_or(began).elapsed());
+                }
                 Err(why) => calls.failures.push(format!("{}: {why}", client.key)),
             }
         }

@@ -73,7 +73,7 @@ impl Tally {
         assert!(self.retried > 0, "no request was retried: {self:?}");
     }
 
-    fn assert_none_failed(&self) {
+    pub fn assert_none_failed(&self) {
         let (failed, done) = (&self.failed, self.done);
         assert!(failed.is_empty(), "{} of {done}: {failed:#?}", failed.len());
     }

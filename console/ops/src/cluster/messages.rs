@@ -183,6 +183,7 @@ fn admin_command(summary: &str) -> AdminCommand {
         ("drain (", AdminCommand::Drain),
         ("resume (", AdminCommand::Resume),
         ("restart (", AdminCommand::Restart),
+        ("hold new requests", AdminCommand::Quiesce),
         ("standby for ", AdminCommand::Standby),
         ("start through ", AdminCommand::Start),
         ("start without ", AdminCommand::Start),
