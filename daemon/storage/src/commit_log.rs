@@ -9,6 +9,7 @@
 pub(super) mod disk;
 pub(super) mod files;
 pub(super) mod frame;
+mod range_crc;
 
 use std::{fs, io, path::Path, sync::Arc};
 

@@ -15,7 +15,10 @@
 //! the segment's random salt, which is new for each use. So neither a stale frame nor a user's value
 //! with a copy of a log in it passes for a frame.
 
-use super::LogOp;
+use super::{
+    LogOp,
+    range_crc::{RangeCrc, append},
+};
 
 const MAGIC: &[u8; 7] = b"RINGLOG";
 const VERSION: u8 = 1;
@@ -54,11 +57,12 @@ fn read_header(bytes: &[u8]) -> Option<(u64, u64)> {
 }
 
 fn checksum(salt: u64, frame: &[u8]) -> u32 {
-    let mut crc = crc32fast::Hasher::new();
-    crc.update(&salt.to_le_bytes());
-    crc.update(&frame[..4]);
-    crc.update(&frame[8..]);
-    crc.finalize()
+    append(checksum_start(salt, frame), &frame[8..])
+}
+
+/// Of the salt and the frame's length.
+fn checksum_start(salt: u64, frame: &[u8]) -> u32 {
+    append(append(0, &salt.to_le_bytes()), &frame[..4])
 }
 
 /// Writes the frame of `ops` into `out` (cleared first).
@@ -83,11 +87,17 @@ pub(super) fn frame(
     Ok(())
 }
 
+/// The bytes that the header at `at` claims, if they exist and could hold its entries.
+fn unchecked_frame_at(bytes: &[u8], at: usize) -> Option<&[u8]> {
+    let (len, count) = (u32_at(bytes, at)?, u32_at(bytes, at + 16)?);
+    let frame = bytes.get(at..(len as usize).checked_add(at + FRAME_HEADER)?)?;
+    (1..=len).contains(&count).then_some(frame)
+}
+
 /// The valid frame at `at`, if there is one, with its first LSN.
 fn frame_at(bytes: &[u8], at: usize, salt: u64) -> Option<(u64, &[u8])> {
-    let end = (u32_at(bytes, at)? as usize).checked_add(at + FRAME_HEADER)?;
-    let frame = bytes.get(at..end)?;
-    let sound = u32_at(frame, 16)? > 0 && u32_at(frame, 4)? == checksum(salt, frame);
+    let frame = unchecked_frame_at(bytes, at)?;
+    let sound = u32_at(frame, 4)? == checksum(salt, frame);
     sound.then_some((u64_at(frame, 8)?, frame))
 }
 
@@ -193,15 +203,21 @@ fn torn_len(bytes: &[u8], at: usize, lsn: u64) -> usize {
 }
 
 /// Whether any valid frame with an LSN above `lsn` follows the invalid one at `at`.
+///
+/// Stale and torn bytes are users' values, so many offsets may look like the start of a long frame.
 fn has_later_frame(bytes: &[u8], at: usize, salt: u64, lsn: u64) -> bool {
     let last = bytes.len().saturating_sub(FRAME_HEADER);
     // no frame begins in preallocated space, which is most of the segment after a crash
     let last = last.min(len_without_zeros(bytes));
-    (at + 1..last.max(at + 1)).any(|candidate| {
+    let mut sums = RangeCrc::new(bytes);
+    let mut is_later_frame = |start: usize| {
         // the LSN first: it rules out nearly every offset without a checksum
-        u64_at(bytes, candidate + 8).is_some_and(|n| n > lsn && n - lsn < LSN_WINDOW)
-            && frame_at(bytes, candidate, salt).is_some()
-    })
+        u64_at(bytes, start + 8).filter(|n| *n > lsn && n - lsn < LSN_WINDOW)?;
+        let frame = unchecked_frame_at(bytes, start)?;
+        let sum = sums.append(checksum_start(salt, frame), start + 8..start + frame.len());
+        Some(u32_at(frame, 4)? == sum)
+    };
+    (at + 1..last).any(|start| is_later_frame(start) == Some(true))
 }
 
 /// The length without the blocks at the end that are all zeros.
@@ -255,6 +271,33 @@ mod tests {
         });
         let Ok(scan) = result;
         (seen, scan)
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(32))]
+
+        /// Each 64-bit ID is a plausible length, LSN and count.
+        #[test]
+        fn values_that_resemble_frames_cost_linear_work(
+            ids in proptest::collection::vec(12..30_000_u64, 5_000),
+            torn in 0..40_usize,
+        ) {
+            use crate::commit_log::range_crc::BYTES_READ;
+
+            let (mut bytes, marks) = segment(77);
+            bytes.truncate(marks[2] + torn);
+            bytes.extend(ids.iter().flat_map(|id| id.to_le_bytes()));
+            // an earlier use of the file
+            bytes.extend(segment(78).0);
+            BYTES_READ.set(0);
+            assert_eq!(read(&bytes, true).1.expect("torn").sound_len, marks[2]);
+            assert!(BYTES_READ.get() < 20 * bytes.len(), "{} bytes", BYTES_READ.get());
+
+            let mut later = Vec::new();
+            frame(&mut later, 77, 11, &[put("g", torn * 9)]).expect("encodes");
+            bytes.extend(later);
+            assert!(matches!(read(&bytes, true).1, Err(Broken::Damaged(_))));
+        }
     }
 
     #[test]
