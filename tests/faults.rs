@@ -31,6 +31,7 @@ mod resurrection;
 mod returning;
 mod signals;
 mod space;
+mod stale_tags;
 mod synced;
 mod unread_log;
 mod unseen;

@@ -116,6 +116,17 @@ impl Record {
         Some(record)
     }
 
+    /// [`Self::expired`] for a read that stores nothing, and may have missed a renewal. If that leaves no winning value,
+    /// the version [matches](Self::matches) no record, but a plain write with it still replaces the hidden value.
+    pub fn hiding_due(&self, now: u64) -> Option<Record> {
+        let mut record = self.expired(now)?;
+        record.clock.clone_from(&self.clock);
+        if !record.presence().has_value() {
+            record.clock.0.insert(EXPIRIES.clone()?, u64::MAX);
+        }
+        Some(record)
+    }
+
     /// With a winning sibling that lives at least until `deadline`; `None` if that has no deadline.
     pub fn renewed(&self, deadline: u64) -> Option<Record> {
         let winner = self.winner()?;

@@ -76,11 +76,10 @@ pub enum AfterRead {
 
 impl AfterRead {
     pub fn of(found: &Record, consistency: Consistency, now: u64) -> Self {
-        match found.expired(now) {
+        match found.hiding_due(now) {
             Some(_) if broken("reads-look") => Self::Answer,
-            Some(expired) if consistency == Consistency::One || broken("expiry-stored") => {
-                let clock = found.clock.clone();
-                Self::Hide(Record { clock, ..expired })
+            Some(hidden) if consistency == Consistency::One || broken("expiry-stored") => {
+                Self::Hide(hidden)
             }
             Some(_) => Self::Expire,
             None => Self::Answer,
