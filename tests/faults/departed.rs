@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::json;
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
-    command::{endpoints, spawn, succeeds},
+    command::{endpoints, ringmaster, spawn, succeeds},
     wait::GENEROUS,
 };
 
@@ -25,6 +25,17 @@ async fn order_merge(cluster: &Cluster, index: usize) -> u16 {
     reply.await.expect("response").status
 }
 
+/// The exit code of `ringmaster adopt`.
+async fn adopt(cluster: &Cluster, index: usize) -> Option<i32> {
+    let [from, into] = [index, 0].map(|i| cluster.nodes[i].address());
+    ringmaster(
+        &[],
+        &["adopt", "--endpoints", &from, "--into", &into, "--yes"],
+    )
+    .await
+    .code
+}
+
 #[tokio::test]
 async fn a_node_that_left_waits_and_joins_only_with_an_empty_data_directory() {
     let mut cluster = start(2).await;
@@ -37,6 +48,7 @@ async fn a_node_that_left_waits_and_joins_only_with_an_empty_data_directory() {
     assert_eq!(status_of(&cluster, 1, "/readyz").await, 503);
     // its old records could restore deleted keys
     assert_eq!(order_merge(&cluster, 1).await, 409);
+    assert_eq!(adopt(&cluster, 1).await, Some(4));
     assert!(cluster.nodes[1].stop().await.success());
 
     cluster.nodes[1].delete_data("");
@@ -80,7 +92,7 @@ async fn a_removed_node_waits_and_returns_with_the_writes_that_only_it_has() {
 
     cluster.nodes[2].start(&[]);
     cluster.api(2).waits_for("/api/v1/admin/adopt").await;
-    assert_eq!(order_merge(&cluster, 2).await, 202);
+    assert_eq!(adopt(&cluster, 2).await, Some(0));
     cluster.nodes[2].serves().await;
     cluster.agree().await;
     cluster.reads(0, "only", &json!(1)).await;

@@ -18,7 +18,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 pub use crate::cluster::split::Sides;
-use crate::operations::procedure::Refusal;
+use crate::{cluster::sees_only_itself, operations::procedure::Refusal};
 pub use runner::{COUNTING, run, run_as_procedure};
 
 /// One node of a losing cluster.
@@ -201,7 +201,7 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
         endpoint,
         status,
         members,
-        ..
+        ring,
     } in &survey.losing
     {
         let id = &status.node.id;
@@ -245,11 +245,13 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
                  node of that cluster, and restart it"
             )));
         }
+        // a removed node keeps its cluster ID; unlike a candidate, it takes no part in gossip
+        let has_departed = sees_only_itself(status) && ring.iter().all(|member| member.id != *id);
         steps.push(Step {
             node_id: id.clone(),
             endpoint: endpoint.clone(),
             cluster_id: own.clone(),
-            state: if own == into {
+            state: if own == into && !has_departed {
                 State::AlreadyThere
             } else {
                 State::Pending
@@ -284,7 +286,9 @@ impl Plan {
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![format!("merge into cluster {}", self.into_cluster)];
         for (n, step) in self.steps.iter().enumerate() {
-            let what = if step.is_pending() {
+            let what = if step.is_pending() && step.cluster_id == self.into_cluster {
+                "is out of the ring: pushes its data, joins again".to_owned()
+            } else if step.is_pending() {
                 format!("leaves cluster {}, pushes its data, joins", step.cluster_id)
             } else {
                 "already belongs to it".to_owned()
