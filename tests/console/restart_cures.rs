@@ -54,8 +54,9 @@ async fn the_command_of_the_refusal_cures_a_split_brain() {
             .contains("cannot be undone")
     );
     assert_eq!(cluster.statuses().await[0].replication.total_nodes, 1);
-    command.push("--yes");
-    succeeds(&[], &command).await;
+    command.extend(["--yes", "-o", "json"]);
+    let report = succeeds(&[], &command).await.json();
+    assert!(report["writes_refused_ms"].as_u64() > Some(0), "{report}");
     is_merged(&mut cluster).await;
     // a script may repeat it
     succeeds(&[], &command).await;
@@ -64,7 +65,14 @@ async fn the_command_of_the_refusal_cures_a_split_brain() {
 #[tokio::test]
 async fn the_dashboard_offers_the_merge_and_then_to_leave_out_a_dead_member() {
     let mut cluster = split_brain().await;
-    let mut console = open(&endpoints(&cluster));
+    // the highest cluster ID remains, so the dashboard begins in a cluster that ends
+    let mut statuses = cluster.statuses().await;
+    statuses.sort_by_key(|status| status.cluster.cluster_id.clone());
+    let all: Vec<String> = statuses
+        .into_iter()
+        .map(|status| status.node.address)
+        .collect();
+    let mut console = open(&all);
     console.wait_for("the split", GENEROUS, |s| s.contains("3 clusters"));
     console.press_until(PREVIEW, "the plan", GENEROUS, |s| {
         s.contains("cannot be undone")

@@ -30,9 +30,25 @@ async fn put(cluster: &Cluster, key: &str) -> Http {
 }
 
 #[tokio::test]
-async fn a_burst_of_held_writes_passes_admission_control() {
-    let cluster = node(&[PATIENT, ("RINGD_LIMITS_REQUESTS", "16")]).await;
+async fn a_burst_of_held_writes_passes_admission_control_and_stalled_uploads() {
+    let cluster = node(&[
+        PATIENT,
+        ("RINGD_LIMITS_REQUESTS", "16"),
+        ("RINGD_LIMITS_BODY_TIMEOUT", "60s"),
+    ])
+    .await;
     let restart = ByHand::quiesce(cluster.api(0)).await;
+    let mut stalled = Vec::new();
+    for length in ["content-length: 1000000", "transfer-encoding: chunked"] {
+        let head = format!(
+            "PUT /api/v1/data/slow HTTP/1.1\r\nhost: h\r\ncontent-type: application/json\r\n{length}\r\n\r\n"
+        );
+        let mut upload = TcpStream::connect(cluster.nodes[0].address())
+            .await
+            .expect("open");
+        upload.write_all(head.as_bytes()).await.expect("sent");
+        stalled.push(upload);
+    }
     let mut waiting = Vec::new();
     for n in 0..200 {
         if n == 100 {

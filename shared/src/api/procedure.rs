@@ -139,6 +139,8 @@ pub struct CleanRestartStatus {
     pub waited_ms: u64,
     /// For how long that hold outlasted the time that a request may wait.
     pub overdue_ms: u64,
+    /// Requests that were in flight when it began, and did not end in time.
+    pub unfinished_requests: usize,
 }
 
 /// Response to a lease request.

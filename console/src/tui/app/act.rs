@@ -201,7 +201,9 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
         ConfirmAction::AcceptCluster(id) => ctx.effects.push(Effect::AcceptCluster(id)),
         ConfirmAction::Cancel => restart::cancel(ctx),
         ConfirmAction::Procedure { job, targets } => {
+            let merge_target = restart::merge_target(ctx, &job);
             restart::confirmed(procedures, ctx, job, targets)?;
+            app.switching.merge_target = merge_target;
         }
     }
     Ok(())

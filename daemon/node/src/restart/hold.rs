@@ -11,7 +11,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
@@ -36,6 +36,10 @@ pub struct Hold {
     /// Spares requests the lock of `phase`.
     is_active: AtomicBool,
     running: AtomicUsize,
+    /// Requests that still ran at the end of the latest quiescing.
+    unfinished: AtomicUsize,
+    /// The longest wait since then, which includes that for a turn.
+    longest_ms: AtomicU64,
     wait_max: Duration,
 }
 
@@ -56,7 +60,14 @@ enum Phase {
 /// Counts a request as running until it is dropped.
 pub struct Pass<'a> {
     hold: &'a Hold,
-    _turn: Option<OwnedSemaphorePermit>,
+    turn: Option<OwnedSemaphorePermit>,
+}
+
+impl Pass<'_> {
+    /// Lets further held requests continue.
+    pub fn end_turn(&mut self) {
+        self.turn = None;
+    }
 }
 
 impl Drop for Pass<'_> {
@@ -71,6 +82,8 @@ impl Hold {
             phase: watch::Sender::new(Phase::Unused),
             is_active: AtomicBool::new(false),
             running: AtomicUsize::new(0),
+            unfinished: AtomicUsize::new(0),
+            longest_ms: AtomicU64::new(0),
             wait_max: request_timeout * 4 / 5,
         }
     }
@@ -88,10 +101,7 @@ impl Hold {
 
     fn pass(&self, turn: Option<OwnedSemaphorePermit>) -> Pass<'_> {
         self.running.fetch_add(1, SeqCst);
-        Pass {
-            hold: self,
-            _turn: turn,
-        }
+        Pass { hold: self, turn }
     }
 
     /// Waits for the end of the hold, and for the turn of a request of so many bytes.
@@ -105,6 +115,8 @@ impl Hold {
             turns.acquire_many_owned(share as u32).await.ok()
         };
         let turn = timeout_at(arrived + self.wait_max, turn).await;
+        self.longest_ms
+            .fetch_max(arrived.elapsed().as_millis() as u64, SeqCst);
         self.pass(turn.ok().flatten())
     }
 
@@ -116,12 +128,15 @@ impl Hold {
 
     /// Begins a hold, and waits for the running requests. Returns how many did not end in time.
     pub async fn quiesce(&self) -> usize {
+        self.longest_ms.store(0, SeqCst);
         self.enter(Phase::Quiesced);
         let until = Instant::now() + self.wait_max / 2;
         while self.running.load(SeqCst) > 0 && Instant::now() < until {
             sleep(POLL_EVERY).await;
         }
-        self.running.load(SeqCst)
+        let unfinished = self.running.load(SeqCst);
+        self.unfinished.store(unfinished, SeqCst);
+        unfinished
     }
 
     /// Extends the hold until the next generation serves.
@@ -160,10 +175,12 @@ impl Hold {
             Phase::Quiesced(since) | Phase::Restarting(since) => (true, since.elapsed()),
             Phase::Released { lasted, .. } => (false, lasted),
         };
+        let waited = lasted.max(Duration::from_millis(self.longest_ms.load(SeqCst)));
         CleanRestartStatus {
             replaces_process: replaces_process.map(str::to_owned),
             holds_requests,
-            waited_ms: lasted.min(self.wait_max).as_millis() as u64,
+            unfinished_requests: self.unfinished.load(SeqCst),
+            waited_ms: waited.min(self.wait_max).as_millis() as u64,
             overdue_ms: lasted.saturating_sub(self.wait_max).as_millis() as u64,
         }
     }

@@ -2,7 +2,10 @@
 
 pub mod sending_half;
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -19,6 +22,11 @@ tokio::task_local! {
     /// Of the connection that this task serves. As an extension of each request, it would cost a read 2 % more.
     pub static CONNECTED_FROM: IpAddr;
     pub static SENDING_HALF: SendingHalf;
-    /// When the request arrived, if it has waited for this node to serve.
-    pub static ARRIVED: Instant;
+    /// For how long the request has waited for this node to serve.
+    pub static WAITED: Duration;
+}
+
+/// From when the timeout of the current request counts. That includes its wait for the node, but not its upload.
+pub fn arrival() -> Instant {
+    Instant::now() - WAITED.try_get().unwrap_or_default()
 }

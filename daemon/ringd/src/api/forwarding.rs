@@ -37,7 +37,7 @@ use utoipa::openapi::OpenApi;
 use self::hop::{Hop, Target};
 use super::{
     body::answer_write,
-    client_connection::ARRIVED,
+    client_connection::arrival,
     data::{batch, service::serves, wait},
     error::{ApiResult, not_serving},
     recording::Waited,
@@ -145,7 +145,7 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     let (parts, body) = request.into_parts();
     // read in any case, so that the connection can be reused
     let body = whole(state, &parts, body).await?;
-    let arrived = ARRIVED.try_get().unwrap_or_else(|_| Instant::now());
+    let arrived = arrival();
     let deadline = arrived + node.config.limits.request_timeout;
     let _slot = node.admission.enter(body.len())?;
     let mut states = node.lifecycle.watch();

@@ -27,7 +27,7 @@ use ringmaster_shared::{
 use super::{
     body,
     browser_guard::BrowserGuard,
-    client_connection::ARRIVED,
+    client_connection::WAITED,
     data::wait,
     error::ApiError,
     forwarding::{Forwarded, Forwarder},
@@ -216,7 +216,7 @@ async fn here_or_forwarded<F: Future<Output = Response>>(
         match Box::pin(forwarder.forward(request)).await {
             Forwarded::Answered(answer) => return answer,
             Forwarded::Here(request, arrived) => {
-                return Box::pin(ARRIVED.scope(arrived, handler(request))).await;
+                return Box::pin(WAITED.scope(arrived.elapsed(), handler(request))).await;
             }
         }
     }

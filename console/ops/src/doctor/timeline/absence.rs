@@ -116,7 +116,10 @@ impl Absence<'_> {
         } else if thread.has(C::SelfRefuted) {
             (State::Note, "refuted a suspicion".to_owned())
         } else if let Some(order) = thread.first().order_summary() {
-            (State::Note, format!("was ordered to {order}"))
+            (
+                State::Note,
+                format!("was ordered to {}", order.trim_start_matches("to ")),
+            )
         } else if thread.has(C::MemberJoined) {
             (State::Note, "made contact with the members".to_owned())
         } else if thread.end.is_some() {

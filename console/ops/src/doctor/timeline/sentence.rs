@@ -155,7 +155,7 @@ fn sentence(thread: &Thread, who: &str, count: usize) -> String {
             format!("{who} {was} overloaded and refused {refused}")
         }
         C::OrderReceived => match first.order_summary() {
-            Some(order) => format!("{who} {was} ordered to {order}"),
+            Some(order) => format!("{who} {was} ordered to {}", order.trim_start_matches("to ")),
             None => format!("{who} received an order"),
         },
         C::NodeStopping => format!("{who} stopped after an error"),

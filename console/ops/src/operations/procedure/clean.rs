@@ -37,7 +37,9 @@ pub struct Plan {
     pub holding: Vec<Target>,
     /// Why some processes are replaced, if so.
     pub replacement: Option<String>,
-    /// Problems that do not prevent the restart.
+    /// Problems that the restart leaves as they are, for its plan and its result.
+    pub uncured: Vec<String>,
+    /// Other problems that do not prevent the restart.
     pub notes: Vec<String>,
 }
 
@@ -78,27 +80,47 @@ impl Plan {
 
     /// What clients will notice, and existing problems.
     pub fn effects(&self) -> Vec<String> {
-        let mut effects: Vec<String> = self.left_out().into_iter().collect();
+        let mut effects = self.uncured.clone();
         effects.extend(effects_on_clients(self.replacement.as_deref()));
         effects.extend(self.notes.iter().cloned());
         effects
     }
+}
 
-    /// Names the members that are left out, and what no restart can do about them.
-    pub fn left_out(&self) -> Option<String> {
-        let names = format::names(&self.without);
-        let effect = if self.has_quorum {
-            "the ring is unchanged, so keys lack those replicas until you start or remove them"
+fn uncured(statuses: &[&StatusResponse], without: &[NodeId], has_quorum: bool) -> Vec<String> {
+    let mut uncured = Vec::new();
+    if !without.is_empty() {
+        let effect = if has_quorum {
+            "the ring is unchanged, so keys lack a replica until you start or remove each missing member"
         } else {
-            "some keys have no quorum, which no restart can cure: start the missing members"
+            "keys stay without a quorum, which no restart can cure: start the missing members"
         };
-        (!self.without.is_empty()).then(|| format!("without {names} (no answer): {effect}"))
+        uncured.push(format!(
+            "without {} (no answer): {effect}",
+            format::names(without)
+        ));
     }
+    let blocked: Vec<&NodeId> = statuses
+        .iter()
+        .filter_map(|own| {
+            own.gossip
+                .as_ref()?
+                .own_udp_blocked_since
+                .map(|_| &own.node.id)
+        })
+        .collect();
+    if !blocked.is_empty() {
+        let names = format::names(&blocked);
+        uncured.push(format!(
+            "UDP is blocked for {names}, which no restart can cure: open it in the firewall"
+        ));
+    }
+    uncured
 }
 
 fn effects_on_clients(replacement: Option<&str>) -> Vec<String> {
     let mut effects = match replacement {
-        None => vec!["requests wait until the nodes serve again, and keep their connections".to_owned()],
+        None => vec!["during the restart, requests wait instead of failing, and clients stay connected".to_owned()],
         Some(why) => vec![
             format!("processes are replaced: {why}"),
             "there, reads and writes are refused until the stores are open again, which takes longer with more \
@@ -214,13 +236,15 @@ pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Res
         .topology
         .as_ref()
         .map(|ring| partition_counts(ring, &running));
+    let has_quorum = counts.is_none_or(|counts| counts.unavailable == 0);
     order[..=bootstrap.unwrap_or(0)].rotate_right(1);
     Ok(Plan {
         cluster_id: cluster_id.clone(),
         order,
         epoch,
         without: options.without.clone(),
-        has_quorum: counts.is_none_or(|counts| counts.unavailable == 0),
+        has_quorum,
+        uncured: uncured(&statuses, &options.without, has_quorum),
         holding,
         replacement: replacement(&statuses, options),
         notes: notes(&statuses),
@@ -269,22 +293,6 @@ fn notes(statuses: &[&StatusResponse]) -> Vec<String> {
     }
     if pairs.any(|(a, b)| a.ring_epoch != b.ring_epoch) {
         notes.push("not all members know the newest ring yet; they will learn it".into());
-    }
-    let lacks_udp = |own: &&&StatusResponse| {
-        own.gossip
-            .as_ref()
-            .is_some_and(|g| g.own_udp_blocked_since.is_some())
-    };
-    let blocked: Vec<&NodeId> = statuses
-        .iter()
-        .filter(lacks_udp)
-        .map(|own| &own.node.id)
-        .collect();
-    if !blocked.is_empty() {
-        let names = format::names(&blocked);
-        notes.push(format!(
-            "UDP is blocked for {names}, which no restart can cure: open it in the firewall"
-        ));
     }
     notes
 }

@@ -70,8 +70,8 @@ impl Stop {
             Self::Cancelled => CANCELLED.to_owned(),
             Self::Failed(why) => why.clone(),
             Self::Lost(id, why) => format!(
-                "{id} was lost during the restart ({why}), so the other nodes continue without it. Start it and repeat \
-                 the restart, or leave it out with `restart --clean --without {id}`"
+                "the restart was aborted, because {id} was lost ({why}). The other nodes do not wait for it; \
+                 `ringmaster doctor` has the next steps"
             ),
             Self::TakenOver(why) => format!("taken over by another operator: {why}"),
         }
@@ -122,8 +122,10 @@ pub struct Runner {
     sent: BTreeSet<NodeId>,
     /// When they got it.
     stopped: Option<Instant>,
-    /// Nodes that have confirmed that they hold their requests.
-    quiesced: BTreeSet<NodeId>,
+    /// Nodes that were asked to hold their requests.
+    quiesced: Vec<Target>,
+    /// Those of them whose requests in flight did not all end in time.
+    with_slow_requests: BTreeSet<NodeId>,
     canary: Canary,
 }
 
@@ -150,7 +152,8 @@ impl Runner {
             holds: StandbyRenewal::new(Duration::ZERO, HOLD),
             sent: BTreeSet::new(),
             stopped: None,
-            quiesced: BTreeSet::new(),
+            quiesced: Vec::new(),
+            with_slow_requests: BTreeSet::new(),
             canary: Canary::default(),
         }
     }

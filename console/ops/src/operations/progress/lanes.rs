@@ -129,6 +129,19 @@ impl Lanes {
         }
     }
 
+    /// Only this node has failed; the others stay at their last complete stage.
+    pub fn lose(&mut self, node: &NodeId, now: Timestamp) {
+        for lane in &mut self.rows {
+            if let Some(cell) = lane.cells.iter_mut().find(|c| !matches!(c, Cell::Done(_))) {
+                *cell = if lane.node == *node {
+                    Cell::Failed(cell.time(now))
+                } else {
+                    Cell::Pending
+                };
+            }
+        }
+    }
+
     /// The row and the stage that the restart is at: the first that runs or has failed, or else the next.
     pub fn current(&self) -> Option<(usize, Stage)> {
         let (rows, stages) = (self.rows.len(), Stage::all(self.kind));

@@ -1,6 +1,6 @@
 //! The progress of one run. Every change is reported; a slow reader may miss some, but not the last.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use ringmaster_shared::{api::procedure::CleanRestartStatus, id::NodeId};
@@ -19,6 +19,8 @@ pub struct Record {
     to: mpsc::Sender<Progress>,
     step_started: Instant,
     refused_since: Option<Instant>,
+    /// Of the merge before a clean restart, in which one node after the other refuses writes.
+    pub merge_time: Duration,
 }
 
 impl Record {
@@ -29,6 +31,7 @@ impl Record {
             to,
             step_started: Instant::now(),
             refused_since: None,
+            merge_time: Duration::ZERO,
         }
     }
 
@@ -71,6 +74,13 @@ impl Record {
         }
         if self.progress.lanes != before {
             self.report();
+        }
+    }
+
+    /// Marks the stage that a lost node did not pass.
+    pub fn lose(&mut self, node: &NodeId) {
+        if let Some(lanes) = &mut self.progress.lanes {
+            lanes.lose(node, Timestamp::now());
         }
     }
 
@@ -174,6 +184,7 @@ impl Record {
             self.close(StepState::Failed, why.clone());
         }
         self.progress.waiting_for = None;
+        self.progress.writes_refused_ms += self.merge_time.as_millis() as u64;
         self.progress.writes_still_refused = self.are_writes_refused();
         self.progress.outcome = Some(outcome);
         self.progress.ended_utc = Some(Timestamp::now());

@@ -97,6 +97,19 @@ pub fn confirmed(
     Ok(())
 }
 
+/// The cluster that remains, if the job begins with a merge. The dashboard follows its nodes there.
+pub fn merge_target(ctx: &Context, job: &Job) -> Option<String> {
+    let Job::Clean(options) = job else {
+        return None;
+    };
+    let into = &options.merge.as_ref()?.into;
+    let all = ctx
+        .cluster
+        .answers_of_all_clusters(ctx.cluster.picture_ms());
+    let (_, status) = all.into_iter().find(|(at, _)| into.contains(at))?;
+    Some(status.cluster.cluster_id.clone())
+}
+
 fn still_planned(ctx: &Context, job: &Job, agreed: &[Target]) -> Result<(), String> {
     let now = preview_now(ctx, job);
     if let Some(why) = now.blocked.first() {

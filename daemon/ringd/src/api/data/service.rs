@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout};
 use super::lifetime::TimeLeft;
 use crate::api::{
     body::busy,
-    client_connection::{ARRIVED, SENDING_HALF},
+    client_connection::{SENDING_HALF, arrival},
     error::{ApiError, ApiResult, not_serving},
 };
 
@@ -62,7 +62,7 @@ impl<'a> DataService<'a> {
     /// Whether the node serves was decided when the request arrived (`forwarding.rs`). A second check
     /// would refuse requests that a drain has to finish.
     pub fn open(node: &'a Node) -> ApiResult<Self> {
-        Self::open_since(node, ARRIVED.try_get().unwrap_or_else(|_| Instant::now()))
+        Self::open_since(node, arrival())
     }
 
     /// For an HTTP request that writes. It may have waited in its socket during a pause of the process.

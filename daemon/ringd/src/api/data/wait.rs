@@ -24,7 +24,7 @@ use super::{
     watch::watching::{self, Interruptions},
 };
 use crate::api::{
-    client_connection::ARRIVED,
+    client_connection::WAITED,
     error::{ApiError, ApiResult},
     query::{self, Query},
     recording::{Waited, client_of},
@@ -39,7 +39,7 @@ pub async fn read(
     seconds: f64,
     consistency: Consistency,
 ) -> ApiResult<Response> {
-    let waited = ARRIVED.try_with(Instant::elapsed).unwrap_or_default();
+    let waited = WAITED.try_get().unwrap_or_default();
     let time = checked(seconds, consistency)?.saturating_sub(waited);
     let subject = Subject {
         scope: Scope::Key(key.clone()),

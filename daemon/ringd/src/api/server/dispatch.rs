@@ -2,9 +2,13 @@
 //!
 //! They wait in front of the router, where they keep no generation alive.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use axum::{
@@ -13,16 +17,17 @@ use axum::{
     http::{StatusCode, Uri},
     response::Response,
 };
+use ringd_base::large::LARGE_BYTES;
 use ringmaster_shared::{
     api::{HEADER_FORWARDED_BY, watch::WATCH_PATH},
     error::ErrorCode,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tower::Service;
 
 use super::{backend::Backends, refused};
 use crate::api::{
-    client_connection::{ARRIVED, SENDING_HALF, sending_half::SendingHalf},
+    client_connection::{SENDING_HALF, WAITED, sending_half::SendingHalf},
     data::{service::abandoned, wait},
     error::ApiError,
 };
@@ -39,6 +44,8 @@ const HELD: [&str; 6] = [
 ];
 /// A batch takes several admission slots, so its turn counts like that of a value of at least this size.
 const BATCH_BYTES_MIN: usize = 256 * 1024;
+/// A large request keeps the other held ones waiting for at most so long, because its upload may be slow.
+const LARGE_TURN: Duration = Duration::from_millis(200);
 
 pub struct Dispatcher {
     backends: Arc<Backends>,
@@ -87,19 +94,25 @@ impl Dispatcher {
 
     async fn hold(&self, request: Request) -> Response {
         let arrived = Instant::now();
-        let length = request.body().size_hint().exact();
-        let mut bytes = length.map_or(usize::MAX, |length| length as usize);
+        let mut bytes = request.body().size_hint().lower() as usize;
         if request.uri().path().starts_with(BATCHES) {
             bytes = bytes.max(BATCH_BYTES_MIN);
         }
         let is_write = !request.method().is_safe();
-        let _pass = tokio::select! {
+        let mut pass = tokio::select! {
             biased;
             // the client may have written the key again, and this write would undo that
             () = self.client.closed(), if is_write => return refused(abandoned()),
             pass = self.backends.hold.wait(arrived, bytes) => pass,
         };
-        ARRIVED.scope(arrived, self.route(request)).await
+        let mut response = pin!(WAITED.scope(arrived.elapsed(), self.route(request)));
+        if bytes > LARGE_BYTES {
+            if let Ok(response) = timeout(LARGE_TURN, &mut response).await {
+                return response;
+            }
+            pass.end_turn();
+        }
+        response.await
     }
 
     /// A watch may last for minutes, so no restart waits for it. One that has no response yet continues in the next
@@ -113,7 +126,7 @@ impl Dispatcher {
             }
             let is_overdue = hold.is_active();
             let request = Request::from_parts(head.clone(), Body::empty());
-            let response = ARRIVED.scope(arrived, self.route(request)).await;
+            let response = WAITED.scope(arrived.elapsed(), self.route(request)).await;
             let is_interrupted =
                 response.status() == StatusCode::SERVICE_UNAVAILABLE && hold.is_active();
             if is_overdue || !is_interrupted {

@@ -105,6 +105,9 @@ impl Runner {
         });
         let mut answers: FuturesUnordered<_> = answers.collect();
         if self.sent.is_empty() {
+            let mut holding = self.quiesced.clone();
+            holding.retain(|target| Some(&target.id) != lost);
+            let _ = timeout(LOOK_MAX, self.watch_writes(&holding)).await;
             self.record.writes_never_refused();
             self.record
                 .log("no node was sent to standby: all continue as before");

@@ -69,6 +69,9 @@ impl Runner {
         let client = self.client.clone();
         let result = guarding(&client, &plan.order, processes, self.clean_steps(&plan)).await;
         if let Err(stop) = &result {
+            if let Stop::Lost(id, _) = stop {
+                self.record.lose(id);
+            }
             // reported before the nodes are started, which takes time
             self.record.close(StepState::Failed, stop.sentence());
             match stop {
@@ -82,7 +85,9 @@ impl Runner {
             "clean restart done in {:.1} s",
             began.elapsed().as_secs_f64()
         )];
-        outcome.extend(merged.into_iter().chain(plan.left_out()));
+        outcome.extend(merged.into_iter().chain(plan.uncured));
+        let slow = self.with_slow_requests.iter();
+        outcome.extend(slow.map(|id| format!("slow requests at {id} may have been cut off")));
         Ok(outcome.join("; "))
     }
 
@@ -180,12 +185,14 @@ impl Runner {
             self.pass_canary(target).await?;
             self.record.writes_pass();
         }
-        self.record.advance(&all, Move::Begins(Stage::Seen));
+        // a later stage would mark the test write as passed
+        let tested = || all.iter().filter(|_| plan.has_quorum);
+        self.record.advance(tested(), Move::Begins(Stage::Seen));
         self.gate(|| async {
             gates::seen_up(&ask_each(&client, &plan.order, Node::members).await)
         })
         .await?;
-        self.record.advance(&all, Move::Ends(Stage::Seen));
+        self.record.advance(tested(), Move::Ends(Stage::Seen));
         self.watch_writes(&plan.order).await;
         self.remove_canary().await;
         let canary = if plan.has_quorum {
@@ -203,9 +210,9 @@ impl Runner {
         let orders = self.orders()?;
         let all = || plan.order.iter().map(|target| &target.id);
         self.record.advance(all(), Move::Begins(Stage::Standby));
+        self.quiesced.clone_from(&plan.holding);
         let answers = join_all(plan.holding.iter().map(|t| t.node(&orders).quiesce())).await;
         self.log_answers(&plan.holding, answers)?;
-        self.quiesced = plan.holding.iter().map(|t| t.id.clone()).collect();
 
         self.holds = StandbyRenewal::new(self.began.elapsed(), HOLD);
         self.stopped = Some(Instant::now());

@@ -1,6 +1,6 @@
 //! Merges the clusters of a split brain before their clean restart. No lease is held yet, because it forbids a merge.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::id::NodeId;
@@ -67,18 +67,29 @@ impl Runner {
             Note::Waits(why) => self.record.waits_for(format!("{id}: {why}")),
             Note::Merged(done) => self.record.log(&format!("{id} {done}")),
         };
-        let merging = async {
-            let merged = merge::run(&self.client, &order, &mut plan, note).await;
-            merged.map_err(|(id, Failure(why, _))| Stop::Failed(format!("{id}: {why}")))?;
-            Ok::<_, Stop>(siblings::Count::take(&self.client).await)
-        };
-        let siblings = tokio::select! {
+        let began = Instant::now();
+        let ended = tokio::select! {
             biased;
-            counted = merging => counted?,
-            _ = self.cancel.wait_for(|cancelled| *cancelled) => {
-                self.record.log("a node that has its order to merge continues; no node was restarted");
-                return Err(Stop::Cancelled);
-            }
+            ended = merge::run(&self.client, &order, &mut plan, note) => Some(ended),
+            _ = self.cancel.wait_for(|cancelled| *cancelled) => None,
+        };
+        self.record.merge_time = began.elapsed();
+        let Some(ended) = ended else {
+            self.record
+                .log("a node that has its order to merge continues; no node was restarted");
+            return Err(Stop::Cancelled);
+        };
+        ended.map_err(|(id, Failure(why, _))| {
+            let left: Vec<&NodeId> = std::iter::once(&id).chain(plan.pending()).collect();
+            Stop::Failed(format!(
+                "the merge failed at {id}: {why}. Not merged: {}. When all nodes run with their data directories, \
+                 repeat the clean restart",
+                format::names(&left)
+            ))
+        })?;
+        let siblings = tokio::select! {
+            count = siblings::Count::take(&self.client) => count,
+            _ = self.cancel.wait_for(|cancelled| *cancelled) => return Err(Stop::Cancelled),
         };
         self.snapshot_gate(&self.client.clone(), |snapshot| {
             let cluster = snapshot.cluster();

@@ -11,15 +11,21 @@ use crate::{
 };
 
 impl Runner {
-    /// Records the holds of nodes that have stopped. One without a hold has a new process, whatever the plan said.
+    /// Records the holds of the nodes. One that has stopped without a hold has a new process, whatever the plan said.
     pub(super) fn note_holds(&mut self, statuses: &[(NodeId, Result<StatusResponse, String>)]) {
-        let Some(stopped) = self.stopped else { return };
-        for status in statuses.iter().flat_map(|(_, status)| status) {
-            let hold = status.node.clean_restart.as_ref();
-            match hold.filter(|hold| hold.waited_ms > 0 && self.quiesced.contains(&status.node.id))
-            {
-                Some(hold) => self.record.requests_were_held(hold),
-                None => self.record.writes_are_refused(stopped),
+        for StatusResponse { node, .. } in statuses.iter().flat_map(|(_, status)| status) {
+            // otherwise a hold that has ended is that of an earlier restart
+            let has_quiesced =
+                self.stopped.is_some() && self.quiesced.iter().any(|t| t.id == node.id);
+            match (&node.clean_restart, self.stopped) {
+                (Some(hold), _) if hold.holds_requests || (has_quiesced && hold.waited_ms > 0) => {
+                    self.record.requests_were_held(hold);
+                    if hold.unfinished_requests > 0 {
+                        self.with_slow_requests.insert(node.id.clone());
+                    }
+                }
+                (_, Some(stopped)) => self.record.writes_are_refused(stopped),
+                (_, None) => {}
             }
         }
     }

@@ -22,7 +22,7 @@ pub(super) enum Processes {
 }
 
 impl Processes {
-    /// With kept processes, the other nodes serve again before their held requests are overdue.
+    /// With kept processes, the other nodes normally serve again before their held requests are overdue.
     fn silence_max(self) -> Duration {
         Duration::from_secs(match self {
             Self::Kept => 3,
