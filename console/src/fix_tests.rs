@@ -185,8 +185,7 @@ fn no_proposal_stops_a_cluster_that_serves() {
         for Proposal { command, .. } in found.iter().flat_map(proposals) {
             let stops = matches!(
                 command,
-                Command::Restart(Job::begin(ProcedureKind::CleanRestart))
-                    | Command::Change(Change::Leave { .. })
+                Command::Restart(Job::Clean(_)) | Command::Change(Change::Leave { .. })
             );
             assert!(!stops, "{name}: {command:?}");
         }

@@ -255,7 +255,7 @@ async fn a_dead_node_is_replaced_by_a_candidate_under_load() {
             "node-5 replaces node-3 in every partition"
         );
     };
-    let (history, ()) = run_during(replacing, nodes, "replace", clients(3)).await;
+    let (history, ()) = Box::pin(run_during(replacing, nodes, "replace", clients(3))).await;
     history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }

@@ -129,6 +129,7 @@ impl ProcedureStatus {
 
 /// What a clean restart means for the clients of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
 pub struct CleanRestartStatus {
     /// Why the next one would replace the process, and so refuse requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -107,7 +107,7 @@ impl Client {
             };
             match redis.send(&["INCR", &self.key]).await? {
                 Resp::Integer(now) if last.is_none_or(|last| now == last + 1) => {
-                    self.redis = Some((redis, now))
+                    self.redis = Some((redis, now));
                 }
                 other => anyhow::bail!("{other:?} after {last:?}"),
             }
@@ -126,7 +126,7 @@ impl Client {
 
 /// Runs `work` while each member has a client of each kind. Each client also sends a request before it and after it.
 pub async fn during(cluster: &Cluster, kinds: &[Caller], work: impl Future<Output = ()>) -> Calls {
-    let (calls, begun, is_over) = (
+    let (calls, running, is_over) = (
         RefCell::new(Calls::default()),
         Cell::new(0),
         Cell::new(false),
@@ -148,7 +148,7 @@ pub async fn during(cluster: &Cluster, kinds: &[Caller], work: impl Future<Outpu
         };
         client.call().await.expect("the first request");
         calls.borrow_mut().last_success = Some(Instant::now());
-        begun.set(begun.get() + 1);
+        running.set(running.get() + 1);
         let mut is_last = false;
         while !is_last {
             sleep(PACE).await;
@@ -174,7 +174,7 @@ pub async fn during(cluster: &Cluster, kinds: &[Caller], work: impl Future<Outpu
         .collect();
     let work = async {
         eventually("all clients run", GENEROUS, async || {
-            holds(begun.get() == clients.len(), "not yet")
+            holds(running.get() == clients.len(), "not yet")
         })
         .await;
         Box::pin(work).await;

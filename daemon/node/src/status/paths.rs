@@ -62,7 +62,7 @@ impl FailedPath {
 
 #[derive(Default)]
 pub struct Paths {
-    paths: HashMap<NodeId, Path>,
+    listed: HashMap<NodeId, Path>,
     /// The failed probes of [`unlisted`].
     unlisted: BTreeMap<NodeId, UnreachedMember>,
     watched: Option<Instant>,
@@ -127,7 +127,7 @@ impl Paths {
         now: Instant,
     ) -> Vec<(NodeId, Generation)> {
         let listed: HashSet<&NodeId> = others.iter().map(|m| &m.state.id).collect();
-        self.paths.retain(|id, _| listed.contains(id));
+        self.listed.retain(|id, _| listed.contains(id));
         let is_watched = self.watched.is_some_and(|at| now - at < WATCHED_FOR);
         let (mut due, mut routine) = (Vec::new(), Vec::new());
         for member in others {
@@ -155,10 +155,10 @@ impl Paths {
         }
         due.sort();
         due.extend(routine.into_iter().min());
-        let in_flight = self.paths.values().filter(|path| path.is_in_flight);
+        let in_flight = self.listed.values().filter(|path| path.is_in_flight);
         due.truncate(AT_ONCE.saturating_sub(in_flight.count()));
         let begin = |(_, id): (_, &NodeId)| {
-            let path = self.paths.get_mut(id)?;
+            let path = self.listed.get_mut(id)?;
             path.is_in_flight = true;
             Some((id.clone(), path.generation))
         };
@@ -168,7 +168,7 @@ impl Paths {
     /// The absent member to probe now, for [`Self::record_absent`].
     pub fn take_absent(&mut self, now: Instant) -> Option<NodeId> {
         let absent = self
-            .paths
+            .listed
             .iter_mut()
             .filter_map(|(id, path)| Some((id, path.absence.as_mut()?)));
         let (id, absence) = absent.min_by_key(|(id, absence)| (absence.probed, *id))?;
@@ -181,7 +181,7 @@ impl Paths {
     /// Other failures are expected, and must not delay the member's return.
     pub fn record_absent(&mut self, id: &NodeId, result: Result<(), ProbeFailure>, utc: Timestamp) {
         if let Some(absence) = self
-            .paths
+            .listed
             .get_mut(id)
             .and_then(|path| path.absence.as_mut())
         {
@@ -198,7 +198,7 @@ impl Paths {
 
     /// Ends a probe of [`Self::take_due`], with or without a result.
     pub fn finished(&mut self, id: &NodeId, generation: Generation) {
-        let path = self.paths.get_mut(id);
+        let path = self.listed.get_mut(id);
         if let Some(path) = path.filter(|path| path.generation == generation) {
             path.is_in_flight = false;
         }
@@ -221,14 +221,14 @@ impl Paths {
     }
 
     pub fn was_probed_since(&self, id: &NodeId, then: Instant) -> bool {
-        let probed = self.paths.get(id).and_then(|path| path.probed);
+        let probed = self.listed.get(id).and_then(|path| path.probed);
         probed.is_some_and(|at| at >= then)
     }
 
     /// The paths to the present processes of `members` that fail.
     pub fn failed(&self, members: &[MemberView]) -> HashMap<NodeId, FailedPath> {
         let failed = members.iter().filter_map(|member| {
-            let path = self.paths.get(&member.state.id)?;
+            let path = self.listed.get(&member.state.id)?;
             let failed = match path.absence.as_ref().filter(|_| !is_reachable(member)) {
                 Some(absence) => {
                     let earlier = path
@@ -245,7 +245,7 @@ impl Paths {
     }
 
     fn path_to(&mut self, id: &NodeId, generation: Generation) -> &mut Path {
-        let path = self.paths.entry(id.clone()).or_default();
+        let path = self.listed.entry(id.clone()).or_default();
         if path.generation < generation {
             *path = Path {
                 generation,

@@ -124,6 +124,8 @@ impl Server {
             header_timeout: limits.header_timeout,
             metrics,
             successor: Arc::default(),
+            winding_down: stop.child_token(),
+            in_use: TaskTracker::new(),
             refused_nodes: Arc::default(),
             connections: TaskTracker::new(),
             stop,
@@ -157,6 +159,14 @@ impl Server {
         self.acceptor.successor.get_or_init(|| successor);
     }
 
+    /// Waits until the present connections have ended or fallen silent. Otherwise [`Self::close`] waits for that, while
+    /// new connections queue.
+    pub async fn wind_down(&self) {
+        self.acceptor.winding_down.cancel();
+        self.acceptor.in_use.close();
+        self.acceptor.in_use.wait().await;
+    }
+
     /// Lets requests in flight end, then closes all connections; waits no longer than `most`.
     pub async fn close(&self, most: Duration) {
         let Acceptor {
@@ -176,6 +186,9 @@ struct Acceptor {
     header_timeout: Duration,
     metrics: Arc<Metrics>,
     successor: Arc<OnceLock<Successor>>,
+    winding_down: CancellationToken,
+    /// The connections that [`Server::wind_down`] waits for.
+    in_use: TaskTracker,
     refused_nodes: Arc<RefusedNodes>,
     connections: TaskTracker,
     stop: CancellationToken,
@@ -225,11 +238,19 @@ impl Acceptor {
 
     /// Returns when the server has stopped, and expects no further request on a connection.
     async fn closing(&self, opened: Instant, last_request: impl Fn() -> Option<Instant>) {
-        self.stop.cancelled().await;
-        match (self.successor.get(), last_request()) {
-            (None, _) | (Some(Successor::InStandby), Some(_)) => {}
-            (Some(_), last) => sleep_until(last.unwrap_or(opened) + SILENCE).await,
+        let silence = || async {
+            match (self.successor.get(), last_request()) {
+                (None, _) | (Some(Successor::InStandby), Some(_)) => {}
+                (Some(_), last) => sleep_until(last.unwrap_or(opened) + SILENCE).await,
+            }
+        };
+        if !self.winding_down.is_cancelled() {
+            let _in_use = self.in_use.token();
+            self.winding_down.cancelled().await;
+            silence().await;
         }
+        self.stop.cancelled().await;
+        silence().await;
     }
 
     async fn serve(self, stream: TcpStream, from: SocketAddr, place: ConnectionSlot) {

@@ -55,6 +55,14 @@ pub async fn shutdown(generation: &mut Generation, server: &Server, cause: Cause
         ending.during(leave_quickly(node)).await;
     } else {
         turn_clients_away(node, server, &ending.cause);
+        // meanwhile the node is still a replica, and forwards requests; a lone one would refuse them
+        let has_others = node
+            .topology
+            .current()
+            .is_some_and(|ring| ring.members.len() > 1);
+        if has_others && matches!(&ending.cause, Cause::Replace(next) if next.standby.is_none()) {
+            ending.during(server.wind_down()).await;
+        }
         ending.during(leave(node)).await;
     }
     // the start has ended or was dropped, so the stage is final

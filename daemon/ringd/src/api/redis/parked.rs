@@ -37,9 +37,9 @@ impl<'p> Parked<'p> {
 
     /// Waits until the held command may run, if there is one.
     pub async fn turn<'h>(&self, hold: &'h Hold) -> Option<Pass<'h>> {
-        let held = self.held.as_ref()?;
-        let bytes = held.words.iter().map(Bytes::len).sum();
-        Some(hold.wait(held.arrived, bytes).await)
+        let command = self.held.as_ref()?;
+        let bytes = command.words.iter().map(Bytes::len).sum();
+        Some(hold.wait(command.arrived, bytes).await)
     }
 
     /// Refuses the held command, because the process ends.

@@ -58,7 +58,7 @@ async fn loss(client: &Client, target: &Target, processes: Processes) -> Stop {
                 sleep(TICK).await;
                 match target.node(client).status().await.map(|s| s.node.lifecycle) {
                     Ok(Lifecycle::Draining) if processes == Processes::Kept => {
-                        symptom = "not in standby"
+                        symptom = "not in standby";
                     }
                     Ok(_) => return,
                     Err(_) => symptom = "no answer",
