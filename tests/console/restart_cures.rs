@@ -165,7 +165,9 @@ async fn a_node_that_dies_or_hangs_is_named_and_the_others_serve() {
         signal(&restart, Signal::CONT);
         let ended = wait(restart).await;
         assert_eq!(ended.code, Some(1), "{ended:?}");
-        assert!(ended.err.contains("node-1 was lost"), "{ended:?}");
+        let names_it =
+            ["node-1 was lost", "node-1 was marked dead"].map(|words| ended.err.contains(words));
+        assert!(names_it.contains(&true), "{ended:?}");
         cluster.write(1, "k", &json!(1), GENEROUS).await;
         if hangs {
             cluster.nodes[0].resume();

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ringd_base::identity::FoundingClaim;
-use tokio::{task::JoinHandle, time::timeout};
-use tokio_util::sync::CancellationToken;
+use tokio::time::timeout;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{Discovery, DiscoveryError, Founding, Registration};
 
@@ -23,7 +23,7 @@ pub struct Lookup {
     /// Since when the service lists nodes; `None` while it fails or lists none.
     listed: Mutex<Option<Instant>>,
     stop: CancellationToken,
-    registration: Mutex<Option<JoinHandle<()>>>,
+    registration: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 /// Which node founds a cluster, by the record of the service.
@@ -47,13 +47,13 @@ impl Lookup {
         }
     }
 
-    /// Keeps this node registered until [`Self::remove`].
+    /// Keeps this node registered until [`Self::remove`]. A drop only ends the renewals, for a restart.
     pub fn register(&self, me: Registration) {
         let kept = self
             .discovery
             .clone()
             .keep_registered(me, self.stop.clone());
-        *self.registration.lock() = Some(tokio::spawn(kept));
+        *self.registration.lock() = Some(AbortOnDropHandle::new(tokio::spawn(kept)));
     }
 
     /// Whether the service records the founding.
@@ -146,6 +146,26 @@ impl Lookup {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn renewals_end_with_their_generation() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let at = silent.local_addr().expect("bound");
+        let service = format!("etcd://{at}/ring").parse().expect("valid");
+        let lookup = Lookup::new(Discovery::new(&service, at.ip()).expect("a client"));
+        lookup.register(Registration {
+            node_id: test_base::ids::id("a"),
+            address: "a:1".to_owned(),
+        });
+        drop(lookup);
+        tokio::task::yield_now().await;
+        assert_eq!(
+            tokio::runtime::Handle::current()
+                .metrics()
+                .num_alive_tasks(),
+            0
+        );
+    }
 
     #[test]
     fn a_node_is_alone_only_while_the_service_lists_no_other() {

@@ -136,9 +136,8 @@ mod tests {
     use super::*;
     use crate::fixture::{self, id};
 
-    /// The screen refuses what the command line refuses.
     #[test]
-    fn there_is_no_preview_if_the_endpoints_belong_to_two_clusters() {
+    fn two_clusters_block_a_rolling_restart_and_a_clean_one_merges_them() {
         let scene = fixture::healthy();
         let two = fixture::changes::two_clusters();
         for kind in ProcedureKind::ALL {
@@ -155,6 +154,14 @@ mod tests {
                 &two.link.endpoints,
                 two.now_ms,
             );
+            if let Job::Clean(options) = &split.job {
+                assert_eq!(
+                    options.merge.as_ref().expect("a merge").losing,
+                    ["localhost:8089"]
+                );
+                assert!(split.effects[0].contains("merges node-9 into"), "{split:?}");
+                continue;
+            }
             let why = split.blocked.join("; ");
             assert!(why.contains("2 clusters"), "{kind:?}: {why}");
             assert!(why.contains("localhost:8089 (node-9)"), "{kind:?}: {why}");
@@ -172,13 +179,8 @@ mod tests {
             .get_mut(&id("node-3"))
             .expect("a node")
             .status = None;
-        let [why] = &preview_of(&scene).blocked[..] else {
-            panic!("one reason");
-        };
-        assert!(
-            why.contains("node-3 (it has not answered recently)"),
-            "{why}"
-        );
+        let effects = preview_of(&scene).effects;
+        assert!(effects[0].starts_with("without node-3"), "{effects:?}");
         scene
             .link
             .endpoints

@@ -155,13 +155,13 @@ fn many_lanes_follow_the_current_node_unless_the_operator_scrolls() {
 #[test]
 fn a_result_stays_beside_the_menu_until_it_is_closed() {
     let mut app = procedures::finished_restart();
-    let closing = "Writes were refused for 6.1 s.";
+    let closing = "Reads and writes were refused for 6.10 s.";
     press(&mut app, KeyCode::Down);
     assert_eq!(app.screens.procedures.selected, 1);
     for (width, height) in [(60, 16), (80, 24), (120, 36)] {
         let text = drawn(&app, width, height);
         assert!(
-            text.contains("Writes were refused") && text.contains("✓ node-3"),
+            text.contains("refused for 6.10 s.") && text.contains("✓ node-3"),
             "{text}"
         );
     }
