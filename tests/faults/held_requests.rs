@@ -95,11 +95,11 @@ async fn a_redis_session_keeps_its_transaction_and_a_half_sent_command() {
 }
 
 #[tokio::test]
-async fn the_write_of_a_client_that_gave_up_is_dropped() {
+async fn the_write_of_a_client_that_has_closed_is_dropped() {
     let cluster = node(&[PATIENT]).await;
     let restart = ByHand::quiesce(cluster.api(0)).await;
     let mut http = put(&cluster, "k").await;
-    http.give_up().await;
+    http.close_sending_half().await;
     assert!(http.success().await.is_err());
     let mut tcp = TcpStream::connect(cluster.nodes[0].redis_address())
         .await

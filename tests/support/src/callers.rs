@@ -61,8 +61,8 @@ impl Http {
         Ok(self.0.write_all(request.as_bytes()).await?)
     }
 
-    /// Closes the sending half, which a node cannot tell from the end of the client.
-    pub async fn give_up(&mut self) {
+    /// A node cannot tell this from the end of the client.
+    pub async fn close_sending_half(&mut self) {
         self.0.shutdown().await.expect("closed");
     }
 

@@ -30,7 +30,7 @@ const LEAVE_MESSAGE: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(60);
 /// For clients to receive the last responses.
 const LAST_ANSWERS: Duration = Duration::from_secs(3);
-/// For the leave message of a quiesced node. Clients wait meanwhile, and nodes that stop too may never acknowledge it.
+/// For the leave message of a quiesced node. Clients are waiting, and nodes that stop too may never acknowledge it.
 const QUICK_LEAVE_MESSAGE: Duration = Duration::from_millis(20);
 /// How often shutdown polls the count of running requests.
 const POLL_EVERY: Duration = Duration::from_millis(1);
@@ -55,7 +55,7 @@ pub async fn shutdown(generation: &mut Generation, server: &Server, cause: Cause
         ending.during(leave_quickly(node)).await;
     } else {
         turn_clients_away(node, server, &ending.cause);
-        // meanwhile the node is still a replica, and forwards requests; a lone one would refuse them
+        // during this wait the node is still a replica, and forwards requests; a lone one would refuse them
         let has_others = node
             .topology
             .current()

@@ -16,7 +16,6 @@ use super::text::{self, Lines};
 use crate::tui::{
     panel::Panel,
     theme::Tone,
-    view::standing::Level,
     view::{View, ring_view::Copies},
 };
 
@@ -109,11 +108,6 @@ pub fn keys_lines(view: &View, lanes: &Lanes, width: u16) -> Lines {
     let (ring, worst) = (&view.ring, view.ring.worst());
     if !view.standing.level.is_known() {
         return Vec::new();
-    }
-    if view.standing.level == Level::CleanRestart
-        && !view.cluster.restart_refuses_requests(view.now_ms)
-    {
-        return text::sentence(&view.theme, Tone::Busy, "Requests wait.", width);
     }
     let (share, label) = (ring.share(ring.count(worst)), ring.label(worst));
     let node = lanes.current().map(|(row, _)| &lanes.rows[row].node);
