@@ -53,6 +53,9 @@ pub(super) enum LogOp {
         partition: PartitionId,
         keys: Vec<Key>,
         watermark: Hlc,
+        /// The record of each key. It is in the frame's trailer, which 0.5.0 and earlier neither write nor read.
+        #[serde(skip)]
+        removed: Vec<Brief>,
     },
     /// The tombstone GC watermark of the partition is at least this.
     RaiseGcWatermark {

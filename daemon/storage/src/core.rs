@@ -154,7 +154,8 @@ impl Core {
     /// Records a failed read of the table. The next start has to scan it.
     pub fn note_unreadable(&self) {
         if !self.unreadable.swap(true, Ordering::AcqRel) {
-            self.remove_summary();
+            // without a sync, because a request may have found the damage; the next checkpoint makes it durable
+            drop(std::fs::remove_file(summary::path(&self.dir)));
         }
     }
 
@@ -277,6 +278,7 @@ impl Core {
                 partition,
                 keys,
                 watermark,
+                ..
             } => {
                 for key in keys {
                     let old = self.table.records.remove(&self.record_item(key))?;

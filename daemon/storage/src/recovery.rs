@@ -38,7 +38,7 @@ use super::{
     core::{Core, counting::Changes},
     own_files::{Directory, Own},
     space::{SpaceLimits, guard::Guard},
-    summary,
+    summary::{self, Summary},
     table::{Table, TableError, compaction, set_aside_unfinished_snapshots},
 };
 
@@ -371,14 +371,9 @@ fn try_open(
     let replay = replay(&core, segments, checkpoint, layout, disk)?;
     core.load_proposals()?;
     let end = replay.log.next_lsn - 1;
-    core.table.db.restore_live_bytes(end);
-    let summary = summary::read(&layout.dir).filter(|summary| {
-        // after a power failure, files of replaced values may be back, and only a scan finds them
-        let same_boot = !summary.boot.is_empty() && summary.boot == summary::boot();
-        checkpoint == Some(summary.lsn) && (summary.lsn == end || same_boot)
-    });
+    let summary = summary::read(&layout.dir).filter(|summary| checkpoint == Some(summary.lsn));
     let counted = match summary {
-        Some(summary) => !core.restore(summary, replay.changes)?,
+        Some(summary) => !restore(&core, summary, replay.changes, end)?,
         None => true,
     };
     if counted {
@@ -396,6 +391,22 @@ fn try_open(
         counted,
         torn_bytes: replay.torn_bytes,
     })
+}
+
+/// Continues from the summary of the last checkpoint, in a log that ends at `end`. `false`: the table must be scanned.
+fn restore(core: &Core, summary: Summary, changes: Changes, end: u64) -> Result<bool, TableError> {
+    if changes.are_small(&summary) {
+        core.table.db.restore_live_bytes(summary.lsn);
+    }
+    let same_boot = !summary.boot.is_empty() && summary.boot == summary::boot();
+    if summary.lsn == end || same_boot {
+        return core.restore(summary, changes);
+    }
+    // A power failure may bring back the files of replaced values, and damage a table that is not written through.
+    core.remove_other_orphans()?;
+    Ok(core.table.db.is_written_through
+        && core.restore(summary, changes)?
+        && core.knows_all_files()?)
 }
 
 struct Replay {
@@ -433,7 +444,7 @@ fn replay(
         let scanned = scan(&bytes, expected, end, |lsn, op| {
             if lsn > from {
                 replayed += 1;
-                changes.add(&op);
+                changes.add(&op, core.partition_count);
                 core.replay(op, lsn)?;
             }
             Ok::<_, TableError>(())

@@ -11,10 +11,10 @@ use std::{
 };
 
 use ringd_base::durable::{self, sync_dir};
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::id::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 
-use super::{hints::PendingHints, rare_keys::Indexes};
+use super::{digest::DIGEST_LEAVES, hints::PendingHints, rare_keys::Indexes};
 
 const NAME: &str = "summary";
 const MAGIC: &[u8; 7] = b"RINGSUM";
@@ -44,13 +44,36 @@ pub(super) struct Summary {
     pub rare_keys: Vec<Indexes>,
 }
 
+impl Summary {
+    /// Whether it is of a store with so many partitions.
+    pub fn fits(&self, partition_count: u16) -> bool {
+        let count = usize::from(partition_count);
+        self.partition_count == partition_count
+            && self.keys_in.len() == count
+            && self.expiring_in.len() == count
+            && self.tombstones_in.len() == count
+            && self.rare_keys.len() == count
+            && self.leaves.len() == count * DIGEST_LEAVES
+    }
+
+    /// Makes a partition count as empty.
+    pub fn clear(&mut self, partition: PartitionId) {
+        let at = usize::from(partition);
+        self.tombstones -= u64::from(std::mem::take(&mut self.tombstones_in[at]));
+        self.keys_in[at] = 0;
+        self.expiring_in[at] = 0;
+        self.rare_keys[at] = Indexes::default();
+        self.leaves[at * DIGEST_LEAVES..][..DIGEST_LEAVES].fill(0);
+    }
+}
+
 /// Identifies the run of the operating system; empty if unknown.
 pub(super) fn boot() -> String {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id");
     id.map_or_else(|_| String::new(), |id| id.trim().to_owned())
 }
 
-fn path(dir: &Path) -> PathBuf {
+pub(super) fn path(dir: &Path) -> PathBuf {
     dir.join(NAME)
 }
 

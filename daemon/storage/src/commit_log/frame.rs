@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! segment = magic "RINGLOG" version u8 | first lsn u64 | salt u64 | crc u32 | frame*
-//! frame   = payload length u32 | crc u32 | first lsn u64 | count u32 | count * postcard(LogOp)
+//! frame   = payload length u32 | crc u32 | first lsn u64 | count u32 | count * postcard(LogOp) | trailer?
+//! trailer = for each `Forget`: postcard(removed records)
 //! ```
 //!
 //! All little-endian. One frame is one group commit, written by one append and made durable by
@@ -77,6 +78,11 @@ pub(super) fn frame(
     for op in ops {
         postcard::to_io(op, &mut *out).map_err(|e| format!("cannot encode: {e}"))?;
     }
+    for op in ops {
+        if let LogOp::Forget { removed, .. } = op {
+            postcard::to_io(removed, &mut *out).map_err(|e| format!("cannot encode: {e}"))?;
+        }
+    }
     let len = u32::try_from(out.len() - FRAME_HEADER).map_err(|_| "a batch is beyond 4 GiB")?;
     let count = u32::try_from(ops.len()).map_err(|_| "a batch has too many entries")?;
     out[..4].copy_from_slice(&len.to_le_bytes());
@@ -99,6 +105,23 @@ fn frame_at(bytes: &[u8], at: usize, salt: u64) -> Option<(u64, &[u8])> {
     let frame = unchecked_frame_at(bytes, at)?;
     let sound = u32_at(frame, 4)? == checksum(salt, frame);
     sound.then_some((u64_at(frame, 8)?, frame))
+}
+
+fn entries(frame: &[u8]) -> Option<Vec<LogOp>> {
+    let (mut ops, mut payload) = (Vec::new(), &frame[FRAME_HEADER..]);
+    for _ in 0..u32_at(frame, 16)? {
+        let (op, rest) = postcard::take_from_bytes(payload).ok()?;
+        ops.push(op);
+        payload = rest;
+    }
+    for op in &mut ops {
+        if let LogOp::Forget { removed, .. } = op
+            && !payload.is_empty()
+        {
+            (*removed, payload) = postcard::take_from_bytes(payload).ok()?;
+        }
+    }
+    Some(ops)
 }
 
 /// What [`scan`] found in one segment.
@@ -160,13 +183,11 @@ pub(crate) fn scan<E>(
             }
             None => break,
         };
-        let mut payload = &frame[FRAME_HEADER..];
-        for _ in 0..u32_at(frame, 16).unwrap_or(0) {
-            let Ok((op, rest)) = postcard::take_from_bytes::<LogOp>(payload) else {
-                return damaged(format!("entry {lsn} at byte {at} does not decode"));
-            };
+        let Some(ops) = entries(frame) else {
+            return damaged(format!("entry {lsn} at byte {at} does not decode"));
+        };
+        for op in ops {
             each(lsn, op)?;
-            payload = rest;
             lsn += 1;
         }
         last_frame = at;

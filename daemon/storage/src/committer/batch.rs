@@ -388,7 +388,7 @@ impl Batch {
         keys: Vec<(Key, u64)>,
         watermark: Hlc,
     ) -> Result<(), StorageError> {
-        let mut going = Vec::with_capacity(keys.len());
+        let (mut going, mut removed) = (Vec::new(), Vec::new());
         for (key, fingerprint) in keys {
             if key.partition(self.core.partition_count) != partition {
                 continue;
@@ -398,13 +398,14 @@ impl Batch {
                 None => {
                     let meta = self.core.table.records.meta(&self.core.record_item(&key));
                     let meta = meta.map_err(|e| unreadable(&key, &e))?;
-                    meta.map(|m| m.fingerprint)
+                    meta.as_ref().map(Brief::from)
                 }
-                place => self.current(&key, place)?.map(|r| r.fingerprint()),
+                place => self.current(&key, place)?.as_ref().map(Brief::from),
             };
-            if stored == Some(fingerprint) {
+            if let Some(stored) = stored.filter(|stored| stored.fingerprint == fingerprint) {
                 self.records.insert(key.clone(), Place::Forgotten);
                 going.push(key);
+                removed.push(stored);
             }
         }
         self.core.watermarks.raise(partition, watermark);
@@ -412,6 +413,7 @@ impl Batch {
             partition,
             keys: going,
             watermark,
+            removed,
         });
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::{
     thread,
 };
 
-use ringmaster_shared::id::PartitionId;
+use ringmaster_shared::{id::PartitionId, key::partition_of_hash};
 
 use super::{Core, split_item_key};
 use crate::{commit_log::LogOp, hints, record::Brief, summary::Summary, table::TableError};
@@ -21,20 +21,40 @@ use crate::{commit_log::LogOp, hints, record::Brief, summary::Summary, table::Ta
 #[derive(Default)]
 pub(crate) struct Changes {
     /// By key hash: the records before and after.
-    records: Vec<(u64, Option<Brief>, Brief)>,
+    records: Vec<(u64, Option<Brief>, Option<Brief>)>,
     hints: bool,
-    /// An entry does not say what it replaced or removed.
-    unknown: bool,
+    /// The partitions with an entry that does not say what it replaced or removed.
+    unknown: HashSet<PartitionId>,
 }
 
+/// A change of one record in so many hardly changes the size of the table.
+const SMALL_PART: u64 = 8;
+
 impl Changes {
-    pub fn add(&mut self, op: &LogOp) {
+    /// Whether the table is still about as large as at this summary.
+    pub fn are_small(&self, summary: &Summary) -> bool {
+        let stored = summary.keys_in.iter().sum::<u64>() + summary.tombstones;
+        self.unknown.is_empty() && self.records.len() as u64 <= stored / SMALL_PART
+    }
+
+    pub fn add(&mut self, op: &LogOp, partition_count: u16) {
         match op {
             LogOp::Replace { key, record, old } => {
-                self.records.push((key.hash(), *old, Brief::from(record)));
+                self.records
+                    .push((key.hash(), *old, Some(Brief::from(record))));
+            }
+            LogOp::Forget { keys, removed, .. } if keys.len() == removed.len() => {
+                let removed = keys.iter().zip(removed);
+                self.records
+                    .extend(removed.map(|(key, old)| (key.hash(), Some(*old), None)));
+            }
+            LogOp::Drop { partition, .. } | LogOp::Forget { partition, .. } => {
+                self.unknown.insert(*partition);
+            }
+            LogOp::Put { key, .. } => {
+                self.unknown.insert(key.partition(partition_count));
             }
             LogOp::HintPut { .. } | LogOp::HintRemove { .. } => self.hints = true,
-            LogOp::Put { .. } | LogOp::Drop { .. } | LogOp::Forget { .. } => self.unknown = true,
             // in other trees of the table
             LogOp::RaiseGcWatermark { .. }
             | LogOp::MarkDirty { .. }
@@ -45,16 +65,18 @@ impl Changes {
 }
 
 impl Core {
-    /// Takes the digests and counters from a summary and the `changes` since. `false`: they do not fit,
-    /// or do not say enough.
-    pub fn restore(&self, summary: Summary, changes: Changes) -> Result<bool, TableError> {
-        let fits = !changes.unknown
-            && summary.partition_count == self.partition_count
-            && summary.keys_in.len() == self.keys_in.len()
-            && summary.expiring_in.len() == self.expiring_in.len()
-            && summary.tombstones_in.len() == self.tombstones_in.len()
-            && summary.rare_keys.len() == self.keys_in.len();
-        if !fits || !self.digests.restore(&summary.leaves) {
+    /// Takes the digests and counters from a summary and the `changes` since, and counts the partitions about which
+    /// those do not say enough. `false`: the summary does not fit.
+    pub fn restore(&self, mut summary: Summary, changes: Changes) -> Result<bool, TableError> {
+        if !summary.fits(self.partition_count) {
+            return Ok(false);
+        }
+        let unknown =
+            (0..self.partition_count).filter(|partition| changes.unknown.contains(partition));
+        unknown
+            .clone()
+            .for_each(|partition| summary.clear(partition));
+        if !self.digests.restore(&summary.leaves) {
             return Ok(false);
         }
         self.read_notes()?;
@@ -69,8 +91,17 @@ impl Core {
         let replayed = changes.records.iter().map(|(hash, ..)| *hash).collect();
         self.rare_keys.restore(&summary.rare_keys, &replayed);
         for (key_hash, old, new) in changes.records {
-            self.tally(key_hash, old, Some(new));
+            if !changes
+                .unknown
+                .contains(&partition_of_hash(key_hash, self.partition_count))
+            {
+                self.tally(key_hash, old, new);
+            }
         }
+        for partition in unknown {
+            self.count_partition(partition, &mut HashSet::new())?;
+        }
+        self.forgotten.store(0, Ordering::Relaxed);
         if changes.hints {
             self.count_hints()?;
         } else {
@@ -105,6 +136,25 @@ impl Core {
         self.read_notes()?;
         let bodies = self.count_records()?;
         self.table.records.remove_orphans(|s| bodies.contains(&s))?;
+        self.remove_other_orphans()
+    }
+
+    /// Whether the indexed large records account for all files of records. If not, only a scan can tell the orphans.
+    pub fn knows_all_files(&self) -> Result<bool, TableError> {
+        let mut files: HashSet<u64> = self.table.records.file_lsns()?.into_iter().collect();
+        let large =
+            (0..self.partition_count).filter_map(|partition| self.rare_keys.large(partition));
+        for key in large.flatten() {
+            let meta = self.table.records.meta(&self.record_item(&key))?;
+            if let Some(body) = meta.and_then(|meta| meta.body) {
+                files.remove(&body.lsn);
+            }
+        }
+        Ok(files.is_empty())
+    }
+
+    /// Removes the orphaned bodies of hints and proposals.
+    pub fn remove_other_orphans(&self) -> Result<(), TableError> {
         let bodies = self.count_hints()?;
         self.table.hints.remove_orphans(|s| bodies.contains(&s))?;
         let bodies = self.load_proposals()?;

@@ -48,6 +48,8 @@ pub(super) fn item_bytes(key: &[u8], value: &[u8]) -> usize {
 pub(crate) struct Database {
     pub(super) dir: PathBuf,
     pub(super) cache_bytes: u64,
+    /// sled's writes reach the disk in their order.
+    pub is_written_through: bool,
     /// A write holds the read lock until its key is in `changed`.
     pub(super) current: RwLock<Arc<Instance>>,
     /// `Some` while a compaction runs.
@@ -137,7 +139,8 @@ impl Database {
             file.sync_all()?;
         }
         let instance = Instance::open(dir, cache_bytes)?;
-        if let Err(e) = write_through(&instance.file) {
+        let written_through = write_through(&instance.file);
+        if let Err(e) = &written_through {
             tracing::info!(
                 "this file system cannot write the table through ({e}): a power failure may cost this node its data, which it then copies from other replicas"
             );
@@ -145,6 +148,7 @@ impl Database {
         Ok(Arc::new(Self {
             dir: dir.to_owned(),
             cache_bytes,
+            is_written_through: written_through.is_ok(),
             current: RwLock::new(Arc::new(instance)),
             changed: Mutex::new(None),
             in_place: Mutex::new(true),
@@ -197,7 +201,7 @@ impl Database {
         Some(live.try_into().unwrap_or(0))
     }
 
-    /// Takes the live bytes from the last checkpoint, if that covers the whole log, which ends at `lsn`.
+    /// Takes the live bytes from the checkpoint at `lsn`. They miss the later writes that sled had before the replay.
     pub fn restore_live_bytes(&self, lsn: u64) {
         let current = self.current();
         if let Ok(Some(stored)) = current.db.get(LIVE_BYTES)

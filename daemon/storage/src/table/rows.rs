@@ -119,6 +119,11 @@ impl RecordTree {
         self.files.bytes()
     }
 
+    /// The LSNs of the large bodies.
+    pub fn file_lsns(&self) -> io::Result<Vec<u64>> {
+        self.files.lsns()
+    }
+
     /// Whether an orphaned body could not be removed.
     pub fn has_orphans(&self) -> bool {
         self.orphans_left.load(Ordering::Relaxed)

@@ -111,13 +111,22 @@ async fn a_start_scans_the_table_only_without_a_summary_that_fits() {
         }
     }
 
-    // after a reboot, what a checkpoint does not cover is not trusted
+    // after a reboot, only a file that no record owns causes a scan
     let mut summary = summary::read(&place).expect("kept");
     summary.boot = "another".to_owned();
     summary::write(&place, &summary).expect("written");
     let (store, report) = reopen(dir.path());
-    assert!(report.counted);
+    assert_eq!(
+        report.counted,
+        !store.inner.core.table.db.is_written_through
+    );
     let later = look(&store);
+    drop(store);
+    let orphan = place.join("table/bodies/records/00000000000fffff");
+    fs::write(&orphan, "replaced").expect("written");
+    let (store, report) = reopen(dir.path());
+    assert!(report.counted && !orphan.exists());
+    assert_eq!(look(&store), later);
     store.close().await.expect("closed");
     drop(store);
     let mut summary = summary::read(&place).expect("written");
@@ -127,12 +136,12 @@ async fn a_start_scans_the_table_only_without_a_summary_that_fits() {
     assert!(!report.counted, "a checkpoint covers everything");
     assert_eq!(look(&store), later);
 
-    // the log does not say what a drop removed
+    // the log does not say what a drop removed, so that partition is counted
     store.drop_partition(3).await.expect("dropped");
     let later = look(&store);
     drop(store);
     let (store, report) = reopen(dir.path());
-    assert!(report.counted);
+    assert!(!report.counted);
     assert_eq!(look(&store), later);
     store.close().await.expect("closed");
     drop(store);
@@ -384,4 +393,43 @@ async fn a_drop_of_full_steps_ends_and_keeps_later_writes() {
         let (store, _) = reopen(dir.path());
         picture(&store);
     }
+}
+
+#[tokio::test]
+async fn a_crash_after_tombstone_gc_causes_no_scan() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = open(dir.path());
+    fill(&store, 100).await;
+    let gone = tombstone("a", 2, 5);
+    store
+        .merge(key("before"), gone.clone())
+        .await
+        .expect("stored");
+    store
+        .inner
+        .core
+        .table
+        .db
+        .count_live_bytes(|| false)
+        .expect("counted");
+    store.close().await.expect("closed");
+    drop(store);
+    let (store, _) = reopen(dir.path());
+    store
+        .merge(key("after"), gone.clone())
+        .await
+        .expect("stored");
+    for key in ["before", "after"].map(key) {
+        let partition = key.partition(super::PARTITIONS);
+        store
+            .forget_tombstones(partition, vec![(key, gone.fingerprint())], Hlc(9))
+            .await
+            .expect("collected");
+    }
+    let before = picture(&store);
+    drop(store);
+    let (store, report) = reopen(dir.path());
+    assert!(report.replayed > 0 && !report.counted);
+    assert!(store.inner.core.table.db.live_bytes().is_some());
+    assert_eq!((picture(&store), store.stats().tombstones), (before, 0));
 }
