@@ -329,7 +329,10 @@ async fn a_campaign_of_all_faults() {
             .filter(|f| !matches!(f, Fault::CleanRestart(c) if *c != Casualty::None))
             .collect(),
     );
-    let mut campaign = Campaign::new("campaign", Cluster::empty_in_namespaces(), &faults).await;
+    let mut cluster = Cluster::empty_in_namespaces();
+    // the protocols must be safe with timestamps of any clock, also those that a node would keep out
+    cluster.set_env("RINGD_BREAK", "clock-check");
+    let mut campaign = Campaign::new("campaign", cluster, &faults).await;
     campaign
         .run(CAMPAIGN_SECONDS, faults.len(), async |campaign, enough| {
             campaign.round(enough).await;

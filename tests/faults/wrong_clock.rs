@@ -1,7 +1,12 @@
 //! Clocks that are days off, for a while.
 
-use serde_json::json;
-use test_support::{cluster::Cluster, wait::GENEROUS};
+use reqwest::Method;
+use serde_json::{Value, json};
+use test_support::{
+    cluster::Cluster,
+    command::{endpoints, ringmaster, succeeds},
+    wait::{GENEROUS, eventually, holds},
+};
 
 const TWO_DAYS_MS: i64 = 2 * 24 * 3600 * 1000;
 
@@ -39,5 +44,76 @@ async fn keys_stay_writable_while_clocks_are_wrong_and_after_they_were_corrected
     for (round, ahead_ms) in rounds.into_iter().enumerate() {
         restart(&mut cluster, ahead_ms).await;
         serves(&cluster, round).await;
+    }
+}
+
+async fn with_movable_clocks(count: usize) -> Cluster {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_STORAGE_TOMBSTONE_GRACE", "1s");
+    cluster.for_faults(count).await
+}
+
+async fn set_clock(cluster: &Cluster, node: usize, ahead_ms: i64) {
+    let line = format!("the clock is {ahead_ms} ms ahead");
+    let count = || cluster.nodes[node].log().matches(&line).count();
+    let before = count();
+    cluster.nodes[node].set_clock(ahead_ms);
+    eventually("the clock is set", GENEROUS, async || {
+        holds(count() > before, &line)
+    })
+    .await;
+}
+
+/// Of a conditional write through this node.
+async fn fencing_token(cluster: &Cluster, node: usize) -> u64 {
+    cluster.write(node, "lock", &json!(0), GENEROUS).await;
+    let request = cluster
+        .api(node)
+        .request(Method::PUT, "/api/v1/data/lock")
+        .header("if-match", "*");
+    let response = request
+        .json(&json!({"value": 1}))
+        .send()
+        .await
+        .expect("a response");
+    let body: Value = response.json().await.expect("JSON");
+    body["fence"].as_u64().expect("a token")
+}
+
+#[tokio::test]
+async fn one_clock_that_was_ahead_leaves_no_harm() {
+    const HOUR_MS: i64 = 3_600_000;
+    let mut cluster = with_movable_clocks(3).await;
+    let mut tokens = vec![fencing_token(&cluster, 0).await];
+    for (ahead_ms, restarts) in [
+        (HOUR_MS, false),
+        (364 * 24 * HOUR_MS, false),
+        (HOUR_MS, true),
+    ] {
+        set_clock(&cluster, 2, ahead_ms).await;
+        if restarts {
+            cluster.nodes[2].kill9();
+            cluster.run(2, &[]).await;
+            cluster.agree().await;
+        }
+        tokens.push(fencing_token(&cluster, 2).await);
+        set_clock(&cluster, 2, 0).await;
+        tokens.push(fencing_token(&cluster, 0).await);
+    }
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+    cluster.collects_a_tombstone(0).await;
+}
+
+#[tokio::test]
+async fn the_doctor_names_timestamps_that_no_other_clock_could_prevent() {
+    let cluster = with_movable_clocks(1).await;
+    succeeds(&endpoints(&cluster), &["doctor"]).await;
+    set_clock(&cluster, 0, TWO_DAYS_MS).await;
+    fencing_token(&cluster, 0).await;
+    set_clock(&cluster, 0, 0).await;
+    let doctor = ringmaster(&endpoints(&cluster), &["doctor"]).await;
+    assert_eq!(doctor.code, Some(1), "{doctor:?}");
+    for part in ["ahead of the clocks until 20", "tombstones"] {
+        assert!(doctor.out.contains(part), "{}", doctor.out);
     }
 }

@@ -123,3 +123,35 @@ async fn earlier_release_a_site_in_database_1_keeps_its_keys_until_an_operator_e
         "{restore:?}"
     );
 }
+
+#[tokio::test]
+#[ignore = "needs the binaries of 0.4.0"]
+async fn earlier_release_a_merge_moves_no_hash_or_database_that_the_target_cannot_serve() {
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.install(&V0_4_0.programs().ringd);
+    cluster.form(1).await;
+    switch(&mut cluster, 0, binaries()).await;
+    let new = cluster.add_other_cluster(1).await[0];
+    let (from, into) = (cluster.nodes[new].address(), cluster.nodes[0].address());
+    let merge = ["adopt", "--endpoints", &from, "--into", &into, "--yes"];
+    let mut redis = cluster.redis(new).await;
+    redis.call("SET plain 1").await;
+    for (database, write, named) in [
+        ("SELECT 0", "HSET k a 1", "hashes"),
+        ("SELECT 1", "SET k 1", "enable-databases"),
+    ] {
+        redis.call(database).await;
+        redis.call(write).await;
+        let refused = ringmaster(&[], &merge).await;
+        assert!(
+            refused.code != Some(0) && refused.err.contains(named),
+            "{refused:?}"
+        );
+        assert_eq!(redis.call("DEL k").await, Resp::Integer(1));
+    }
+    succeeds(&[], &merge).await;
+    assert_eq!(
+        cluster.redis(new).await.call("GET plain").await,
+        Resp::bulk("1")
+    );
+}

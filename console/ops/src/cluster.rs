@@ -8,6 +8,7 @@ mod apply;
 mod badges;
 pub mod change;
 mod clocks;
+pub mod duplicates;
 mod events;
 mod failure;
 mod figures;
@@ -275,7 +276,7 @@ pub struct Cluster {
     pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// Configured endpoints that have never answered, so their node ID is unknown.
     pub unidentified: BTreeMap<String, NodeError>,
-    /// Nodes that have answered but are not in `nodes`, by address. Those of another cluster may have a member's ID.
+    /// Nodes that have answered but are not in `nodes`, by address. Those of another cluster, and copies, may have a member's ID.
     pub outsiders: BTreeMap<String, Known<StatusResponse>>,
     /// The paths that have just failed the probes of a snapshot.
     pub failed_probes: Vec<CutPath>,

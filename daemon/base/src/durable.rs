@@ -1,6 +1,8 @@
 //! File changes that survive a power failure once they have returned. A replaced file keeps its owner, group and mode.
 
 use std::{
+    backtrace::Backtrace,
+    cell::Cell,
     fs::{self, File, Metadata},
     io::{self, Write},
     os::unix::fs::{MetadataExt, OpenOptionsExt, fchown},
@@ -13,8 +15,29 @@ const OWNER_ONLY: u32 = 0o600;
 /// Before the umask.
 const USUAL: u32 = 0o666;
 
+thread_local! {
+    static RUNS_TASKS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Marks this thread as one that serves requests or gossip.
+pub fn forbid_syncs() {
+    RUNS_TASKS.set(true);
+}
+
+/// Ends a debug build if this thread must not wait for a sync. A panic would end only one task, unseen by most tests.
+pub(crate) fn check_thread() {
+    if cfg!(debug_assertions) && RUNS_TASKS.get() {
+        eprintln!(
+            "a thread that serves requests waits for a sync:\n{}",
+            Backtrace::force_capture()
+        );
+        std::process::abort();
+    }
+}
+
 /// Makes a rename, creation or removal in `dir` durable.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
+    check_thread();
     File::open(dir)?.sync_all()
 }
 

@@ -37,7 +37,11 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::time::{WRITTEN_UNIX_MS, unix_ms};
+use crate::{
+    durable,
+    failpoints::broken,
+    time::{WRITTEN_UNIX_MS, unix_ms},
+};
 use dots::{DOT_LEASE, Dots};
 use file::{IdentityFile, Persisted};
 
@@ -141,6 +145,10 @@ struct Inner {
     generation: Generation,
     file: IdentityFile,
     // locks are taken in this order
+    /// Held by the one call of [`IdentityStore::off_thread`] that has a thread.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the actor or the lease of `dots` changes, so that `dots` is not locked during the write.
+    leasing: Mutex<()>,
     dots: Mutex<Dots>,
     /// Serialises file writes, so that `state`, which every request reads, is not locked by them.
     writing: Mutex<()>,
@@ -209,6 +217,8 @@ impl IdentityStore {
             node_id: node_id.clone(),
             generation,
             file,
+            turn: Arc::default(),
+            leasing: Mutex::default(),
             dots: Mutex::new(dots),
             writing: Mutex::default(),
             state: Mutex::new(state),
@@ -505,12 +515,31 @@ impl IdentityStore {
         self.update(|state| state.ballot_bound = round)
     }
 
+    /// Runs setters on a blocking thread. The calls take turns, so a slow disk occupies one thread.
+    pub async fn off_thread<T: Send + 'static>(
+        &self,
+        set: impl FnOnce(&Self) -> Result<T, IdentityError> + Send + 'static,
+    ) -> Result<T, IdentityError> {
+        if broken("sync-off-thread") {
+            return set(self);
+        }
+        let (identity, turn) = (self.clone(), self.inner.turn.clone().lock_owned().await);
+        let setting = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            set(&identity)
+        });
+        setting
+            .await
+            .map_err(|ended| self.inner.file.not_written(ended.into()))?
+    }
+
     fn state(&self) -> MutexGuard<'_, Persisted> {
         self.inner.state.lock()
     }
 
     /// Changes the state on disk, then in memory; neither if the write fails.
     fn update(&self, change: impl FnOnce(&mut Persisted)) -> Result<(), IdentityError> {
+        durable::check_thread();
         let _writing = self.inner.writing.lock();
         let now = self.state().clone();
         let mut next = now.clone();

@@ -215,6 +215,17 @@ impl Jobs {
         state.progress.entry(job).or_default().finish(error);
     }
 
+    /// Why the job's last run was incomplete.
+    pub fn error(&self, job: Job) -> Option<String> {
+        self.0
+            .state
+            .lock()
+            .progress
+            .get(&job)?
+            .status(job.unit(), Instant::now())
+            .error
+    }
+
     /// The runs of this job that have ended.
     pub fn runs(&self, job: Job) -> u64 {
         let state = self.0.state.lock();

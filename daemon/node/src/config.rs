@@ -1,9 +1,9 @@
 //! The configuration: flags beat environment beats file beats default.
 //!
 //! Every setting is defined once, in [`settings::SETTINGS`]; this file turns the winning texts into a
-//! [`Config`] of checked types. Errors name the source of the invalid text. No I/O except reading the
-//! file that `--config` names.
+//! [`Config`] of checked types. Errors name the source of the invalid text. It writes no file.
 
+mod data_dir;
 mod environment;
 mod file;
 mod hosts;
@@ -45,6 +45,10 @@ pub struct Config {
     pub redis_port: Option<u16>,
     pub redis_overlap: bool,
     pub data_dir: PathBuf,
+    /// For the log and `--check`; the running node is well.
+    pub data_dir_warning: Option<String>,
+    /// See [`warnings::all`].
+    warnings: std::sync::OnceLock<Vec<String>>,
     pub bind: IpAddr,
     /// `host:port` at which others reach this node.
     pub advertise: String,
@@ -172,9 +176,7 @@ impl Config {
             other => Ok(other),
         })?;
         let bind = layers.required("bind", bind)?;
-        let data_dir = layers
-            .optional("data_dir", |t| layers.path(t))?
-            .unwrap_or_else(|| PathBuf::from("data").join(node_id.as_str()));
+        let (data_dir, data_dir_warning) = data_dir::resolve(layers, &node_id)?;
         let advertise = advertise(layers, bind, port)?;
         let zone = layers.required("zone", zone)?;
         let seeds = seeds::collect(&layers.all(&["seed_node", "seed_nodes"]))?;
@@ -196,6 +198,8 @@ impl Config {
             redis_port,
             redis_overlap: layers.required("redis_overlap", boolean)?,
             data_dir,
+            data_dir_warning,
+            warnings: std::sync::OnceLock::new(),
             bind,
             advertise,
             zone,

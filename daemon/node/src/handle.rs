@@ -44,6 +44,7 @@ use crate::{
     admission::{Admission, Bounds},
     config::{Config, JoinMode, warnings},
     container,
+    membership::former_address::Duplicate,
     redis::RedisState,
     restart::{
         hold::Hold,
@@ -108,6 +109,7 @@ pub struct Node {
     pub(crate) figures: Mutex<KnownFigures>,
     pub(crate) paths: Mutex<Paths>,
     pub(crate) pauses: Mutex<PauseLog>,
+    pub(crate) duplicate: Duplicate,
     pub(crate) reached: Mutex<Reached>,
     /// From a first start with seeds until [`formed::wait`] ends.
     pub(crate) is_forming: AtomicBool,
@@ -210,6 +212,7 @@ impl Node {
             redis: RedisState::new(process.scripts.clone()),
             paths: Mutex::default(),
             pauses: Mutex::default(),
+            duplicate: Duplicate::default(),
             processes: watch::Sender::new(processes),
             program,
             stop: CancellationToken::new(),
@@ -297,10 +300,14 @@ impl Node {
             program_replaced: self.program.is_replaced(),
             restart_missed: self.leases.missed_restart(&self.facts.id),
             restart_cancelled: self.leases.was_cancelled(),
+            duplicate_at: self.duplicate.address(),
+            clock_lead: running
+                .map(|r| r.coordinator.clock_lead())
+                .unwrap_or_default(),
             clean_restart: Some(self.hold.status(in_process::obstacle(self))),
             setting_warnings: factor
                 .into_iter()
-                .chain(warnings::address(&self.config))
+                .chain(warnings::all(&self.config).iter().cloned())
                 .collect(),
             access: self.access.snapshot(&self.config),
             uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),

@@ -8,6 +8,7 @@ pub mod departure;
 pub mod duplicates;
 pub mod entry;
 pub mod formation;
+pub(crate) mod former_address;
 pub(crate) mod join_refusal;
 pub mod merge;
 pub mod next_step;

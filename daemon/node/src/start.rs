@@ -1,6 +1,6 @@
 //! From an open port to a running member: store, cluster, gossip, coordinator.
 
-mod cache_size;
+pub(crate) mod cache_size;
 mod first_quorum;
 pub(crate) mod store;
 
@@ -33,7 +33,7 @@ use crate::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
         entry::{self, Entered, addresses, ring_members},
-        merge,
+        former_address, merge,
         next_step::{Known, StartRefusal, Step, next_step},
         remembered,
         seed_contact::contact_seeds,
@@ -208,6 +208,7 @@ fn known(node: &SharedNode, seeds: Vec<String>) -> Known {
         has_cluster: identity.cluster_id().is_some(),
         has_ring: ring.is_some(),
         listed_at: ring.and_then(|ring| Some(ring.member(&node.facts.id)?.address.clone())),
+        moved_to: identity.moved_to(),
         remembered: addresses(&identity.remembered()),
         founder: founder.map(|claim| claim.address),
         ..Known::default()
@@ -296,6 +297,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         gossip: gossip.clone(),
         ring: RingAddresses(node.topology.clone()),
     }));
+    store::attach(node, &opened.store, server.replica.clock.clone());
     node.jobs.spawn_worker("gossip", gossip.supervise());
     let topology = node.topology.driver(DriverParts {
         gossip: gossip.clone(),
@@ -328,6 +330,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     workers.spawn("directory_check", duplicates::watch_directory);
     workers.spawn("introduction", duplicates::keep_introducing);
     workers.spawn("duplicate_names", duplicates::resolve_contests);
+    workers.spawn("former_address", former_address::watch);
     workers.spawn("remembered_members", remembered::persist);
     workers.spawn("figures", figures::keep_current);
     workers.spawn("path_probes", prober::run);

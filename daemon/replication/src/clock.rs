@@ -5,17 +5,19 @@
 //! another node is ahead. Then the identity file has an upper bound of them, from which the next process
 //! starts ([`bound_to_store`]). Otherwise, a write could get a lower timestamp than one that it follows.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+pub(crate) mod trusted;
 
+use std::{sync::Arc, time::Instant};
+
+use parking_lot::Mutex;
 use ringd_base::{
     failpoints::{self, broken},
     time::unix_ms,
 };
 use ringmaster_shared::clock::Hlc;
+use tokio_util::sync::CancellationToken;
 
+use self::trusted::{Moment, TrustedTime};
 use crate::rounds;
 
 /// Less than the time between a crash and the first write of the next process. So timestamps that are ahead
@@ -39,56 +41,117 @@ pub fn first_of_process(now_ms: u64, stored_ms: u64) -> Hlc {
     Hlc::from_parts(covered.saturating_add(1), 0)
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct HybridClock {
-    last: Arc<AtomicU64>,
+    state: Arc<Mutex<State>>,
+    started: Instant,
     /// Milliseconds added to the wall clock; only test builds set it.
     skew_ms: i64,
+    /// Fires when the first check has ended, with any result.
+    pub(crate) first_check: CancellationToken,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    last: Hlc,
+    time: TrustedTime,
+}
+
+impl Default for HybridClock {
+    fn default() -> Self {
+        Self::new(0)
+    }
 }
 
 impl HybridClock {
+    /// One that trusts its wall clock at the start.
     pub fn new(skew_ms: i64) -> Self {
+        let clock = Self::unchecked(skew_ms);
+        clock.state.lock().time.trust(clock.moment());
+        clock.first_check.cancel();
+        clock
+    }
+
+    fn unchecked(skew_ms: i64) -> Self {
         Self {
-            last: Arc::default(),
+            state: Arc::default(),
+            started: Instant::now(),
             skew_ms,
+            first_check: CancellationToken::new(),
         }
     }
 
     /// With the bound that earlier processes of this node stored.
     pub fn of_this_node(stored_ms: u64) -> Self {
-        let clock = Self::new(failpoints::clock_skew_ms());
-        clock.witness(first_of_process(clock.wall_ms(), stored_ms));
+        let clock = Self::unchecked(failpoints::clock_skew_ms());
+        clock.witness(first_of_process(0, stored_ms));
         clock
     }
 
     /// The wall clock of this node.
     pub fn wall_ms(&self) -> u64 {
-        self.skewed(unix_ms())
+        unix_ms().saturating_add_signed(self.skew_ms + failpoints::clock_jump_ms())
     }
 
-    fn skewed(&self, real_ms: u64) -> u64 {
-        real_ms.saturating_add_signed(self.skew_ms + failpoints::clock_jump_ms())
-    }
-
-    /// A timestamp above `seen` and above all issued before, at wall time `now_ms`.
-    pub fn next(&self, seen: Hlc, now_ms: u64) -> Hlc {
-        let now = self.skewed(now_ms);
-        let mut last = self.last.load(Ordering::Relaxed);
-        loop {
-            let next = Hlc(last).next(seen, now);
-            let swap =
-                self.last
-                    .compare_exchange_weak(last, next.0, Ordering::Relaxed, Ordering::Relaxed);
-            match swap {
-                Ok(_) => return next,
-                Err(theirs) => last = theirs,
-            }
+    pub(crate) fn moment(&self) -> Moment {
+        Moment {
+            wall: self.wall_ms(),
+            monotonic: self.started.elapsed().as_millis() as u64,
         }
+    }
+
+    pub(crate) fn time(&self) -> TrustedTime {
+        self.state.lock().time
+    }
+
+    /// The time for timestamps, rounds and tombstone GC: see [`trusted`].
+    pub fn now_ms(&self) -> u64 {
+        self.time().now(self.moment())
+    }
+
+    pub(crate) fn is_checked(&self) -> bool {
+        self.time().origin().is_some()
+    }
+
+    /// Whether [`Self::now_ms`] may be far off until other members are asked.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        let time = self.time();
+        !time.is_refuted() && time.needs_others(self.moment())
+    }
+
+    /// The first trusted time also tells until when earlier processes issued timestamps.
+    pub(crate) fn adjust(&self, change: impl FnOnce(&mut TrustedTime)) {
+        let mut state = self.state.lock();
+        let is_first = state.time.origin().is_none();
+        change(&mut state.time);
+        if let Some(started) = state.time.origin().filter(|_| is_first) {
+            state.last = state.last.max(first_of_process(started, 0));
+        }
+    }
+
+    pub(crate) fn trust_if_unchecked(&self) {
+        self.adjust(|time| {
+            if time.origin().is_none() {
+                time.trust(self.moment());
+            }
+        });
+    }
+
+    /// A timestamp above `seen` and above all issued before. The clock keeps none before it is checked, so no version
+    /// may get one until then.
+    pub fn next(&self, seen: Hlc) -> Hlc {
+        let (at, mut state) = (self.moment(), self.state.lock());
+        let next = state.last.next(seen, state.time.now(at));
+        if state.time.origin().is_some() {
+            state.last = next;
+        }
+        next
     }
 
     /// Makes all later timestamps greater than `seen`.
     pub fn witness(&self, seen: Hlc) {
-        self.last.fetch_max(seen.0, Ordering::Relaxed);
+        let mut state = self.state.lock();
+        state.last = state.last.max(seen);
     }
 }
 
@@ -116,13 +179,14 @@ mod tests {
     #[test]
     fn timestamps_are_strictly_increasing() {
         let clock = HybridClock::default();
-        let a = clock.next(Hlc(0), 1000);
-        let b = clock.next(Hlc(0), 1000);
-        let c = clock.clone().next(Hlc::from_parts(5000, 3), 900);
-        let d = clock.next(Hlc(0), 900);
-        assert!(a < b && b < c && c < d);
-        clock.witness(Hlc::from_parts(9000, 0));
-        assert!(clock.next(Hlc(0), 900) > Hlc::from_parts(9000, 0));
-        assert!(HybridClock::new(-600).next(Hlc(0), 1000).unix_ms() == 400);
+        let first = clock.next(Hlc(0));
+        assert!(clock.next(Hlc(0)) > first);
+        let seen = Hlc::from_parts(first.unix_ms() + 3_600_000, 0);
+        let above = clock.next(seen);
+        assert!(above > seen && clock.next(Hlc(0)) > above);
+        let later = Hlc::from_parts(seen.unix_ms() + 1, 0);
+        clock.witness(later);
+        assert!(clock.next(Hlc(0)) > later);
+        assert!(HybridClock::new(-3_600_000).next(Hlc(0)) < first);
     }
 }

@@ -8,11 +8,10 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use ringd_base::{
     events::Events,
-    identity::IdentityError,
+    identity::{IdentityError, IdentityStore},
     jobs::{Job, Jobs},
-    time::unix_ms,
 };
-use ringmaster_shared::{clock::Hlc, event::EventCode, id::NodeId};
+use ringmaster_shared::{clock::Hlc, event::EventCode, id::NodeId, version::Dot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -81,20 +80,31 @@ impl ReplicationContext {
         self.stamp_above(Hlc::default())
     }
 
-    /// The timestamp of a new version, above `seen`. Later processes of this node use higher ones; that may
-    /// need a write to disk first.
-    pub fn stamp_version(&self, seen: Hlc) -> Result<Hlc, IdentityError> {
-        let issued = self.stamp_above(seen);
-        let (identity, now_ms) = (&self.replica.identity, self.replica.clock.wall_ms());
-        if let Some(bound) = bound_to_store(issued, now_ms, identity.clock_bound()) {
-            identity.store_clock_bound(bound)?;
+    /// The last of so many new dots, and a timestamp above `seen`. Later processes of this node use higher ones; that
+    /// may need a write to disk first.
+    pub async fn new_version(&self, dots: u64, seen: Hlc) -> Result<(Dot, Hlc), IdentityError> {
+        let (identity, clock) = (&self.replica.identity, &self.replica.clock);
+        // boxed: these rare waits would enlarge the future of every write
+        let dot = match identity.leased_dots(dots) {
+            Some(dot) => dot,
+            None => Box::pin(identity.off_thread(move |identity| identity.next_dots(dots))).await?,
+        };
+        clock.trust_if_unchecked();
+        let (issued, now_ms) = (self.stamp_above(seen), clock.now_ms());
+        let needed =
+            move |identity: &IdentityStore| bound_to_store(issued, now_ms, identity.clock_bound());
+        if needed(identity).is_some() {
+            let store = move |identity: &IdentityStore| {
+                needed(identity).map_or(Ok(()), |bound| identity.store_clock_bound(bound))
+            };
+            Box::pin(identity.off_thread(store)).await?;
         }
-        Ok(issued)
+        Ok((dot, issued))
     }
 
     /// A timestamp above `seen` and above all that this node has issued or received.
     pub fn stamp_above(&self, seen: Hlc) -> Hlc {
         let watermark = self.replica.store.highest_gc_watermark();
-        self.replica.clock.next(seen.max(watermark), unix_ms())
+        self.replica.clock.next(seen.max(watermark))
     }
 }

@@ -359,6 +359,14 @@ impl Coordinator {
         Ok(())
     }
 
+    /// How far the next timestamp of this node may be ahead of its clock.
+    pub fn clock_lead(&self) -> Duration {
+        let ctx = &self.inner.ctx;
+        let promised = crate::rounds::least_timestamp(ctx.replica.identity.ballot_bound());
+        let next = ctx.issued().max(promised);
+        Duration::from_millis(next.unix_ms().saturating_sub(ctx.replica.clock.wall_ms()))
+    }
+
     /// Number of running client operations, for draining.
     pub fn in_flight(&self) -> usize {
         OPERATIONS_MAX - self.inner.operations.available_permits()

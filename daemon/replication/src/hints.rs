@@ -16,7 +16,7 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use ringd_base::{backoff::Backoff, failpoints::broken, jobs::Job, plural::plural, time::unix_ms};
+use ringd_base::{backoff::Backoff, failpoints::broken, jobs::Job, plural::plural};
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
@@ -227,7 +227,7 @@ impl Hints {
     async fn drop_expired(&self, after: &mut BTreeMap<NodeId, Key>) {
         let ctx = &self.ctx;
         let max_age = u64::try_from(ctx.settings.hint_max_age.as_millis()).unwrap_or(u64::MAX);
-        let before = Hlc::from_parts(unix_ms().saturating_sub(max_age), 0);
+        let before = Hlc::from_parts(ctx.replica.clock.now_ms().saturating_sub(max_age), 0);
         for target in ctx.replica.store.pending_hints().into_keys() {
             let from = after.remove(&target);
             let (store, whose) = (ctx.replica.store.clone(), target.clone());

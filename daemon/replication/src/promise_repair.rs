@@ -72,7 +72,7 @@ async fn restore(ctx: &ReplicationContext) -> anyhow::Result<()> {
         !replica.is_round_too_far_ahead(latest),
         "one is more than a year in the future"
     );
-    Ok(replica.promises.restore(latest)?)
+    Ok(replica.promises.restore(latest).await?)
 }
 
 async fn withdraw(ctx: &ReplicationContext) -> Result<(), String> {
@@ -97,7 +97,7 @@ async fn withdraw(ctx: &ReplicationContext) -> Result<(), String> {
     if is_far_above(latest) {
         // with room for the ballots that are on their way to the others
         let kept = latest.saturating_add(rounds::LEASE);
-        let withdrawn = ctx.replica.promises.withdraw_above(kept);
+        let withdrawn = ctx.replica.promises.withdraw_above(kept).await;
         withdrawn.map_err(|error| format!("{error:#}"))?;
         tracing::warn!("withdrew promises of ballots that were more than a year in the future");
     }

@@ -8,13 +8,13 @@ use std::{
     collections::HashMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
 };
 
 use futures_util::FutureExt;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ringd_base::{
     failpoints::broken,
     identity::{IdentityError, IdentityStore},
@@ -52,8 +52,10 @@ pub struct Promises {
     identity: IdentityStore,
     table: Arc<Mutex<PromiseTable>>,
     locks: Arc<KeyLocks>,
-    /// Held while the bound is saved ahead of time.
+    /// Held while the bound is saved ahead of time, or changed for all keys.
     saving: Arc<tokio::sync::Mutex<()>>,
+    /// The highest bound that a waiting request needs, so that one write serves them all.
+    wanted: Arc<AtomicU64>,
     voted: Arc<Notify>,
     /// This process has copied the promises of all other replicas.
     is_restored: Arc<AtomicBool>,
@@ -68,6 +70,7 @@ impl Promises {
             ))),
             locks: Arc::default(),
             saving: Arc::default(),
+            wanted: Arc::default(),
             voted: Arc::default(),
             is_restored: Arc::default(),
         }
@@ -83,18 +86,14 @@ impl Promises {
         self.locks.try_lock(key)
     }
 
-    /// Promises `ballot`, or returns the later one that was promised. Fails if the promise cannot be made to
-    /// outlast this process.
-    pub fn promise(
-        &self,
-        key: &Key,
-        ballot: WriteBallot,
-        vote: Vote,
-    ) -> Result<Result<(), WriteBallot>, IdentityError> {
+    /// Promises `ballot`, or returns the ballot to outbid. A round that is not [reserved](Self::reserve) is refused.
+    pub fn promise(&self, key: &Key, ballot: WriteBallot, vote: Vote) -> Result<(), WriteBallot> {
         self.voted.notify_one();
-        Ok(self
-            .reserve(ballot.round)?
-            .promise(key.hash(), ballot, vote))
+        let mut table = self.table.lock();
+        if ballot.round > self.identity.ballot_bound() {
+            return Err(ballot);
+        }
+        table.promise(key.hash(), ballot, vote)
     }
 
     /// Moves the saved bound along with the clock between votes, so that an election after a rest does not wait for it.
@@ -115,8 +114,10 @@ impl Promises {
     }
 
     /// Takes over what a replica has promised whose data this one copies.
-    pub fn raise(&self, round: u64) -> Result<(), IdentityError> {
-        self.reserve(round)?.raise(round);
+    pub async fn raise(&self, round: u64) -> Result<(), IdentityError> {
+        let _saving = self.saving.lock().await;
+        self.reserve(round).await?;
+        self.table.lock().raise(round);
         Ok(())
     }
 
@@ -126,8 +127,8 @@ impl Promises {
     }
 
     /// As [`Self::raise`], for the latest promise of all other replicas.
-    pub fn restore(&self, round: u64) -> Result<(), IdentityError> {
-        self.raise(round)?;
+    pub async fn restore(&self, round: u64) -> Result<(), IdentityError> {
+        self.raise(round).await?;
         self.is_restored.store(true, SeqCst);
         Ok(())
     }
@@ -149,30 +150,37 @@ impl Promises {
     }
 
     /// Promises all rounds up to `round` instead of what it has promised: see `promise_repair`.
-    pub fn withdraw_above(&self, round: u64) -> Result<(), IdentityError> {
-        let mut table = self.table.lock();
-        self.identity.reset_ballot_bound(round)?;
-        *table = PromiseTable::after_start(round);
+    pub async fn withdraw_above(&self, round: u64) -> Result<(), IdentityError> {
+        let _saving = self.saving.lock().await;
+        // a promise during the write would be forgotten
+        self.table.lock().raise(self.identity.ballot_bound());
+        self.wanted.store(0, SeqCst);
+        self.identity
+            .off_thread(move |identity| identity.reset_ballot_bound(round))
+            .await?;
+        *self.table.lock() = PromiseTable::after_start(round);
         Ok(())
     }
 
-    /// The table, once the saved bound covers `round`. Under steady traffic the bound is saved ahead of time,
+    /// Returns once the saved bound covers `round`. Under steady traffic the bound is saved ahead of time,
     /// so that no request waits for the disk.
-    fn reserve(&self, round: u64) -> Result<MutexGuard<'_, PromiseTable>, IdentityError> {
+    pub async fn reserve(&self, round: u64) -> Result<(), IdentityError> {
         let next = rounds::bound_above(round, unix_ms());
-        let (table, bound) = loop {
-            let (table, bound) = (self.table.lock(), self.identity.ballot_bound());
-            if round <= bound {
-                break (table, bound);
+        if let Some(left) = self.identity.ballot_bound().checked_sub(round) {
+            if left <= (next - round) / 2 {
+                self.save_ahead(next);
             }
-            // reads and plain writes need the table too, and must not wait for the disk
-            drop(table);
-            self.identity.store_ballot_bound(next)?;
-        };
-        if bound - round <= (next - round) / 2 {
-            self.save_ahead(next);
+            return Ok(());
         }
-        Ok(table)
+        self.wanted.fetch_max(next, SeqCst);
+        let wanted = self.wanted.clone();
+        let save = move |identity: &IdentityStore| {
+            if round <= identity.ballot_bound() {
+                return Ok(());
+            }
+            identity.store_ballot_bound(wanted.load(SeqCst).max(next))
+        };
+        Box::pin(self.identity.off_thread(save)).await
     }
 
     fn save_ahead(&self, bound: u64) {

@@ -139,6 +139,7 @@ impl LocalReplica {
                 self.must_hold(&guard, guard.topology.partition_of(&key))?;
                 let written = record.max_hlc();
                 self.must_not_be_far_ahead(written)?;
+                self.must_accept_format(&record)?;
                 self.store.merge_issued(key.clone(), record, issued).await?;
                 drop(guard);
                 clients.served(began.elapsed());
@@ -168,7 +169,7 @@ impl LocalReplica {
                 clients.served(began.elapsed() * requests);
                 written
             }
-            Request::PrepareGroup { entries } => self.prepare_group(epoch, &entries),
+            Request::PrepareGroup { entries } => self.prepare_group(epoch, &entries).await,
             Request::ProposeGroup { entries, issued } => {
                 let replica = self.clone();
                 to_its_end(async move { replica.accept_group(epoch, entries, issued).await }).await
@@ -184,7 +185,7 @@ impl LocalReplica {
                 let replica = self.clone();
                 to_its_end(async move { replica.accept(epoch, key, proposal, issued).await }).await
             }
-            Request::PromiseAll { round } => self.promise_all(epoch, round),
+            Request::PromiseAll { round } => self.promise_all(epoch, round).await,
             Request::Merge { entries, issued } => self.merge(epoch, entries, issued).await,
             Request::TombstoneCheck { partition, keys } => {
                 self.check_tombstones(epoch, partition, keys).await
@@ -341,6 +342,12 @@ impl LocalReplica {
     ) -> Result<Response, ReplicaRefusal> {
         let guard = self.settled_guard(epoch)?;
         self.must_have_data()?;
+        if !self.clock.is_checked() {
+            return Err(refusal(
+                RefusalCode::TooBusy,
+                "this node has not compared its clock with others yet",
+            ));
+        }
         let is_replica = guard.topology.is_replica(partition, &self.node_id);
         let (clock, grace_ms) = (self.clock.clone(), self.grace_ms);
         let own_writes = self.own_writes.clone();
@@ -362,7 +369,7 @@ impl LocalReplica {
                 };
                 let states = keys.iter().take(KEYS_MAX).map(state);
                 let states = states.collect::<Result<_, StorageError>>()?;
-                let clock = clock.next(store.highest_gc_watermark(), unix_ms());
+                let clock = clock.next(store.highest_gc_watermark());
                 Ok(Response::Tombstones {
                     states,
                     clock,

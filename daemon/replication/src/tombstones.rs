@@ -184,13 +184,20 @@ impl Worker {
     fn may_collect(&self, topology: &Topology) -> bool {
         let replica = &self.ctx.replica;
         let serves = replica.lifecycle.get() == Lifecycle::Serving;
-        topology.transition.is_none() && serves && !replica.identity.needs_refill()
+        topology.transition.is_none()
+            && serves
+            && !replica.identity.needs_refill()
+            && replica.clock.is_checked()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.ctx.replica.clock.now_ms()
     }
 
     /// Returns `true` if it ended a cycle, so that the next may begin.
     async fn pass_if_due(&mut self, topology: &Topology, partition: PartitionId) -> bool {
         let tombstones = self.ctx.replica.store.tombstones_in(partition);
-        if !self.schedule.observe(partition, tombstones, unix_ms()) {
+        if !self.schedule.observe(partition, tombstones, self.now_ms()) {
             return false;
         }
         let members = self.unreachable(topology);
@@ -206,7 +213,7 @@ impl Worker {
             );
             return false;
         }
-        let mut pass = self.schedule.begin(partition, tombstones, unix_ms());
+        let mut pass = self.schedule.begin(partition, tombstones, self.now_ms());
         let jobs = self.ctx.jobs().clone();
         let done = partition - std::mem::replace(&mut self.reported, partition);
         let left = topology.partition_count() - partition;
@@ -216,7 +223,8 @@ impl Worker {
             self.next_page(topology, partition, &mut pass).await;
         }
         let ends_cycle = pass.is_second();
-        self.schedule.end(partition, pass, tombstones, unix_ms());
+        self.schedule
+            .end(partition, pass, tombstones, self.now_ms());
         self.show();
         ends_cycle
     }
@@ -243,11 +251,11 @@ impl Worker {
                 .await;
             return;
         }
-        // both must precede the first request
-        let (began, started) = (self.ctx.issued(), Instant::now());
+        // all must precede the first request
+        let (started_ms, started, began) = (unix_ms(), Instant::now(), self.ctx.issued());
         let result = self.check(topology, partition, &keys).await;
         // the wall clock as well: `Instant` may not advance while the machine sleeps
-        let slept = unix_ms().saturating_sub(began.unix_ms());
+        let slept = unix_ms().saturating_sub(started_ms);
         let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let took_ms = took.max(slept);
         if let Some(page) = pass.checked(keys.len(), result, Timing { began, took_ms })
@@ -346,7 +354,10 @@ impl Worker {
     fn show(&mut self) {
         let (members, count) = self.schedule.waiting();
         let grace = self.ctx.settings.grace_ms();
-        if self.spell.observe(!members.is_empty(), unix_ms(), grace) {
+        if self
+            .spell
+            .observe(!members.is_empty(), self.now_ms(), grace)
+        {
             let names: Vec<&str> = members.iter().map(NodeId::as_str).collect();
             let what = format!(
                 "{count} tombstones cannot be dropped until {} confirms them; start the node, or remove \

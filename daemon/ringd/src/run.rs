@@ -70,7 +70,7 @@ async fn run_node(
     left: &mut Leftovers,
 ) -> Result<End, Failure> {
     failpoints::log_broken_rules();
-    if let Some(warning) = warnings::address(config) {
+    for warning in warnings::all(config).iter().chain(&config.data_dir_warning) {
         tracing::warn!("{warning}");
     }
     let inherited = std::mem::take(&mut left.listeners);

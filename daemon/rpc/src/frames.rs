@@ -264,6 +264,14 @@ pub enum Request {
     Script {
         digest: String,
     },
+    /// The sender has the receiver's node ID, and has moved from its address to this one. 0.5.0 and earlier close the
+    /// connection.
+    Moved {
+        address: String,
+        epoch: Epoch,
+        /// The last entry in the sender's log, if that is a copy of the receiver's.
+        lsn: Option<u64>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -33,7 +33,7 @@ mod transition;
 mod upgrade;
 
 use std::sync::{
-    Arc, OnceLock,
+    Arc,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -90,7 +90,7 @@ struct Inner {
     events: Events,
     gate: EpochGate,
     current: watch::Sender<Option<Arc<Topology>>>,
-    before_gaining: OnceLock<BeforeGaining>,
+    before_gaining: parking_lot::Mutex<Option<Arc<BeforeGaining>>>,
     /// Enough other replicas are at an epoch that lists this data directory; see `directories`.
     replacement_settled: AtomicBool,
     /// Serialises votes and epoch changes. The blocking thread that writes owns the lock guard, so a
@@ -130,7 +130,7 @@ impl TopologyHandle {
         let inner = Inner {
             gate: EpochGate::new(topology.clone()),
             current: watch::Sender::new(topology),
-            before_gaining: OnceLock::new(),
+            before_gaining: parking_lot::Mutex::default(),
             replacement_settled: AtomicBool::new(false),
             acceptor: Arc::new(Mutex::new(acceptor)),
             proposing: Mutex::new(0),
@@ -148,9 +148,9 @@ impl TopologyHandle {
     }
 
     /// Sets the hook that has to complete before this node enters a topology in which it gains
-    /// partitions. Only the first call has an effect.
+    /// partitions. It replaces an earlier one.
     pub fn before_gaining(&self, prepare: BeforeGaining) {
-        let _ = self.inner.before_gaining.set(prepare);
+        *self.inner.before_gaining.lock() = Some(Arc::new(prepare));
     }
 
     pub fn watch(&self) -> watch::Receiver<Option<Arc<Topology>>> {
@@ -358,7 +358,7 @@ impl Inner {
         let current = self.gate.current();
         let later = current.as_ref().is_none_or(|c| c.epoch < next.epoch);
         let ours = self.identity.cluster_id().as_ref() == Some(&next.cluster_id);
-        let Some(prepare) = self.before_gaining.get() else {
+        let Some(prepare) = self.before_gaining.lock().clone() else {
             return Ok(());
         };
         // `install_locked` will refuse it

@@ -312,6 +312,13 @@ pub struct NodeStatus {
     /// Absent from 0.5.0 and earlier, where a clean restart always replaces the process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clean_restart: Option<CleanRestartStatus>,
+    /// The address of another process that serves with this node's ID, from a copy of its data directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplicate_at: Option<String>,
+    /// The time that its timestamps have reached, if that is more than 5 s ahead of its clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub timestamps_ahead_until: Option<jiff::Timestamp>,
     /// Absent if it is off, and from 0.4.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis_port: Option<u16>,

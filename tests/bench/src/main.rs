@@ -14,7 +14,7 @@
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
 //! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `flood.rs`,
-//! `gossip.rs`, `steady.rs` and `watch.rs`.
+//! `gossip.rs`, `slow_disk.rs`, `steady.rs` and `watch.rs`.
 
 #![expect(
     clippy::disallowed_methods,
@@ -37,6 +37,7 @@ mod program;
 mod rates;
 mod resp;
 mod ringd;
+mod slow_disk;
 mod steady;
 mod valkey;
 mod watch;
@@ -108,6 +109,9 @@ struct Args {
     /// Run the echo server on this port (used internally).
     #[arg(long, hide = true)]
     echo_server: Option<u16>,
+    /// Only measure reads while each sync of one node takes 0.8 s; needs strace.
+    #[arg(long)]
+    slow_disk: bool,
     #[command(flatten)]
     distance: distance::Settings,
     #[command(flatten)]
@@ -149,6 +153,9 @@ async fn main() -> anyhow::Result<()> {
     if let Some(keys) = args.steady.steady {
         let etcd = find_etcd(&args).await?;
         return steady::run(&args.steady, keys, value_bytes, &programs, etcd.as_deref()).await;
+    }
+    if args.slow_disk {
+        return slow_disk::run(&ringd).await;
     }
     if let Some(round_trip) = args.distance.distance {
         let etcd = find_etcd(&args).await?;

@@ -259,6 +259,19 @@ impl Cluster {
                         return self.add_namesake(address, known.of(status));
                     }
                 }
+                let member = self.nodes.get(&id).filter(|_| self.is_listed(&id));
+                if let Some(member) = member.filter(|member| member.address != status.node.address)
+                {
+                    // a copy, unless the member has moved
+                    self.outsiders
+                        .insert(address.clone(), known.of(status.clone()));
+                    if member
+                        .answer(at.now_ms)
+                        .is_some_and(|own| own.node.address == member.address)
+                    {
+                        return;
+                    }
+                }
                 let node = self.nodes.entry(id);
                 let node = node.or_insert_with(|| NodeRecord::at(&address));
                 node.answers_at.push(address);

@@ -1,6 +1,6 @@
 //! Which nodes have a wrong clock, as their own answers show it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 use ringmaster_shared::id::NodeId;
@@ -13,6 +13,23 @@ const OFF_MIN_S: i64 = 3;
 const NODES_MIN: usize = 3;
 
 impl Cluster {
+    /// The time that the timestamps have reached, if the clock of no node has: one was ahead, and has been corrected.
+    pub fn timestamps_ahead_until(&self, now_ms: u64) -> Option<Timestamp> {
+        let answering = self
+            .nodes
+            .values()
+            .filter(|node| node.answer(now_ms).is_some());
+        let statuses = answering.filter_map(|node| node.status.as_ref());
+        let clocks = statuses
+            .clone()
+            .map(|known| known.stamped + Duration::from_millis(known.age_ms(now_ms)));
+        let fastest = clocks.max()?;
+        let reached = statuses
+            .filter_map(|known| known.value.node.timestamps_ahead_until)
+            .max()?;
+        (reached.as_second() > fastest.as_second() + OFF_MIN_S).then_some(reached)
+    }
+
     /// The nodes whose clocks are ahead of most others, in seconds, or behind (negative).
     pub fn clocks_off(&self, now_ms: u64, utc: Timestamp) -> BTreeMap<NodeId, i64> {
         let ahead = self.nodes.iter().filter_map(|(id, node)| {

@@ -99,6 +99,11 @@ impl Cluster {
 
     /// Names the clusters of the endpoints and members, and what to do; `None` if there is only one.
     pub fn several_clusters_message(&self) -> Option<String> {
+        if let Some(copies) =
+            super::duplicates::refusal(self.all_answers().map(|(_, status)| status))
+        {
+            return Some(copies);
+        }
         let nodes = self.all_answers();
         let nodes = nodes.map(|(at, s)| (&*s.cluster.cluster_id, format!("{at} ({})", s.node.id)));
         let nodes: BTreeSet<_> = nodes.collect();
@@ -111,7 +116,7 @@ impl Cluster {
     }
 
     /// Of members and other nodes, each with the address at which it answers.
-    fn all_answers(&self) -> impl Iterator<Item = (&str, &StatusResponse)> {
+    pub(crate) fn all_answers(&self) -> impl Iterator<Item = (&str, &StatusResponse)> {
         let nodes = self.nodes.values().filter_map(|node| {
             let address = node.stand_in().unwrap_or(&node.address);
             Some((address, node.answer(self.picture_ms())?))

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     cluster::{
+        duplicates,
         members::RETURNS_S,
         messages,
         paths::uptime_s,
@@ -44,12 +45,44 @@ const MEMBERSHIP_CHANGES: [EventCode; 7] = [
 ];
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    found.extend(split_brain(case).or_else(|| other_cluster(case)));
+    found.extend(
+        copies(case)
+            .or_else(|| split_brain(case))
+            .or_else(|| other_cluster(case)),
+    );
     if !has_code(found, Code::SplitBrain) {
         found.extend(inconsistent_views(case));
     }
     found.extend(epochs(case));
     found.extend(builds(case));
+}
+
+fn copies(case: &Case) -> Option<Finding> {
+    let statuses: Vec<_> = case
+        .cluster
+        .all_answers()
+        .map(|(_, status)| status)
+        .collect();
+    let reported = statuses.iter().filter_map(|StatusResponse { node, .. }| {
+        Some(duplicates::line(
+            &node.id,
+            [&*node.address, node.duplicate_at.as_ref()?].into(),
+        ))
+    });
+    let lines: BTreeSet<String> = reported
+        .chain(duplicates::lines(statuses.iter().copied()))
+        .collect();
+    let finding = Finding::error(Code::SplitBrain, format!("Split brain: {}", lines.first()?))
+        .explain(
+            "Copies of the data directories were started, such as the old machines after a move. Each copy of the \
+             cluster has its own values and locks.",
+        )
+        .evidence(lines)
+        .advise(
+            "Decide which copy stays. Save the other with `ringmaster --endpoint ADDRESS backup DIR`, then stop its \
+             processes and disable their services. `ringmaster restore DIR --list` then names the keys that differ.",
+        );
+    Some(finding)
 }
 
 /// Problem 1 of the guide.

@@ -53,6 +53,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             .filter(|(id, _)| !beyond.contains(id));
         found.extend(nodes.filter_map(|(id, node)| unreachable(case, id, node)));
     }
+    found.extend(timestamps_ahead(case));
     if !has_code(found, Code::ClockSkew) {
         found.extend(clocks(case));
     }
@@ -411,6 +412,11 @@ fn recovery_steps(case: &Case, id: &NodeId) -> Vec<Fix> {
         let status = Fix::shell("timedatectl status");
         return vec![case.on_machine(id, ":"), status, Fix::advice(SET_THE_CLOCK)];
     }
+    if case.cluster.is_read_only(id) {
+        let free =
+            Fix::StillThere("Free disk space; the node then continues automatically.".to_owned());
+        return vec![case.on_machine(id, ":"), case.disk_command(id), free];
+    }
     let mut down = case.unavailable(case.ring_members());
     down.retain(|other| case.advice_if_running(other).is_none());
     let wait = "Wait. It copies its data from the other replicas automatically.";
@@ -418,6 +424,17 @@ fn recovery_steps(case: &Case, id: &NodeId) -> Vec<Fix> {
     let mut steps = vec![Fix::advice(wait)];
     steps.extend(case.start_or_replace(how, &down));
     steps
+}
+
+fn timestamps_ahead(case: &Case) -> Option<Finding> {
+    let until = case.cluster.timestamps_ahead_until(case.now_ms)?;
+    let title = format!("Timestamps are ahead of the clocks until {until:.0}");
+    let finding = Finding::warning(Code::ClockSkew, title).explain(
+        "A clock was ahead and has been set back, but timestamps never go back. Until that time, tombstones are not \
+         collected, and a write that failed can still replace a later conditional write, lock or counter.",
+    );
+    let advice = "Check that the clocks are right. Then wait, or restore a backup into a new cluster. A restart does not help.";
+    Some(finding.step(Fix::advice(advice)))
 }
 
 /// Nodes whose clocks differ from those of the others, whichever this console is connected to.

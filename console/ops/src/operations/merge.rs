@@ -206,6 +206,18 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
     {
         let id = &status.node.id;
         let own = &status.cluster.cluster_id;
+        let member = survey
+            .into
+            .cluster_members
+            .get(id)
+            .filter(|m| own == into && m.status.is_reachable());
+        if let Some(member) = member.filter(|member| member.address != status.node.address) {
+            return Err(Refusal(format!(
+                "{id} at {endpoint} is a copy of the member at {}, and cannot merge; `ringmaster doctor` with both \
+                 endpoints has the remedy",
+                member.address
+            )));
+        }
         match steps.iter().find(|step| step.node_id == *id) {
             Some(same) if same.cluster_id == *own => continue,
             Some(twin) => {

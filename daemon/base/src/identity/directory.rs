@@ -31,6 +31,24 @@ impl IdentityStore {
         self.update(|state| state.successor = Some(successor))
     }
 
+    /// Where this node ran before it moved.
+    pub fn moved_from(&self) -> Option<String> {
+        self.state().moved_from.clone()
+    }
+
+    pub fn forget_moved_from(&self) -> Result<(), IdentityError> {
+        self.update(|state| state.moved_from = None)
+    }
+
+    /// Where a later copy of this data directory was found running.
+    pub fn moved_to(&self) -> Option<String> {
+        self.state().moved_to.clone()
+    }
+
+    pub fn set_moved_to(&self, address: String) -> Result<(), IdentityError> {
+        self.update(|state| state.moved_to = Some(address))
+    }
+
     /// Turns a copied data directory into one of a cluster of its own, called `name`. It forgets all
     /// addresses, so that it contacts no node of the original. Returns the new cluster; `None` if there
     /// was nothing to do.
@@ -55,6 +73,7 @@ impl IdentityStore {
             state.remembered.clear();
             state.previous_cluster = None;
             state.adopting = None;
+            (state.moved_from, state.moved_to) = (None, None);
             state.successor = None;
             state.cluster_id = Some(cluster.clone());
             state.copy = Some(name.to_owned());

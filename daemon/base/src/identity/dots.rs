@@ -37,17 +37,14 @@ impl IdentityStore {
     /// Switches to a new actor. Until that is durable, which this waits for, the old one keeps
     /// issuing dots.
     pub fn renew_actor(&self) -> Result<(), IdentityError> {
+        let _leasing = self.inner.leasing.lock();
         let mut epoch = 0;
         self.update(|state| {
             epoch = unix_ms().max(state.actor_epoch.saturating_add(1));
             state.actor_epoch = epoch;
             state.dots_leased_to = DOT_LEASE;
         })?;
-        let mut dots = self.dots();
-        // a data loss recorded during the write has switched to a newer one
-        if dots.actor.epoch < epoch {
-            dots.reset_for(epoch);
-        }
+        self.dots().reset_for(epoch);
         Ok(())
     }
 
@@ -59,29 +56,38 @@ impl IdentityStore {
 
     /// Records that each dot of the actor is on a write quorum, or on no replica.
     pub fn mark_writes_resolved(&self) -> Result<(), IdentityError> {
-        let mut dots = self.dots();
-        self.update(|state| state.writes_resolved = true)?;
-        dots.resolved = true;
-        Ok(())
+        let _leasing = self.inner.leasing.lock();
+        self.dots().resolved = true;
+        self.update(|state| state.writes_resolved = true)
     }
 
     /// The last of `count` consecutive dots that were never issued before, not even before a restart. Writes the
     /// file for the first dot and then once in a million, and fails only if that write does.
     pub fn next_dots(&self, count: u64) -> Result<Dot, IdentityError> {
-        let mut dots = self.dots();
-        if dots.resolved {
-            self.update(|state| state.writes_resolved = false)?;
-            dots.resolved = false;
+        let _leasing = self.inner.leasing.lock();
+        loop {
+            if let Some(dot) = self.leased_dots(count) {
+                return Ok(dot);
+            }
+            let to = self.dots().next.saturating_add(count.max(DOT_LEASE) - 1);
+            self.update(|state| {
+                state.writes_resolved = false;
+                state.dots_leased_to = state.dots_leased_to.max(to);
+            })?;
+            let mut dots = self.dots();
+            (dots.resolved, dots.leased_to) = (false, to);
         }
+    }
+
+    /// [`Self::next_dots`], unless that has to write the file.
+    pub fn leased_dots(&self, count: u64) -> Option<Dot> {
+        let mut dots = self.dots();
         let counter = dots.next + count.saturating_sub(1);
-        if counter > dots.leased_to {
-            let to = dots.leased_to.saturating_add(DOT_LEASE).max(counter);
-            // the file may already hold the lease of the next actor
-            self.update(|state| state.dots_leased_to = state.dots_leased_to.max(to))?;
-            dots.leased_to = to;
+        if dots.resolved || counter > dots.leased_to {
+            return None;
         }
         dots.next = counter + 1;
-        Ok(Dot {
+        Some(Dot {
             actor: dots.actor.clone(),
             counter,
         })
@@ -96,18 +102,19 @@ impl IdentityStore {
         &self,
         change: impl FnOnce(&mut Persisted),
     ) -> Result<(), IdentityError> {
-        let mut dots = self.dots();
-        let mut epoch = dots.actor.epoch;
+        let _leasing = self.inner.leasing.lock();
+        // the old actor issues no further dot
+        self.dots().leased_to = 0;
+        let mut epoch = self.actor().epoch;
         self.update(|state| {
             change(state);
             if !broken("reuse-actor") {
-                // `renew_actor` may have written an actor that it has not switched to yet
                 epoch = unix_ms().max(state.actor_epoch.max(epoch).saturating_add(1));
             }
             state.actor_epoch = epoch;
             state.dots_leased_to = DOT_LEASE;
         })?;
-        dots.reset_for(epoch);
+        self.dots().reset_for(epoch);
         Ok(())
     }
 }

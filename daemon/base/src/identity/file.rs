@@ -50,6 +50,12 @@ pub(super) struct Persisted {
     /// Another directory has taken the place of this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<Successor>,
+    /// Where this node ran before it moved; a copy of this directory may start there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_from: Option<String>,
+    /// Where a later copy of this directory was found running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_to: Option<String>,
     /// No process of this node has used a higher generation.
     #[serde(rename = "generation")]
     pub leased_generation: Generation,
@@ -126,6 +132,8 @@ impl Persisted {
             node_id,
             directory: random_directory(),
             successor: None,
+            moved_from: None,
+            moved_to: None,
             leased_generation: 0,
             cluster_id: None,
             actor_epoch: if broken("reuse-actor") { 1 } else { now_ms },
@@ -162,6 +170,13 @@ impl Persisted {
         // the previous one too: files from before 0.1.0 do not record the membership
         if let Some(before) = self.topology.replace(ring.clone()) {
             self.note_membership(&before);
+            let address = |ring: &Topology| Some(ring.member(&self.node_id)?.address.clone());
+            if let (Some(from), Some(to)) = (address(&before), address(ring))
+                && from != to
+                && !from.is_empty()
+            {
+                (self.moved_from, self.moved_to) = (Some(from), None);
+            }
             // partitions that were bootstrapped stay so while the change goes on
             if ring.continues_change_of(&before)
                 && Some(self.filled_epoch) == before.filling_epoch()
@@ -188,6 +203,7 @@ impl Persisted {
             self.was_member = false;
             self.was_leaving = false;
             self.founding = None;
+            (self.moved_from, self.moved_to) = (None, None);
             self.cluster_id = Some(id);
         }
     }
@@ -326,12 +342,15 @@ impl IdentityFile {
 
     /// Returns once the new file is durable.
     pub(super) fn write(&self, persisted: &Persisted) -> Result<(), IdentityError> {
-        let failed = |why: io::Error| IdentityError::Write {
+        let text = encode(persisted).map_err(|why| self.not_written(why.into()))?;
+        spare::replace(&self.dir, FILE_NAME, TEMP_NAME, &text).map_err(|why| self.not_written(why))
+    }
+
+    pub(super) fn not_written(&self, why: io::Error) -> IdentityError {
+        IdentityError::Write {
             file: self.path.clone(),
             why: permissions::explained(&self.dir, why),
-        };
-        let text = encode(persisted).map_err(|why| failed(why.into()))?;
-        spare::replace(&self.dir, FILE_NAME, TEMP_NAME, &text).map_err(failed)
+        }
     }
 }
 

@@ -32,6 +32,8 @@ pub struct Facts {
     pub waits_for_plan: bool,
     /// The data was lost and is being copied back.
     pub needs_refill: bool,
+    /// Why the last attempt to copy data to this node failed.
+    pub transfer_error: Option<String>,
     /// By how much this node's clock is wrong, if the majority of the members disagrees with it.
     pub wrong_clock: Option<String>,
     /// The reason of an operator's drain order.
@@ -51,6 +53,7 @@ impl Facts {
             place: RingPlace::Outside,
             waits_for_plan: false,
             needs_refill: false,
+            transfer_error: None,
             wrong_clock: None,
             drained: None,
             broken: None,
@@ -101,6 +104,10 @@ fn finishes_requests(facts: &Facts) -> bool {
 }
 
 fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
+    let copying = |wait: &str| match &facts.transfer_error {
+        Some(why) => format!("{wait}; {why}"),
+        None => wait.to_owned(),
+    };
     if let Some(why) = &facts.broken {
         return (Lifecycle::Draining, Some(why.clone()));
     }
@@ -119,7 +126,7 @@ fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
         }
         RingPlace::Joining => {
             let wait = "its partitions to be copied to it";
-            return (Lifecycle::Joining, Some(wait.into()));
+            return (Lifecycle::Joining, Some(copying(wait)));
         }
         RingPlace::Settled => {}
     }
@@ -128,7 +135,7 @@ fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
     }
     if facts.needs_refill {
         let wait = "its data to be copied back from the other replicas";
-        return (Lifecycle::Recovering, Some(wait.into()));
+        return (Lifecycle::Recovering, Some(copying(wait)));
     }
     if let Some(wrong) = &facts.wrong_clock {
         let wait = format!("its clock to be corrected: {wrong}");

@@ -2,12 +2,102 @@
 //!
 //! `--check`, the log and the status show the same sentences.
 
-use std::net::IpAddr;
+use std::{
+    net::{IpAddr, ToSocketAddrs},
+    sync::mpsc,
+    thread,
+    time::Duration,
+};
 
-use super::Config;
+use super::{Config, settings};
+use crate::start::cache_size::usable_memory;
+
+/// A start does not wait longer for DNS.
+const LOOKUP_TIME: Duration = Duration::from_millis(300);
+
+/// Those that do not depend on the cluster. The first call examines the machine, and blocks.
+pub fn all(config: &Config) -> &[String] {
+    config.warnings.get_or_init(|| {
+        let address = address(config).or_else(|| address_family(config));
+        address.into_iter().chain(sizes(config)).collect()
+    })
+}
+
+/// The sizes that were set to more than this machine has.
+fn sizes(
+    Config {
+        storage,
+        limits,
+        data_dir,
+        ..
+    }: &Config,
+) -> Vec<String> {
+    let dir = std::path::absolute(data_dir).unwrap_or_default();
+    let file_system = dir
+        .ancestors()
+        .find_map(|dir| rustix::fs::statvfs(dir).ok());
+    let disk = (
+        file_system.map(|fs| fs.f_blocks * fs.f_frsize),
+        "on the disk of the data directory",
+    );
+    let memory = (usable_memory(), "of memory for this process");
+    let sizes = [
+        (
+            "storage.cache_bytes",
+            storage.cache_bytes.unwrap_or(0),
+            memory,
+        ),
+        ("limits.watch_bytes", limits.watches.bytes as u64, memory),
+        (
+            "limits.body_bytes_total",
+            limits.body_bytes_total as u64,
+            memory,
+        ),
+        // a start reads a whole segment
+        (
+            "storage.segment_bytes",
+            storage.segment_bytes,
+            memory.min(disk),
+        ),
+        ("storage.reserve_bytes", storage.reserve_bytes, disk),
+        ("storage.min_free_bytes", storage.min_free_bytes, disk),
+    ];
+    let too_large = sizes.into_iter().filter_map(|(key, bytes, (most, what))| {
+        let is_default = settings::find(key)?.default == Some(&bytes.to_string());
+        let most = most.filter(|most| (1..bytes).contains(most) && !is_default)?;
+        Some(format!(
+            "{key} is {} MiB, but there are only {} MiB {what}; lower it",
+            bytes >> 20,
+            most >> 20
+        ))
+    });
+    too_large.collect()
+}
+
+/// Whether the advertised name has no address of the family on which the node listens.
+fn address_family(
+    Config {
+        advertise, bind, ..
+    }: &Config,
+) -> Option<String> {
+    let (name, (found, answer)) = (advertise.clone(), mpsc::channel());
+    thread::Builder::new()
+        .spawn(move || drop(found.send(name.to_socket_addrs())))
+        .ok()?;
+    let mut addresses = answer.recv_timeout(LOOKUP_TIME).ok()?.ok()?;
+    let takes_both = bind.is_ipv6() && bind.is_unspecified();
+    let (family, wildcard) = if bind.is_ipv4() {
+        ("IPv6", "::")
+    } else {
+        ("IPv4", "0.0.0.0")
+    };
+    (!takes_both && addresses.all(|at| at.is_ipv4() != bind.is_ipv4())).then(|| {
+        format!("the node advertises {advertise}, which has only {family} addresses, but listens on {bind}; set bind to {wildcard}")
+    })
+}
 
 /// Why other machines cannot reach this node at its advertised address.
-pub fn address(config: &Config) -> Option<String> {
+fn address(config: &Config) -> Option<String> {
     let (advertise, bind) = (&config.advertise, config.bind);
     let host = advertise.rsplit_once(':')?.0.trim_matches(['[', ']']);
     let is_elsewhere = match host.parse::<IpAddr>() {

@@ -13,6 +13,7 @@
 //! steps are in `ringd_base::identity::ClusterMerge`.
 
 mod cluster_reader;
+mod contents;
 pub mod plan;
 mod push;
 
@@ -22,14 +23,13 @@ use ringd_base::{
     failure::Failure,
     identity::{ClusterMerge, IdentityStore, MergeRoute, RememberedMember},
 };
-use ringd_storage::Store;
-use ringmaster_shared::{
-    event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT, version::RecordFormat,
-};
+use ringd_storage::{StorageError, Store};
+use ringmaster_shared::{event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT};
 use tokio::time::{Instant, sleep};
 
 use self::{
     cluster_reader::ClusterReader,
+    contents::Lacking,
     plan::{Seen, Us, Verdict, judge},
 };
 use crate::{
@@ -57,15 +57,8 @@ pub async fn ask_about_merge(
         Trigger::Flag
     };
     let mut outcome = ask_seeds(node, seeds, patience, trigger).await;
-    let is_older = matches!(
-        outcome,
-        Outcome::Go {
-            accepts_deadlines: false,
-            ..
-        }
-    );
-    if is_older && node.identity.record_format() >= RecordFormat::Deadlines {
-        // only the store knows whether it holds any
+    if matches!(outcome, Outcome::Go { lacking, .. } if !lacking.is_nothing()) {
+        // only the store knows whether that matters
         start::isolated_store(node).await?;
         outcome = ask_seeds(node, seeds, patience, trigger).await;
     }
@@ -233,10 +226,7 @@ enum Trigger {
 
 /// What the seeds answered.
 enum Outcome {
-    Go {
-        route: MergeRoute,
-        accepts_deadlines: bool,
-    },
+    Go { route: MergeRoute, lacking: Lacking },
     Nothing(String),
     Refused(String),
     Silent(String),
@@ -258,7 +248,11 @@ async fn ask_seeds(
         let mut nothing = None;
         for seed in seeds {
             let seen = reader.fetch(seed).await;
-            let accepts_deadlines = seen.as_ref().is_ok_and(|s| s.topology.accepts_deadlines);
+            let (ours, format) = (node.topology.current(), node.identity.record_format());
+            let lacking = seen
+                .as_ref()
+                .map(|seen| Lacking::of(&seen.topology, ours.as_deref(), format))
+                .unwrap_or_default();
             let verdict = match seen {
                 Ok(seen) if trigger == Trigger::Flag && has_left(node, &seen) => {
                     Verdict::Wait(format!(
@@ -269,12 +263,7 @@ async fn ask_seeds(
                 Err(why) => Verdict::Wait(why),
             };
             match verdict {
-                Verdict::Go(route) => {
-                    return Outcome::Go {
-                        route,
-                        accepts_deadlines,
-                    };
-                }
+                Verdict::Go(route) => return check_store(node, route, lacking).await,
                 Verdict::Refuse(why) => return Outcome::Refused(why),
                 Verdict::Nothing(why) => nothing = Some(why),
                 Verdict::Wait(why) => reasons.push(why),
@@ -293,6 +282,25 @@ async fn ask_seeds(
         }
         sleep(next).await;
         attempt += 1;
+    }
+}
+
+/// Refuses the merge if the store is open and uses what is `lacking`.
+async fn check_store(node: &SharedNode, route: MergeRoute, lacking: Lacking) -> Outcome {
+    let (store, partitions) = (node.stage().store().cloned(), route.partition_count);
+    let search = move || store.map_or(Ok(None), |store| lacking.find_in(&store, partitions));
+    match tokio::task::spawn_blocking(search)
+        .await
+        .unwrap_or(Err(StorageError::Closed))
+    {
+        Ok(None) => Outcome::Go { route, lacking },
+        Ok(Some(what)) => Outcome::Refused(format!(
+            "{} holds {what}, or delete these keys",
+            node.facts.id
+        )),
+        Err(error) => Outcome::Refused(format!(
+            "cannot check whether the other cluster can serve the data: {error}"
+        )),
     }
 }
 

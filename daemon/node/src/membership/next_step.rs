@@ -36,6 +36,8 @@ pub struct Known {
     pub has_ring: bool,
     /// The address of this node in its ring.
     pub listed_at: Option<String>,
+    /// Where a later copy of its data directory was found running.
+    pub moved_to: Option<String>,
     pub remembered: Vec<String>,
     /// Where the node runs whose founding this one supports.
     pub founder: Option<String>,
@@ -97,7 +99,12 @@ pub fn next_step(known: &Known) -> Step {
         Some(successor) if successor.address == known.address => return Step::SetAside,
         Some(_) => {} // only a merge can save what it has
         None => {
-            if let Some(at) = known.listed_at.as_ref().filter(is_elsewhere) {
+            if let Some(at) = known
+                .listed_at
+                .iter()
+                .chain(&known.moved_to)
+                .find(is_elsewhere)
+            {
                 match known.namesake {
                     None => return Step::AskNamesake(at.clone()),
                     Some(true) => return Step::Refuse(StartRefusal::Copy(at.clone())),

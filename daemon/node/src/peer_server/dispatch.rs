@@ -26,7 +26,7 @@ use tokio::sync::Semaphore;
 use super::{PeerServer, reachability_check};
 use crate::{
     keys,
-    membership::join_refusal::JoinRefusal,
+    membership::{former_address, join_refusal::JoinRefusal},
     status::{figures, health::SETTLE_MS},
     usage,
 };
@@ -110,6 +110,16 @@ impl Handler for Dispatch {
             Request::Script { digest } => {
                 (node.node.upgrade()).map_or_else(not_ready, |node| node.redis.script(&digest))
             }
+            Request::Moved {
+                address,
+                epoch,
+                lsn,
+            } => match node.node.upgrade() {
+                Some(node) if caller.node_id == node.facts.id => {
+                    Box::pin(former_address::respond(node, address, epoch, lsn)).await
+                }
+                _ => not_ready(),
+            },
             Request::Formation(request) => Box::pin(node.formation(request)).await,
             Request::Scan {
                 partition,

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use ringd_base::identity::IdentityStore;
+use ringd_replication::clock::HybridClock;
 use ringd_storage::Store;
 use tokio::time::sleep;
 
@@ -49,7 +50,7 @@ pub fn take_over(node: &SharedNode, store: Store) -> Result<(), &'static str> {
     if !returns {
         return Err("the data directory has changed");
     }
-    start::store::attach(node, &store);
+    start::store::attach(node, &store, HybridClock::default());
     node.enter(Stage::Isolated(store));
     Ok(())
 }

@@ -8,10 +8,15 @@ use rustix::process::{Resource, getrlimit};
 const MEMORY_PARTS: u64 = 8;
 const BYTES_MIN: u64 = 64 << 20;
 
-pub fn default_bytes() -> u64 {
+/// The memory that this process may use.
+pub fn usable_memory() -> Option<u64> {
     let own_limits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     let limits = own_limits.into_iter().chain([memory(Path::new("/"))]);
-    let memory = limits.flatten().min().unwrap_or(0);
+    limits.flatten().min()
+}
+
+pub fn default_bytes() -> u64 {
+    let memory = usable_memory().unwrap_or(0);
     let bytes = (memory / MEMORY_PARTS).max(BYTES_MIN);
     tracing::info!(
         "the table's cache may use {} MiB of {} MiB of memory (storage.cache_bytes)",

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use ringd_base::{failure::Failure, identity::ClusterMerge, plural::plural, time::unix_ms};
-use ringd_replication::{settings::RepairSettings, transfer::dropping::drop_old_copies};
+use ringd_replication::{
+    clock::HybridClock, settings::RepairSettings, transfer::dropping::drop_old_copies,
+};
 use ringd_storage::{Store, StoreConfig};
 use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
 
@@ -81,7 +83,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         node.events
             .info(EventCode::StorageRecovered, Some(&node.facts.id), message);
     }
-    attach(node, &store);
+    attach(node, &store, HybridClock::default());
     if report.lost_data {
         mark_data_lost(node, "its stored data could not be used").await?;
     } else if report.empty && node.identity.had_store() {
@@ -106,10 +108,10 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     Ok(store)
 }
 
-/// Has the node drop its old copy of a partition before it gains that again.
-pub fn attach(node: &SharedNode, store: &Store) {
+/// Has the node drop its old copy of a partition before it gains that again. `clock` dates the GC watermark.
+pub fn attach(node: &SharedNode, store: &Store, clock: HybridClock) {
     node.topology
-        .before_gaining(drop_old_copies(store.clone(), repair_settings(node)));
+        .before_gaining(drop_old_copies(store.clone(), repair_settings(node), clock));
 }
 
 pub fn repair_settings(node: &SharedNode) -> RepairSettings {

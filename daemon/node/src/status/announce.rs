@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use ringd_base::lifecycle::facts::{ProcessPhase, RingPlace};
+use ringd_base::{
+    jobs::Job,
+    lifecycle::facts::{ProcessPhase, RingPlace},
+};
 use ringmaster_shared::{
     event::{Details, Severity},
     member::Lifecycle,
@@ -78,8 +81,10 @@ pub fn update_place(node: &SharedNode) {
         _ => RingPlace::Outside,
     };
     let needs_refill = node.identity.needs_refill();
+    let transfer_error = node.jobs.error(Job::Transfer);
     node.control.update(|facts| {
         facts.place = place;
         facts.needs_refill = needs_refill;
+        facts.transfer_error = transfer_error;
     });
 }

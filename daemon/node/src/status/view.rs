@@ -138,6 +138,9 @@ pub struct NodeSnapshot {
     pub restart_missed: bool,
     pub restart_cancelled: bool,
     pub clean_restart: Option<CleanRestartStatus>,
+    pub duplicate_at: Option<String>,
+    /// How far its timestamps are ahead of its clock.
+    pub clock_lead: std::time::Duration,
     pub setting_warnings: Vec<String>,
     pub access: AccessSnapshot,
     /// What must be equal on all nodes.
@@ -344,6 +347,12 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         restart_missed: look.restart_missed,
         restart_cancelled: look.restart_missed && look.restart_cancelled,
         clean_restart: look.clean_restart.clone(),
+        duplicate_at: look.duplicate_at.clone(),
+        timestamps_ahead_until: look
+            .now
+            .checked_add(look.clock_lead)
+            .ok()
+            .filter(|_| look.clock_lead > super::wrong_clock::LEAD_REPORTED),
         redis_port: facts.redis_port,
         setting_warnings: look.setting_warnings.clone(),
         procedure: look.procedure.clone(),

@@ -1,10 +1,12 @@
 //! Whether this node's own clock is wrong, as judged by the clocks of the other members. Pure.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use ringd_base::plural::plural;
 use ringmaster_shared::{clock::MAX_DRIFT_MS, id::NodeId, topology::Topology};
 
+/// With correct clocks, timestamps are never so far ahead.
+pub const LEAD_REPORTED: Duration = Duration::from_secs(5);
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// How this clock differs from the majority of the members, if by more than timestamps may differ: then

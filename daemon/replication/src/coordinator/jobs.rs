@@ -12,4 +12,9 @@ use super::Inner;
 pub fn start(inner: &Arc<Inner>) {
     finishing::start(inner);
     sweep::start(inner);
+    let own = inner.clone();
+    inner.ctx.spawn_worker(
+        "clock check",
+        async move { own.keep_checking_clock().await },
+    );
 }

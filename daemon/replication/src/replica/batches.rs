@@ -46,11 +46,13 @@ impl LocalReplica {
         })
     }
 
-    pub(super) fn prepare_group(
+    pub(super) async fn prepare_group(
         &self,
         epoch: Epoch,
         entries: &[(Key, WriteBallot)],
     ) -> Result<Response, ReplicaRefusal> {
+        let ballots: Vec<_> = entries.iter().map(|(_, ballot)| *ballot).collect();
+        self.reserve(ballots).await?;
         self.answer_each(epoch, entries, |guard, (key, ballot)| {
             let _lock = self.lock_for_ballot(guard, key, *ballot)?;
             self.prepare_locked(guard, key, *ballot, true)
@@ -129,6 +131,7 @@ impl LocalReplica {
         let (answers, accepted) = screen(entries, |(key, record)| {
             self.must_hold(&guard, guard.topology.partition_of(&key))?;
             self.must_not_be_far_ahead(record.max_hlc())?;
+            self.must_accept_format(&record)?;
             Ok((key, Arc::unwrap_or_clone(record)))
         });
         let merged = self.store.merge_each(accepted, issued).await;
@@ -148,6 +151,8 @@ impl LocalReplica {
         issued: Hlc,
     ) -> Result<Response, ReplicaRefusal> {
         self.must_know_topology()?;
+        let ballots: Vec<_> = entries.iter().map(|(_, ballot, _)| *ballot).collect();
+        self.reserve(ballots).await?;
         let guard = self.guard_batch(epoch, entries.len())?;
         let mut locks = Vec::with_capacity(entries.len());
         let (answers, accepted) = screen(entries, |(key, ballot, record)| {

@@ -36,6 +36,7 @@ impl LocalReplica {
         ballot: WriteBallot,
         whole: bool,
     ) -> Result<Response, ReplicaRefusal> {
+        self.reserve([ballot]).await?;
         let guard = self.guard_read(epoch, key)?;
         let _lock = self.promises.lock(key).await?;
         Ok(self.respond(self.prepare_locked(&guard, key, ballot, whole)?))
@@ -73,6 +74,7 @@ impl LocalReplica {
         issued: Hlc,
     ) -> Result<Response, ReplicaRefusal> {
         self.must_know_topology()?;
+        self.reserve([proposal.ballot]).await?;
         let _guard = self.guard_read(epoch, &key)?;
         let _lock = self.promises.lock(&key).await?;
         self.vote_locked(&key, &proposal)?;
@@ -99,21 +101,39 @@ impl LocalReplica {
         round > now_ms.saturating_add(MAX_DRIFT_MS)
     }
 
+    /// Returns once a promise of these ballots would outlast this process.
+    pub(super) async fn reserve(
+        &self,
+        ballots: impl IntoIterator<Item = WriteBallot>,
+    ) -> Result<(), ReplicaRefusal> {
+        let rounds = ballots.into_iter().map(|ballot| ballot.round);
+        let latest = rounds
+            .filter(|round| !self.is_round_too_far_ahead(*round))
+            .max();
+        self.promises
+            .reserve(latest.unwrap_or(0))
+            .await
+            .map_err(not_saved)
+    }
+
     /// Refuses if a later ballot was promised for the key.
     fn promise(&self, key: &Key, ballot: WriteBallot, vote: Vote) -> Result<(), ReplicaRefusal> {
         if self.is_round_too_far_ahead(ballot.round) {
             return Err(refusal(RefusalCode::BadRequest, SKEWED));
         }
-        let promised = self.promises.promise(key, ballot, vote);
-        promised.map_err(not_saved)?.map_err(outbid)
+        self.promises.promise(key, ballot, vote).map_err(outbid)
     }
 
     /// Takes over the promises of a node of another cluster, so that the fencing tokens of its keys keep growing.
-    pub(super) fn promise_all(&self, epoch: Epoch, round: u64) -> Result<Response, ReplicaRefusal> {
+    pub(super) async fn promise_all(
+        &self,
+        epoch: Epoch,
+        round: u64,
+    ) -> Result<Response, ReplicaRefusal> {
         let _guard = self.topology.guard(epoch)?;
         // no replica accepts ballots of such a round, so no client has its token
         if !self.is_round_too_far_ahead(round) {
-            self.promises.raise(round).map_err(not_saved)?;
+            self.promises.raise(round).await.map_err(not_saved)?;
         }
         Ok(Response::Done)
     }
@@ -147,7 +167,7 @@ impl LocalReplica {
         found: Vec<(Key, Proposal)>,
         promised: u64,
     ) -> anyhow::Result<()> {
-        self.promises.raise(promised)?;
+        self.promises.raise(promised).await?;
         for (key, proposal) in found {
             let lock = self.promises.lock(&key).await;
             let _lock = lock.map_err(|_| anyhow::anyhow!("too many requests for one key"))?;

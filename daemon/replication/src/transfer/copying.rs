@@ -128,7 +128,7 @@ pub(super) async fn scan(
         }
         let records = entries.len();
         if records > 0 {
-            if ctx.replica.store.stats().transfer_room_bytes == Some(0) {
+            if !has_room(ctx) {
                 let (why, scope) = (NO_ROOM.to_owned(), Scope::Receiver);
                 return Err(ScanError { why, scope });
             }
@@ -161,6 +161,15 @@ pub(super) async fn scan(
         raised.await.map_err(|error| error.to_string())?;
     }
     Ok(keys)
+}
+
+/// A ring change leaves a margin. Lost data may take all the space for writes, because this disk may have held it.
+fn has_room(ctx: &ReplicationContext) -> bool {
+    let store = &ctx.replica.store;
+    if ctx.replica.identity.needs_refill() {
+        return !store.is_read_only();
+    }
+    store.stats().transfer_room_bytes != Some(0)
 }
 
 /// Copies the conditional writes that may have won without being stored. Before the records, because a

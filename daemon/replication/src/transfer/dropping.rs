@@ -6,16 +6,27 @@ use ringd_storage::Store;
 use ringd_topology::BeforeGaining;
 use ringmaster_shared::{id::PartitionId, topology::Topology};
 
-use crate::{replica::LocalReplica, settings::RepairSettings};
+use crate::{clock::HybridClock, replica::LocalReplica, settings::RepairSettings};
 
 /// The hook for [`TopologyHandle::before_gaining`](ringd_topology::TopologyHandle::before_gaining):
 /// drops old copies of the partitions, which may contain keys deleted since. GC watermarks are raised
 /// first, so that no old value arrives after the drop.
-pub fn drop_old_copies(store: Store, settings: RepairSettings) -> BeforeGaining {
+pub fn drop_old_copies(
+    store: Store,
+    settings: RepairSettings,
+    clock: HybridClock,
+) -> BeforeGaining {
     Box::new(move |partitions| {
-        let store = store.clone();
+        let (store, clock) = (store.clone(), clock.clone());
         Box::pin(async move {
-            let watermark = settings.initial_gc_watermark(unix_ms());
+            clock.first_check.cancelled().await;
+            // too low a watermark is unsafe, so a doubt is not enough
+            let now_ms = if clock.time().is_refuted() {
+                clock.now_ms()
+            } else {
+                unix_ms()
+            };
+            let watermark = settings.initial_gc_watermark(now_ms);
             let watermarks = partitions.iter().map(|p| (*p, watermark)).collect();
             store.raise_gc_watermarks(watermarks).await?;
             let with_data = |p: &&PartitionId| store.digest_root(**p) != 0;

@@ -45,9 +45,14 @@ fn written_ago(ms: u64) -> Record {
 /// As a coordinator whose clock is an hour ahead.
 fn promise_far_ahead(lab: &TestCluster, name: &str, k: &str) {
     let (round, tie) = (unix_ms() + HOUR_MS, 0);
+    lab.node(name)
+        .replica
+        .identity
+        .store_ballot_bound(round)
+        .expect("saved");
     let promises = &lab.node(name).replica.promises;
     let vote = promises.promise(&key(k), WriteBallot { round, tie }, Vote::Promise);
-    assert_eq!(vote.expect("saved"), Ok(()));
+    assert_eq!(vote, Ok(()));
 }
 
 fn is_overtaken(error: &ReplicationError) -> bool {

@@ -83,7 +83,7 @@ async fn deliver(lab: &TestCluster, to: &str, request: Request) -> Response {
 async fn late_messages_are_refused_after_a_tombstone_is_dropped() {
     let lab = TestCluster::start_with(&settled(1, &THREE), &THREE, hasty());
     let old = Record::clone(&lab.put("a", "k", 1).await.expect("written").record);
-    let began = lab.node("b").replica.clock.next(Hlc(0), 0);
+    let began = lab.node("b").replica.clock.next(Hlc(0));
     lab.write("a", "k", None, None).await.expect("deleted");
     until_collected(&lab, "no replica holds the tombstone", || {
         is_forgotten(&lab, "k")

@@ -302,3 +302,37 @@ fn a_clock_that_was_days_ahead_leaves_no_future_watermark() {
     collect_for(&mut world, 8 * GRACE_MS);
     assert_eq!(world.forgotten, 3);
 }
+
+/// The tombstones that are dropped after clocks have jumped ahead in turns, and were corrected.
+fn dropped_after_jumps(seed: u64, by: u64) -> usize {
+    let mut world = World::new(seed, 1, Broken::Nothing);
+    world.skew = [0; NODES];
+    for _ in 0..8 {
+        world.jump(by);
+        (0..50)
+            .try_for_each(|_| world.step())
+            .expect("nothing is resurrected");
+    }
+    world.jump(0);
+    world.forgotten = 0;
+    (0..STEPS)
+        .try_for_each(|_| world.step())
+        .expect("nothing is resurrected");
+    world.forgotten
+}
+
+#[test]
+fn tombstones_go_after_clocks_have_jumped_ahead_by_an_hour_or_a_year() {
+    const HOUR_MS: u64 = 3_600_000;
+    let dropped = |by| {
+        (0..20)
+            .map(|seed| dropped_after_jumps(seed, by))
+            .sum::<usize>()
+    };
+    let usual = dropped(0);
+    for by in [HOUR_MS, 364 * 24 * HOUR_MS] {
+        assert_eq!(dropped(by), usual);
+        let unchecked = ringd_base::failpoints::while_broken("clock-check", || dropped(by));
+        assert!(unchecked < usual / 4, "{unchecked} of {usual}");
+    }
+}

@@ -13,10 +13,14 @@ use ringmaster_shared::{
 };
 
 use self::collector::Collector;
-use crate::testing::{dot_of, id};
+use crate::{
+    clock::trusted::{Moment, TrustedTime},
+    testing::{dot_of, id},
+};
 
 /// The longest grace period of any node.
 pub const GRACE_MS: u64 = 1000;
+const START_MS: u64 = 1_000_000;
 const REPLICAS: usize = 3;
 pub const NODES: usize = 4;
 /// For each key, as are the following limits.
@@ -118,6 +122,8 @@ pub struct World {
     pub now: u64,
     pub steps: usize,
     pub skew: [i64; NODES],
+    /// A node whose clock has jumped ahead, by how much, and what it makes of that.
+    jump: Option<(usize, u64, TrustedTime)>,
     /// The collector's is the first.
     pub grace_ms: [u64; NODES],
     last: [Hlc; NODES],
@@ -180,8 +186,9 @@ impl World {
             skew: std::array::from_fn(|_| random.random_range(-most..=most)),
             random,
             broken,
-            now: 1_000_000,
+            now: START_MS,
             steps: 0,
+            jump: None,
             last: [Hlc(0); NODES],
             replicas: vec![replica; REPLICAS],
             frames: Vec::new(),
@@ -214,8 +221,31 @@ impl World {
         self.last[node] = Hlc(0);
     }
 
+    /// Corrects the last jump, and sets a clock ahead. Its node may ask the others, or restart and ask them.
+    pub fn jump(&mut self, by: u64) {
+        let (node, mut time) = (self.any_node(), TrustedTime::default());
+        let (right, asks) = (self.moment(node, 0), self.random.random::<bool>());
+        if !asks || self.random.random() {
+            time.trust(right);
+        }
+        if asks {
+            time.compare(self.moment(node, by), right.wall, right.wall);
+        }
+        self.jump = Some((node, by, time));
+    }
+
+    fn moment(&self, node: usize, jump: u64) -> Moment {
+        Moment {
+            wall: self.now.saturating_add_signed(self.skew[node]) + jump,
+            monotonic: self.now - START_MS,
+        }
+    }
+
     fn wall(&self, node: usize) -> u64 {
-        self.now.saturating_add_signed(self.skew[node])
+        match self.jump {
+            Some((jumped, by, time)) if jumped == node => time.now(self.moment(node, by)),
+            _ => self.moment(node, 0).wall,
+        }
     }
 
     pub fn stamp(&mut self, node: usize, seen: Hlc) -> Hlc {

@@ -103,7 +103,12 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
         config.data_dir.display()
     );
     let warnings = access.warnings().into_iter().chain(little_space(config));
-    let warnings = warnings.chain(warnings::address(config));
+    let warnings = warnings.chain(
+        warnings::all(config)
+            .iter()
+            .chain(&config.data_dir_warning)
+            .cloned(),
+    );
     let warnings = warnings.chain(out.map(|why| format!("the node would only wait: {why}")));
     text.extend(warnings.map(|warning| format!("warning: {warning}\n")));
     Ok(text)

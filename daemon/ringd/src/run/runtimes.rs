@@ -46,6 +46,8 @@ fn runtime(name: &str, threads: usize) -> io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name(name)
+        // only the workers park, not the threads for blocking calls
+        .on_thread_park(ringd_base::durable::forbid_syncs)
         .enable_all()
         .build()
 }

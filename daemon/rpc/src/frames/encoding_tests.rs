@@ -264,6 +264,11 @@ fn requests() -> Vec<Request> {
         Request::Script {
             digest: "a".to_owned(),
         },
+        Request::Moved {
+            address: "a:1".to_owned(),
+            epoch: 2,
+            lsn: Some(3),
+        },
     ]
 }
 

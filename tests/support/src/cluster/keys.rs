@@ -16,6 +16,27 @@ use crate::{
 };
 
 impl Cluster {
+    /// Deletes a key through this node, and waits for tombstone GC. The grace period must be short.
+    pub async fn collects_a_tombstone(&self, index: usize) {
+        let (api, path) = (self.api(index), "/api/v1/data/collected");
+        self.write(index, "collected", &Value::from(1), GENEROUS)
+            .await;
+        eventually("the key is deleted", GENEROUS, async || {
+            let status = api.send(reqwest::Method::DELETE, path, None).await?.status;
+            crate::wait::holds(status == 200, status)
+        })
+        .await;
+        eventually("its tombstone is collected", GENEROUS, async || {
+            let found: Value = api.get(&format!("{path}/replicas")).await?;
+            let mut replicas = found["replicas"].as_array().expect("a list").iter();
+            crate::wait::holds(
+                replicas.all(|replica| replica["fingerprint"].is_null()),
+                &found,
+            )
+        })
+        .await;
+    }
+
     /// Writes through node `index`, with retries until the write is acknowledged.
     pub async fn write(&self, index: usize, key: &str, value: &Value, limit: Duration) {
         let api = self.api(index);

@@ -13,6 +13,8 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(2);
 /// No offset is near a minute: a deadline can be late by so much, and the campaign waits for it.
 const SKEWS_S: [i64; 4] = [120, 180, 240, 300];
 const JUMPS_S: [i64; 6] = [2, 5, 180, 3600, 86_400, 3 * 86_400];
+/// An hour and a year. The node does not follow them, so they may exceed what tombstone GC assumes.
+const IGNORED_JUMPS_S: [i64; 2] = [3600, 364 * 86_400];
 /// In one fault.
 const JUMPS: usize = 3;
 /// A node whose timestamps were ahead of its clock begins up to so far ahead after a restart.
@@ -94,6 +96,14 @@ impl Nemesis {
         cluster.all_agree().await;
         recorder.two_clocks_end(FORGOTTEN_AFTER);
         let victim = self.clocks.victim(cluster, candidate).await;
+        if self.clocks.grace.is_some() {
+            for seconds in IGNORED_JUMPS_S {
+                cluster.nodes[victim].set_clock(1000 * seconds);
+                self.wait(300..2500).await;
+            }
+            cluster.nodes[victim].set_clock(0);
+            cluster.collects_a_tombstone(victim).await;
+        }
         for _ in 0..JUMPS {
             cluster.nodes[victim].set_clock(self.offset_ms(&JUMPS_S));
             self.wait(300..2500).await;

@@ -5,7 +5,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError};
 
-use crate::{cluster::split::several_clusters, collect::Collector};
+use crate::{
+    cluster::{duplicates, split::several_clusters},
+    collect::Collector,
+};
 
 /// A slower endpoint is left out of [`of_endpoints`].
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,7 +30,7 @@ pub async fn of_endpoints(client: &Client) -> Option<String> {
             at.clone(),
         ))
     });
-    describe_endpoints(nodes)
+    describe_endpoints(nodes).or_else(|| duplicates::describe(statuses.iter().flatten()))
 }
 
 /// Like [`of_endpoints`], for endpoints that are given with their cluster IDs.

@@ -31,6 +31,11 @@ impl Cluster {
     pub async fn connect(client: &Client, report: fn(&str)) -> anyhow::Result<Connected> {
         let all = client.endpoints();
         let members = members(client).await?;
+        if let Some(copies) =
+            crate::cluster::duplicates::refusal(members.iter().map(|(_, status)| status))
+        {
+            bail!(copies);
+        }
         let majority = majority(&members, all.len());
         if let Some(split) = clusters::describe_endpoints(ids(&members)) {
             let Some(id) = majority else {

@@ -17,7 +17,8 @@ use serde::Serialize;
 
 use crate::{
     cluster::{
-        reach::reached_by, split::several_clusters, state::describe_state, target::members_of,
+        duplicates, reach::reached_by, split::several_clusters, state::describe_state,
+        target::members_of,
     },
     collect::{
         Snapshot,
@@ -91,6 +92,10 @@ pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
         found.missing = vec![format!(
             "the endpoints belong to {count} clusters ({list}); `ringmaster check` says how to merge them"
         )];
+        return found;
+    }
+    if let Some(copies) = duplicates::refusal(snapshot.all_views().map(|(_, view)| &view.status)) {
+        found.missing = vec![copies];
         return found;
     }
     // a member counts wherever it answers, because no order is sent to it

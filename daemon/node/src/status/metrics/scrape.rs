@@ -174,6 +174,7 @@ impl Scrape {
             ("dirty_partitions", "Partitions to be compared because hints for them were dropped", repair.dirty.values().sum()),
             ("tombstones_waiting", "Tombstones that wait for other nodes before they can be collected", repair.tombstones_waiting),
             ("start_time_seconds", "When this process started, Unix time", unix_s(node.start_time)),
+            ("timestamps_ahead_until_seconds", "The Unix time that timestamps have reached, if over 5 s ahead of the clock", node.timestamps_ahead_until.map_or(0, unix_s)),
             ("serving", "1 while this node serves clients", (node.lifecycle == Lifecycle::Serving).into()),
             ("gossip_rumors", "Updates being spread", gossip.active_rumors as u64),
             ("gossip_health_score", "0 is healthy; higher: this node answers late", gossip.health_score.into()),
@@ -196,7 +197,7 @@ impl Scrape {
         let lag = ConstGauge::new(stats.lag.as_secs_f64());
         rows.metric("expiry_lag", "For how long the oldest due value on this node has been due", Some(&Unit::Seconds), &lag)?;
         let offset = ConstGauge::new(stats.clock_offset_ms as f64 / 1000.0);
-        rows.metric("clock_offset", "How far this node's clock was ahead of others when it last asked for a deadline", Some(&Unit::Seconds), &offset)
+        rows.metric("clock_offset", "How far this node's clock was ahead of others when it last asked them", Some(&Unit::Seconds), &offset)
     }
 
     #[rustfmt::skip]

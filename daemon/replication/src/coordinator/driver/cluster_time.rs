@@ -12,7 +12,7 @@ use ringd_rpc::{
     peers::Class,
 };
 use ringmaster_shared::{event::EventCode, id::NodeId};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::coordinator::{
     Inner, ReplicationError, names_with_reasons,
@@ -23,6 +23,8 @@ use crate::coordinator::{
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 /// How long two clocks that disagree wait for a third.
 const THIRD_CLOCK_WAIT: Duration = Duration::from_secs(1);
+/// How often the wall clock is checked for a jump, and how long that may wait for other members.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A clock that is further from two others is reported, in milliseconds.
 const SKEW_REPORTED: u64 = 1000;
 
@@ -94,6 +96,45 @@ impl Inner {
         match self.remembered_time() {
             Some(now) => Ok(now),
             None => Ok(self.ask_time(until).await?.earlier),
+        }
+    }
+
+    pub async fn keep_checking_clock(&self) {
+        // also if the node stops first
+        let _ended = self.ctx.replica.clock.first_check.clone().drop_guard();
+        loop {
+            self.check_clock(Instant::now() + CHECK_EVERY).await;
+            self.ctx.replica.clock.first_check.cancel();
+            sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Updates the [trusted time](crate::clock::trusted). It asks other members only after a start or a jump.
+    pub async fn check_clock(&self, deadline: Instant) {
+        let (clock, Ok(ring)) = (&self.ctx.replica.clock, self.topology()) else {
+            return;
+        };
+        let at = clock.moment();
+        // releases without deadlines do not report their clocks
+        if !clock.time().needs_others(at) || !ring.accepts_deadlines {
+            return clock.adjust(|time| time.trust(at));
+        }
+        if ring
+            .members
+            .iter()
+            .filter(|member| member.id != *self.ctx.me())
+            .count()
+            < 2
+            && !clock.is_checked()
+        {
+            // no third clock could decide
+            return clock.trust_if_unchecked();
+        }
+        if let Ok(others) = self
+            .ask_time(deadline.min(Instant::now() + CHECK_EVERY))
+            .await
+        {
+            clock.adjust(|time| time.compare(at, others.earlier, others.later));
         }
     }
 

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::join_all;
 use rand::Rng;
-use ringd_base::{backoff::Backoff, identity::IdentityError};
+use ringd_base::backoff::Backoff;
 use ringmaster_shared::{
     clock::Hlc,
     key::Key,
@@ -190,6 +190,9 @@ impl Writes {
 
     /// Runs until it is done with all keys, and reports each one by its index as soon as it is.
     pub async fn run(&mut self, mut report: impl FnMut(usize, Ending)) {
+        if self.driver.inner.ctx.replica.clock.is_in_doubt() {
+            Box::pin(self.driver.inner.check_clock(self.driver.deadline)).await;
+        }
         let least = self.driver.least_ballot();
         for at in 0..self.keys.len() {
             let resumed = self.resumes_with.take();
@@ -330,7 +333,7 @@ impl Writes {
                     Step::Ask(requests)
                 }
                 Step::Publish { round, requests } => {
-                    if rounds::is_paced(round, driver.inner.ctx.replica.clock.wall_ms()) {
+                    if rounds::is_paced(round, driver.inner.ctx.replica.clock.now_ms()) {
                         if !driver.is_single() {
                             return self.continue_alone(at, Step::Publish { round, requests });
                         }
@@ -495,7 +498,7 @@ impl Driver {
     }
 
     fn least_ballot(&self) -> WriteBallot {
-        let now_ms = self.inner.ctx.replica.clock.wall_ms();
+        let now_ms = self.inner.ctx.replica.clock.now_ms();
         WriteBallot {
             round: rounds::least(now_ms, self.inner.ended_round()),
             tie: rand::rng().random_range(..u64::MAX),
@@ -525,14 +528,12 @@ impl Driver {
                 ActorChangeError::Storage(why) => ReplicationError::Storage(why),
             })?;
         }
-        let failed = |error: IdentityError| ReplicationError::Storage(error.to_string());
-        let dot = identity.next_dots(write.dots).map_err(failed)?;
-        let hlc = self.inner.ctx.stamp_version(seen).map_err(failed)?;
+        let version = timeout_at(self.deadline, self.inner.ctx.new_version(write.dots, seen)).await;
         // last, so that no pause of the process gives an old request a timestamp above later writes
-        if Instant::now() >= self.deadline {
-            return Err(self.error(at, operation.on_deadline()));
+        match version.ok().filter(|_| Instant::now() < self.deadline) {
+            Some(version) => version.map_err(|error| ReplicationError::Storage(error.to_string())),
+            None => Err(self.error(at, operation.on_deadline())),
         }
-        Ok((dot, hlc))
     }
 
     /// See [`unresolved`](crate::coordinator::protocol::unresolved).

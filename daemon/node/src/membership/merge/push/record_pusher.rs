@@ -185,6 +185,12 @@ impl RecordPusher {
             let why = "a value that expires: that cluster accepts no deadlines; upgrade its nodes";
             return Err(WriteError::Failed(why.into()));
         }
+        if !topology.accepts_format_6
+            && record.format() >= ringmaster_shared::version::RecordFormat::Six
+        {
+            let why = "a hash or sorted set: that cluster accepts none; upgrade its nodes";
+            return Err(WriteError::Failed(why.into()));
+        }
         let need = topology.requirement(topology.partition_of(key), Access::Write);
         let record = self.ranked(&topology, key, record).await?;
         let bytes = weight(&record);
