@@ -68,15 +68,13 @@ async fn the_old_nodes_stop_and_start_only_without_the_new_ones() {
 }
 
 #[tokio::test]
-async fn old_nodes_with_more_writes_stay_and_are_a_split_brain() {
+async fn old_nodes_with_a_later_write_stay_and_are_a_split_brain() {
     let mut cluster = moved().await;
     stop(&mut cluster, NEW).await;
     start(&mut cluster, OLD);
-    for n in 0..100 {
-        cluster
-            .write(0, "kept?consistency=all", &json!(n), GENEROUS)
-            .await;
-    }
+    cluster
+        .write(0, "kept?consistency=all", &json!(99), GENEROUS)
+        .await;
     start(&mut cluster, NEW);
     cluster.agree_among(&NEW).await;
     let (old, new) = (addresses(&cluster, &OLD), addresses(&cluster, &NEW));

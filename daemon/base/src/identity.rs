@@ -18,6 +18,7 @@ mod founding;
 mod spare;
 #[cfg(test)]
 mod tests;
+mod turn;
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +40,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     durable,
-    failpoints::broken,
     time::{WRITTEN_UNIX_MS, unix_ms},
 };
 use dots::{DOT_LEASE, Dots};
@@ -47,10 +47,11 @@ use file::{IdentityFile, Persisted};
 
 pub use cluster_merge::{ClusterMerge, MergeRoute};
 pub use data_dir::{LOAD_HISTORY_NAME, LOAD_HISTORY_TEMP_NAME, Owner, last_process};
-pub use directory::Successor;
+pub use directory::{Move, Successor};
 pub use error::IdentityError;
 pub use file::format_of;
 pub use founding::FoundingClaim;
+pub use turn::Turn;
 
 /// [`IdentityStore::abstains_through`] when no vote is safe.
 const EVERY_EPOCH: Epoch = Epoch::MAX;
@@ -145,7 +146,7 @@ struct Inner {
     generation: Generation,
     file: IdentityFile,
     // locks are taken in this order
-    /// Held by the one call of [`IdentityStore::off_thread`] that has a thread.
+    /// See [`Turn`].
     turn: Arc<tokio::sync::Mutex<()>>,
     /// Held while the actor or the lease of `dots` changes, so that `dots` is not locked during the write.
     leasing: Mutex<()>,
@@ -515,22 +516,12 @@ impl IdentityStore {
         self.update(|state| state.ballot_bound = round)
     }
 
-    /// Runs setters on a blocking thread. The calls take turns, so a slow disk occupies one thread.
-    pub async fn off_thread<T: Send + 'static>(
-        &self,
-        set: impl FnOnce(&Self) -> Result<T, IdentityError> + Send + 'static,
-    ) -> Result<T, IdentityError> {
-        if broken("sync-off-thread") {
-            return set(self);
+    /// Waits for the right to write from a blocking thread. The write before may have done the caller's work.
+    pub async fn turn(&self) -> Turn {
+        Turn {
+            _held: self.inner.turn.clone().lock_owned().await,
+            identity: self.clone(),
         }
-        let (identity, turn) = (self.clone(), self.inner.turn.clone().lock_owned().await);
-        let setting = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            set(&identity)
-        });
-        setting
-            .await
-            .map_err(|ended| self.inner.file.not_written(ended.into()))?
     }
 
     fn state(&self) -> MutexGuard<'_, Persisted> {

@@ -83,6 +83,7 @@ pub async fn start(
     if let Step::Push(route) = step {
         return merge::push(node, &store, route).await;
     }
+    former_address::record(node, &store, known.listed_at.clone()).await?;
     let seeds = known.seeds().to_vec();
     node.seeds.send_replace(seeds.clone());
     let lookup = seed_refresh::spawn(node, seeds.clone())?;
@@ -330,7 +331,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     workers.spawn("directory_check", duplicates::watch_directory);
     workers.spawn("introduction", duplicates::keep_introducing);
     workers.spawn("duplicate_names", duplicates::resolve_contests);
-    workers.spawn("former_address", former_address::watch);
+    node.spawn_worker("former_address", former_address::watch(node.clone()));
     workers.spawn("remembered_members", remembered::persist);
     workers.spawn("figures", figures::keep_current);
     workers.spawn("path_probes", prober::run);

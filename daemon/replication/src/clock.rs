@@ -116,7 +116,7 @@ impl HybridClock {
     /// Whether [`Self::now_ms`] may be far off until other members are asked.
     pub(crate) fn is_in_doubt(&self) -> bool {
         let time = self.time();
-        !time.is_refuted() && time.needs_others(self.moment())
+        time.origin().is_none() || (!time.has_asked && time.needs_others(self.moment()))
     }
 
     /// The first trusted time also tells until when earlier processes issued timestamps.

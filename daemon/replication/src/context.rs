@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use ringd_base::{
     events::Events,
-    identity::{IdentityError, IdentityStore},
+    identity::IdentityError,
     jobs::{Job, Jobs},
 };
 use ringmaster_shared::{clock::Hlc, event::EventCode, id::NodeId, version::Dot};
@@ -84,22 +84,29 @@ impl ReplicationContext {
     /// may need a write to disk first.
     pub async fn new_version(&self, dots: u64, seen: Hlc) -> Result<(Dot, Hlc), IdentityError> {
         let (identity, clock) = (&self.replica.identity, &self.replica.clock);
-        // boxed: these rare waits would enlarge the future of every write
         let dot = match identity.leased_dots(dots) {
             Some(dot) => dot,
-            None => Box::pin(identity.off_thread(move |identity| identity.next_dots(dots))).await?,
+            None => self.lease_dots(dots).await?,
         };
         clock.trust_if_unchecked();
         let (issued, now_ms) = (self.stamp_above(seen), clock.now_ms());
-        let needed =
-            move |identity: &IdentityStore| bound_to_store(issued, now_ms, identity.clock_bound());
-        if needed(identity).is_some() {
-            let store = move |identity: &IdentityStore| {
-                needed(identity).map_or(Ok(()), |bound| identity.store_clock_bound(bound))
-            };
-            Box::pin(identity.off_thread(store)).await?;
+        let needed = || bound_to_store(issued, now_ms, identity.clock_bound());
+        if needed().is_some() {
+            let turn = identity.turn().await;
+            if let Some(bound) = needed() {
+                turn.write(move |identity| identity.store_clock_bound(bound))
+                    .await?;
+            }
         }
         Ok((dot, issued))
+    }
+
+    async fn lease_dots(&self, count: u64) -> Result<Dot, IdentityError> {
+        let turn = self.replica.identity.turn().await;
+        match self.replica.identity.leased_dots(count) {
+            Some(dot) => Ok(dot),
+            None => turn.write(move |identity| identity.next_dots(count)).await,
+        }
     }
 
     /// A timestamp above `seen` and above all that this node has issued or received.

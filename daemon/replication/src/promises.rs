@@ -156,7 +156,9 @@ impl Promises {
         self.table.lock().raise(self.identity.ballot_bound());
         self.wanted.store(0, SeqCst);
         self.identity
-            .off_thread(move |identity| identity.reset_ballot_bound(round))
+            .turn()
+            .await
+            .write(move |identity| identity.reset_ballot_bound(round))
             .await?;
         *self.table.lock() = PromiseTable::after_start(round);
         Ok(())
@@ -173,14 +175,13 @@ impl Promises {
             return Ok(());
         }
         self.wanted.fetch_max(next, SeqCst);
-        let wanted = self.wanted.clone();
-        let save = move |identity: &IdentityStore| {
-            if round <= identity.ballot_bound() {
-                return Ok(());
-            }
-            identity.store_ballot_bound(wanted.load(SeqCst).max(next))
-        };
-        Box::pin(self.identity.off_thread(save)).await
+        let turn = self.identity.turn().await;
+        if round <= self.identity.ballot_bound() {
+            return Ok(());
+        }
+        let wanted = self.wanted.load(SeqCst).max(next);
+        turn.write(move |identity| identity.store_ballot_bound(wanted))
+            .await
     }
 
     fn save_ahead(&self, bound: u64) {

@@ -269,7 +269,7 @@ pub enum Request {
     Moved {
         address: String,
         epoch: Epoch,
-        /// The last entry in the sender's log, if that is a copy of the receiver's.
+        /// The last entry that the receiver's log had at the move. `None` if the sender cannot take its place.
         lsn: Option<u64>,
     },
 }

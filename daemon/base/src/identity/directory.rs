@@ -17,6 +17,16 @@ pub struct Successor {
     pub epoch: Epoch,
 }
 
+const MOVES_MAX: usize = 4;
+
+/// This node has left an address, where a copy of its data directory may remain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    pub from: String,
+    /// The last entry in the log of that copy.
+    pub lsn: u64,
+}
+
 impl IdentityStore {
     pub fn directory(&self) -> DirectoryId {
         self.state().directory
@@ -31,13 +41,24 @@ impl IdentityStore {
         self.update(|state| state.successor = Some(successor))
     }
 
-    /// Where this node ran before it moved.
-    pub fn moved_from(&self) -> Option<String> {
-        self.state().moved_from.clone()
+    pub fn moves(&self) -> Vec<Move> {
+        self.state().moves.clone()
     }
 
-    pub fn forget_moved_from(&self) -> Result<(), IdentityError> {
-        self.update(|state| state.moved_from = None)
+    /// Records a move, unless one from that address is known.
+    pub fn add_move(&self, new: Move) -> Result<(), IdentityError> {
+        self.update(|state| {
+            if state.moves.iter().all(|known| known.from != new.from) {
+                state.moves.push(new);
+                state
+                    .moves
+                    .drain(..state.moves.len().saturating_sub(MOVES_MAX));
+            }
+        })
+    }
+
+    pub fn forget_move(&self, from: &str) -> Result<(), IdentityError> {
+        self.update(|state| state.moves.retain(|known| known.from != from))
     }
 
     /// Where a later copy of this data directory was found running.
@@ -73,7 +94,7 @@ impl IdentityStore {
             state.remembered.clear();
             state.previous_cluster = None;
             state.adopting = None;
-            (state.moved_from, state.moved_to) = (None, None);
+            (state.moves, state.moved_to) = (Vec::new(), None);
             state.successor = None;
             state.cluster_id = Some(cluster.clone());
             state.copy = Some(name.to_owned());

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{
-    AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, REMEMBERED_MAX,
+    AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, Move, REMEMBERED_MAX,
     RememberedMember, Successor, spare,
 };
 use crate::failpoints::broken;
@@ -50,9 +50,9 @@ pub(super) struct Persisted {
     /// Another directory has taken the place of this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<Successor>,
-    /// Where this node ran before it moved; a copy of this directory may start there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub moved_from: Option<String>,
+    /// The oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
     /// Where a later copy of this directory was found running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<String>,
@@ -132,7 +132,7 @@ impl Persisted {
             node_id,
             directory: random_directory(),
             successor: None,
-            moved_from: None,
+            moves: Vec::new(),
             moved_to: None,
             leased_generation: 0,
             cluster_id: None,
@@ -170,13 +170,6 @@ impl Persisted {
         // the previous one too: files from before 0.1.0 do not record the membership
         if let Some(before) = self.topology.replace(ring.clone()) {
             self.note_membership(&before);
-            let address = |ring: &Topology| Some(ring.member(&self.node_id)?.address.clone());
-            if let (Some(from), Some(to)) = (address(&before), address(ring))
-                && from != to
-                && !from.is_empty()
-            {
-                (self.moved_from, self.moved_to) = (Some(from), None);
-            }
             // partitions that were bootstrapped stay so while the change goes on
             if ring.continues_change_of(&before)
                 && Some(self.filled_epoch) == before.filling_epoch()
@@ -203,7 +196,7 @@ impl Persisted {
             self.was_member = false;
             self.was_leaving = false;
             self.founding = None;
-            (self.moved_from, self.moved_to) = (None, None);
+            (self.moves, self.moved_to) = (Vec::new(), None);
             self.cluster_id = Some(id);
         }
     }

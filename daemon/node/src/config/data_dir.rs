@@ -48,14 +48,17 @@ pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Option<S
         // a service or container has its settings there, and its disk at the working directory
         let is_for_settings =
             parent.starts_with("/etc") || access(&parent, Access::WRITE_OK).is_err();
-        is_in_file && !is_for_settings && !here.exists()
+        // a deployment may point the link to another directory
+        let is_linked = file.is_some_and(|file| file.path.ancestors().any(Path::is_symlink));
+        is_in_file && !is_for_settings && !is_linked && !here.exists()
     };
     if is_beside {
         return Ok((beside, None));
     }
     let warning = format!(
-        "the data directory {} depends on the working directory, so a start elsewhere would not find it; set data_dir to an absolute path",
-        here.display()
+        "the data directory {} depends on the working directory, so a start elsewhere may use {} or an empty one; set data_dir to an absolute path",
+        here.display(),
+        beside.display()
     );
     Ok((here, Some(warning)))
 }

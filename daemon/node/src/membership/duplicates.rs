@@ -114,7 +114,7 @@ pub async fn introduce(node: &Node, peers: &Peers) {
 }
 
 /// Whether the ring lists `id` at this address.
-fn is_at_home(ring: Option<&Topology>, id: &NodeId, address: &str) -> bool {
+pub(super) fn is_at_home(ring: Option<&Topology>, id: &NodeId, address: &str) -> bool {
     let listed = ring.and_then(|ring| ring.member(id));
     listed.is_some_and(|member| member.address == address)
 }

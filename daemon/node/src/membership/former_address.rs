@@ -1,22 +1,24 @@
 //! Finds the process that starts on a data directory which a move has left behind.
 //!
 //! After a move of all nodes, the old directories know only each other, and form a quorum. So each moved node keeps
-//! visiting its former address. The process there stops, unless it has stored more than the moved one: then the operator
+//! visiting its former address. The process there stops, unless it has stored anything since the move: then the operator
 //! may have gone back to it, and both only report each other.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
-use ringd_base::identity::IdentityStore;
+use ringd_base::{failure::Failure, identity::Move};
 use ringd_rpc::{
     frames::{Request, Response},
     peers::Peers,
 };
+use ringd_storage::Store;
 use ringmaster_shared::{event::EventCode, id::Epoch};
 use tokio::time::{Instant, sleep};
 
 use super::duplicates;
-use crate::{SharedNode, data_dir::on_disk, restart::orders::Order, stage::Running};
+use crate::{SharedNode, data_dir::on_disk, restart::orders::Order};
 
 const VISIT_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_TIME: Duration = Duration::from_secs(2);
@@ -46,20 +48,41 @@ fn report(node: &SharedNode, address: String) {
     *node.duplicate.0.lock() = Some((address, Instant::now()));
 }
 
-pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
-    let mut rings = node.topology.watch();
-    loop {
-        if let Some(former) = node.identity.moved_from() {
-            visit(&node, &running, former).await;
-            sleep(VISIT_EVERY).await;
-        } else if rings.changed().await.is_err() {
-            return;
+/// Records a start at another address than the ring lists, before the store changes.
+pub(crate) async fn record(
+    node: &SharedNode,
+    store: &Store,
+    listed_at: Option<String>,
+) -> Result<(), Failure> {
+    let Some(from) = listed_at.filter(|at| !at.is_empty() && *at != node.facts.address) else {
+        return Ok(());
+    };
+    let lsn = store.last_lsn();
+    on_disk(node, move |identity| identity.add_move(Move { from, lsn })).await
+}
+
+pub(crate) async fn watch(node: SharedNode) {
+    while !node.identity.moves().is_empty() {
+        // until the ring has the new address, this process may be the copy
+        if duplicates::is_at_home(
+            node.topology.current().as_deref(),
+            &node.facts.id,
+            &node.facts.address,
+        ) {
+            join_all(
+                node.identity
+                    .moves()
+                    .into_iter()
+                    .map(|left| visit(&node, left)),
+            )
+            .await;
         }
+        sleep(VISIT_EVERY).await;
     }
 }
 
 /// `None` if a step has failed; the next visit repeats it.
-async fn visit(node: &SharedNode, running: &Running, former: String) -> Option<()> {
+async fn visit(node: &SharedNode, Move { from: former, lsn }: Move) -> Option<()> {
     // at first without a cluster ID, which a node of another cluster would report
     let peers = Peers::new(node.local_peer());
     let there = peers.visit(&former, ANSWER_TIME).await.ok()?.peer().clone();
@@ -70,13 +93,15 @@ async fn visit(node: &SharedNode, running: &Running, former: String) -> Option<(
         || there.cluster_id != node.identity.cluster_id()
         || is_this_process
     {
-        return on_disk(node, IdentityStore::forget_moved_from).await.ok();
+        return on_disk(node, move |identity| identity.forget_move(&former))
+            .await
+            .ok();
     }
     let is_same_store = there.written.map(|w| w.store.to_string()) == node.identity.store_id();
     let request = Request::Moved {
         address: node.facts.address.clone(),
         epoch: node.epoch(),
-        lsn: is_same_store.then(|| running.store.last_lsn()),
+        lsn: (is_same_store && node.views().quorum.counts.unavailable == 0).then_some(lsn),
     };
     peers.set_cluster(there.cluster_id?);
     let visit = peers.visit(&former, ANSWER_TIME).await.ok()?;
@@ -93,7 +118,7 @@ pub(crate) async fn respond(
     epoch: Epoch,
     lsn: Option<u64>,
 ) -> Response {
-    let own_lsn = node.stage().store().map(ringd_storage::Store::last_lsn);
+    let own_lsn = node.stage().store().map(Store::last_lsn);
     if epoch <= node.epoch() || lsn < own_lsn {
         report(&node, address);
         let reason = "this data directory may be the later one".to_owned();

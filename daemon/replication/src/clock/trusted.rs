@@ -22,6 +22,8 @@ pub struct TrustedTime {
     origin: Option<u64>,
     /// Other members have contradicted the wall clock.
     is_refuted: bool,
+    /// They were asked about this jump, with any result.
+    pub has_asked: bool,
 }
 
 impl TrustedTime {
@@ -48,7 +50,7 @@ impl TrustedTime {
     /// Takes the wall clock as right.
     pub fn trust(&mut self, at: Moment) {
         self.origin = Some(at.wall.saturating_sub(at.monotonic));
-        self.is_refuted = false;
+        (self.is_refuted, self.has_asked) = (false, false);
     }
 
     /// Takes the answers of other members: the right time is from `earlier` to `later`, if at most one clock is wrong.

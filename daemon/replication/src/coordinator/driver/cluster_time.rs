@@ -119,23 +119,28 @@ impl Inner {
         if !clock.time().needs_others(at) || !ring.accepts_deadlines {
             return clock.adjust(|time| time.trust(at));
         }
-        if ring
+        let others = ring
             .members
             .iter()
-            .filter(|member| member.id != *self.ctx.me())
-            .count()
-            < 2
-            && !clock.is_checked()
+            .filter(|member| member.id != *self.ctx.me());
+        // then a member keeps its own time, and a new node takes that of the member
+        let has_no_third = others.count() < 2 && !clock.is_checked();
+        if has_no_third
+            && ring
+                .settled_members()
+                .any(|member| member.id == *self.ctx.me())
         {
-            // no third clock could decide
             return clock.trust_if_unchecked();
         }
-        if let Ok(others) = self
+        let answer = self
             .ask_time(deadline.min(Instant::now() + CHECK_EVERY))
-            .await
-        {
-            clock.adjust(|time| time.compare(at, others.earlier, others.later));
-        }
+            .await;
+        clock.adjust(|time| {
+            time.has_asked = true;
+            if let Ok(Time { earlier, later }) = answer {
+                time.compare(at, earlier, if has_no_third { earlier } else { later });
+            }
+        });
     }
 
     /// Asks the fastest other member, and further ones if it is late or disagrees.
