@@ -7,5 +7,6 @@ mod differential;
 mod failover;
 mod moving_in;
 mod real;
+mod states;
 
 const PAGE: &str = include_str!("../docs/using/redis.md");

@@ -6,6 +6,7 @@ use clap::Parser;
 use ringmaster_client::admin::Access;
 use ringmaster_ops::{
     doctor::{
+        code::Code,
         diagnose,
         fix::{Connection, Fix, Operation},
     },
@@ -51,6 +52,11 @@ fn every_operation() -> Vec<Operation> {
         Operation::AbortRestart,
         Operation::DismissRestart(nodes()),
         Operation::Start(nodes()),
+        Operation::Seed {
+            node: id("n1"),
+            at: "a:1".to_owned(),
+            seed: "b:2".to_owned(),
+        },
         Operation::Drain(id("n1")),
         Operation::Resume(id("n1")),
         Operation::Join(nodes()),
@@ -114,7 +120,7 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
             let reason = args.reason;
             Command::Order(NodeOrder::Resume { reason }, args.nodes)
         }
-        BatchVerb::Start(args) => Command::Order(NodeOrder::Start, args.nodes),
+        BatchVerb::Start(args) => Command::Order(args.order(), args.nodes),
         BatchVerb::Repair(_) => Command::Order(NodeOrder::Repair, Vec::new()),
         BatchVerb::Adopt(args) => {
             let (mut losing, mut into) = (args.losing, args.into);
@@ -182,7 +188,9 @@ fn no_proposal_stops_a_cluster_that_serves() {
             continue;
         }
         let found = diagnose(&app.cluster, &app.link, app.now_ms, app.utc);
-        for Proposal { command, .. } in found.iter().flat_map(proposals) {
+        // the cure of the guide, which holds requests and fails none
+        let others = found.iter().filter(|f| f.code != Code::InconsistentViews);
+        for Proposal { command, .. } in others.flat_map(proposals) {
             let stops = matches!(
                 command,
                 Command::Restart(Job::Clean(_)) | Command::Change(Change::Leave { .. })

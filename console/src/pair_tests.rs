@@ -213,18 +213,18 @@ impl Pair {
         let ring = self.app.cluster.topology.as_ref().expect("a ring");
         let counts = partition_counts(ring, &self.up);
         let is_faulty = self.fault != Fault::Nothing;
+        let has_all_copies = counts.all_replicas == counts.total && self.fault != Fault::FullDisk;
+        let all_work = counts.unavailable == 0 && self.fault != Fault::CutOff;
         let claims = [
-            ("no problems", !is_faulty),
+            (" 3 live copies", has_all_copies),
             ("No problems found", !is_faulty),
             ("nothing to do", !is_faulty),
             ("HEALTHY", !is_faulty),
             ("Every node serves", self.up.len() == ring.members.len()),
-            (
-                "All keys have 3 copies",
-                counts.all_replicas == counts.total,
-            ),
-            ("Every key can", counts.unavailable == 0),
-            ("All keys are available", counts.unavailable == 0),
+            ("All keys have 3 copies", has_all_copies),
+            ("Every key can", all_work),
+            ("all keys still work", all_work),
+            ("All keys are available", all_work),
             ("quorum holds", counts.unavailable == 0),
             ("% copied", ring.transition.is_some()),
         ];

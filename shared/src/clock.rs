@@ -43,6 +43,29 @@ impl Hlc {
     }
 }
 
+/// The cluster's time, for a change that may set a deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    /// Unix milliseconds. A TTL counts from here.
+    pub ms: u64,
+    /// How far that may be ahead, because two clocks disagree.
+    pub uncertainty_ms: u64,
+}
+
+impl Now {
+    pub const fn exactly(ms: u64) -> Self {
+        Self {
+            ms,
+            uncertainty_ms: 0,
+        }
+    }
+
+    /// A deadline up to this time has certainly passed.
+    pub fn earliest(self) -> u64 {
+        self.ms.saturating_sub(self.uncertainty_ms)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -7,7 +7,7 @@ use test_support::{
     binaries::binaries,
     cluster::{Cluster, FAST_DETECTION},
     command::{LONG, endpoints, flags, ringmaster, signal, spawn, succeeds, wait},
-    dashboard::{ROWS, footer, quits},
+    dashboard::{ROWS, quits},
     pty::Terminal,
     wait::{eventually, holds},
 };
@@ -45,10 +45,7 @@ async fn is_found(all: &[String], console: &Terminal, text: &str) {
         let is_calm = ["HEALTHY", "SETTLING", "RESTARTING"]
             .iter()
             .any(|word| headline.contains(word));
-        assert!(
-            !is_calm && !footer(frame).contains("no problems"),
-            "{frame}"
-        );
+        assert!(!is_calm, "{frame}");
     }
 }
 

@@ -269,3 +269,29 @@ async fn events_outlast_a_restart_of_all_nodes() {
     let none = ringmaster(&all, &["events", "--since", "2 moons"]).await;
     assert_eq!(none.code, Some(2), "{none:?}");
 }
+
+#[tokio::test]
+async fn nodes_with_a_wrong_seed_get_one_that_works() {
+    let mut cluster = Cluster::start(1).await;
+    let wrong = [format!(
+        "--seed-node=localhost:{}",
+        test_support::port::free_port()
+    )];
+    cluster.add(&wrong).await;
+    let mut console = open(&endpoints(&cluster));
+    console.wait_for("a warning", GENEROUS, |s| {
+        s.contains("DEGRADED") && s.contains("node-2 cannot join")
+    });
+    console.press_until("8", "the cure", GENEROUS, |s| {
+        s.contains("give a seed to node-2")
+    });
+    accept_proposal(&mut console);
+    cluster.all_agree().await;
+
+    cluster.add(&wrong).await;
+    cluster.nodes[2].prints("WAITING_FOR_SEED").await;
+    let all = endpoints(&cluster);
+    let seeded = ringmaster(&all[2..], &["start", "node-3", "--seed", &all[0]]).await;
+    assert_eq!(seeded.code, Some(0), "{seeded:?}");
+    cluster.all_agree().await;
+}

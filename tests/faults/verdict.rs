@@ -3,11 +3,13 @@
 //! - Keys that it calls available are served, through every node that it does not name as cut off.
 //! - Keys that it calls unavailable are served through none.
 //! - It never calls a cluster healthy or settling whose clients fail.
+//! - Each reassuring sentence of the dashboard, `status` and `check` is true, or disappears.
 //! - A node that it says may stop is killed, and no key is lost.
 //!
 //! `RINGD_VERDICT_ROUNDS` draws every fault so many times; `RINGD_CAMPAIGN_SEED` draws other pairs.
 
 mod gates;
+mod sentences;
 mod site;
 
 use std::{
@@ -124,6 +126,7 @@ async fn judge(site: &Site, trial: &str) -> Option<Claims> {
 async fn trial(site: &mut Site, faults: &[(Fault, usize)]) -> bool {
     let name = format!("{faults:?}");
     let (first, victim) = faults[0];
+    let dashboard = site.dashboard();
     site.inject(first, victim);
     let is_named = async || {
         let (_, status) = join(site.clients(), site.console(&["status"])).await;
@@ -133,9 +136,11 @@ async fn trial(site: &mut Site, faults: &[(Fault, usize)]) -> bool {
     // the verdict alone comes first: a wrong one is worse than a missing name
     let mut claims = judge(site, &name).await;
     eventually(&format!("{name} is named"), LONG, is_named).await;
+    sentences::judge(site, &dashboard, &name).await;
     if let Some((second, node)) = faults.get(1) {
         site.inject(*second, *node);
         claims = judge(site, &name).await;
+        sentences::judge(site, &dashboard, &name).await;
     }
     eprintln!("{name}: {claims:?}");
     if let Some(claims) = claims.as_ref().filter(|claims| claims.reads) {

@@ -4,7 +4,7 @@ use std::fs::File;
 
 use test_support::{
     cluster::Cluster,
-    command::{endpoints, ringmaster},
+    command::{bash, endpoints, ringmaster, wait},
     process,
     redis::{Redis, Resp, encode},
     wait::{GENEROUS, eventually, holds},
@@ -157,4 +157,95 @@ async fn an_append_only_file_keeps_its_deadlines_and_databases() {
         .expect("started");
     assert!(piped.status.success(), "{piped:?}");
     has_the_same(60, &mut redis, &mut cluster.redis(1).await).await;
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server"]
+async fn an_import_names_a_source_that_is_stale_partial_or_too_large() {
+    let cluster = Cluster::start_with_redis(1).await;
+    let import = async |source: &RealRedis, code, named: &str| {
+        let script = format!(
+            "ulimit -d 400000; ringmaster import redis://{}/0 --yes",
+            source.address
+        );
+        let ended = wait(bash(&cluster, &script).spawn().expect("bash starts")).await;
+        assert!(
+            ended.code == Some(code) && ended.err.contains(named),
+            "{named}: {ended:?}"
+        );
+    };
+    let shard = RealRedis::start(&[
+        "--cluster-enabled",
+        "yes",
+        "--cluster-port",
+        &test_support::port::free_port().to_string(),
+    ])
+    .await;
+    import(&shard, 0, "one node of a Redis Cluster").await;
+
+    let (source, mut redis) = source_with(3, &[]).await;
+    // Redis 7.4 and Valkey 9 have it
+    redis.call("HSET codes once 1 always 2").await;
+    if !redis
+        .call("HEXPIRE codes 600 FIELDS 1 once")
+        .await
+        .is_error("ERR unknown")
+    {
+        import(&source, 1, "single fields of the hash expire").await;
+    }
+    let fill =
+        "local v = ('x'):rep(100000) for n = 1, 2000 do redis.call('hset', 'huge', n, v) end";
+    redis.send(&["EVAL", fill, "0"]).await.expect("a reply");
+    import(&source, 1, "\"huge\"").await;
+    assert_eq!(
+        cluster.redis(0).await.call("EXISTS session:3").await,
+        Resp::Integer(1)
+    );
+
+    redis
+        .call(&format!(
+            "REPLICAOF 127.0.0.1 {}",
+            test_support::port::free_port()
+        ))
+        .await;
+    import(&source, 1, "lost its primary").await;
+}
+
+#[tokio::test]
+async fn no_error_repeats_a_password() {
+    let cluster = Cluster::start(1).await;
+    let at = format!("127.0.0.1:{}", test_support::port::free_port());
+    for url in [
+        "redis://default:hunter2@AT",
+        "redis:/default:hunter2@AT",
+        "default:hunter2@AT",
+        "redis://hunter2@AT",
+        "rediss://:hunter2,x y@AT",
+    ] {
+        for verb in [
+            "import",
+            "restore",
+            "verify",
+            "backup",
+            "open",
+            "bundle",
+            "status",
+            "status -e",
+            "adopt --into",
+        ] {
+            let url = url.replace("AT", &at);
+            let words: Vec<&str> = verb.split(' ').chain([url.as_str()]).collect();
+            let ended = ringmaster(&endpoints(&cluster), &words).await;
+            assert!(
+                ended.code != Some(0) && !format!("{ended:?}").contains("hunter2"),
+                "{words:?}: {ended:?}"
+            );
+        }
+    }
+    let ignored = ringmaster(
+        &endpoints(&cluster),
+        &["import", &format!("redis://{at}?db=1")],
+    )
+    .await;
+    assert!(ignored.err.contains("have no effect"), "{ignored:?}");
 }

@@ -1,4 +1,4 @@
-//! A real Redis on loopback.
+//! A real Redis on loopback. `RINGD_TEST_REDIS` names another server, such as `valkey-server`.
 
 use std::path::Path;
 
@@ -21,8 +21,9 @@ pub struct RealRedis {
 impl RealRedis {
     pub async fn start(options: &[&str]) -> Self {
         require("redis-server");
+        let program = std::env::var("RINGD_TEST_REDIS").unwrap_or("redis-server".to_owned());
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (mut server, port) = (process::command("redis-server"), free_port().to_string());
+        let (mut server, port) = (process::command(program), free_port().to_string());
         server
             .args(["--bind", "127.0.0.1", "--port", &port, "--save", ""])
             .args(options);

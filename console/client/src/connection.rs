@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{error::NO_ANSWER, tls::Tls};
+use crate::{endpoint::split_path, error::NO_ANSWER, tls::Tls};
 
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -26,7 +26,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 /// Connects to `host:port`.
 pub async fn connect(endpoint: &str, tls: Option<&Tls>) -> Result<Box<dyn Stream>, ConnectError> {
     let connect = async {
-        let tcp = TcpStream::connect(endpoint).await?;
+        let tcp = TcpStream::connect(split_path(endpoint).0).await?;
         tcp.set_nodelay(true)?;
         let Some(tls) = tls else {
             return Ok::<Box<dyn Stream>, ConnectError>(Box::new(tcp));

@@ -70,16 +70,24 @@ impl Endpoints {
     }
 }
 
-/// Reads `host:port`, a URL, or a port on this machine. Returns `host:port`, and whether the URL asks for TLS.
+/// Reads `host:port`, a URL, or a port on this machine. Returns `host:port` with the path prefix of a proxy, if any,
+/// and whether the URL asks for TLS.
 pub fn parse(text: &str) -> Result<(String, bool), String> {
     let text = text.trim();
     let without = |schemes: [&str; 2]| schemes.iter().find_map(|s| text.strip_prefix(s));
     let secure = without(["https://", "wss://"]);
-    let bare = secure.or(without(["http://", "ws://"])).unwrap_or(text);
-    Ok((address(bare)?, secure.is_some()))
+    let plain = without(["http://", "ws://"]);
+    let default_port = secure.map(|_| "443").or(plain.map(|_| "80"));
+    let bare = secure.or(plain).unwrap_or(text);
+    Ok((address(bare, default_port)?, secure.is_some()))
 }
 
-fn address(bare: &str) -> Result<String, String> {
+/// `host:port`, and the path prefix with its leading slash.
+pub fn split_path(endpoint: &str) -> (&str, &str) {
+    endpoint.split_at(endpoint.find('/').unwrap_or(endpoint.len()))
+}
+
+fn address(bare: &str, default_port: Option<&str>) -> Result<String, String> {
     let bare = bare.trim_end_matches('/');
     if bare.contains([';', ' ']) {
         return Err("separate endpoints with commas".to_owned());
@@ -87,15 +95,23 @@ fn address(bare: &str) -> Result<String, String> {
     if bare.contains("://") {
         return Err("only http, https, ws and wss are supported; write host:port".to_owned());
     }
+    let (bare, path) = split_path(bare);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-._~".contains(c);
+    if !path.chars().all(is_plain) || path.contains("/api/v1") || path == "/ws" {
+        return Err(format!(
+            "{path} is no path prefix of a proxy; an endpoint is host:port"
+        ));
+    }
     let (host, port) = match bare.rsplit_once(':') {
-        Some(parts) => parts,
-        None => ("localhost", bare),
+        Some(parts) if !bare.ends_with(']') => parts,
+        _ if bare.bytes().all(|byte| byte.is_ascii_digit()) => ("localhost", bare),
+        _ => (bare, default_port.unwrap_or_default()),
     };
     let host_ok = !host.is_empty()
-        && !host.contains(['/', '@', '?', '#', ' '])
+        && !host.contains(['@', '?', '#'])
         && (!host.contains(':') || (host.starts_with('[') && host.ends_with(']')));
     match port.parse::<u16>() {
-        Ok(port) if port > 0 && host_ok => Ok(format!("{host}:{port}")),
+        Ok(port) if port > 0 && host_ok => Ok(format!("{host}:{port}{path}")),
         _ => Err("an endpoint is host:port, for example localhost:8081".to_owned()),
     }
 }

@@ -321,7 +321,7 @@ impl Cluster {
     }
 
     /// The last status of `id`, however old.
-    pub(crate) fn last_status(&self, id: &NodeId) -> Option<&StatusResponse> {
+    pub fn last_status(&self, id: &NodeId) -> Option<&StatusResponse> {
         Some(&self.nodes.get(id)?.status.as_ref()?.value)
     }
 
@@ -380,6 +380,21 @@ impl Cluster {
     /// Whether it takes no writes, as far as this console knows.
     pub fn is_read_only(&self, id: &NodeId) -> bool {
         self.last_status(id).is_some_and(|s| s.storage.read_only)
+    }
+
+    /// The members of the ring that may lack writes: they take none, or hints or a repair are pending for them.
+    pub fn lagging(&self) -> BTreeSet<NodeId> {
+        let dirty = self
+            .last_statuses()
+            .flat_map(|s| &s.storage.dirty_partitions);
+        let dirty: BTreeSet<_> = dirty.filter(|(_, n)| **n > 0).map(|(id, _)| id).collect();
+        let lags =
+            |id: &NodeId| self.is_read_only(id) || self.hints_for(id) > 0 || dirty.contains(id);
+        let members = self.topology.iter().flat_map(|ring| &ring.members);
+        members
+            .map(|member| member.id.clone())
+            .filter(lags)
+            .collect()
     }
 
     /// Which replicas count; `None` without a ring.

@@ -28,6 +28,7 @@ use clap::{
     parser::ValueSource,
 };
 use clap_complete::Shell;
+use ringmaster_ops::data::archive::redis::credentials_in;
 
 pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};
 pub use bundle::{BundleArgs, OpenArgs};
@@ -80,7 +81,7 @@ impl Cli {
     /// Parses the command line and the environment; exits if they are invalid.
     pub fn read() -> Self {
         let cli = Self::parsed().and_then(Self::checked);
-        cli.unwrap_or_else(|error| with_harmless_tips(error).exit())
+        cli.unwrap_or_else(|error| without_passwords(with_harmless_tips(error)).exit())
     }
 
     fn parsed() -> Result<Self, clap::Error> {
@@ -227,6 +228,26 @@ const HARMLESS: [&str; 24] = [
     "completions",
     "man",
 ];
+
+/// An error repeats the wrong argument, or its part between two commas.
+fn without_passwords(error: clap::Error) -> clap::Error {
+    let words = std::env::args_os().chain(std::env::var_os("RINGMASTER_ENDPOINTS"));
+    let words: Vec<String> = words
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
+    let secrets = words
+        .iter()
+        .filter_map(|word| credentials_in(word))
+        .flat_map(|all| all.split(','));
+    let text = error.to_string();
+    let masked = secrets
+        .filter(|secret| !secret.is_empty())
+        .fold(text.clone(), |text, secret| text.replace(secret, "***"));
+    if masked == text {
+        return error;
+    }
+    clap::Error::raw(error.kind(), masked.trim_start_matches("error: "))
+}
 
 fn with_harmless_tips(mut error: clap::Error) -> clap::Error {
     let tip = ContextKind::SuggestedSubcommand;

@@ -61,6 +61,9 @@ mod tests {
             ("ws://10.0.0.1:9000", "10.0.0.1:9000"),
             ("[::1]:8081", "[::1]:8081"),
             ("https://node-1:8081/", "https://node-1:8081"),
+            ("https://a", "https://a:443"),
+            ("http://[::1]/ring/", "[::1]:80/ring"),
+            ("http://8081", "localhost:8081"),
             ("wss://node-1:8081", "https://node-1:8081"),
         ];
         for (text, want) in cases {
@@ -75,7 +78,8 @@ mod tests {
             "a:99999",
             "::1:80",
             "ftp://a:1",
-            "https://a",
+            "a:1/api/v1/status",
+            "http://a?b",
             "https://http://a:1",
             "a/b:1",
         ] {

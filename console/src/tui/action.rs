@@ -156,6 +156,29 @@ pub enum Action {
     AllNodes,
 }
 
+/// The permission that an action or a command needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Needs {
+    Nothing,
+    Write,
+    Operate,
+}
+
+impl Action {
+    pub fn needs(self) -> Needs {
+        use Action::{
+            Cancel, DeleteKey, EditFile, EditKey, EditTtl, Finish, KeepSibling, Limit, OnNode,
+            PutKey, ReleaseLock, Undo,
+        };
+        match self {
+            Limit | Cancel | Finish | OnNode(_) => Needs::Operate,
+            PutKey | EditKey | EditFile | EditTtl | DeleteKey | Undo | KeepSibling
+            | ReleaseLock => Needs::Write,
+            _ => Needs::Nothing,
+        }
+    }
+}
+
 /// What the operator wants from the selected node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeAction {

@@ -1,15 +1,12 @@
 //! Commands of the `:` prompt: parsing, completion and help from one table.
 
+mod shell;
 pub mod table;
 
 use ringmaster_ops::{
     cluster::change::ChangeVerb,
-    data::{lifetime::Lifetime, value::value_of},
-    operations::{
-        merge::Sides,
-        order::{HOLD_SECONDS, NodeOrder},
-        progress::{Job, ProcedureKind},
-    },
+    doctor::code::Code,
+    operations::{merge::Sides, order::NodeOrder, progress::Job},
 };
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
@@ -52,6 +49,8 @@ pub enum Command {
     TakeOutDead(NodeId),
     /// Asks the nodes of all clusters, then for a confirmation.
     Merge(Sides),
+    /// Does what the doctor proposes for the finding with this code.
+    Cure(Code),
     /// Asks for a confirmation. A start without nodes is for all that are in standby.
     Order(NodeOrder, Vec<NodeId>),
     /// Shows another cluster of the config file.
@@ -70,16 +69,8 @@ pub enum Command {
     Freeze,
 }
 
-const RESTARTS: [(&str, Command); 5] = [
-    (
-        "clean",
-        Command::Restart(Job::begin(ProcedureKind::CleanRestart)),
-    ),
-    ("rolling", Command::Restart(Job::Rolling)),
-    ("outdated", Command::Restart(Job::Upgrade)),
-    ("finish", Command::TakeOver { aborts: false }),
-    ("abort", Command::TakeOver { aborts: true }),
-];
+/// The flags of `restart` that the prompt also accepts without dashes.
+const RESTARTS: [&str; 5] = ["clean", "rolling", "outdated", "finish", "abort"];
 
 /// The commands for the help screen.
 pub fn help() -> Vec<Hint> {
@@ -92,7 +83,8 @@ pub fn help() -> Vec<Hint> {
 pub fn parse(line: &str) -> Result<Command, String> {
     let line = line.trim();
     let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-    let rest = rest.trim();
+    let (name, rest) = (name.to_lowercase(), rest.trim());
+    let name = name.as_str();
     match ScreenId::ALL.into_iter().find(|s| s.command() == name) {
         Some(screen) if rest.is_empty() => return Ok(Command::Open(screen)),
         Some(_) => return Err(format!(":{name} takes no arguments")),
@@ -112,61 +104,32 @@ pub fn parse(line: &str) -> Result<Command, String> {
         }
     };
     Ok(match spec.names[0] {
-        "get" => Command::Data(DataOp::Get {
-            key: key(&needed(rest)?)?,
-        }),
-        "put" => put(&needed(rest)?)?,
-        "del" => Command::Data(DataOp::Delete {
-            key: key(&needed(rest)?)?,
-            expects: None,
-        }),
+        verb @ ("get" | "put" | "del" | "drain" | "resume" | "standby" | "backup" | "restore") => {
+            shell::parse(verb, &needed(rest)?)?
+        }
         "locate" => Command::Locate(key(&needed(rest)?)?),
         "node" => Command::Node(NodeId::new(&needed(rest)?).map_err(|e| e.to_string())?),
         "filter" => Command::Filter(rest.to_owned()),
-        "restart" => {
-            let known = RESTARTS.into_iter().find(|(word, _)| *word == rest);
-            match known {
-                Some((_, command)) => command,
-                None if rest.is_empty() => {
-                    return Err(format!(
-                        "{}: rolling keeps serving, clean refuses writes for some seconds",
-                        spec.usage
-                    ));
-                }
-                None => Command::Order(NodeOrder::Restart, nodes(rest)?),
-            }
-        }
-        "start" => Command::Order(NodeOrder::Start, nodes(rest)?),
+        "restart" if rest == "outdated" => Command::Restart(Job::Upgrade),
+        "restart" if RESTARTS.contains(&rest) => shell::parse("restart", &format!("--{rest}"))?,
+        "restart" => shell::parse("restart", &needed(rest)?)?,
+        "upgrade" => Command::Restart(Job::Upgrade),
+        "merge" => Command::Cure(Code::SplitBrain),
+        "seed" => Command::Cure(Code::NodeWontJoin),
         "repair" => Command::Order(NodeOrder::Repair, nodes(rest)?),
-        verb @ ("drain" | "resume" | "standby") => {
-            let nodes = nodes(&needed(rest)?)?;
-            let reason = None;
-            let order = match verb {
-                "drain" => NodeOrder::Drain { reason },
-                "resume" => NodeOrder::Resume { reason },
-                _ => NodeOrder::Standby {
-                    hold_s: HOLD_SECONDS,
-                    reason,
-                },
-            };
-            Command::Order(order, nodes)
-        }
-        "join" | "leave" | "remove" | "replace" | "rebalance" | "cancel" => {
-            ring_change(spec.names[0], rest).ok_or_else(|| format!("usage: {}", spec.usage))?
-        }
         "siblings" => Command::Siblings,
         "limit" => Command::Clients,
         "locks" => Command::Locks,
         "peak" => Command::Peak,
         "unlimit" => Command::Unlimit(rest.parse().map_err(|_| format!("usage: {}", spec.usage))?),
-        "backup" => Command::Subcommand(Subcommand::of(["backup", "--", &needed(rest)?])),
-        "bundle" if rest.is_empty() => Command::Subcommand(Subcommand::of(["bundle"])),
-        "bundle" => Command::Subcommand(Subcommand::of(["bundle", "--", rest])),
         "cluster" => Command::Switch(needed(rest)?),
         "retry" => Command::RetryNow,
         "freeze" => Command::Freeze,
         "q" => Command::Quit,
-        other => return Err(format!("no command {other:?}")),
+        verb => match ChangeVerb::ALL.into_iter().find(|v| v.word() == verb) {
+            Some(change) if rest.is_empty() => Command::Choose(change),
+            _ => shell::parse(verb, rest)?,
+        },
     })
 }
 
@@ -175,72 +138,14 @@ fn nodes(rest: &str) -> Result<Vec<NodeId>, String> {
     ids.collect::<Result<_, _>>().map_err(|e| e.to_string())
 }
 
-/// Without nodes it opens the list to choose from; `None` if their number is wrong.
-fn ring_change(verb: &str, rest: &str) -> Option<Command> {
-    let verb = ChangeVerb::ALL.into_iter().find(|v| v.word() == verb)?;
-    let ids = nodes(rest).ok()?;
-    Some(Command::Change(match (verb, ids.as_slice()) {
-        (_, []) => return Some(Command::Choose(verb)),
-        (ChangeVerb::Join, nodes) => Change::Join {
-            nodes: nodes.to_vec(),
-        },
-        (ChangeVerb::Leave, [node]) => Change::Leave { node: node.clone() },
-        (ChangeVerb::Remove, [node]) => Change::Remove { node: node.clone() },
-        (ChangeVerb::Replace, [dead, with]) => Change::Replace {
-            dead: dead.clone(),
-            with: with.clone(),
-        },
-        _ => return None,
-    }))
-}
-
-fn put(rest: &str) -> Result<Command, String> {
-    let (key, value) = quoted(rest)?.unwrap_or_else(|| {
-        let (word, value) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-        (word.to_owned(), value.trim())
-    });
-    let key = valid(&key)?;
-    if value.is_empty() {
-        return Ok(Command::Edit(key));
-    }
-    // probably JSON with a typing error, which must not become a string
-    if value.starts_with(['{', '[', '"'])
-        && let Err(error) = serde_json::from_str::<serde_json::Value>(value)
-    {
-        return Err(format!("not valid JSON: {error}; a text needs quotes"));
-    }
-    Ok(Command::Data(DataOp::Put {
-        key,
-        value: value_of(value)?.into(),
-        lifetime: Lifetime::Unset,
-        expects: None,
-    }))
-}
-
-/// The whole text as one key, which may be quoted.
+/// The whole text as one key, which may be quoted. Double quotes hold a JSON string, as `ringmaster list` prints it.
 pub fn key(text: &str) -> Result<String, String> {
-    match quoted(text)? {
-        Some((key, "")) => valid(&key),
-        Some(_) => Err("unexpected text after the quoted key".to_owned()),
-        None => valid(text),
-    }
-}
-
-/// The quoted word at the start, and the rest. Double quotes hold a JSON string, as `ringmaster list` prints it.
-fn quoted(text: &str) -> Result<Option<(String, &str)>, String> {
-    let parts = if let Some(rest) = text.strip_prefix('\'') {
-        let parts = rest.split_once('\'');
-        parts.map(|(word, rest)| (word.to_owned(), rest))
-    } else if text.starts_with('"') {
-        let mut words = serde_json::Deserializer::from_str(text).into_iter::<String>();
-        let word = words.next().and_then(Result::ok);
-        word.map(|word| (word, &text[words.byte_offset()..]))
-    } else {
-        return Ok(None);
+    let key = match text.strip_prefix('\'') {
+        Some(rest) => rest.strip_suffix('\'').map(str::to_owned),
+        None if text.starts_with('"') => serde_json::from_str(text).ok(),
+        None => Some(text.to_owned()),
     };
-    let parts = parts.filter(|(_, rest)| rest.chars().next().is_none_or(char::is_whitespace));
-    let (word, rest) = parts.ok_or("the key begins with a quote, but is not one quoted string")?;
-    Ok(Some((word, rest.trim())))
+    valid(&key.ok_or("the key begins with a quote, but is not one quoted string")?)
 }
 
 fn valid(key: &str) -> Result<String, String> {
@@ -266,7 +171,7 @@ pub fn completions(line: &str, nodes: &[NodeId], clusters: &Clusters) -> Vec<Str
                     let left = nodes.iter().map(NodeId::as_str);
                     left.filter(|node| !named.contains(node)).collect()
                 }
-                Some(Follow::Restarts) => RESTARTS.iter().map(|(word, _)| *word).collect(),
+                Some(Follow::Restarts) => RESTARTS.to_vec(),
                 Some(Follow::Clusters) => clusters.keys().map(String::as_str).collect(),
                 Some(Follow::Text | Follow::Nothing) | None => Vec::new(),
             };
@@ -283,6 +188,7 @@ pub fn completions(line: &str, nodes: &[NodeId], clusters: &Clusters) -> Vec<Str
 
 #[cfg(test)]
 mod tests {
+    use ringmaster_ops::{data::lifetime::Lifetime, operations::progress::ProcedureKind};
     use ringmaster_shared::json_text::JsonText;
 
     use super::*;
@@ -302,8 +208,36 @@ mod tests {
             ("members", Command::Open(ScreenId::Members)),
             ("  ring ", Command::Open(ScreenId::Ring)),
             ("get user:42", get("user:42")),
-            ("get a b", get("a b")),
-            (r#"get "a\nb ""#, get("a\nb ")),
+            ("GET 'a b'", get("a b")),
+            ("Q", Command::Quit),
+            ("put k -5", put("k", "-5")),
+            (
+                "put k {\"a\": \"it's\"} --ttl 30s",
+                Command::Data(DataOp::Put {
+                    key: "k".into(),
+                    value: JsonText::parse("{\"a\": \"it's\"}")
+                        .unwrap()
+                        .unwrap()
+                        .into(),
+                    lifetime: Lifetime::Chosen(Some(std::time::Duration::from_secs(30))),
+                    expects: None,
+                }),
+            ),
+            (
+                "backup 'my dir' --keep 7",
+                Command::Subcommand(Subcommand::of(["backup", "my dir", "--keep", "7"])),
+            ),
+            (
+                "backup ~/b",
+                Command::Subcommand(Subcommand::of([
+                    "backup",
+                    &format!("{}/b", std::env::home_dir().unwrap().display()),
+                ])),
+            ),
+            (
+                "restart --rolling --outdated",
+                Command::Restart(Job::Upgrade),
+            ),
             (r#"put "cfg/db pool" 7"#, put("cfg/db pool", "7")),
             ("put 'cfg/db pool'  7", put("cfg/db pool", "7")),
             (r#"put "a b""#, Command::Edit("a b".into())),
@@ -311,8 +245,8 @@ mod tests {
             ("put k 42", put("k", "42")),
             ("put k 1.10", put("k", "1.10")),
             ("put k {\"a\": 1}", put("k", "{\"a\": 1}")),
-            ("put k hello world", put("k", "\"hello world\"")),
-            ("put k \"7\"", put("k", "\"7\"")),
+            ("put k 'hello world'", put("k", "\"hello world\"")),
+            ("put k '\"7\"'", put("k", "\"7\"")),
             (
                 "del k",
                 Command::Data(DataOp::Delete {
@@ -357,16 +291,19 @@ mod tests {
             ("get", "usage: :get KEY"),
             ("put", "usage: :put KEY [VALUE]"),
             (r#"put k {"a": 1,}"#, "not valid JSON: trailing comma"),
-            (r#"put k "open"#, "not valid JSON"),
-            (r#"put "a b 7"#, "one quoted string"),
-            (r#"put "a"b 7"#, "one quoted string"),
-            (r#"del "a" b"#, "after the quoted key"),
+            (r#"put k "open"#, "quote is not closed"),
+            ("put k hello world", "unexpected argument 'world'"),
+            ("put k 5 --raw", "--raw works only in a shell"),
+            ("put k -", "standard input"),
+            ("del --prefix a", "--prefix works only in a shell"),
+            ("restore dir --yes", "--yes works only in a shell"),
+            ("del a b", "one key"),
             ("put k 1e400", "the value cannot be stored"),
-            ("restart", "rolling keeps serving, clean refuses writes"),
+            ("restart", "usage: :restart"),
             ("restart n/3", "node id"),
             ("drain", "usage: :drain NODE..."),
-            ("replace n3", "usage: :replace [DEAD WITH]"),
-            ("leave n3 n4", "usage: :leave [NODE]"),
+            ("replace n3", "<WITH>"),
+            ("leave n3 n4", "unexpected argument"),
             ("rebalance now", "takes no arguments"),
             ("node a/b", "node id"),
             (long.as_str(), "bytes"),
@@ -383,7 +320,7 @@ mod tests {
         let cases: [(&str, &[&str]); 9] = [
             ("mem", &["members"]),
             ("members", &[]),
-            ("res", &["restart", "resume"]),
+            ("res", &["restore", "restart", "resume"]),
             ("restart r", &["restart rolling"]),
             ("node ", &["node node-1", "node node-2"]),
             ("node node-2", &[]),

@@ -24,7 +24,7 @@ use crate::{
         clusters::{Clusters, NameColor},
     },
     tui::{
-        action::ScreenId,
+        action::{Needs, ScreenId},
         keymap::Keymap,
         message::{Effect, Op, Request},
         target::Targets,
@@ -265,6 +265,19 @@ impl Context {
         self.may_write()?;
         let lack = self.cluster.lacks_operate();
         lack.map_or(Ok(()), |why| Err(format!("refused: {why}")))
+    }
+
+    /// Whether the console and its token have this permission, whatever the state of the cluster.
+    pub fn permits(&self, needs: Needs) -> bool {
+        match needs {
+            Needs::Nothing => true,
+            _ if self.read_only || self.link.is_file => false,
+            Needs::Write => self
+                .cluster
+                .limited_rights()
+                .is_none_or(|rights| !rights.write.is_empty()),
+            Needs::Operate => self.cluster.lacks_operate().is_none(),
+        }
     }
 
     /// Whether the token may write this key, or all keys with this prefix, or why not.

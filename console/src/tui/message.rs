@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crossterm::event::{KeyEvent, MouseEvent};
 use ringmaster_client::{
-    Client, Error as ClientError, ErrorCode, Outcome,
+    Client, Consistency, Error as ClientError, ErrorCode, Outcome,
     admin::{Condition, Content, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
 };
 use ringmaster_ops::{
@@ -236,13 +236,15 @@ impl KeysRequest {
                 .as_ref()
                 .is_err_and(|error| error.is(ErrorCode::QuorumNotMet))
         {
-            page = node
-                .list(ListQuery {
-                    partial: true,
-                    ..query
-                })
-                .await
-                .or(page);
+            let partial = ListQuery {
+                partial: true,
+                ..query
+            };
+            let stale = client.with_consistency(Consistency::One);
+            page = match stale.node(&endpoint).list(partial).await {
+                Err(error) if error.is_unsupported() => node.list(partial).await.or(page),
+                listed => listed.or(page),
+            };
         }
         match page {
             Ok(page) => Ok(page),

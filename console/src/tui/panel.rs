@@ -122,7 +122,8 @@ impl<'a> Panel<'a> {
         self
     }
 
-    pub fn draw(self, view: &View, buf: &mut Buffer, area: Rect) -> Inside {
+    pub fn draw(mut self, view: &View, buf: &mut Buffer, area: Rect) -> Inside {
+        self.keys.retain(|key| view.ctx.permits(key.action.needs()));
         let (theme, area) = (&view.theme, area.intersection(buf.area));
         if area.height < 2 || area.width < 4 * CORNER {
             let none = Rect::new(area.x, area.y, 0, 0);

@@ -1,7 +1,7 @@
 //! What the dashboard itself can do about a finding. A proposal does the same as the command that the doctor prints.
 
 use ringmaster_ops::{
-    doctor::{Finding, fix::Operation},
+    doctor::{Finding, code::Code, diagnose, fix::Operation},
     format::names,
     operations::{
         merge::Sides,
@@ -11,7 +11,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::api::ring::Change;
 
-use crate::tui::{action::ScreenId, command::Command, message::Subcommand};
+use crate::tui::{action::ScreenId, command::Command, context::Context, message::Subcommand};
 
 pub struct Proposal {
     pub command: Command,
@@ -29,6 +29,15 @@ pub fn proposals(finding: &Finding) -> Vec<Proposal> {
         )
     });
     all
+}
+
+/// The first proposal for a finding with this code.
+pub fn cure(ctx: &Context, code: Code) -> Result<Command, String> {
+    let findings = diagnose(&ctx.cluster, &ctx.link, ctx.now_ms, ctx.utc);
+    let finding = findings.iter().find(|finding| finding.code == code);
+    let finding = finding.ok_or("no endpoint of this console has that problem")?;
+    let first = proposals(finding).into_iter().next();
+    Ok(first.ok_or("no command cures it; 8 has the steps")?.command)
 }
 
 impl Proposal {
@@ -75,6 +84,7 @@ impl Proposal {
                 Command::Order(NodeOrder::Dismiss, nodes),
             ),
             Operation::Start(nodes) => order(NodeOrder::Start, nodes),
+            Operation::Seed { node, seed, .. } => order(NodeOrder::Seed(seed), vec![node]),
             Operation::Repair => (
                 "start a repair".to_owned(),
                 Command::Order(NodeOrder::Repair, Vec::new()),

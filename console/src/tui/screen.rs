@@ -34,6 +34,7 @@ pub const KEYMAP: Keymap = &[
     procedures::KEYS,
     doctor::KEYS,
     top::KEYS,
+    help::KEYS,
 ];
 
 macro_rules! screens {

@@ -11,7 +11,11 @@ use jiff::Timestamp;
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
     cluster::{Cluster, Metric, Trouble, sees_only_itself},
-    doctor::{Finding, diagnose},
+    doctor::{
+        Finding,
+        code::{Check, Code},
+        diagnose,
+    },
     format,
 };
 use ringmaster_shared::{
@@ -154,6 +158,38 @@ impl<'a> View<'a> {
         self.findings.iter().filter(|f| f.severity > Severity::Info)
     }
 
+    /// The nodes that refuse requests which others serve. Without a finding, a status is only late.
+    pub fn cut_off(&self) -> &[NodeId] {
+        let explains = |f: &Finding| {
+            matches!(
+                f.check(),
+                Some(Check::PathsOpen | Check::NodesKeepUp | Check::ViewsAgree)
+            )
+        };
+        if self.problems().any(explains) {
+            &self.ring.cut_off
+        } else {
+            &[]
+        }
+    }
+
+    /// Why clients may fail although their keys have a quorum. No screen says that all keys work while there is one.
+    pub fn caveat(&self) -> Option<String> {
+        let of_finding = |finding: &Finding| match finding.code {
+            Code::SplitBrain => Some("Each side has its own values."),
+            Code::LargeMessagesLost
+            | Code::NodeUnstable
+            | Code::Overloaded
+            | Code::RequestsRefused
+            | Code::StoragePoisoned => Some("Some requests may fail."),
+            _ => None,
+        };
+        match self.cut_off() {
+            [] => self.problems().find_map(of_finding).map(str::to_owned),
+            nodes => Some(format!("Requests through {} fail.", format::names(nodes))),
+        }
+    }
+
     /// The problem to show beside the nodes: that of the selected node, or else the worst, with its steps first.
     pub fn shown_problem(&self) -> Option<Finding> {
         let Some(id) = &self.ctx.table.selected else {
@@ -243,6 +279,9 @@ impl<'a> View<'a> {
         match (row.trouble, row.moves, row.status) {
             _ if self.is_restarting(row) => theme.mark(Tone::Busy, "restarting"),
             (Some(trouble), ..) => theme.mark(Tone::Warn, trouble.word()),
+            _ if serves && self.cut_off().contains(&row.id) => {
+                theme.mark(Tone::Warn, Trouble::CutOff.word())
+            }
             _ if serves && row.read_only => theme.mark(Tone::Warn, "read-only"),
             (_, Some(RingRole::In), _) if serves => theme.mark(Tone::Busy, "joining"),
             (_, Some(RingRole::Out), _) if serves => theme.mark(Tone::Busy, "leaving"),

@@ -108,6 +108,10 @@ impl Access {
         self.login.as_ref()?.tokens.load().find(secret, now)
     }
 
+    pub fn token_named(&self, name: &str) -> Option<Arc<Token>> {
+        self.login.as_ref()?.tokens.load().named(name)
+    }
+
     /// The [summary](Tokens::summary) of the tokens in use.
     pub fn token_summary(&self) -> Option<String> {
         Some(self.login.as_ref()?.tokens.load().summary().to_owned())

@@ -287,7 +287,7 @@ impl Node {
                     .is_some_and(|t| t.has_redis_databases),
             ),
             redis_queues: self.redis.queues(),
-            limits: self.recorder.limits.active(Timestamp::now()),
+            limits: self.recorder.limits.active(self.recorder.limits.now()),
             gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),
             failed_paths: failed_paths.unwrap_or_default(),
@@ -347,6 +347,14 @@ impl Node {
     /// Whether some members have not reached this process by its advertised name yet.
     pub fn awaits_members(&self) -> bool {
         self.reached.lock().is_awaited()
+    }
+
+    /// Unix milliseconds. Once the node runs, one wrong clock does not change it.
+    pub async fn cluster_time_ms(&self) -> u64 {
+        match self.running() {
+            Some(running) => running.coordinator.checked_time().await,
+            None => ringd_base::time::unix_ms(),
+        }
     }
 
     /// Whether this process was paused a moment ago, for at least so long.

@@ -1,26 +1,21 @@
 //! What the node knows of its Redis port beyond one connection: the loaded scripts, and what clients lack or wait for.
 
+pub mod scripts;
+
 use std::{
     collections::{HashSet, VecDeque},
     sync::Arc,
 };
 
-use futures_util::{StreamExt, future::ready};
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use ringd_redis::Scripts;
-use ringd_rpc::{
-    frames::{Request, Response},
-    peers::Class,
-};
+use ringd_rpc::frames::Response;
 use ringmaster_shared::api::{
     health::{RedisQueues, RedisRefusal},
     top::ClientId,
 };
-use tokio::time::sleep;
 use tracing::warn;
-
-use crate::{Node, survey};
 
 const REFUSALS_MAX: usize = 32;
 /// Clients choose the names of unknown commands, so the log takes only so many.
@@ -99,43 +94,10 @@ impl RedisState {
         self.queues.lock().clone()
     }
 
-    /// The response to another member's [`Request::Script`].
+    /// The response to another member's request for a script.
     pub(crate) fn script(&self, digest: &str) -> Response {
         let source = self.scripts.source(digest).map(Vec::from);
         Response::Script { source }
-    }
-}
-
-/// Loads a script from the first member that has it. The cache computes the digest of what it gets.
-pub async fn fetch_script(node: &Node, digest: &str) {
-    let topology = node.topology.current().filter(|t| t.accepts_format_6);
-    let Some((_, running)) = topology.zip(node.running()) else {
-        return;
-    };
-    let members = running.gossip.members();
-    let others = members.iter().map(|member| &member.state);
-    let others = others.filter(|member| member.status.is_reachable() && member.id != node.facts.id);
-    let peers = &running.peers;
-    let sources = survey::answers(
-        others.map(|member| member.id.clone()).collect(),
-        |id| async move {
-            let request = Request::Script {
-                digest: digest.to_owned(),
-            };
-            match peers
-                .call(&id, Class::Data, 0, request, survey::ANSWER_TIME)
-                .await
-            {
-                Ok(Response::Script { source }) => source,
-                _ => None,
-            }
-        },
-    );
-    let sources = sources
-        .take_until(sleep(survey::ANSWER_TIME))
-        .filter_map(ready);
-    if let Some(source) = std::pin::pin!(sources).next().await {
-        node.redis.scripts.add(&source);
     }
 }
 

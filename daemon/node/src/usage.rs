@@ -17,7 +17,6 @@ mod watchers;
 
 use std::{net::IpAddr, sync::Arc};
 
-use jiff::Timestamp;
 use parking_lot::Mutex;
 use ringmaster_shared::{
     api::{
@@ -126,7 +125,7 @@ impl Scope {
 
     /// The limits in force that name no prefix which the client may not read.
     pub fn limits(&self, recorder: &Recorder) -> Vec<Limit> {
-        let mut limits = recorder.limits.in_force(Timestamp::now());
+        let mut limits = recorder.limits.in_force(recorder.limits.now());
         limits.retain(|limit| {
             limit
                 .selector

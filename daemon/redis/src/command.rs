@@ -150,7 +150,7 @@ impl Command {
             Self::Type => {
                 Reply::status(type_name(environment.entry.as_ref().map(Entry::value_type)))
             }
-            Self::TimeLeft { unit_ms } => in_units(unit_ms, now),
+            Self::TimeLeft { unit_ms } => in_units(unit_ms, now.ms),
             Self::Deadline { unit_ms } => in_units(unit_ms, 0),
             Self::Set(set) => set.apply(environment)?,
             Self::Increment(amount) => {
@@ -230,7 +230,7 @@ impl Set {
 
 /// A deadline that has passed deletes the key.
 fn set_deadline(environment: &mut Environment, deadline: Option<u64>) {
-    if deadline.is_some_and(|at| at <= environment.now) {
+    if deadline.is_some_and(|at| at <= environment.now.earliest()) {
         environment.entry = None;
     } else if let Some(entry) = &mut environment.entry {
         entry.deadline = deadline;

@@ -1,6 +1,7 @@
 //! What the commands and scripts of one program share: the key's entry, the time, and the limits on their work.
 
 use bytes::Bytes;
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::collection::{self, CollectionKind, ELEMENTS_MAX, Pair};
 
 use crate::{
@@ -20,15 +21,14 @@ const BYTES_OF_A_STEP: usize = 4;
 
 pub struct Environment {
     pub entry: Option<Entry>,
-    /// Unix milliseconds.
-    pub now: u64,
+    pub now: Now,
     pub keyspace: Keyspace,
     steps: usize,
     string_bytes: usize,
 }
 
 impl Environment {
-    pub fn new(entry: Option<Entry>, now: u64, keyspace: Keyspace) -> Self {
+    pub fn new(entry: Option<Entry>, now: Now, keyspace: Keyspace) -> Self {
         Self {
             entry,
             now,

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
+use ringmaster_shared::api::limits::AGENT_BYTES_MAX;
 
 use crate::{
     error::{Error, Result, shown},
@@ -13,8 +14,7 @@ use crate::{
 };
 
 /// The release whose replies the commands follow. Libraries choose their commands by it.
-const REDIS_VERSION: &str = "7.0.0";
-const NAME_BYTES_MAX: usize = 32;
+pub const REDIS_VERSION: &str = "7.0.0";
 
 /// What `INFO` reports of the node.
 pub struct Identity {
@@ -174,7 +174,7 @@ fn name(given: &[u8]) -> Result<String> {
     }
     Ok(given
         .iter()
-        .take(NAME_BYTES_MAX)
+        .take(AGENT_BYTES_MAX)
         .map(|byte| char::from(*byte))
         .collect())
 }

@@ -73,9 +73,11 @@ impl Keyspace {
         let prefix = self.prefix()?;
         let key = match str::from_utf8(word) {
             Ok(text) if self.hides(text) => {
-                return Err(Error::lacking(format!(
-                    "keys that begin with {RESERVED_PREFIX} in database 0"
-                )));
+                let what = format!("keys that begin with {RESERVED_PREFIX} in database 0");
+                let why = format!(
+                    "ringd does not support {what}; rename them, or select another database"
+                );
+                return Err(Error::unsupported(what, why));
             }
             Ok(text) if prefix.is_empty() => Key::new(text).ok(),
             Ok(text) if !text.is_empty() => Key::new(&format!("{prefix}{text}")).ok(),

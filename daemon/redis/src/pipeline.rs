@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use ringmaster_shared::{key::Key, version::Value};
+use ringmaster_shared::{clock::Now, key::Key, version::Value};
 
 use crate::{Access, Job, Program, Reply, Session};
 
@@ -92,7 +92,7 @@ pub struct Pipeline(pub Vec<Arc<Program>>);
 impl Pipeline {
     /// Runs the first program, and as many of the next as are cheap. Returns the key's value, whether any of them has
     /// set it, and a reply for each.
-    pub fn run(&self, held: Option<&Value>, now: u64) -> (Option<Value>, bool, Vec<Reply>) {
+    pub fn run(&self, held: Option<&Value>, now: Now) -> (Option<Value>, bool, Vec<Reply>) {
         let (mut value, mut is_new, mut replies, mut cost) = (held.cloned(), false, Vec::new(), 0);
         for program in &self.0 {
             if cost > PIPELINE_BYTES_MAX {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmaster_shared::{
+    clock::Now,
     key::Key,
     topology::Topology,
     version::{Revision, Value},
@@ -156,7 +157,7 @@ impl Program {
         self.may_run(Command::may_set_deadline)
     }
 
-    pub(crate) fn may_remove(&self) -> bool {
+    pub fn may_remove(&self) -> bool {
         self.may_run(Command::may_remove)
     }
 
@@ -175,25 +176,32 @@ impl Program {
         }
     }
 
+    pub(crate) fn may_read_time(&self) -> bool {
+        self.has_step(|step| matches!(step, Step::Time(_) | Step::Script(_)))
+    }
+
     fn may_run(&self, is_meant: fn(&Command) -> bool) -> bool {
-        let may_run = |step: &Step| match step {
+        self.has_step(|step| match step {
             Step::Reply(_) | Step::Time(_) => false,
             Step::Command(command, _) => is_meant(command),
             Step::Script(_) => true,
-        };
+        })
+    }
+
+    fn has_step(&self, is_meant: impl Fn(&Step) -> bool) -> bool {
         match &self.body {
-            Body::Single(step) => may_run(step),
-            Body::Transaction(steps, _) => steps.iter().any(may_run),
+            Body::Single(step) => is_meant(step),
+            Body::Transaction(steps, _) => steps.iter().any(is_meant),
         }
     }
 
-    /// The reply for one key. `now` is in Unix milliseconds.
-    pub fn reply(&self, held: Option<&Value>, now: u64) -> Reply {
+    /// The reply for one key.
+    pub fn reply(&self, held: Option<&Value>, now: Now) -> Reply {
         self.run(&mut self.environment(held, now))
             .unwrap_or_else(Reply::from)
     }
 
-    pub fn outcome(&self, held: Option<&Value>, now: u64) -> Outcome {
+    pub fn outcome(&self, held: Option<&Value>, now: Now) -> Outcome {
         let mut environment = self.environment(held, now);
         let result = self.run(&mut environment);
         let of_scripts = environment.cost();
@@ -221,7 +229,7 @@ impl Program {
         }
     }
 
-    fn environment(&self, held: Option<&Value>, now: u64) -> Environment {
+    fn environment(&self, held: Option<&Value>, now: Now) -> Environment {
         Environment::new(held.map(Entry::of), now, self.keyspace)
     }
 
@@ -248,7 +256,7 @@ impl Step {
     pub fn apply(&self, environment: &mut Environment) -> Result<Reply> {
         match self {
             Self::Reply(reply) => Ok(reply.clone()),
-            Self::Time(nonce) => Ok(nonce.time(environment.now)),
+            Self::Time(nonce) => Ok(nonce.time(environment.now.ms)),
             Self::Command(command, times) => command.apply_repeatedly(*times, environment),
             Self::Script(call) => call.run(environment),
         }

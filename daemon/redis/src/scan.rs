@@ -4,7 +4,9 @@
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
-use ringmaster_shared::{id::PartitionId, key::KEY_MAX_BYTES, version::Value};
+use ringmaster_shared::{
+    database::RESERVED_PREFIX, id::PartitionId, key::KEY_MAX_BYTES, version::Value,
+};
 
 use crate::{
     entry::type_name,
@@ -125,6 +127,13 @@ impl Scan {
             Replies::AllKeys => Reply::Array(keys),
             Replies::Count => Reply::count(keys.len()),
         }
+    }
+
+    /// That of the other databases, if their keys are among those with [`Self::prefix`].
+    pub fn hidden_prefix(&self) -> Option<&'static str> {
+        let overlaps =
+            RESERVED_PREFIX.starts_with(&self.prefix) || self.prefix.starts_with(RESERVED_PREFIX);
+        (overlaps && self.keyspace.hides(RESERVED_PREFIX)).then_some(RESERVED_PREFIX)
     }
 
     pub fn matches(&self, stored: &str) -> bool {

@@ -13,7 +13,10 @@ mod value;
 use std::{
     collections::{HashMap, VecDeque},
     fmt::Write,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use bytes::Bytes;
@@ -50,6 +53,7 @@ pub struct Script {
     pub bytes: usize,
     source: Bytes,
     body: Block,
+    is_shared: AtomicBool,
 }
 
 /// A script with its arguments.
@@ -91,6 +95,7 @@ impl Scripts {
             bytes: 2 * source.len() + tokens.len() * TOKEN_BYTES,
             source: Bytes::copy_from_slice(source),
             body: parser::parse(&tokens)?,
+            is_shared: AtomicBool::new(false),
         });
         self.0.lock().insert(&script);
         Ok(script)
@@ -105,6 +110,22 @@ impl Scripts {
     pub fn source(&self, digest: &str) -> Option<Bytes> {
         self.find(digest.as_bytes())
             .map(|script| script.source.clone())
+    }
+
+    /// The source of a script, only the first time that it is asked for.
+    pub fn to_share(&self, digest: &[u8]) -> Option<Bytes> {
+        let script = self.find(digest)?;
+        (!script.is_shared.swap(true, Relaxed)).then(|| script.source.clone())
+    }
+
+    /// The oldest first.
+    pub fn digests(&self) -> Vec<String> {
+        let cache = self.0.lock();
+        cache
+            .by_age
+            .iter()
+            .map(|script| script.digest.clone())
+            .collect()
     }
 
     /// From another member. If that has a later release, its script may not compile here, and stays unknown.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use ringmaster_shared::{key::Key, version::Revision};
+use ringmaster_shared::{clock::Now, key::Key, version::Revision};
 
 use crate::{
     command,
@@ -20,7 +20,7 @@ use crate::{
     error::{Error, Result},
     handshake::{self, Counts, Handshake, Identity},
     keyspace::{Abilities, Keyspace},
-    program::{Body, Job, Nonce, Rename, Step},
+    program::{Body, Job, Nonce, Program, Rename, Step},
     reply::{Protocol, Reply},
     scan::Scan,
     script::Scripts,
@@ -71,6 +71,8 @@ pub trait Login {
 #[derive(Debug)]
 pub enum Action {
     Reply(Reply),
+    /// A program without a key, whose reply needs the cluster's time.
+    WithTime(Arc<Program>),
     /// Reply `OK`, and close the connection.
     Quit,
     Work(Work),
@@ -95,6 +97,15 @@ impl Work {
             Self::SetEach(_) | Self::Rename(_) => true,
             Self::Watch(_) | Self::Scan(_) => false,
         }
+    }
+
+    /// Its keys, or the prefix of a scan.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let prefix = match self {
+            Self::Scan(scan) => Some(scan.prefix.as_str()),
+            _ => None,
+        };
+        self.keys().map(Key::as_str).chain(prefix)
     }
 
     /// A scan names none.
@@ -187,13 +198,12 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Also returns the command's name, from a fixed set. `now` is in Unix milliseconds.
+    /// Also returns the command's name, from a fixed set.
     pub fn handle(
         &mut self,
         words: &[Bytes],
         login: &mut impl Login,
         abilities: Abilities,
-        now: u64,
     ) -> (&'static str, Action) {
         self.port.counts.commands.fetch_add(1, Relaxed);
         self.keyspace.abilities = abilities;
@@ -206,7 +216,11 @@ impl<'a> Session<'a> {
         }
         let action = match result {
             Ok(Action::Work(Work::Job(job))) if job.keys.is_empty() => {
-                Action::Reply(job.program.reply(None, now))
+                if job.program.may_read_time() {
+                    Action::WithTime(job.program)
+                } else {
+                    Action::Reply(job.program.reply(None, Now::exactly(0)))
+                }
             }
             result => result.unwrap_or_else(|error| Action::Reply(error.into())),
         };

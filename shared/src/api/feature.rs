@@ -37,6 +37,7 @@ features! {
     FOLDER_COUNTS: "get /api/v1/data ?counts", "count the keys of folders";
     KEY_SIZES: "get /api/v1/data ?sizes", "list the sizes of values";
     PARTIAL_LISTING: "get /api/v1/data ?partial", "list keys while some have no quorum";
+    STALE_LISTING: "get /api/v1/data ?stale", "list keys that have no quorum";
     HISTORY: "get /api/v1/history", "report its load of the last hour";
     FIGURES: "get /api/v1/figures", "report the figures of all members";
     LOG: "get /api/v1/log", "show its log";

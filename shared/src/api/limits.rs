@@ -16,6 +16,16 @@ pub const SECONDS_MAX: u64 = 24 * 3600;
 /// Renewals and releases of locks that each node admits in a second beyond its part of a limit.
 pub const LOCK_ALLOWANCE: u32 = 30;
 
+/// Of a User-Agent, and of the name of a Redis client.
+pub const AGENT_BYTES_MAX: usize = 32;
+
+/// The product of a User-Agent, without its version.
+pub fn agent_name(text: &[u8]) -> &str {
+    let name = text.iter().take(AGENT_BYTES_MAX);
+    let name = name.take_while(|byte| byte.is_ascii_graphic() && **byte != b'/');
+    str::from_utf8(&text[..name.count()]).unwrap_or_default()
+}
+
 /// The requests that match all given fields. An empty text matches the clients that have none.
 #[derive(
     Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
@@ -45,9 +55,13 @@ impl Selector {
     }
 
     pub fn matches_client(&self, token: &str, address: IpAddr, agent: &str) -> bool {
+        let is_agent = |own: &String| {
+            let shortened = [own.get(..AGENT_BYTES_MAX), Some(agent_name(own.as_bytes()))];
+            own == agent || (!agent.is_empty() && shortened.contains(&Some(agent)))
+        };
         self.token.as_ref().is_none_or(|own| own == token)
             && self.address.is_none_or(|own| own == address)
-            && self.agent.as_ref().is_none_or(|own| own == agent)
+            && self.agent.as_ref().is_none_or(is_agent)
     }
 
     /// `token shop at 10.0.3.7`. It leaves out the prefix unless `names_keys`, because not every token may read it.
@@ -117,6 +131,9 @@ pub struct LimitsResponse {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, Absence>)]
     pub missing: BTreeMap<NodeId, Absence>,
+    /// Why the new limit may stop more or less than was meant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The limits of a node, without their names.

@@ -160,7 +160,7 @@ pub fn well(observers: &[Observer]) -> BTreeSet<NodeId> {
 }
 
 impl Disagreement {
-    /// The views, rarest first: `node-3 marks node-5 dead, 4 others alive`.
+    /// The views, rarest first: `node-5 is dead for node-3, but alive for 4 others`.
     pub fn summary(&self) -> String {
         let mut groups = self.groups();
         // of two equally frequent views, `alive` comes last
@@ -173,18 +173,12 @@ impl Disagreement {
             } else {
                 named(who)
             };
-            let (does, marks) = match who.len() {
-                1 => ("does", "marks"),
-                _ => ("do", "mark"),
-            };
-            parts.push(match (i, *word) {
-                (0, None) => format!("{names} {does} not list {}", self.about),
-                (0, Some(word)) => format!("{names} {marks} {} {word}", self.about),
-                (_, None) => format!("{names} {does} not list it"),
-                (_, Some(word)) => format!("{names} {word}"),
-            });
+            parts.push(format!("{} for {names}", word.unwrap_or("unknown")));
         }
-        parts.join(", ")
+        if last > 0 {
+            parts[last].insert_str(0, "but ");
+        }
+        format!("{} is {}", self.about, parts.join(", "))
     }
 
     /// The likely cause, as a question.

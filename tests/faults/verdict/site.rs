@@ -8,14 +8,17 @@ use std::{
 
 use futures_util::future::join_all;
 use reqwest::Method;
+use ringmaster_shared::api::data::ReplicasResponse;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use test_support::{
     access::AccessFiles,
+    binaries::binaries,
     cluster::{Cluster, id},
     command::{Ended, LONG, endpoints, ringmaster},
     disk::{MIB, SmallDisk},
     network::Traffic,
+    pty::Terminal,
     wait::{eventually, holds},
 };
 use tokio::time::timeout;
@@ -42,13 +45,15 @@ pub enum Fault {
     OnePath,
     /// The next node receives no datagram from this one, and no new connection.
     OneWay,
+    /// No datagram of the node arrives, and it can open no connection.
+    Mute,
     Mtu,
     /// Restarted with the certificate of another CA.
     Certificate,
     FullDisk,
 }
 
-pub const FAULTS: [Fault; 10] = [
+pub const FAULTS: [Fault; 11] = [
     Fault::Kill,
     Fault::Pause,
     Fault::Stutter,
@@ -56,6 +61,7 @@ pub const FAULTS: [Fault; 10] = [
     Fault::UdpCut,
     Fault::OnePath,
     Fault::OneWay,
+    Fault::Mute,
     Fault::Mtu,
     Fault::Certificate,
     Fault::FullDisk,
@@ -67,7 +73,7 @@ impl Fault {
         let codes: &[&str] = match self {
             Self::Kill | Self::Pause => &["MEMBER_DEAD"],
             Self::Stutter => &["NODE_SLOW", "NODE_UNSTABLE"],
-            Self::TcpCut | Self::OnePath | Self::OneWay => &["PATH_CUT"],
+            Self::TcpCut | Self::OnePath | Self::OneWay | Self::Mute => &["PATH_CUT"],
             Self::UdpCut => &["UDP_BLOCKED"],
             Self::Mtu => &["LARGE_MESSAGES_LOST"],
             Self::Certificate => &["HANDSHAKE_REFUSED"],
@@ -82,6 +88,8 @@ impl Fault {
 pub struct Served {
     pub reads: bool,
     pub writes: bool,
+    /// At least one request was served.
+    pub some: bool,
     #[expect(dead_code, reason = "shown when the test fails")]
     errors: Vec<String>,
 }
@@ -146,13 +154,62 @@ impl Site {
         site
     }
 
+    fn access(&self) -> [String; 2] {
+        [("ca-file", "certs/ca.crt"), ("token-file", "admin.token")]
+            .map(|(flag, file)| format!("--{flag}={}", self.files.path(file).display()))
+    }
+
     pub async fn console(&self, args: &[&str]) -> Ended {
-        let flag = |flag, file| format!("--{flag}={}", self.files.path(file).display());
-        let (ca, token) = (
-            flag("ca-file", "certs/ca.crt"),
-            flag("token-file", "admin.token"),
-        );
+        let [ca, token] = self.access();
         ringmaster(&endpoints(&self.cluster), &[args, &[&ca, &token]].concat()).await
+    }
+
+    pub fn dashboard(&self) -> Terminal {
+        let ([ca, token], all) = (self.access(), endpoints(&self.cluster).join(","));
+        Terminal::spawn(&binaries().ringmaster, &["-e", &all, &ca, &token], 36, 160)
+    }
+
+    /// Whether a fault has ended or frozen the process, so that its clients use another node.
+    pub fn is_down(&self, node: usize) -> bool {
+        [Fault::Kill, Fault::Pause, Fault::Certificate]
+            .iter()
+            .any(|fault| self.faults.contains(&(*fault, node)))
+    }
+
+    /// Writes a new large key through each node, and returns the fewest stores that have one of them. Each node is
+    /// asked about its own store. `None` if no write succeeds.
+    pub async fn fewest_copies(&self) -> Option<usize> {
+        let copies = async |through| {
+            let (key, value) = (
+                format!("new-{}", rand::random::<u64>()),
+                json!("x".repeat(SIZES[1])),
+            );
+            let written = timeout(PATIENCE, self.cluster.api(through).put(&key, &value))
+                .await
+                .ok()?
+                .ok()?;
+            let path = format!("/api/v1/data/{key}/replicas");
+            let has = async |node| {
+                let reply = timeout(
+                    PATIENCE,
+                    self.cluster.api(node).send(Method::GET, &path, None),
+                )
+                .await
+                .ok()?
+                .ok()?;
+                let all: ReplicasResponse = serde_json::from_str(&reply.text()).ok()?;
+                all.replicas
+                    .into_iter()
+                    .find(|own| own.node_id == id(node) && own.present)
+            };
+            let stores = join_all((0..NODES).filter(|node| !self.is_down(*node)).map(has)).await;
+            (written.status == 200).then(|| stores.iter().flatten().count())
+        };
+        join_all((0..NODES).filter(|node| !self.is_down(*node)).map(copies))
+            .await
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// One client for each node.
@@ -181,6 +238,7 @@ impl Site {
             Served {
                 reads: reads.is_empty(),
                 writes: writes.is_empty(),
+                some: reads.len() < SIZES.len(),
                 errors: [reads, writes].concat(),
             }
         };
@@ -204,6 +262,13 @@ impl Site {
                 .cluster
                 .network()
                 .drop_packets(node, next, Traffic::Unsolicited),
+            Fault::Mute => {
+                for other in (0..NODES).filter(|other| *other != node) {
+                    self.cluster
+                        .network()
+                        .drop_packets(node, other, Traffic::Unsolicited);
+                }
+            }
             Fault::Mtu => self.cluster.network().isolate(node, Traffic::Large),
             Fault::Certificate => self.restart_with(node, "foreign"),
             Fault::FullDisk => self.disks[node].resize(FULL_DISK_MIB),

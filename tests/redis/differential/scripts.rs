@@ -8,7 +8,7 @@ use super::commands::pick;
 const DEPTH: usize = 3;
 
 /// A symbol, its leaves, and its other expansions.
-const GRAMMAR: [(&str, &str, &str); 14] = [
+const GRAMMAR: [(&str, &str, &str); 16] = [
     (
         "STATEMENT",
         "a = b|b = 3 ;|-- comment\n|local a",
@@ -31,6 +31,9 @@ const GRAMMAR: [(&str, &str, &str); 14] = [
         "a|b|nil|true|false|ARGV[1]|ARGV[3]|KEYS[0]",
         "a|nil|NUMBER|NUMBER|TEXT|TEXT|TEST|CALL|CALL|{}|{ ANY , ANY }|({ ANY , ANY })[ NUMBER ]|\
          ANY and ANY|ANY or ANY|tonumber( ANY )|tonumber(ARGV[1])|( ANY ) + 1|( ANY ) .. ''|LIST|{ MANY }|{ MANY }|{ 1, MANY }|( MANY )|t.x|\
+         { MANY , x = ANY }|{ ENTRY , ENTRY ; ENTRY }|({ x = CALL , CALL , ENTRY }).x|({ CALL , x = CALL , MANY }).x|\
+         select(2, pcall(error, RAISED , 0))|type(select(2, pcall(function() error( RAISED ) end)))|\
+         (select(2, pcall(function() error({code = ANY }) end))).code|redis.REPL_ALL|redis.REDIS_VERSION_NUM > 0|\
          type(( ANY ))|tostring( TEST )|({ x = ANY ; [2] = ANY }).x|redis.status_reply( WORD )|redis.error_reply( 'BAD thing' )|\
          redis.call('type', KEYS[1]).ok|tonumber(({'ff', ' 0x1A ', 'g', '', ('f'):rep(20)})[ SMALL ], 16)",
     ),
@@ -51,6 +54,16 @@ const GRAMMAR: [(&str, &str, &str); 14] = [
         "TEST",
         "a == b|not a|a ~= ARGV[1]",
         "( ANY ) == ( ANY )|( ANY ) ~= ( ANY )|NUMBER ORDER NUMBER|TEXT ORDER TEXT|a ORDER b|not ANY",
+    ),
+    (
+        "ENTRY",
+        "1|x = b|f(1, 2)",
+        "ANY|MANY|CALL|x = ANY|y = CALL|[ WORD ] = MANY",
+    ),
+    (
+        "RAISED",
+        "{7}|nil|true|7|'why'",
+        "LIST|WORD|NUMBER|TEST|nil|{err = 'BAD thing'}",
     ),
     ("SMALL", "0|1|2|3|-1|-2|7", "1|2|-3"),
     (

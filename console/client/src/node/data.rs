@@ -48,6 +48,7 @@ pub struct ListQuery<'a> {
     /// Report the size of each key's value.
     pub sizes: bool,
     /// Skip the partitions without a quorum.
+    /// With [`Consistency::One`], the replicas that remain list them.
     pub partial: bool,
     /// Keys and folders together: 1 to [`PAGE_MAX`].
     pub limit: u64,
@@ -323,6 +324,7 @@ impl Node<'_> {
     /// A page of the keys and folders with a prefix.
     pub async fn list(self, query: ListQuery<'_>) -> Result<ListResponse> {
         let limit = query.limit.to_string();
+        let is_stale = query.partial && self.consistency == Consistency::One;
         let mut parameters = vec![
             ("prefix", Some(query.prefix)),
             ("limit", Some(limit.as_str())),
@@ -334,11 +336,13 @@ impl Node<'_> {
             ("counts", query.counts.then_some("true")),
             ("sizes", query.sizes.then_some("true")),
             ("partial", query.partial.then_some("true")),
+            ("stale", is_stale.then_some("true")),
             ("cursor", query.cursor),
         ]);
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
         let response = patient.call(get(path("/api/v1/data", &parameters))).await;
         let feature = match query {
+            _ if is_stale => Feature::STALE_LISTING,
             ListQuery { partial: true, .. } => Feature::PARTIAL_LISTING,
             // one release has added these three
             ListQuery {

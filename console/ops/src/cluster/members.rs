@@ -24,9 +24,14 @@ pub fn is_unseen(member: &MemberInfo) -> bool {
 /// Why a member is suspected or dead. The node's reason describes the moment of that decision, not the present.
 pub fn reason_for_status(member: &MemberInfo) -> Option<String> {
     let reason = member.reason.as_ref()?;
+    // the duration counts from the last contact of one node, and others may have had a later one
+    let reason = reason
+        .split_once(" for ")
+        .filter(|(start, _)| start.starts_with("no answer"))
+        .map_or(&**reason, |(start, _)| start);
     Some(match member.status {
         MemberStatus::Dead if !is_unseen(member) => format!("marked dead after {reason}"),
-        _ => reason.clone(),
+        _ => reason.to_owned(),
     })
 }
 

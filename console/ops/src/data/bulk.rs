@@ -18,7 +18,7 @@ use ringmaster_client::{
 };
 use ringmaster_shared::api::health::StatusResponse;
 
-pub use clock::Clock;
+pub use clock::{Clock, cluster_time};
 pub use connecting::Connected;
 pub use reading::{Extent, Found, Page};
 pub use restoring::{Saved, Tally};

@@ -85,7 +85,11 @@ fn symptom(check: Check, cluster: &Cluster, counts: PartitionCounts) -> Option<S
     };
     match check {
         Check::Quorum => partitions(counts.unavailable, "no quorum"),
-        Check::AllReplicas => partitions(counts.total - counts.all_replicas, "a missing replica"),
+        Check::AllReplicas => {
+            let lagging = cluster.lagging();
+            partitions(counts.total - counts.all_replicas, "a missing replica")
+                .or_else(|| without(&|id| !lagging.contains(id), "may lack recent writes"))
+        }
         Check::MembersAnswer => without(&answers, "cannot be reached"),
         Check::MembersServe => without(&serves, "cannot serve"),
         Check::NoHintsOwed => {
@@ -111,6 +115,11 @@ pub fn describe(finding: &Finding) -> String {
         text = format!("{text}: `{command}`");
     }
     text
+}
+
+pub fn has_access_control(cluster: &Cluster) -> bool {
+    let mut access = cluster.last_statuses().filter_map(|s| s.access.as_ref());
+    access.any(|access| access.enforced)
 }
 
 fn success_message(check: Check, cluster: &Cluster) -> String {
@@ -139,23 +148,28 @@ fn success_message(check: Check, cluster: &Cluster) -> String {
             of(|own| format!("{} ({})", own.ring_epoch, own.ring_digest))
         ),
         Check::NoRingChange => "no ring change is under way".to_owned(),
-        Check::Quorum => "every partition has a quorum".to_owned(),
+        Check::Quorum => match cluster.reach().map(|reach| reach.cut_off()) {
+            Some(cut_off) if !cut_off.is_empty() => format!(
+                "every partition has a quorum, but not through {}",
+                format::names(&cut_off.keys().collect::<Vec<_>>())
+            ),
+            _ => "every partition has a quorum".to_owned(),
+        },
         Check::AllReplicas => "every partition has all replicas".to_owned(),
         Check::NoHintsOwed => "no hints are pending".to_owned(),
+        Check::DisksWritable if cluster.statuses().count() < members => {
+            "every node that answers takes writes".to_owned()
+        }
         Check::DisksWritable => "every node takes writes".to_owned(),
         Check::PathsOpen if cluster.available().len() < members => {
             "no path between running members is cut".to_owned()
         }
         Check::PathsOpen => "all members reach each other".to_owned(),
         Check::NodesKeepUp => "no node is slow or overloaded".to_owned(),
-        Check::AccessEnforced => {
-            let mut access = cluster.last_statuses().filter_map(|s| s.access.as_ref());
-            if access.any(|access| access.enforced) {
-                "every node requires TLS and tokens".to_owned()
-            } else {
-                "TLS and tokens are not set up".to_owned()
-            }
+        Check::AccessEnforced if has_access_control(cluster) => {
+            "every node requires TLS and tokens".to_owned()
         }
+        Check::AccessEnforced => "TLS and tokens are not set up".to_owned(),
         Check::SettingsAgree => {
             let statuses = cluster.last_statuses();
             match statuses.filter(|s| !s.node.uniform.is_empty()).count() {

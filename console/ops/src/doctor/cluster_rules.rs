@@ -229,10 +229,8 @@ fn inconsistent_views(case: &Case) -> Option<Finding> {
                 "Members (2), w shows how each node sees the others. Check that UDP and TCP pass \
                  between the nodes that disagree.",
             )
-            .advise(
-                "If the views still differ after some minutes, a clean restart resolves it. It \
-                 refuses all requests for some seconds, so choose the moment: Procedures (7).",
-            )
+            .advise("If they do, a clean restart gives all nodes the same view:")
+            .step(case.run(Operation::CleanRestart))
     } else {
         let title = "The nodes' views differ after a recent change";
         let last = case.members().max_by_key(|m| m.status_since);

@@ -184,7 +184,7 @@ impl Case<'_> {
 
     /// The address of a seed for `id`, which must be in its cluster: a serving node that answers, else another
     /// member, at best one that is alive.
-    fn known_seed(&self, id: &NodeId) -> Option<String> {
+    pub fn known_seed(&self, id: &NodeId) -> Option<String> {
         let mut serving = self.cluster.serving_with(id, self.now_ms);
         let serving = serving.find(|other| other.node.id != *id);
         let listed = || {

@@ -108,6 +108,12 @@ pub enum Operation {
     /// End the notice of an unfinished restart on these nodes.
     DismissRestart(Vec<NodeId>),
     Start(Vec<NodeId>),
+    /// Give a seed to the node that waits at the address `at`.
+    Seed {
+        node: NodeId,
+        at: String,
+        seed: String,
+    },
     Drain(NodeId),
     Resume(NodeId),
     Join(Vec<NodeId>),
@@ -132,7 +138,7 @@ impl Operation {
         words.extend(self.arguments(scheme));
         let endpoints = match self {
             Self::OpenDashboard(all) | Self::Diagnose(all) => Some(all.join(",")),
-            Self::ReadCanary(one) => Some(one.clone()),
+            Self::ReadCanary(one) | Self::Seed { at: one, .. } => Some(one.clone()),
             Self::Merge { .. } => None,
             _ => endpoint.clone(),
         };
@@ -168,6 +174,7 @@ impl Operation {
             Self::AbortRestart => "restart --abort".to_owned(),
             Self::DismissRestart(_) => "restart --dismiss".to_owned(),
             Self::Start(nodes) => format!("start {}", list(nodes)),
+            Self::Seed { node, seed, .. } => format!("start {node} --seed {seed}"),
             Self::Drain(node) => format!("drain {node}"),
             Self::Resume(node) => format!("resume {node}"),
             Self::Join(nodes) => format!("join {}", list(nodes)),

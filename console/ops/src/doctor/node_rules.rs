@@ -59,7 +59,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     }
 }
 
-/// Problem 2 of the guide. The cluster itself is well.
+/// Problem 2 of the guide.
 fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
     if status.node.lifecycle != Lifecycle::Joining || status.replication.total_nodes > 1 {
         return None;
@@ -79,8 +79,16 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     }
     let waiting = status.node.waiting_for.as_deref();
     let waiting = waiting.unwrap_or("a reachable seed").trim_end_matches('.');
+    let seed = case.known_seed(id);
+    // nodes that form a cluster wait for each other
+    let severity = if seed.is_some() && uptime_s(status) >= RETURNS_S {
+        Severity::Warning
+    } else {
+        Severity::Info
+    };
     if let Some(code) = join_refusal(status) {
-        let finding = Finding::info(
+        let finding = Finding::new(
+            severity,
             Code::NodeWontJoin,
             format!("{id} is refused by its seed: {code}"),
         )
@@ -92,24 +100,38 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         });
         return Some(finding.since(status.node.start_time));
     }
-    let finding = Finding::info(Code::NodeWontJoin, format!("{id} cannot join the cluster"))
-        .explain(
-            "It keeps trying its seeds, and joins as soon as one of them answers. Until then it \
-             serves no requests. Check the seed's address, or give it another seed.",
-        )
-        .evidence([format!("{id}: joining, total_members 1")])
-        .evidence([format!("waiting for: {waiting}")])
-        .step(case.curl(&[], &format!("{}/gossip/status", case.seed_for(id))))
-        .steps(if is_service(case, id) {
-            let advice = "Or name that seed in its settings, and restart its service.";
-            vec![Fix::advice(advice)]
-        } else if case.container_of(id).is_some() {
-            let advice = "Or name that seed in its settings, and create its container again.";
-            vec![Fix::advice(advice)]
-        } else {
-            let advice = "Or stop it (Ctrl+C) and start it with that seed:";
-            vec![Fix::advice(advice), case.start_command(id)]
-        });
+    let first_steps = match seed.filter(|_| status.cluster.cluster_id.is_empty()) {
+        Some(seed) => {
+            let (node, at) = (id.clone(), case.address_of(id).to_owned());
+            vec![
+                Fix::advice("If it belongs to this cluster, give it a seed that works:"),
+                case.run(Operation::Seed { node, at, seed }),
+            ]
+        }
+        None => vec![case.curl(&[], &format!("{}/gossip/status", case.seed_for(id)))],
+    };
+    let finding = Finding::new(
+        severity,
+        Code::NodeWontJoin,
+        format!("{id} cannot join the cluster"),
+    )
+    .explain(
+        "It keeps trying its seeds, and joins as soon as one of them answers. Until then it \
+             serves no requests.",
+    )
+    .evidence([format!("{id}: joining, total_members 1")])
+    .evidence([format!("waiting for: {waiting}")])
+    .steps(first_steps)
+    .steps(if is_service(case, id) {
+        let advice = "Or name that seed in its settings, and restart its service.";
+        vec![Fix::advice(advice)]
+    } else if case.container_of(id).is_some() {
+        let advice = "Or name that seed in its settings, and create its container again.";
+        vec![Fix::advice(advice)]
+    } else {
+        let advice = "Or stop it (Ctrl+C) and start it with that seed:";
+        vec![Fix::advice(advice), case.start_command(id)]
+    });
     Some(finding.caused_by([id]).since(status.node.start_time))
 }
 
@@ -247,10 +269,10 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
         }
         _ => dead(case, m, title("dead")),
     };
-    let (status, heard) = (m.status.as_str(), case.age_of(m.last_seen));
+    let (status, age) = (m.status.as_str(), case.age_of(m.status_since));
     let viewer = case.cluster.members.as_ref();
     let viewer = viewer.map_or("the cluster", |known| known.value.current_node.as_str());
-    let seen = format!("{status} according to {viewer}, last heard {heard} ago");
+    let seen = format!("{status} according to {viewer}, for {age}");
     let seen = (!is_unseen(m)).then_some(seen);
     let hints = case.answering();
     let hints: u64 = hints
@@ -258,10 +280,10 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
         .sum();
     let state = match m.status {
         MemberStatus::Stopped => "It was stopped on purpose.".to_owned(),
-        _ => format!("No node has heard from it for {heard}."),
+        _ => format!("It has been {status} for {age}."),
     };
     let brief = [
-        format!("{state} No write is lost."),
+        format!("{state} Others keep its writes."),
         case.how_to_start_container(id)
             .unwrap_or("Start it on its machine, and it will catch up:")
             .to_owned(),

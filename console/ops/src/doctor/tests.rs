@@ -164,7 +164,10 @@ fn a_node_that_does_not_join() {
     assert_eq!(found.len(), 1, "{found:?}");
     assert_eq!(found[0].code, Code::NodeWontJoin);
     assert!(found[0].evidence[1].contains("localhost:9999 refuses"));
-    let start = &found[0].fix[2];
+    assert!(
+        found[0].fix[1].contains("start node-4 --seed localhost:8081 --endpoint localhost:8084")
+    );
+    let start = &found[0].fix[3];
     assert!(start.contains("--node-id=node-4 --port=8084"), "{start}");
     assert!(start.ends_with("--seed-node=localhost:8081"), "{start}");
 }

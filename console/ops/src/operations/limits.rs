@@ -19,7 +19,7 @@ pub fn sentence(limit: &Limit, now: Timestamp) -> String {
     printable(&format!("{what}: limited to {rate} for another {left}{by}"))
 }
 
-/// Where the limits do not hold.
+/// Where the limits do not hold, or not as meant.
 pub fn warnings(response: &LimitsResponse) -> Vec<String> {
     let group = |absence, what: &str| {
         let members = response.missing.iter().filter(|(_, why)| **why == absence);
@@ -33,7 +33,11 @@ pub fn warnings(response: &LimitsResponse) -> Vec<String> {
             "unreachable; limits apply there after the return",
         ),
     ];
-    groups.into_iter().flatten().collect()
+    groups
+        .into_iter()
+        .flatten()
+        .chain(response.warnings.clone())
+        .collect()
 }
 
 /// The subcommand that gives this order.

@@ -284,7 +284,7 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
 /// What happens to the keys that several clusters know.
 pub const ON_BOTH_SIDES: [&str; 2] = [
     "keys written in several clusters keep all values as siblings",
-    "a delete in one hides an older value of another; reads still name it",
+    "a key that one cluster deleted after another wrote it reads as deleted; the value stays as a sibling",
 ];
 
 impl Plan {

@@ -8,6 +8,7 @@ use ringmaster_client::{
 use ringmaster_shared::{
     api::admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
     id::NodeId,
+    member::Lifecycle,
     quorum::LostQuorums,
 };
 use serde::Serialize;
@@ -37,6 +38,8 @@ pub enum NodeOrder {
         reason: Option<String>,
     },
     Start,
+    /// Join through this address.
+    Seed(String),
     Repair,
     /// Forget that a rolling restart ended before it came to the node.
     Dismiss,
@@ -50,6 +53,7 @@ impl NodeOrder {
             Self::Restart => "restart",
             Self::Standby { .. } => "standby",
             Self::Start => "start",
+            Self::Seed(_) => "give a seed to",
             Self::Repair => "repair",
             Self::Dismiss => "dismiss the restart notice of",
         }
@@ -69,6 +73,7 @@ impl NodeOrder {
                 format!("restarts and serves nothing for {hold_s} s, or until an order to start")
             }
             Self::Start => "ends its standby and serves with the data on its disk".to_owned(),
+            Self::Seed(seed) => format!("joins the cluster of {seed}; its settings keep their seeds"),
             Self::Repair => "compares its replicas with the others, and repairs differences".to_owned(),
             Self::Dismiss => "shows no notice of an unfinished restart".to_owned(),
         }
@@ -90,6 +95,9 @@ impl NodeOrder {
                 reason,
             }),
             Self::Start => Order::Start(StartOrder::default()),
+            Self::Seed(seed) => Order::Start(StartOrder {
+                seeds: Some(vec![seed]),
+            }),
             Self::Repair => return Ok(node.repair().await?.message),
             Self::Dismiss => return lease::forget_last(node).await.map(|()| self.effect()),
         };
@@ -102,7 +110,22 @@ impl NodeOrder {
             .topology
             .as_ref()
             .map_or(0, |ring| ring.members.len());
-        let is_spare = |id| can_spare(cluster.serving_with(id, cluster.picture_ms()), nodes);
+        let beyond = cluster.beyond_tunnel();
+        if !nodes.is_empty() && nodes.iter().all(|id| beyond.contains(&id)) {
+            return Err(Refusal(format!(
+                "this console uses a proxy or a forwarded port, and no endpoint leads to {}",
+                format::names(nodes)
+            )));
+        }
+        let serves = |id| {
+            cluster
+                .member(id)
+                .is_some_and(|m| m.lifecycle == Lifecycle::Serving)
+        };
+        let one_beyond_serves = beyond.iter().any(|id| !nodes.contains(id) && serves(id));
+        let is_spare = |id| {
+            one_beyond_serves || can_spare(cluster.serving_with(id, cluster.picture_ms()), nodes)
+        };
         let effect = match self {
             // the only member of a cluster may be drained anyway
             Self::Drain { .. } if members > 1 && !nodes.iter().all(is_spare) => {

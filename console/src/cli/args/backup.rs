@@ -34,7 +34,7 @@ pub struct BackupArgs {
 #[derive(Debug, Clone, Args)]
 pub struct VerifyArgs {
     /// A backup, or a directory of backups, of which the latest is read
-    #[arg(value_name = "DIR")]
+    #[arg(value_name = "DIR", value_parser = super::paths::source())]
     pub dir: PathBuf,
     /// Exit 1 if it is older than this or dated in the future, such as 26h
     #[arg(long, value_name = "TIME", value_parser = age)]
@@ -50,7 +50,7 @@ pub struct VerifyArgs {
 #[derive(Debug, Clone, Args)]
 pub struct RestoreArgs {
     /// A backup, or a directory of backups, of which the latest is used
-    #[arg(value_name = "DIR")]
+    #[arg(value_name = "DIR", value_parser = super::paths::source())]
     pub dir: PathBuf,
     /// Only keys that begin with this
     #[arg(long, default_value = "", hide_default_value = true)]

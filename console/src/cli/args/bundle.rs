@@ -25,6 +25,6 @@ pub struct BundleArgs {
 #[derive(Debug, Clone, Args)]
 pub struct OpenArgs {
     /// A file of `ringmaster bundle`
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "FILE", value_parser = super::paths::source())]
     pub file: PathBuf,
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use ringmaster_ops::operations::order::HOLD_SECONDS;
+use ringmaster_ops::operations::order::{HOLD_SECONDS, NodeOrder};
 use ringmaster_shared::{id::NodeId, time};
 
 use super::values::{OutputArgs, age};
@@ -98,6 +98,15 @@ pub struct StartArgs {
     /// Without a name: all nodes in standby
     #[arg(value_name = "NODE")]
     pub nodes: Vec<NodeId>,
+    /// Join through this node; for a new node whose own seeds do not answer. --endpoint must lead to the new node
+    #[arg(long, value_name = "HOST:PORT", requires = "nodes")]
+    pub seed: Option<String>,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+impl StartArgs {
+    pub fn order(&self) -> NodeOrder {
+        self.seed.clone().map_or(NodeOrder::Start, NodeOrder::Seed)
+    }
 }

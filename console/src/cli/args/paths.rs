@@ -1,13 +1,24 @@
-//! Paths at which a subcommand creates files. A mistake in one would succeed, and leave the files elsewhere.
+//! Paths in arguments. A mistake in a destination would succeed, and leave the files elsewhere.
 
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
+use ringmaster_ops::data::archive::redis::is_url;
 
 pub fn destination() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| match mistake(&path) {
         Some(why) => Err(why),
         None => Ok(path),
+    })
+}
+
+/// Refuses a URL here, because a later error would repeat its password.
+pub fn source() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| {
+        if is_url(&path.to_string_lossy()) {
+            return Err("a local path is needed; `ringmaster import` reads a Redis");
+        }
+        Ok(path)
     })
 }
 

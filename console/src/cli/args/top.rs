@@ -1,6 +1,6 @@
 //! `top` and `du`.
 
-use std::io::IsTerminal;
+use std::{io::IsTerminal, time::Duration};
 
 use clap::{Args, builder::RangedU64ValueParser};
 use jiff::Timestamp;
@@ -34,7 +34,7 @@ pub struct TopArgs {
     agent: Option<String>,
     /// The load of so long ago, such as 10m, or at this time; the nodes keep an hour
     #[arg(long, value_name = "AGE|TIME", value_parser = moment)]
-    at: Option<Timestamp>,
+    at: Option<Moment>,
     /// Rows of each list [default: 10]
     #[arg(long, value_name = "NUMBER", value_parser = rows())]
     limit: Option<usize>,
@@ -46,14 +46,17 @@ pub struct TopArgs {
 }
 
 impl TopArgs {
-    pub fn query(&self) -> TopQuery {
+    pub fn query(&self, now: Timestamp) -> TopQuery {
         TopQuery {
             prefix: self.prefix.clone(),
             token: self.token_name.clone(),
             address: self.address.clone(),
             agent: self.agent.clone(),
             limit: Some(self.limit.unwrap_or(TOP_ROWS)),
-            at: self.at,
+            at: self.at.map(|moment| match moment {
+                Moment::Ago(age) => now.checked_sub(age).unwrap_or_default(),
+                Moment::At(time) => time,
+            }),
         }
     }
 
@@ -86,11 +89,15 @@ pub struct DuArgs {
     pub output: OutputArgs,
 }
 
-fn moment(text: &str) -> Result<Timestamp, String> {
-    let ago = time::duration(text)
-        .ok()
-        .and_then(|age| Timestamp::now().checked_sub(age).ok());
-    let at = ago.or_else(|| time::timestamp(text).ok());
+#[derive(Debug, Clone, Copy)]
+enum Moment {
+    Ago(Duration),
+    At(Timestamp),
+}
+
+fn moment(text: &str) -> Result<Moment, String> {
+    let ago = time::duration(text).ok().map(Moment::Ago);
+    let at = ago.or_else(|| time::timestamp(text).ok().map(Moment::At));
     at.ok_or_else(|| {
         "expected an age such as 10m, or a time such as 2027-01-31T03:00:00Z".to_owned()
     })

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
 use ringmaster_client::Client;
+use ringmaster_ops::data::bulk::cluster_time;
 use ringmaster_ops::{
     collect::events::EventReader,
     doctor::reports::{Merged, first_of, merged},
@@ -33,7 +33,8 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
     }
     let exit = exit::of_members(true, !reader.foreign.is_empty());
     if let Some(since) = args.since {
-        let from = Timestamp::now()
+        let from = cluster_time(client)
+            .await?
             .saturating_sub(since)
             .map_err(CliError::failed)?;
         events.retain(|event| event.time >= from);

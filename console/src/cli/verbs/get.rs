@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
-use ringmaster_client::{Client, admin::time_left};
+use ringmaster_client::{
+    Client,
+    admin::{Content, time_left},
+};
 use ringmaster_ops::{data::key_lines::KeyLines, format::age};
-use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
+use ringmaster_shared::{
+    api::data::ReadResponse, collection::CollectionKind, error::ErrorCode, version::ValueType,
+};
 
 use crate::{
     cli::{
@@ -23,6 +28,9 @@ pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
         ([key], false) => print_value(&client, key, output).await?,
         ([key], true) => {
             let (content, siblings, ttl) = client.read(|node| node.content(key)).await?;
+            if let Content::Collection(kind, _) = content {
+                report_type(kind);
+            }
             print_bytes(&content.into_bytes());
             (siblings, ttl)
         }
@@ -65,10 +73,19 @@ async fn print_value(
         output.json(&error.body())?;
     }
     let answer = answer?;
+    if let (Some(ValueType::Collection(kind)), Output::Table) = (answer.raw, output) {
+        report_type(kind);
+    }
     match output {
         Output::Json => output.json(&answer)?,
         Output::Table => print_text(&(answer.value.plain() + "\n")),
     }
     let siblings = answer.siblings.map_or(1, |siblings| siblings.len());
     Ok((siblings, answer.ttl.map(time_left)))
+}
+
+fn report_type(kind: CollectionKind) {
+    report!(
+        "this is a {kind}, which `put` would store as a string; `export` and `import` keep its type"
+    );
 }

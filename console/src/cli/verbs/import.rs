@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use ringmaster_client::{Client, admin::Node};
+use ringmaster_client::Client;
 use ringmaster_ops::{
     data::{
         archive::{Input, Rules, Skipped, redis},
         backup::restore::Plan,
-        bulk::{Cluster, value_limit},
+        bulk::{Cluster, Connected, value_limit},
     },
     format,
 };
@@ -31,9 +31,14 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
     };
     let file = args.file.clone();
     let (input, skipped) = if redis::is_url(&file) {
+        let Connected {
+            cluster, status, ..
+        } = Cluster::connect(client, |_| {}).await?;
+        let ring = cluster.ring().await?;
         let cluster = redis::Abilities {
-            has_databases: client.read(Node::ring).await?.has_redis_databases,
-            value_bytes_max: value_limit(&client.read(Node::status).await?).unwrap_or(usize::MAX),
+            has_databases: ring.has_redis_databases,
+            clock: cluster.clock(&ring).await?.refined(),
+            value_bytes_max: value_limit(&status).unwrap_or(usize::MAX),
         };
         let password = std::env::var("REDISCLI_AUTH").ok();
         off_thread(move || redis::read(&file, password, cluster, OBSERVER)).await?
@@ -85,13 +90,13 @@ fn report_skipped(skipped: &Skipped) -> bool {
     if skipped.keys.len() > NAMED {
         report!("left out {} that are not UTF-8", count(skipped.keys.len()));
     }
-    for (why, keys) in &skipped.unsupported {
-        report!("left out {}, because {why}:", count(keys.len()));
-        for key in keys.iter().take(NAMED) {
+    for (why, (all, named)) in &skipped.unsupported {
+        report!("left out {}, because {why}:", count(*all));
+        for key in named {
             report!("  {key:?}");
         }
-        if keys.len() > NAMED {
-            report!("  and {} more", keys.len() - NAMED);
+        if *all > named.len() {
+            report!("  and {} more", all - named.len());
         }
     }
     skipped.keys.is_empty() && skipped.unsupported.is_empty() && !skipped.is_part

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::Node};
+use ringmaster_ops::data::bulk::cluster_time;
 use ringmaster_ops::operations::limits::{sentence, warnings};
 
 use crate::{
@@ -31,10 +32,9 @@ pub async fn run(client: &Client, verb: &LimitVerb) -> Result<Exit> {
             report!("{why}");
         }
     }
-    let lines = response
-        .limits
-        .iter()
-        .map(|limit| sentence(limit, Timestamp::now()));
+    // the order has taken effect, whatever this returns
+    let now = cluster_time(client).await.unwrap_or(Timestamp::now());
+    let lines = response.limits.iter().map(|limit| sentence(limit, now));
     output.output.print(&response, lines)?;
     Ok(exit::OK)
 }

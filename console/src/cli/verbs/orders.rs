@@ -5,6 +5,7 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
+    cluster::Target,
     collect::{Collector, Probes, Snapshot},
     format,
     operations::{
@@ -35,7 +36,7 @@ pub async fn resume(client: &Client, args: &DrainArgs) -> Result<Exit> {
 }
 
 pub async fn start(client: &Client, args: &StartArgs) -> Result<Exit> {
-    send(client, &args.nodes, NodeOrder::Start, args.output.output).await
+    send(client, &args.nodes, args.order(), args.output.output).await
 }
 
 pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
@@ -126,6 +127,14 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     }
     order.check_for_script(&snapshot.cluster(), &nodes)?;
     let target = |id: &NodeId| {
+        let mut new = snapshot
+            .all_views()
+            .filter(|(_, view)| view.status.cluster.cluster_id.is_empty());
+        if let (NodeOrder::Seed(_), Some((at, _))) =
+            (&order, new.find(|(_, view)| view.status.node.id == *id))
+        {
+            return Ok(Target::new(id.clone(), "", at.to_owned()));
+        }
         let member = snapshot.target(id).ok_or("is not a member of the ring")?;
         snapshot
             .view_of(member)

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::time_left};
+use ringmaster_ops::data::bulk::cluster_time;
 use ringmaster_ops::{
     cluster::{
         locks::Held,
@@ -38,7 +39,9 @@ const LOAD_COLUMNS: [&str; 6] = [
 ];
 
 pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
-    let Report { top, locks } = Report::take(client, &args.query()).await?;
+    let now = cluster_time(client).await.unwrap_or(Timestamp::now());
+    let query = args.query(now);
+    let Report { top, locks } = Report::take(client, &query).await?;
     if let Some(note) = missing_note(&top.missing) {
         report!("the report is {note}");
     }
@@ -65,8 +68,8 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
             document["locks"] = with_waiters.collect();
         }
     }
-    let mut text = lines(&top, &held, &args.prefix, Timestamp::now());
-    if let Some(at) = args.query().at {
+    let mut text = lines(&top, &held, &args.prefix, now);
+    if let Some(at) = query.at {
         text[0] = format!("{WINDOW_SECONDS} s around {at:.0}: {}", totals(&top));
     }
     args.output.output.print(&document, text)?;

@@ -11,6 +11,7 @@ use crate::{
         command::Command,
         context::{Cause, ConfirmAction, Context, PromptKind, Tone, rows},
         message::{Effect, Op},
+        proposal,
         screen::{
             Screen,
             data::{edit, guard, operation, siblings, undo},
@@ -117,6 +118,10 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         Command::Change(change) => ring_change::plan(&mut screens.procedures, ctx, change),
         Command::TakeOutDead(id) => ring_change::take_out_dead(&mut screens.procedures, ctx, id),
         Command::Merge(sides) => merging::ask(ctx, sides)?,
+        Command::Cure(code) => {
+            let command = proposal::cure(ctx, code)?;
+            run(app, command)?;
+        }
         Command::Order(order, nodes) => orders::ask(ctx, order, nodes)?,
         Command::Switch(name) => {
             clusters::find(&ctx.clusters, &name)?;
@@ -212,7 +217,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
 /// Closes the innermost layer, or returns to the previous screen.
 fn back(ctx: &mut Context, screen: &mut dyn Screen) {
     // the notification belongs to the closed layer
-    let notification = ctx.toast.take();
+    ctx.toast = None;
     if (screen.shows_moment() && ctx.moment.take().is_some()) || screen.back(ctx) {
         return;
     }
@@ -222,7 +227,7 @@ fn back(ctx: &mut Context, screen: &mut dyn Screen) {
         ctx.screen = screen;
     } else if ctx.screen != ScreenId::Overview {
         ctx.screen = ScreenId::Overview;
-    } else if notification.is_none() {
+    } else {
         ctx.notify(Tone::Info, "press Q to quit");
     }
 }

@@ -4,13 +4,13 @@ use ringmaster_ops::{cluster::change::candidates, format};
 
 use super::{App, orders};
 use crate::tui::{
-    action::{Action, NodeAction, ScreenId},
+    action::{Action, Needs, NodeAction, ScreenId},
     command::{
         self, Command,
-        table::{self, Needs, SPECS},
+        table::{self, SPECS},
     },
     context::{Choice, Context, MenuEntry, PromptKind},
-    keymap,
+    keymap, proposal,
     screen::KEYMAP,
 };
 
@@ -56,7 +56,7 @@ fn all(app: &App) -> Vec<MenuEntry> {
         title: format::capitalised(hint.what),
         choice: Choice::Press(action),
         shell: None,
-        why_not: refusal(ctx, needs(action)),
+        why_not: refusal(ctx, action.needs()),
     }));
     entries.extend((1..).zip(app.screens.top.limits()).map(|(number, limit)| {
         let title = format!("Remove the limit of {}", limit.selector.describe(true));
@@ -131,6 +131,7 @@ fn of_line(ctx: &Context, key: &'static str, title: &str, line: String) -> MenuE
         Ok(Command::Order(order, nodes)) if !nodes.is_empty() => {
             orders::check(ctx, order, nodes).err()
         }
+        Ok(Command::Cure(code)) => proposal::cure(ctx, *code).err(),
         _ => None,
     };
     let shell = spec.filter(|spec| !spec.subcommand.is_empty()).map(|spec| {
@@ -161,24 +162,13 @@ fn shell(ctx: &Context, subcommand: &str) -> String {
     format!("ringmaster {subcommand}{}", ctx.connection_flags())
 }
 
-fn needs(action: Action) -> Needs {
-    use Action::{
-        Cancel, DeleteKey, EditFile, EditKey, EditTtl, Finish, KeepSibling, Limit, PutKey,
-        ReleaseLock, Undo,
-    };
-    match action {
-        Limit | Cancel | Finish => Needs::Operate,
-        PutKey | EditKey | EditFile | EditTtl | DeleteKey | Undo | KeepSibling | ReleaseLock => {
-            Needs::Write
-        }
-        _ => Needs::Nothing,
-    }
-}
-
 fn refusal(ctx: &Context, needs: Needs) -> Option<String> {
     match needs {
         Needs::Nothing => None,
-        Needs::Write => ctx.may_write().err(),
+        Needs::Write => ctx
+            .may_write()
+            .err()
+            .or_else(|| (!ctx.permits(needs)).then(|| "the token lacks write access".to_owned())),
         Needs::Operate => ctx.may_operate().err(),
     }
 }

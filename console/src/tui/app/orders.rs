@@ -48,7 +48,16 @@ pub(super) fn ask(
 /// The refusals of the verbs, before the dialog opens and again when it is confirmed.
 pub(super) fn check(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Result<(), String> {
     let checked = order.check(&ctx.cluster, nodes);
-    checked.map_err(|refusal| format!("refused: {}", refusal.0))
+    checked.map_err(|refusal| format!("refused: {}", refusal.0))?;
+    for id in nodes {
+        target(ctx, id)?;
+        if *order == NodeOrder::Start && !held(ctx).contains(id) {
+            return Err(format!(
+                "{id} is not in standby; :seed helps a node that cannot join"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// What the dialog says, and again when it is confirmed.

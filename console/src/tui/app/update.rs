@@ -3,7 +3,7 @@
 use crossterm::event::{KeyEvent, KeyEventKind};
 use ringmaster_ops::{
     cluster::{Arrival, LinkState, LinkView, Report},
-    operations::progress::{ProcedureKind, Progress},
+    operations::progress::Progress,
 };
 use ringmaster_shared::api::procedure::CANCELLED;
 
@@ -175,15 +175,13 @@ fn notify_of_link(ctx: &mut Context, from: Option<LinkState>, lasted_ms: u64) {
     }
     // a restart takes the connection from each node in turn
     let restart = ctx.cluster.restart_in_effect(ctx.now_ms);
-    let is_restart = restart.is_some() || ctx.running().is_some();
-    let stops_all = restart.is_some_and(|r| r.procedure.kind == ProcedureKind::CleanRestart);
-    if stops_all || (is_restart && ctx.link.state != LinkState::Disconnected) {
+    if restart.is_some() || ctx.running().is_some() {
         return;
     }
     let place = ctx.link.endpoint.as_deref().unwrap_or_default();
     let (tone, text) = match (ctx.link.state, from) {
-        // the first connection is expected
-        (LinkState::Connected, None) => return,
+        // the first connection is expected, and the headline reports a lost one
+        (LinkState::Connected, None) | (LinkState::Disconnected, _) => return,
         (LinkState::Connected, Some(LinkState::Connected)) => {
             (Tone::Info, format!("Connected to {place}"))
         }
@@ -196,14 +194,6 @@ fn notify_of_link(ctx: &mut Context, from: Option<LinkState>, lasted_ms: u64) {
         (LinkState::Fallback, _) => {
             let text = "Fallback Mode: no live feed, polling over REST";
             (Tone::Warning, text.to_owned())
-        }
-        (LinkState::Disconnected, _) if !ctx.link.cluster_ids.others.is_empty() => {
-            let text = "Disconnected: only nodes of another cluster answer; retrying";
-            (Tone::Error, text.to_owned())
-        }
-        (LinkState::Disconnected, _) => {
-            let text = "Disconnected: no endpoint answers; retrying, press r to retry now";
-            (Tone::Error, text.to_owned())
         }
     };
     ctx.notify_while(Cause::Link(ctx.link.state), tone, text);

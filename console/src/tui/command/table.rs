@@ -1,5 +1,7 @@
 //! Every command of the dashboard. The prompt, its menu, the completion and the help all read this table.
 
+use crate::tui::action::Needs;
+
 pub struct Spec {
     pub names: &'static [&'static str],
     pub usage: &'static str,
@@ -18,13 +20,6 @@ pub enum Follow {
     Nodes,
     Restarts,
     Clusters,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Needs {
-    Nothing,
-    Write,
-    Operate,
 }
 
 const fn spec(
@@ -57,14 +52,18 @@ pub static SPECS: &[Spec] = &[
     spec(&["unlimit"], [":unlimit NUMBER", "remove a limit, counted as Top lists them", ""], Follow::Text, Needs::Operate),
     spec(&["locks", "unlock"], [":locks", "show or release locks", "list --locks"], Follow::Nothing, Needs::Nothing),
     spec(&["backup"], [":backup DIR", "back up all keys into a directory", "backup"], Follow::Text, Needs::Nothing),
+    spec(&["restore"], [":restore DIR", "restore the keys of a backup; shows the plan first", "restore"], Follow::Text, Needs::Operate),
     spec(&["bundle"], [":bundle [FILE]", "save a bundle of the incident for a colleague", "bundle"], Follow::Text, Needs::Nothing),
     spec(&["restart"], [":restart rolling|clean|NODE", "restart nodes; finish or abort another console's restart", "restart"], Follow::Restarts, Needs::Operate),
-    spec(&["drain"], [":drain NODE...", "have nodes forward client requests", "drain"], Follow::Nodes, Needs::Operate),
+    spec(&["upgrade"], [":upgrade", "upgrade or roll back: restart the nodes whose binary was replaced", "restart --rolling --outdated"], Follow::Nothing, Needs::Operate),
+    spec(&["merge", "adopt"], [":merge", "merge the clusters of a split brain", ""], Follow::Nothing, Needs::Operate),
+    spec(&["seed"], [":seed", "give a working seed to a node that cannot join", ""], Follow::Nothing, Needs::Operate),
+    spec(&["drain"], [":drain NODE...", "have nodes forward client requests, for maintenance", "drain"], Follow::Nodes, Needs::Operate),
     spec(&["resume"], [":resume NODE...", "have drained nodes serve clients again", "resume"], Follow::Nodes, Needs::Operate),
     spec(&["standby"], [":standby NODE...", "stop nodes in standby, where they serve nothing", "standby"], Follow::Nodes, Needs::Operate),
     spec(&["start"], [":start [NODE...]", "end the standby of nodes (default: all)", "start"], Follow::Nodes, Needs::Operate),
     spec(&["repair"], [":repair [NODE...]", "start anti-entropy on nodes (default: all)", "repair"], Follow::Nodes, Needs::Operate),
-    spec(&["join"], [":join [NODE...]", "plan to add candidates", "join"], Follow::Nodes, Needs::Operate),
+    spec(&["join"], [":join [NODE...]", "plan to add nodes that wait as candidates", "join"], Follow::Nodes, Needs::Operate),
     spec(&["leave"], [":leave [NODE]", "plan to decommission a live node", "leave"], Follow::Nodes, Needs::Operate),
     spec(&["remove"], [":remove [NODE]", "plan to remove a dead node", "remove"], Follow::Nodes, Needs::Operate),
     spec(&["replace"], [":replace [DEAD WITH]", "plan to replace a dead node", "replace"], Follow::Nodes, Needs::Operate),

@@ -62,6 +62,8 @@ pub enum Choice {
 #[derive(Debug, Clone, Default)]
 pub struct Prompt {
     pub kind: PromptKind,
+    /// What the input applies to.
+    pub subject: String,
     pub input: Input,
     /// The completed lines that Tab goes through.
     pub choices: Vec<String>,

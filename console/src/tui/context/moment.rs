@@ -1,7 +1,10 @@
 //! The moment that all graphs and the events show: now, or one in the last hour.
 
 use jiff::Timestamp;
-use ringmaster_shared::load_history::{SAMPLES_MAX, STEP_S};
+use ringmaster_shared::{
+    api::top::WINDOW_SECONDS,
+    load_history::{SAMPLES_MAX, STEP_S},
+};
 
 use super::Context;
 
@@ -29,10 +32,14 @@ impl Context {
             rates.map(u64::from).sum()
         };
         let steps = latest.saturating_sub(SAMPLES_MAX as u64 - 1)..=latest;
-        let peak = steps.max_by_key(|step| requests(*step));
+        // Only a sample at the end of a period of Top covers the same seconds. The latest may cover half of one.
+        let ends_period = |step: u64| (step * STEP_S).is_multiple_of(WINDOW_SECONDS as u64);
+        let steps = steps.filter(|step| ends_period(*step) || *step == latest);
+        let peak =
+            steps.max_by_key(|step| requests(*step) * if ends_period(*step) { 2 } else { 1 });
         let peak = peak.filter(|step| requests(*step) > 0);
         let peak = peak.ok_or("the last hour had no requests")?;
-        self.moment = (peak < latest).then_some(peak);
+        self.moment = Some(peak);
         Ok(())
     }
 

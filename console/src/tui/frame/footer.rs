@@ -163,19 +163,16 @@ fn is_open(view: &View) -> bool {
 
 fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
-    if view.ctx.link.is_connecting() {
+    if view.ctx.link.is_connecting() || view.standing.level.is_outdated() {
         return;
     }
     // what passes by itself is no problem
     let Some(finding) = view.findings.iter().find(|f| !f.is_passing()) else {
-        return widget::draw_right(buf, area, &Line::styled("no problems ", theme.quiet()), 0);
+        return;
     };
     let (glyph, tone) = steps::mark(view, finding);
     // the headline has the gravest problem
-    if view.problems().next() == Some(finding)
-        && !view.standing.is_restart
-        && !view.standing.level.is_outdated()
-    {
+    if view.problems().next() == Some(finding) && !view.standing.is_restart {
         let count = format::plural(view.problems().count(), "problem");
         return widget::draw_right(
             buf,

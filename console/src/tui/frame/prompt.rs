@@ -35,7 +35,14 @@ pub(super) fn draw(
         PromptKind::Value => " ",
         PromptKind::Ttl => " time to live ",
         PromptKind::NewKey => " new key ",
-        PromptKind::Limit => " requests a second: ",
+        PromptKind::Limit => &format!(
+            " limit {}, requests a second: ",
+            format::truncate(
+                &format::printable(&prompt.subject),
+                usize::from(area.width / 2),
+                "…"
+            )
+        ),
     };
     let room = usize::from(area.width).saturating_sub(format::width(lead) + 1);
     let text = format::printable(prompt.input.value());
@@ -74,7 +81,7 @@ fn hint(view: &View, prompt: &Prompt) -> Line<'static> {
     let (cancel, clear) = (("Esc", "cancel"), ("Esc", "clear"));
     let (syntax, keys): (&str, &[(&str, &str)]) = match prompt.kind {
         PromptKind::Command if prompt.input.value().starts_with("put ") => {
-            ("KEY VALUE, or KEY alone to give a time to live", &[])
+            ("KEY VALUE [--ttl 30s], or KEY alone to edit", &[])
         }
         PromptKind::Ttl => (ttl::SYNTAX, &[("Enter", "set"), cancel]),
         PromptKind::Command => ("", &[("Tab", "complete"), ("Enter", "run"), cancel]),
@@ -84,7 +91,8 @@ fn hint(view: &View, prompt: &Prompt) -> Line<'static> {
         PromptKind::Filter if view.ctx.screen == ScreenId::Data => {
             ("any part of a key", &[("Enter", "keep"), clear])
         }
-        PromptKind::Filter => ("text  !not  ~fuzzy  column:text", &[clear]),
+        PromptKind::Filter if view.ctx.screen == ScreenId::Help => ("", &[clear]),
+        PromptKind::Filter => ("text !not  ~fuzzy  column:text", &[clear]),
         PromptKind::Locate => ("", &[("Enter", "show its replicas"), cancel]),
     };
     let mut line = Line::from(Span::styled(format!("{syntax} "), theme.quiet()));

@@ -79,7 +79,7 @@ pub fn draw_of_node(view: &View, buf: &mut Buffer, area: Rect, node: &NodeId) {
         let lasts = matches!(entry.state, State::UnderWay | State::Warning | State::Error);
         Row::all(entry, at == 0 && lasts)
     });
-    draw_list(view, buf, area, "Its events", rows);
+    draw_list(view, buf, area, "Events", rows);
 }
 
 fn draw_list<'e>(

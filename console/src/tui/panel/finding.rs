@@ -87,20 +87,21 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, finding: &Finding) {
     rows.lines(buf, way_out);
 }
 
-/// At most `height` rows, shared evenly. The last row counts the commands without one.
+/// As many whole commands as fit in `height` rows; only the first one is ever cut.
 fn commands(view: &View, steps: &Steps, width: usize, height: usize) -> Vec<Line<'static>> {
-    let main: Vec<_> = steps.commands().filter(|command| command.is_main).collect();
-    let each = (height / main.len().max(1)).max(1);
-    let lines = main
-        .iter()
-        .flat_map(|c| c.lines(&view.theme, width - 1, each));
-    let mut lines: Vec<Line> = lines.collect();
-    if lines.len() > height {
-        lines.truncate(height);
-        if let [_, .., last] = &mut lines[..] {
-            let more = format!("and {} more", main.len() - height + 1);
-            *last = Line::styled(more, view.theme.quiet());
+    let mut main = steps.commands().filter(|command| command.is_main);
+    let first = main.next().filter(|_| height > 0);
+    let mut lines = first.map_or(Vec::new(), |c| c.lines(&view.theme, width - 1, height));
+    while let Some(command) = main.next().filter(|_| lines.len() < height) {
+        let whole = command.lines(&view.theme, width - 1, usize::MAX);
+        if lines.len() + whole.len() > height {
+            lines.push(Line::styled(
+                format!("and {} more", main.count() + 1),
+                view.theme.quiet(),
+            ));
+            break;
         }
+        lines.extend(whole);
     }
     lines
 }
@@ -147,7 +148,7 @@ fn way_out(view: &View, finding: &Finding, steps: &Steps) -> Option<Line<'static
         _ => false,
     };
     let (key, what) = if view.ctx.screen == ScreenId::Overview && operations.any(is_at_cursor) {
-        ("X", " plans to take it out.")
+        ("X", " plans to remove it.")
     } else {
         ("8", " has the steps.")
     };

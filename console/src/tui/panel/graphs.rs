@@ -57,8 +57,6 @@ struct Look {
 impl Chart {
     fn title(self, node: Option<&NodeId>) -> &'static str {
         match (self, node) {
-            (Self::Requests, Some(_)) => "Its requests",
-            (Self::Latency, Some(_)) => "Its latency",
             (Self::Hints, Some(_)) => "Hints for it",
             _ => self.look().title,
         }

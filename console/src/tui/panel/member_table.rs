@@ -14,7 +14,7 @@ use crate::tui::{
     },
     target::Target,
     theme::Tone,
-    view::{NAMED_NODES_MAX, View},
+    view::{NAMED_NODES_MAX, View, standing::Level},
     widget::{
         self, Rows, cells, spark,
         table::{Cell, Column, Sort, Table},
@@ -135,9 +135,11 @@ pub fn serving(view: &View) -> String {
             .iter()
             .filter(|row| row.status.is_some() || row.owns_percent.is_some())
     };
+    let has_quorum = view.standing.level != Level::Unavailable;
+    let serves = |row: &&MemberRow| has_quorum && row.serves() && !view.cut_off().contains(&row.id);
     format!(
         "{} of {} serve",
-        listed().filter(|row| row.serves()).count(),
+        listed().filter(serves).count(),
         listed().count()
     )
 }

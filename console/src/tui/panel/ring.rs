@@ -2,7 +2,6 @@
 
 mod arcs;
 mod centre;
-mod small;
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_shared::id::{NodeId, PartitionId};
@@ -17,7 +16,6 @@ use crate::tui::{
     },
 };
 use arcs::Arcs;
-pub use small::{SMALL, draw_small, fits_small, small_width_for};
 
 /// A smaller ring cannot be read.
 const RADIUS_MIN: u16 = 11;
@@ -89,7 +87,16 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
     );
     let mut bands = arcs.bands();
     bands.extend(key_bands(view, &arcs, circle));
-    render(view, buf, inside.full, &arcs, bands, Vec::new(), is_tall);
+    let picture = Picture {
+        area: inside.full,
+        circle,
+        bands,
+        names: arcs.names(is_tall),
+        may_reverse: view.theme.has_shades(),
+    };
+    for (member, place) in picture.render(buf) {
+        view.target(place, Target::Node(view.ring.members[member].id.clone()));
+    }
     centre::draw(view, buf, inside.full, circle);
     let marked = selection.partition.map(usize::from);
     let marked = marked.and_then(|partition| view.ring.parts.get(partition));
@@ -98,28 +105,6 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
         let place = Rect::new(at.x.saturating_sub(1), at.y, 3, 1).intersection(inside.full);
         let mark = Line::styled(" ◆ ", view.theme.bold().reversed());
         widget::label(buf, place, &mark);
-    }
-}
-
-fn render(
-    view: &View,
-    buf: &mut Buffer,
-    area: Rect,
-    arcs: &Arcs,
-    bands: Vec<Band>,
-    lines: Vec<widget::ring::Link>,
-    is_tall: bool,
-) {
-    let picture = Picture {
-        area,
-        circle: arcs.circle,
-        bands,
-        lines,
-        names: arcs.names(is_tall),
-        may_reverse: view.theme.has_shades(),
-    };
-    for (member, place) in picture.render(buf) {
-        view.target(place, Target::Node(view.ring.members[member].id.clone()));
     }
 }
 

@@ -93,6 +93,8 @@ pub struct Data {
     pub sibling: usize,
     /// The keys that the last search for siblings has found, the next one first.
     with_siblings: VecDeque<String>,
+    /// The operator has confirmed that siblings of these keys are discarded, and has not left the screen since.
+    is_resolving: bool,
     /// The last write of some keys, where it failed. `e` opens its value again.
     pub failed: VecDeque<FailedWrite>,
     /// The last known version of each key that a write may replace.
@@ -268,6 +270,7 @@ impl Screen for Data {
     }
 
     fn poll(&mut self, ctx: &mut Context, _: bool) {
+        self.is_resolving &= ctx.screen == ScreenId::Data;
         let is_open = ctx.screen == ScreenId::Data;
         if is_open {
             self.browser.arrange();

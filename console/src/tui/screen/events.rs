@@ -83,7 +83,13 @@ impl Screen for Events {
             Action::Step(by) if self.is_detail_focused => self.detail.by(by),
             Action::Edge(by) if self.is_detail_focused => self.detail.edge(by),
             Action::Step(by) | Action::Edge(by) => self.select(&rows, at.saturating_add_signed(by)),
-            Action::Enter => self.toggle(rows.get(at).filter(|row| row.is_folded())?),
+            Action::Enter => {
+                if let Some(step) = detail::burst(rows.get(at)?) {
+                    ctx.moment = Some(step);
+                    return Some(Command::Open(ScreenId::Top));
+                }
+                self.toggle(rows.get(at).filter(|row| row.is_folded())?);
+            }
             Action::Sideways(by) => {
                 self.toggle(rows.get(at).filter(|row| row.is_open == (by < 0))?);
             }
@@ -248,6 +254,7 @@ impl Events {
     ) {
         let theme = &view.theme;
         let fold = match rows.get(at) {
+            Some(row) if detail::burst(row).is_some() => Some(Action::Enter.hint("show in Top")),
             Some(row) if row.step.is_some() => Some(Action::Sideways(-1).hint("close")),
             Some(row) if row.is_open => Some(Action::Enter.hint("close")),
             Some(row) if row.is_folded() => Some(Action::Enter.hint("open")),

@@ -3,22 +3,20 @@
 use ratatui::{buffer::Buffer, layout::Rect, text::Span};
 use ringmaster_ops::format;
 
-use super::interface::{Action, BACK, Command, Context, MOVE, Screen, Size, View};
+use super::interface::{Action, BACK, Char, Command, Context, MOVE, Screen, ScreenId, View, on};
 use crate::tui::{
     chord::Hint,
     command,
+    context::PromptKind,
     keymap::{self, Keys},
     panel::{Panel, sheet::Sheet},
     scroll::Scroll,
-    widget,
 };
 
 type Topic = (&'static str, Vec<Hint>);
 
-/// The panels from left to right, for the mouse.
-const PANELS: [&str; 3] = ["first", "second", "third"];
 /// The widest column of keys. A longer usage has a row of its own.
-const KEYS_MAX: usize = 20;
+const KEYS_MAX: usize = 27;
 
 const MOUSE: [(&str, &str); 4] = [
     ("click", "open a tab, select, sort, press a key"),
@@ -29,32 +27,44 @@ const MOUSE: [(&str, &str); 4] = [
 
 const COLOURS: [(&str, &str); 1] = [("--theme light", "if the text is too pale")];
 
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Help", screens: &[ScreenId::Help], bindings: &[
+    on(&[Char('/')], Action::Search, ("/", "search the keys and commands")),
+]};
+
 #[derive(Debug, Clone, Default)]
 pub struct Help {
-    scrolls: [Scroll; PANELS.len()],
+    scroll: Scroll,
+    search: String,
 }
 
 impl Screen for Help {
-    fn act(&mut self, _: &mut Context, action: Action) -> Option<Command> {
-        for scroll in &mut self.scrolls {
-            match action {
-                Action::Step(by) => scroll.by(by),
-                Action::Edge(by) => scroll.edge(by),
-                _ => {}
-            }
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        match action {
+            Action::Step(by) => self.scroll.by(by),
+            Action::Edge(by) => self.scroll.edge(by),
+            Action::Search => ctx.ask(PromptKind::Filter, &self.search),
+            _ => {}
         }
         None
     }
 
-    fn scroll(&mut self, _: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
-        self.scrolls[PANELS.iter().position(|name| *name == panel)?].by(by);
-        None
+    fn set_filter(&mut self, _: &mut Context, text: &str) {
+        (self.search, self.scroll) = (text.to_lowercase(), Scroll::default());
+    }
+
+    fn opened(&mut self) {
+        *self = Self::default();
+    }
+
+    fn back(&mut self, _: &mut Context) -> bool {
+        !std::mem::take(&mut self.search).is_empty()
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
         let keymap = view.ctx.keymap;
         let mut keys = keymap::help(keymap);
-        let mut of_screens = keys.split_off(1);
+        let of_screens = keys.split_off(1);
         for (topic, hints) in [("Mouse", &MOUSE[..]), ("Colours", &COLOURS)] {
             let hints = hints.iter().map(|(what, does)| Hint::new(what, does));
             keys.push((topic, hints.collect()));
@@ -63,36 +73,30 @@ impl Screen for Help {
         let came_from = view.ctx.trail.last();
         let is_own = |keys: &&Keys| came_from.is_some_and(|id| keys.screens.contains(id));
         let own: Vec<&str> = keymap.iter().filter(is_own).map(|k| k.topic).collect();
-        of_screens.sort_by_key(|(topic, _)| !own.contains(topic));
+        let (own, others): (Vec<_>, Vec<_>) = of_screens
+            .into_iter()
+            .partition(|(topic, _)| own.contains(topic));
         let commands = vec![("Typed after a colon", command::help())];
-        let panels = match Size::of(area) {
-            Size::Compact => {
-                let (own, others): (Vec<_>, Vec<_>) = of_screens
-                    .into_iter()
-                    .partition(|(topic, _)| own.contains(topic));
-                vec![("Help", [own, keys, others, commands].concat())]
-            }
-            Size::Normal => vec![
-                ("Keys of the screens", of_screens),
-                ("Keys and commands", [keys, commands].concat()),
-            ],
-            Size::Large => vec![
-                ("Keys of the screens", of_screens),
-                ("Keys", keys),
-                ("Commands", commands),
-            ],
-        };
-        let mut rest = area;
-        for (at, (title, topics)) in panels.iter().enumerate() {
-            let place;
-            [place, rest] = widget::beside(rest, rest.width / widget::cells(panels.len() - at));
-            let keys = if at == 0 { &[MOVE, BACK][..] } else { &[] };
-            let inside = Panel::new(*title)
-                .keys(keys)
-                .scrolls(PANELS[at])
-                .draw(view, buf, place);
-            sheet(view, place, topics).draw(view, buf, inside, &self.scrolls[at], None);
+        let mut topics = [own, keys, others, commands].concat();
+        for (topic, hints) in &mut topics {
+            hints.retain(|Hint { keys, what }| {
+                let text = format!("{topic} {keys} {what}").to_lowercase();
+                self.search
+                    .split_whitespace()
+                    .all(|word| text.contains(word))
+            });
         }
+        topics.retain(|(_, hints)| !hints.is_empty());
+        let inside = Panel::new("Help")
+            .figure(if topics.is_empty() {
+                "nothing matches".to_owned()
+            } else {
+                format::printable(&self.search)
+            })
+            .keys(&[Action::Search.hint("search"), MOVE, BACK])
+            .scrolls("help")
+            .draw(view, buf, area);
+        sheet(view, area, &topics).draw(view, buf, inside, &self.scroll, None);
     }
 
     fn needs_cluster(&self) -> bool {

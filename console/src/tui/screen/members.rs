@@ -29,7 +29,6 @@ use crate::tui::{
     panel::{
         KeyHint, Panel, events, finding,
         member_table::{self, MemberTable},
-        ring::SMALL,
     },
     scroll::Scroll,
     widget::{above, beside},
@@ -46,20 +45,20 @@ pub const KEYS: Keys = Keys { topic: "Members", screens: &[ScreenId::Overview, S
     on(&[Char('w')], Action::Matrix, ("w", "membership views, full screen")),
     on(&[Char('R')], Action::OnNode(NodeAction::Restart), ("R", "restart the node; asks first")),
     on(&[Char('D')], Action::OnNode(NodeAction::Drain), ("D", "drain or resume the node; asks first")),
-    on(&[Char('X')], Action::OnNode(NodeAction::TakeOut), ("X", "plan to take the node out of the ring")),
+    on(&[Char('X')], Action::OnNode(NodeAction::TakeOut), ("X", "plan to remove the node from the ring")),
 ]};
 #[rustfmt::skip]
 pub const PAGE_KEYS: Keys = Keys { topic: "Members", screens: &[ScreenId::Members], bindings: &[
     on(&[Code(KeyCode::Tab)], Action::NextPanel, ("Tab", "next page of the open node")),
 ]};
 
-/// Rows of the node's panel with its ring, the least that still show the ring, and the least without it.
-const NODE_HEIGHT: u16 = SMALL.1 + 2;
-const NODE_TIGHT: u16 = SMALL.1;
+/// Rows of the node's panel with room to spare, with all its facts, and the least.
+const NODE_HEIGHT: u16 = 13;
+const NODE_TIGHT: u16 = 11;
 const NODE_MIN: u16 = 7;
 /// The least rows of the graphs and events below it.
 const LOWER_MIN: u16 = 6;
-/// Columns of the node's panel with its ring and one column of facts.
+/// Columns of the node's panel with two lists.
 const NODE_WIDTH: u16 = 72;
 
 #[derive(Debug, Clone, Default)]
@@ -199,7 +198,7 @@ fn orders(row: &MemberRow) -> Vec<KeyHint<'static>> {
         keys.push(Action::OnNode(NodeAction::Restart).hint("restart"));
         keys.push(Action::OnNode(NodeAction::Drain).hint(drain));
     }
-    keys.push(Action::OnNode(NodeAction::TakeOut).hint("take out"));
+    keys.push(Action::OnNode(NodeAction::TakeOut).hint("remove"));
     keys
 }
 

@@ -60,7 +60,7 @@ impl Screen for Overview {
         let quorum = [Action::Open(ScreenId::Quorum).hint("what may fail")];
         let [below_left, below_right] = beside(
             bottom,
-            if has_ring && size > Size::Compact {
+            if has_ring && size > Size::Compact && !view.ring.is_complete() {
                 left.width
             } else {
                 0

@@ -154,6 +154,13 @@ impl Screen for Procedures {
         }
     }
 
+    fn opened(&mut self) {
+        // the events report a change that has ended unwatched
+        self.change
+            .run
+            .take_if(|run| !run.ours && !run.is_running());
+    }
+
     fn needs_cluster(&self) -> bool {
         false
     }

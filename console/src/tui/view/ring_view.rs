@@ -2,7 +2,7 @@
 //!
 //! Owners come from the topology, and health from the quorum rules shared with the daemon.
 
-use std::{ops::Range, rc::Rc};
+use std::{collections::BTreeSet, ops::Range, rc::Rc};
 
 use ringmaster_ops::{
     cluster::{
@@ -57,6 +57,8 @@ pub struct Part {
     pub missing: Vec<usize>,
     /// How many of `replicas` count.
     pub live: usize,
+    /// The fewest live copies that one of its keys may have, because some replicas lag.
+    pub least: usize,
     pub health: PartitionHealth,
 }
 
@@ -108,19 +110,27 @@ pub struct RingView {
     pub parts: Vec<Part>,
     /// Partitions that can be read, but not written.
     pub read_only: usize,
+    /// See [`Reach::cut_off`].
+    pub(super) cut_off: Vec<NodeId>,
     pub(super) shared_parts: SharedParts,
 }
 
-thread_local!(static LAST: Memo<Option<Fingerprint>, RingView> = const { Memo::new() });
+thread_local!(static LAST: Memo<(Option<Fingerprint>, BTreeSet<NodeId>), RingView> = const { Memo::new() });
 
 impl RingView {
     pub fn of(cluster: &Cluster) -> Rc<Self> {
         let reach = cluster.reach();
-        let compute = |_: &_| reach.as_ref().map(Self::new).unwrap_or_default();
-        LAST.with(|last| last.get(reach.as_ref().map(Reach::fingerprint), compute))
+        let compute = |(_, lagging): &(_, _)| {
+            reach
+                .as_ref()
+                .map(|reach| Self::new(reach, lagging))
+                .unwrap_or_default()
+        };
+        let key = (reach.as_ref().map(Reach::fingerprint), cluster.lagging());
+        LAST.with(|last| last.get(key, compute))
     }
 
-    fn new(reach: &Reach) -> Self {
+    fn new(reach: &Reach, lagging: &BTreeSet<NodeId>) -> Self {
         let (topology, counted) = (reach.topology(), reach.counted());
         let mut sorted: Vec<_> = topology.members.iter().enumerate().collect();
         sorted.sort_by(|(_, a), (_, b)| a.zone.cmp(&b.zone).then_with(|| natural(&a.id, &b.id)));
@@ -135,6 +145,7 @@ impl RingView {
         let mut ring = Self {
             shared_parts: SharedParts::of(&names),
             read_only: reach.read_only_partitions().into(),
+            cut_off: reach.cut_off().into_keys().collect(),
             ..Self::default()
         };
         for zone in sorted.chunk_by(|(_, a), (_, b)| a.zone == b.zone) {
@@ -164,12 +175,12 @@ impl RingView {
             });
         }
         ring.parts = (0..topology.partition_count())
-            .map(|p| ring.part(reach, p))
+            .map(|p| ring.part(reach, p, lagging))
             .collect();
         ring
     }
 
-    fn part(&self, reach: &Reach, partition: PartitionId) -> Part {
+    fn part(&self, reach: &Reach, partition: PartitionId, lagging: &BTreeSet<NodeId>) -> Part {
         let indexes = |ids: Vec<NodeId>| -> Vec<usize> {
             ids.iter().filter_map(|id| self.index_of(id)).collect()
         };
@@ -183,6 +194,12 @@ impl RingView {
         incoming.retain(|i| !replicas.contains(i));
         let (health, counted) = reach.partition(partition);
         let is_missing = |i: &usize| !counted.contains(&self.members[*i].id);
+        let live = || replicas.iter().filter(|i| !is_missing(i));
+        let lags = live().filter(|i| lagging.contains(&self.members[**i].id));
+        // an acknowledged write has reached a quorum
+        let may_miss = replicas
+            .len()
+            .saturating_sub(quorum_size(replicas.len(), self.members.len()));
         Part {
             missing: replicas
                 .iter()
@@ -190,7 +207,8 @@ impl RingView {
                 .copied()
                 .filter(is_missing)
                 .collect(),
-            live: replicas.iter().filter(|i| !is_missing(i)).count(),
+            live: live().count(),
+            least: live().count() - lags.count().min(may_miss),
             replicas,
             incoming,
             health,
@@ -248,23 +266,27 @@ impl RingView {
             .filter(move |class| can_be_short || *class != Copies::Short)
     }
 
-    /// `3 copies`, `2 copies`, `no quorum`; with five replicas `3–4 copies`, unless the keys of the class have the same.
+    /// `3 copies`, `2 copies`, `no quorum`; `2–3 copies` unless all keys of the class are known to have the same.
     pub fn label(&self, class: Copies) -> String {
-        let live = || {
-            self.parts
-                .iter()
-                .filter(|part| part.copies() == class)
-                .map(|part| part.live)
-        };
-        let (least, most) = match class {
+        let parts = || self.parts.iter().filter(|part| part.copies() == class);
+        let possible = match class {
             Copies::NoQuorum => return "no quorum".to_owned(),
-            Copies::Short => live()
-                .min()
-                .zip(live().max())
-                .unwrap_or((self.quorum(), self.copies().saturating_sub(1))),
+            Copies::Short => (self.quorum(), self.copies().saturating_sub(1)),
             Copies::All => (self.copies(), self.copies()),
         };
+        let found = parts()
+            .map(|part| part.least)
+            .min()
+            .zip(parts().map(|part| part.live).max());
+        let (least, most) = found.unwrap_or(possible);
         copies_label(least, most)
+    }
+
+    /// Whether every key has all its copies.
+    pub fn is_complete(&self) -> bool {
+        self.parts
+            .iter()
+            .all(|part| part.least == part.replicas.len())
     }
 
     /// For each member, the partitions that it shares with this one.

@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use ringmaster_ops::{
     cluster::LinkState,
-    doctor::{
-        Finding, check,
-        code::{Check, Code},
-        verdict::Verdict,
-    },
+    doctor::{Finding, code::Code, verdict::Verdict},
     format,
     operations::progress::ProcedureKind,
 };
@@ -185,8 +181,13 @@ impl Standing {
             }],
             _ => causes(view, level),
         };
-        let effect = effect(view, level);
-        let brief = brief_effect(view, level).unwrap_or(effect.clone());
+        let caveat = view
+            .caveat()
+            .filter(|_| matches!(level, Level::Degraded | Level::NeedsAttention));
+        let effect = caveat.clone().unwrap_or_else(|| effect(view, level));
+        let brief = caveat
+            .or_else(|| brief_effect(view, level))
+            .unwrap_or(effect.clone());
         Self {
             level,
             is_restart,
@@ -232,6 +233,7 @@ fn causes(view: &View, level: Level) -> Vec<String> {
     let nodes = unwell(view);
     match level {
         Level::Settling => work::copying(view)
+            .or_else(|| work::departure(view, finding?))
             .or(finding.map(|f| f.title.clone()))
             .into_iter()
             .collect(),
@@ -337,13 +339,17 @@ fn effect(view: &View, level: Level) -> String {
             "{} cannot be read or written.",
             keys(ring.count(Copies::NoQuorum))
         ),
-        (Level::NoWrites, _) if ring.read_only == ring.parts.len() => {
-            "No key can be written; all can be read.".to_owned()
+        (Level::NoWrites, _) => {
+            let reads = if view.caveat().is_none() {
+                "; all can be read"
+            } else {
+                ""
+            };
+            match ring.read_only {
+                all if all == ring.parts.len() => format!("No key can be written{reads}."),
+                some => format!("{} cannot be written{reads}.", keys(some)),
+            }
         }
-        (Level::NoWrites, _) => format!(
-            "{} cannot be written; all can be read.",
-            keys(ring.read_only)
-        ),
         (Level::NeedsAttention, _) => "Every key can still be read and written.".to_owned(),
         // a replica that is up may still lack hints or partitions
         (Level::Settling | Level::RollingRestart, _) => {
@@ -366,9 +372,6 @@ fn effect(view: &View, level: Level) -> String {
             let what = ring.may_fail();
             let comma = if what.contains(',') { "," } else { "" };
             format!("{copies} {}{comma} may fail.", format::capitalised(&what))
-        }
-        _ if !check::result(Check::NoHintsOwed, view.cluster, &view.findings).ok => {
-            "Every key can be read and written.".to_owned()
         }
         _ => complete,
     }

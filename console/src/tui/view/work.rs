@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use ringmaster_ops::doctor::{Finding, code::Code};
 use ringmaster_ops::{
     cluster::change::{list, seen, transition, words},
     format,
     operations::progress::{MERGE_TITLE, ProcedureKind, StepState},
 };
+use ringmaster_shared::event::EventCode;
 use ringmaster_shared::{api::health::CopyProgress, id::NodeId, member::Lifecycle, topology::Step};
 
 use super::View;
@@ -21,6 +23,7 @@ pub const RING_CHANGE_STEPS: [&str; 4] = [
     "Drop the old copies",
 ];
 
+const SPREADS_WITHIN: Duration = Duration::from_secs(30);
 pub const DURING_RING_CHANGE: &str =
     "Reads and writes continue. The old copies stay until the last step.";
 
@@ -191,4 +194,18 @@ mod tests {
             "Clean restart: flush"
         );
     }
+}
+
+/// `node-7 leaves`, while the end of that ring change has not reached every node.
+pub fn departure(view: &View, finding: &Finding) -> Option<String> {
+    let changes = view
+        .cluster
+        .events
+        .iter()
+        .filter(|event| event.code == EventCode::RingChanged);
+    let last = changes.max_by_key(|event| event.time)?;
+    let spreads = matches!(finding.code, Code::ViewsConverging | Code::EpochsDiffer)
+        && view.since(last.time) < SPREADS_WITHIN;
+    let node = last.details["leaving"][0].as_str().filter(|_| spreads)?;
+    Some(format!("{} leaves", format::printable(node)))
 }

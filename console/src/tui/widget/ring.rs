@@ -19,8 +19,6 @@ pub use raster::braille;
 
 /// A point in units.
 pub type Point = (f64, f64);
-/// A dotted line between two points.
-pub type Link = (Point, Point, Style);
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Circle {
@@ -81,7 +79,7 @@ pub struct Picture {
     pub area: Rect,
     pub circle: Circle,
     pub bands: Vec<Band>,
-    pub lines: Vec<Link>,
+
     /// The first ones choose their places first.
     pub names: Vec<Name>,
     /// Whether a cell may show its shape in the colour of the background. That needs a palette of our own.

@@ -91,6 +91,13 @@ impl Token {
 }
 
 impl Tokens {
+    pub fn named(&self, name: &str) -> Option<Arc<Token>> {
+        self.by_hash
+            .values()
+            .find(|token| token.name == name)
+            .cloned()
+    }
+
     pub fn parse(text: &str, written: Timestamp) -> Result<Self, TokensError> {
         let entries = tokens_file::parse(text)?;
         if entries.is_empty() {

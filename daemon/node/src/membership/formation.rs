@@ -80,6 +80,13 @@ pub async fn form(node: &SharedNode, opened: &Opened) -> Result<Formed, Failure>
     }
 }
 
+/// Whether [`form`] would ask a seed that is added now. Its other seeds stay, so founding never becomes easier.
+pub fn takes_seeds(node: &SharedNode) -> bool {
+    node.identity.cluster_id().is_none()
+        && node.config.discovery.is_none()
+        && !node.seeds.borrow().is_empty()
+}
+
 /// A claim by which this node founds, or what it waits for.
 type Decided = Result<FoundingClaim, String>;
 

@@ -1,4 +1,4 @@
-//! The limits that operators have set, and this node's part of each rate. Pure: the caller passes the time.
+//! The limits that operators have set, and this node's part of each rate. The caller passes the time of [`Limits::now`].
 //!
 //! Limits live only in memory. While any is known, the members [`exchange`] them every second, with the demand that each
 //! has seen. The later change of a selector wins, and a removed limit is remembered until it would have ended.
@@ -7,7 +7,7 @@ pub mod exchange;
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
 };
 
 use jiff::{SignedDuration, Timestamp};
@@ -83,9 +83,24 @@ pub struct Limits {
     /// Spares requests the lock.
     has_any: AtomicBool,
     added: Notify,
+    /// How far the cluster's time is ahead of this node's clock.
+    clock_error_s: AtomicI64,
 }
 
 impl Limits {
+    /// By its own clock, a node could end a limit early, or set one that has ended for the others.
+    pub fn now(&self) -> Timestamp {
+        Timestamp::now() + SignedDuration::from_secs(self.clock_error_s.load(Relaxed))
+    }
+
+    fn set_time(&self, cluster_ms: u64) {
+        let error_ms = cluster_ms.cast_signed() - Timestamp::now().as_millisecond();
+        // in whole seconds, so that the noise of readings refills no bucket
+        if error_ms.abs_diff(1000 * self.clock_error_s.load(Relaxed)) > 2000 {
+            self.clock_error_s.store(error_ms / 1000, Relaxed);
+        }
+    }
+
     pub fn has_any(&self) -> bool {
         self.has_any.load(Relaxed)
     }

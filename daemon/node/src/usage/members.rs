@@ -24,7 +24,7 @@ const TURN_WAIT: Duration = Duration::from_secs(3);
 /// Part of the protocol between nodes: it may gain optional fields, and keeps its names.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Question {
+pub(crate) enum Question {
     Top {
         scope: Scope,
         clients: ClientFilter,
@@ -38,6 +38,9 @@ pub(super) enum Question {
         at: Timestamp,
     },
     Limits(Vec<limits::Entry>),
+    LoadScript(Vec<u8>),
+    /// The digests of the loaded scripts.
+    Scripts,
     Sizes {
         scope: Scope,
         partitions: Vec<PartitionId>,
@@ -50,12 +53,12 @@ pub(super) enum Question {
     },
 }
 
-pub(super) struct Answers<T> {
+pub(crate) struct Answers<T> {
     pub reports: BTreeMap<NodeId, T>,
     pub missing: BTreeMap<NodeId, Absence>,
 }
 
-pub(super) async fn ask_all<T: DeserializeOwned>(
+pub(crate) async fn ask_all<T: DeserializeOwned>(
     node: &SharedNode,
     running: &Running,
     question: &Question,
@@ -108,6 +111,7 @@ async fn ask_one(
     let request = Request::Usage { json };
     let class = match question {
         Question::Limits(_) => Class::Control,
+        Question::LoadScript(_) | Question::Scripts => Class::Data,
         _ => Class::Bulk,
     };
     match running.peers.call(id, class, 0, request, time).await {
@@ -121,6 +125,16 @@ async fn ask_one(
         }
         _ => Err(Absence::Unreachable),
     }
+}
+
+/// Waits until gossip has found another member.
+pub(crate) async fn knows_a_peer(node: &Node, running: &Running) {
+    let mut members = running.gossip.watch();
+    let found = members.wait_for(|members| {
+        let mut states = members.iter().map(|member| &member.state);
+        states.any(|state| state.id != node.facts.id && state.status.is_reachable())
+    });
+    drop(found.await);
 }
 
 pub(super) fn is_alive(running: &Running, id: &NodeId) -> bool {
@@ -140,8 +154,13 @@ async fn report(node: SharedNode, question: Question) -> Option<String> {
     let [top, sizes, locks] = &node.recorder.turns;
     let turns = match question {
         Question::Limits(ref theirs) => {
-            return serde_json::to_string(&limits::exchange::answer(&node, theirs)).ok();
+            return serde_json::to_string(&limits::exchange::answer(&node, theirs).await).ok();
         }
+        Question::LoadScript(source) => {
+            node.redis.scripts.add(&source);
+            return serde_json::to_string(&()).ok();
+        }
+        Question::Scripts => return serde_json::to_string(&node.redis.scripts.digests()).ok(),
         Question::Top { .. } | Question::PastTop { .. } => top,
         Question::Sizes { .. } => sizes,
         Question::Locks { .. } => locks,
@@ -171,7 +190,7 @@ fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Opti
             rows,
             at,
         } => serde_json::to_string(&top::of_past(node, (scope, clients), *rows, *at)),
-        Question::Limits(_) => return None,
+        Question::Limits(_) | Question::LoadScript(_) | Question::Scripts => return None,
         Question::Sizes {
             scope,
             partitions,

@@ -66,6 +66,10 @@ pub(super) fn of_past(
         return report;
     };
     let end_s = period.unix_s + 1;
+    // the process was paused at that time
+    if at.as_second().cast_unsigned() + 2 * (WINDOW_SECONDS as u64) < end_s {
+        return TopResponse::default();
+    }
     let within = end_s.saturating_sub(WINDOW_SECONDS as u64)..end_s;
     report
         .requests

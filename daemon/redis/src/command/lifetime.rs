@@ -1,7 +1,7 @@
 //! The deadline that a command gives its key, and the conditions of `EXPIRE`.
 
 use bytes::Bytes;
-use ringmaster_shared::api::expiry::TTL_MAX;
+use ringmaster_shared::{api::expiry::TTL_MAX, clock::Now};
 
 use crate::{
     error::{Error, Result, shown},
@@ -60,14 +60,15 @@ impl Lifetime {
         matches!(self, Self::After(..=0) | Self::Until(_))
     }
 
-    pub fn deadline(self, before: Option<u64>, now: u64) -> Result<Option<u64>> {
+    pub fn deadline(self, before: Option<u64>, now: Now) -> Result<Option<u64>> {
         Ok(match self {
             Self::Unlimited => None,
             Self::Unchanged => before,
-            Self::After(ms) => Some(now.saturating_add_signed(ms)),
+            Self::After(ms @ ..=0) => Some(now.earliest().saturating_add_signed(ms)),
+            Self::After(ms) => Some(now.ms.saturating_add_signed(ms)),
             Self::Until(ms) => {
                 let deadline = ms.max(0).unsigned_abs();
-                check_ttl(deadline.saturating_sub(now))?;
+                check_ttl(deadline.saturating_sub(now.ms))?;
                 Some(deadline)
             }
         })

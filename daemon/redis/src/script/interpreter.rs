@@ -26,6 +26,7 @@ impl Call {
             call: self,
             environment,
             random: self.nonce.0,
+            raised: None,
             tables: Vec::new(),
             closures: Vec::new(),
             cells: Vec::new(),
@@ -46,6 +47,8 @@ pub struct Interpreter<'a> {
     pub environment: &'a mut Environment,
     /// The state of `math.random`.
     pub random: u64,
+    /// The argument of `error`, on its way to a `pcall`.
+    pub raised: Option<Lua>,
     pub tables: Vec<Table>,
     closures: Vec<Closure<'a>>,
     /// Every variable that was declared, because a closure may outlive its scope.

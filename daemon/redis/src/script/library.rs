@@ -20,6 +20,7 @@ use super::{
 use crate::error::{Error, Result};
 
 type Values = Result<Vec<Lua>>;
+type Constant = (&'static str, fn() -> Lua);
 
 /// A name and its function.
 #[derive(Debug)]
@@ -29,7 +30,7 @@ pub struct Builtin(&'static str, fn(&mut Interpreter<'_>, &Arguments) -> Values)
 pub struct Library {
     name: &'static str,
     functions: &'static [Builtin],
-    constants: &'static [(&'static str, f64)],
+    constants: &'static [Constant],
     /// Functions of Redis that exist here too, so that a script takes the same path, but that refuse each call.
     lacking: &'static [&'static str],
 }
@@ -46,7 +47,7 @@ impl Library {
         let constant = || self.constants.iter().find(|c| c.0.as_bytes() == name);
         let lacking = || self.lacking.iter().find(|known| known.as_bytes() == name);
         (function.map(Lua::Builtin))
-            .or_else(|| constant().map(|c| Lua::Number(c.1)))
+            .or_else(|| constant().map(|c| c.1()))
             .or_else(|| lacking().map(|name| Lua::Lacking(name)))
     }
 }

@@ -9,6 +9,7 @@ mod scripts;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::{
     key::Key,
     version::{Revision, Value},
@@ -22,7 +23,7 @@ const ALL: Abilities = Abilities {
     has_databases: true,
     has_collections: true,
 };
-const NOW: u64 = 1_000_000;
+const NOW: Now = Now::exactly(1_000_000);
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
 impl Login for bool {
@@ -47,7 +48,7 @@ fn port() -> Port {
 
 fn scan_for(pattern: impl Into<Bytes>) -> Option<Scan> {
     let words = ["SCAN".into(), "0".into(), "match".into(), pattern.into()];
-    match Session::new(&port()).handle(&words, &mut true, ALL, NOW).1 {
+    match Session::new(&port()).handle(&words, &mut true, ALL).1 {
         Action::Work(Work::Scan(scan)) => Some(scan),
         _ => None,
     }
@@ -73,10 +74,11 @@ impl<'a> Client<'a> {
     fn send(&mut self, words: &[Bytes]) -> Reply {
         match self
             .session
-            .handle(words, &mut self.is_logged_in, self.abilities, NOW)
+            .handle(words, &mut self.is_logged_in, self.abilities)
             .1
         {
             Action::Reply(reply) => return reply,
+            Action::WithTime(program) => return program.reply(None, NOW),
             Action::Work(Work::Job(job)) => return self.run(job),
             Action::Work(Work::SetEach(jobs)) => {
                 for job in jobs {
@@ -103,7 +105,10 @@ impl<'a> Client<'a> {
                 Access::Delete => assert!(next.is_none() || next == held),
                 Access::Update => {}
             }
-            assert!(program.may_set_deadline() || next == program.outcome(held.as_ref(), 0).value);
+            assert!(
+                program.may_set_deadline()
+                    || next == program.outcome(held.as_ref(), Now::exactly(0)).value
+            );
             assert_eq!(outcome.reply, program.reply(held.as_ref(), NOW));
             replies.push(outcome.reply);
             self.values.extend(next.map(|value| (key, value)));
@@ -232,7 +237,7 @@ fn text_is_a_json_string_and_other_json_keeps_its_form() {
         .values
         .insert(Key::new("k").expect("valid"), object.clone());
     assert_eq!(client.call("GETEX k PX 5"), r#"$10 {"n":1.10}"#);
-    assert_eq!(client.only_value(), &object.until(NOW + 5));
+    assert_eq!(client.only_value(), &object.until(NOW.ms + 5));
 }
 
 #[test]
@@ -359,13 +364,13 @@ fn a_transaction_uses_its_watched_key_and_never_runs_after_a_failed_watch() {
     }
     let mut client = Client::new(&port);
     client.call("WATCH k; MULTI; DEL k");
-    let exec = client.session.handle(&["EXEC".into()], &mut true, ALL, NOW);
+    let exec = client.session.handle(&["EXEC".into()], &mut true, ALL);
     assert!(matches!(exec.1, Action::Work(Work::Job(job)) if !job.program.is_bare_delete()));
     // the node could not read the key, so it has passed no revision
     let mut client = Client::new(&port);
     client
         .session
-        .handle(&["WATCH".into(), "k".into()], &mut true, ALL, NOW);
+        .handle(&["WATCH".into(), "k".into()], &mut true, ALL);
     assert!(
         client
             .call("MULTI; SET k 1; EXEC")

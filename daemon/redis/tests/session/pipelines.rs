@@ -14,7 +14,7 @@ fn jobs(first: &str, lines: &str) -> (Job, Vec<Following>) {
         .map(|w| Bytes::from(w.to_owned()))
         .collect();
     let mut session = Session::new(&port);
-    let Action::Work(Work::Job(job)) = session.handle(&words, &mut true, ALL, NOW).1 else {
+    let Action::Work(Work::Job(job)) = session.handle(&words, &mut true, ALL).1 else {
         panic!("{first}")
     };
     let following = session.following_updates(&job, lines.replace(';', "\n").as_bytes());
@@ -98,7 +98,7 @@ fn each_key_has_one_run_at_a_time() {
 fn overlapping(lines: &str) -> Vec<Following> {
     let (port, input) = (port(), lines.replace(';', "\n"));
     let mut session = Session::new(&port);
-    session.handle(&[Bytes::from("PING")], &mut true, ALL, NOW);
+    session.handle(&[Bytes::from("PING")], &mut true, ALL);
     session.overlapping(input.as_bytes(), 32)
 }
 
@@ -119,7 +119,7 @@ fn a_large_value_reply_or_string_runs_alone() {
     }
     let large = Value::Raw(vec![0; 20_000].into());
     let (after, _, ran) = pipeline("EXPIRE k 1", "SET k 1 XX;").run(Some(&large), NOW);
-    assert_eq!((after, ran.len()), (Some(large.until(NOW + 1000)), 1));
+    assert_eq!((after, ran.len()), (Some(large.until(NOW.ms + 1000)), 1));
 }
 
 fn pipeline(first: &str, lines: &str) -> Pipeline {

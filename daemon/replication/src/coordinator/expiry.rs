@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::key::Key;
 use tokio::time::Instant;
 
@@ -51,8 +52,8 @@ impl Coordinator {
             .ok_or(ReplicationError::DeadlinesNotAccepted)
     }
 
-    /// The time in Unix milliseconds, for a request that needs it before its write begins. It asks other members.
-    pub async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
+    /// The time, for a request that needs it before its write begins. It asks other members.
+    pub async fn time_for_deadlines(&self, until: Instant) -> Result<Now, ReplicationError> {
         let _slot = self.inner.admit()?;
         self.check_deadlines_accepted()?;
         self.inner.time_for_deadlines(until).await
@@ -61,6 +62,15 @@ impl Coordinator {
     /// The time in Unix milliseconds, as far as this node knows without asking.
     pub fn time_to_show(&self) -> u64 {
         self.inner.time_to_show()
+    }
+
+    /// [`Self::time_to_show`] after recent readings of other clocks, if those arrive soon.
+    pub async fn checked_time(&self) -> u64 {
+        const PATIENCE: Duration = Duration::from_millis(250);
+        if self.check_deadlines_accepted().is_ok() {
+            drop(self.inner.estimate_time(Instant::now() + PATIENCE).await);
+        }
+        self.time_to_show()
     }
 
     /// The time that is left until a deadline, as far as this node knows without asking.

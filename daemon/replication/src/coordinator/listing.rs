@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
 use jiff::Timestamp;
-use ringd_base::time::timestamp_of_ms;
+use ringd_base::time::{timestamp_of_ms, unix_ms};
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
@@ -47,6 +47,8 @@ struct Page {
     full: bool,
 }
 
+/// Partitions, each with the replicas that must answer for it.
+type Listed = [(PartitionId, QuorumRequirement)];
 type Pages = BTreeMap<NodeId, Page>;
 
 /// The complete part of the merged answers.
@@ -79,7 +81,11 @@ impl Coordinator {
                 Step::List { after, limit } => {
                     let (topology, prefix) = (inner.topology()?, &request.prefix);
                     let listed = inner.listed_partitions(&topology, request);
-                    is_partial |= listed.len() < usize::from(topology.partition_count());
+                    let is_stale = listed
+                        .iter()
+                        .any(|(p, need)| *need != topology.requirement(*p, Access::Read));
+                    is_partial |=
+                        is_stale || listed.len() < usize::from(topology.partition_count());
                     let pages = inner.pages(
                         &topology,
                         &listed,
@@ -96,14 +102,21 @@ impl Coordinator {
                             replicas[usize::from(topology.partition_of(key))].contains(node)
                         });
                         if !joined.deadlines.is_empty() {
-                            joined.dispute_due(inner.estimate_time(deadline).await?);
+                            let now = if is_stale {
+                                unix_ms()
+                            } else {
+                                inner.estimate_time(deadline).await?
+                            };
+                            joined.dispute_due(now);
                             deadlines.append(&mut joined.deadlines);
                         }
                         walk.listed(joined.keys, joined.more);
                     }
                 }
                 Step::Check(keys) => {
-                    let checks = keys.iter().map(|key| inner.presence(key.clone(), deadline));
+                    let checks = keys
+                        .iter()
+                        .map(|key| inner.presence(key.clone(), request.allows_stale, deadline));
                     let found = try_join_all(checks).await?;
                     walk.checked(&found.iter().map(|p| p.has_value()).collect::<Vec<_>>());
                     for (key, presence) in keys.into_iter().zip(found) {
@@ -173,7 +186,7 @@ impl Coordinator {
 }
 
 impl Inner {
-    fn listed_partitions(&self, topology: &Topology, request: &ListRequest) -> Vec<PartitionId> {
+    fn listed_partitions(&self, topology: &Topology, request: &ListRequest) -> Box<Listed> {
         let is_wanted = |p: &_| {
             request
                 .partitions
@@ -181,12 +194,18 @@ impl Inner {
                 .is_none_or(|range| range.contains(p))
         };
         let all = (0..topology.partition_count()).filter(is_wanted);
-        if request.allows_partial {
+        let all = all.map(|p| (p, topology.requirement(p, Access::Read)));
+        if request.allows_partial || request.allows_stale {
             let unreachable = self.unreachable_members(topology);
             let ids = topology.members.iter().map(|member| member.id.clone());
             let reachable: Vec<_> = ids.filter(|id| !unreachable.contains_key(id)).collect();
-            let has_quorum = |p: &_| topology.requirement(*p, Access::Read).is_met_by(&reachable);
-            let available: Vec<_> = all.clone().filter(has_quorum).collect();
+            let lowered = all.clone().map(|(p, need)| {
+                let is_lowered = request.allows_stale && !need.is_met_by(&reachable);
+                (p, if is_lowered { need.one() } else { need })
+            });
+            let available: Box<Listed> = lowered
+                .filter(|(_, need)| need.is_met_by(&reachable))
+                .collect();
             if !available.is_empty() {
                 return available;
             }
@@ -199,7 +218,7 @@ impl Inner {
     async fn pages(
         &self,
         topology: &Topology,
-        listed: &[PartitionId],
+        listed: &Listed,
         prefix: &str,
         after: Option<&str>,
         limit: usize,
@@ -207,8 +226,7 @@ impl Inner {
     ) -> Result<Option<Pages>, ReplicationError> {
         let mut groups = Vec::new();
         let mut partitions: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-        for &partition in listed {
-            let need = topology.requirement(partition, Access::Read);
+        for &(partition, ref need) in listed {
             for id in need.replicas() {
                 partitions.entry(id).or_default().push(partition);
             }
@@ -218,7 +236,7 @@ impl Inner {
         let reach = self.unreachable_members(topology).into_iter().collect();
         let mut responses =
             QuorumTracker::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
-        require_quorums(topology, listed, responses.waiting(), responses.missing())?;
+        require_quorums(listed, responses.waiting(), responses.missing())?;
         let request = |id: &NodeId| Request::ListKeys {
             partitions: partitions[id].clone(),
             prefix: prefix.to_owned(),
@@ -246,12 +264,7 @@ impl Inner {
         let Some(pages) = pages.await? else {
             return Ok(None);
         };
-        require_quorums(
-            topology,
-            listed,
-            responses.responders(),
-            responses.missing(),
-        )?;
+        require_quorums(listed, responses.responders(), responses.missing())?;
         Ok(Some(pages.into_iter().collect()))
     }
 
@@ -259,10 +272,15 @@ impl Inner {
     async fn presence(
         self: &Arc<Self>,
         key: Key,
+        allows_stale: bool,
         deadline: Instant,
     ) -> Result<Presence, ReplicationError> {
         match self.read(&key, Consistency::Quorum, deadline).await {
             Ok(outcome) => Ok(outcome.record.presence()),
+            Err(ReplicationError::QuorumNotMet { .. }) if allows_stale => {
+                let outcome = Box::pin(self.read(&key, Consistency::One, deadline)).await?;
+                Ok(outcome.record.presence())
+            }
             Err(ReplicationError::ReadOnly { .. }) => {
                 // rare, so boxed: its state would enlarge the future of every check
                 Box::pin(self.presence_without_expiry(key, deadline)).await
@@ -351,13 +369,11 @@ impl Inner {
 
 /// Whether `have` is a read quorum of every `listed` partition.
 fn require_quorums(
-    topology: &Topology,
-    listed: &[PartitionId],
+    listed: &Listed,
     have: &[NodeId],
     missing: &BTreeMap<NodeId, String>,
 ) -> Result<(), ReplicationError> {
-    for &partition in listed {
-        let need = topology.requirement(partition, Access::Read);
+    for &(partition, ref need) in listed {
         if need.is_met_by(have) {
             continue;
         }

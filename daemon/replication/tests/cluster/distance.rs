@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ringd_base::time::unix_ms;
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::version::Value;
 use tokio::time::Instant;
 
@@ -54,8 +55,8 @@ fn put(name: &str, condition: Condition, ttl: Option<u64>) -> WriteRequest {
 struct ExpireInAnHour;
 
 impl Update for ExpireInAnHour {
-    fn apply(&self, held: Option<&Value>, now: u64) -> (Option<Value>, bool) {
-        (held.map(|value| value.until(now + HOUR_MS)), true)
+    fn apply(&self, held: Option<&Value>, now: Now) -> (Option<Value>, bool) {
+        (held.map(|value| value.until(now.ms + HOUR_MS)), true)
     }
 
     fn scope(&self) -> Scope {
@@ -74,7 +75,7 @@ async fn expire(coordinator: &Coordinator, name: &str) -> Result<u64, Replicatio
         Instant::now(),
         PATIENCE,
     );
-    Ok(updating.await?.now)
+    Ok(updating.await?.now.ms)
 }
 
 #[tokio::test]

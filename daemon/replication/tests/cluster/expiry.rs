@@ -134,7 +134,7 @@ async fn one_wrong_clock_changes_nothing_and_is_named() {
             .time_for_deadlines(Instant::now() + PATIENCE)
             .await
             .expect("three clocks");
-        assert!((before..=unix_ms()).contains(&time));
+        assert!((before..=unix_ms()).contains(&time.ms));
         assert!(coordinator.expiry_stats().clock_offset_ms.abs_diff(skew) < HOUR_MS);
         let events = lab.node("b").events.newest(100);
         let named = events

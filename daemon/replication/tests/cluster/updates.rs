@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use ringd_rpc::frames::Request;
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::version::Value;
 use tokio::time::Instant;
 
@@ -27,7 +28,7 @@ fn count(value: Option<&Value>) -> u64 {
 }
 
 impl Update for Add {
-    fn apply(&self, held: Option<&Value>, _: u64) -> (Option<Value>, bool) {
+    fn apply(&self, held: Option<&Value>, _: Now) -> (Option<Value>, bool) {
         (Some(number(count(held) + self.0)), false)
     }
 

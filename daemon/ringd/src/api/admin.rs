@@ -6,6 +6,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
 };
 use ringd_base::{lifecycle::facts::ProcessPhase, list, plural::plural, time};
+use ringd_node::membership::formation;
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
@@ -176,7 +177,7 @@ pub async fn standby(
     Ok(done(&node, StatusCode::ACCEPTED, &message))
 }
 
-/// Ends standby.
+/// Ends standby, or gives further seeds to a new node that waits for one.
 #[utoipa::path(post, path = "/api/v1/admin/start", tag = "operating", security(("token" = ["operate"])), request_body = Option<StartOrder>,
     params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
     responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
@@ -187,14 +188,26 @@ pub async fn start(
 ) -> Accepted {
     check_seeds(order.seeds.as_deref().unwrap_or_default())?;
     procedure::admit(&node, &headers)?;
-    standby_only(&node, "told to start")?;
+    let further = order
+        .seeds
+        .clone()
+        .filter(|seeds| !seeds.is_empty() && formation::takes_seeds(&node));
+    if further.is_none() {
+        standby_only(&node, "told to start")?;
+    }
     let how = match &order.seeds {
         Some(seeds) if seeds.is_empty() => "without seeds".to_owned(),
         Some(seeds) => format!("through {}", seeds.join(", ")),
         None => "through its own seeds".to_owned(),
     };
     log_request(&node, AdminCommand::Start, &format!("start {how}"));
-    give(&node, Order::Start { seeds: order.seeds })?;
+    match further {
+        Some(further) => node.seeds.send_modify(|seeds| {
+            seeds.retain(|seed| !further.contains(seed));
+            seeds.extend(further);
+        }),
+        None => give(&node, Order::Start { seeds: order.seeds })?,
+    }
     Ok(done(&node, StatusCode::ACCEPTED, &format!("starts {how}")))
 }
 

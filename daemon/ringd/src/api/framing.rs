@@ -62,7 +62,7 @@ pub fn wrap(routes: Router, frame: Arc<Frame>) -> Router {
 async fn no_such_path(method: Method, uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();
     let hint = if path.starts_with("/api/v1/data/") {
-        "; a '/' inside a key is written %2F"
+        "; a '/' inside a key is written %2F, and a proxy must not decode it (docs/operations/deploy.md, \"A path prefix\")"
     } else {
         "; /api/v1/openapi.json lists all paths"
     };
@@ -187,7 +187,11 @@ async fn if_allowed<F: Future<Output = Response>>(
         Err(refusal) => return refusal.close().into_response(),
     };
     if let Some(arrival) = arrival
-        && let Err(refusal) = arrival.admit(&frame.recording.recorder, request.headers())
+        && let Err(refusal) = arrival.admit(
+            &frame.recording.recorder,
+            request.headers(),
+            permit.as_ref(),
+        )
     {
         // rare, so boxed: its state would enlarge the future of every request
         return Box::pin(body::refuse_unread(request, refusal))

@@ -1,17 +1,16 @@
 //! `/api/v1/limits`, and the refusal of what exceeds a limit.
 
 use axum::{Extension, Json, extract::State};
-use jiff::Timestamp;
 use ringd_node::{
     SharedNode,
-    access::tokens::Token,
+    access::tokens::Need,
     usage::{
         Client, Recorder, Scope,
         limits::{Kind, exchange},
     },
 };
 use ringmaster_shared::{
-    api::limits::{LimitOrder, LimitsResponse, SECONDS_MAX, Selector},
+    api::limits::{LimitOrder, LimitsResponse, SECONDS_MAX, Selector, agent_name},
     error::ErrorCode,
     event::AdminCommand,
     key::KEY_MAX_BYTES,
@@ -26,17 +25,29 @@ use super::{
 };
 
 /// Counts a request against the limits. None applies to an operator's token.
-pub fn admit(
+///
+/// A key that the token may not access neither uses nor reveals the limit of its prefix.
+pub fn admit<'k>(
     recorder: &Recorder,
-    token: Option<&Token>,
+    permit: Option<&Permit>,
     client: Client<'_>,
-    keys: &[&str],
+    (is_write, keys): (bool, impl Iterator<Item = &'k str>),
     kind: Kind,
 ) -> ApiResult<()> {
-    if token.is_some_and(|token| token.rights.operate) {
+    if !recorder.limits.has_any()
+        || permit
+            .and_then(Permit::token)
+            .is_some_and(|token| token.rights.operate)
+    {
         return Ok(());
     }
-    let admitted = recorder.limits.admit(client, keys, kind, Timestamp::now());
+    let need = if is_write { Need::Write } else { Need::Read };
+    let keys: Vec<&str> = keys
+        .filter(|key| permit.is_none_or(|permit| permit.allows(need(key))))
+        .collect();
+    let admitted = recorder
+        .limits
+        .admit(client, &keys, kind, recorder.limits.now());
     admitted.map_err(|limit| {
         let (what, rate) = (limit.selector.describe(true), limit.rate_in_words());
         let why = format!(
@@ -69,8 +80,13 @@ pub async fn change_limit(
     check(&order)?;
     // this node may not know the limit yet
     exchange::once(&node, &*running(&node)?).await;
+    let warnings = surprises(&node, &order);
     apply(&node, order)?;
-    exchanged(&node, None).await
+    let Json(response) = exchanged(&node, None).await?;
+    Ok(Json(LimitsResponse {
+        warnings,
+        ..response
+    }))
 }
 
 fn check(order: &LimitOrder) -> ApiResult<()> {
@@ -85,12 +101,49 @@ fn check(order: &LimitOrder) -> ApiResult<()> {
         "selector: name a token, an address, an agent or a prefix".to_owned()
     } else if names.any(|name| name.len() > KEY_MAX_BYTES) {
         format!("selector: a name may have {KEY_MAX_BYTES} bytes")
+    } else if prefix.as_deref() == Some("") && order.seconds > 0 {
+        "selector: an empty prefix would match every key; leave it out".to_owned()
     } else if order.seconds > SECONDS_MAX {
         "seconds: a limit lasts at most a day".to_owned()
     } else {
         return Ok(());
     };
     Err(ApiError::bad_request(why))
+}
+
+/// Why a new limit may stop more or less than the operator means.
+fn surprises(node: &SharedNode, order: &LimitOrder) -> Vec<String> {
+    let Selector {
+        token,
+        agent,
+        prefix,
+        ..
+    } = &order.selector;
+    let of_token = token
+        .as_ref()
+        .and_then(|name| match node.access.token_named(name) {
+            None if name.is_empty() => {
+                Some("an empty name matches every client without a token".to_owned())
+            }
+            None => Some(format!("no token has the name {name:?}")),
+            Some(token) => token
+                .rights
+                .operate
+                .then(|| format!("{name:?} may operate, so no limit applies to it")),
+        });
+    let of_agent = agent.as_ref().and_then(|name| {
+        let short = agent_name(name.as_bytes());
+        (short != name).then(|| {
+            format!("nodes see only the start of an agent, so this matches every {short:?}")
+        })
+    });
+    let pattern = prefix.as_ref().filter(|prefix| prefix.contains('*'));
+    let of_prefix = pattern.map(|_| "a prefix is no pattern: its * matches only a *".to_owned());
+    [of_token, of_agent, of_prefix]
+        .into_iter()
+        .flatten()
+        .filter(|_| order.seconds > 0)
+        .collect()
 }
 
 fn apply(node: &SharedNode, order: LimitOrder) -> ApiResult<()> {
@@ -118,5 +171,9 @@ async fn exchanged(node: &SharedNode, permit: Option<&Permit>) -> ApiResult<Json
         ..Scope::default()
     };
     let limits = scope.limits(&node.recorder);
-    Ok(Json(LimitsResponse { limits, missing }))
+    Ok(Json(LimitsResponse {
+        limits,
+        missing,
+        warnings: Vec::new(),
+    }))
 }

@@ -19,6 +19,7 @@ use ringd_node::{
     },
 };
 use ringd_rpc::accept::PEER_PATH;
+use ringmaster_shared::database::RESERVED_PREFIX;
 use ringmaster_shared::error::ErrorCode;
 use utoipa::openapi::{OpenApi, path::Operation, security::SecurityRequirement};
 
@@ -177,6 +178,12 @@ impl Permit {
         token.map_or(Some(Vec::new()), |token| token.readable_prefixes())
     }
 
+    /// Whether [`Self::check`] would pass.
+    pub fn allows(&self, need: Need<'_>) -> bool {
+        let is_enforced = self.node.access.has_login() && self.node.access.is_enforced();
+        !is_enforced || self.token.as_ref().is_some_and(|token| token.allows(need))
+    }
+
     /// Refuses what the token does not allow. While access is not enforced, that is only recorded.
     pub fn check(&self, need: Need<'_>) -> Result<(), ApiError> {
         let access = &self.node.access;
@@ -218,7 +225,15 @@ impl Permit {
             Need::List("") => "read access to all keys; or list a prefix that it may read".into(),
             Need::List(prefix) => format!("read access to all keys that begin with {prefix:?}"),
         };
-        let why = format!("the token of {name} lacks {missing}");
+        let cure = match need {
+            Need::Read(key) | Need::Write(key) | Need::List(key)
+                if key.starts_with(RESERVED_PREFIX) =>
+            {
+                "; set the application to database 0, or grant its token the prefix of this database"
+            }
+            _ => "",
+        };
+        let why = format!("the token of {name} lacks {missing}{cure}");
         Err(ApiError::new(ErrorCode::NotAllowed, why).header(header::WWW_AUTHENTICATE, NO_RIGHT))
     }
 

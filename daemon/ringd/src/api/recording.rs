@@ -26,6 +26,7 @@ use ringd_node::{
 use ringmaster_shared::{
     api::{
         HEADER_COORDINATOR,
+        limits::agent_name,
         top::{ClientId, DASHBOARD_AGENT, LoggedRequest, Operation, SLOW_MS},
     },
     error::ErrorCode,
@@ -44,7 +45,6 @@ use super::{
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
 const SLOW: Duration = Duration::from_millis(SLOW_MS);
-const AGENT_BYTES_MAX: usize = 32;
 
 /// An extension of a response: how long its client asked the node to wait. That is no latency.
 #[derive(Clone, Copy)]
@@ -105,18 +105,15 @@ pub fn admit_batch<'k>(
     recorder: &Recorder,
     (headers, permit): (&HeaderMap, Option<&Permit>),
     keys: impl Iterator<Item = &'k String>,
-    may_keep_lock: bool,
+    operation: Operation,
 ) -> ApiResult<()> {
-    if !recorder.limits.has_any() {
-        return Ok(());
-    }
     let token = permit.and_then(Permit::token).map(Arc::as_ref);
-    let keys: Vec<&str> = keys.map(String::as_str).collect();
+    let keys = (operation.is_write(), keys.map(String::as_str));
     let kind = Kind {
-        may_keep_lock,
+        may_keep_lock: operation == Operation::BatchRenew,
         only_prefixes: true,
     };
-    limits::admit(recorder, token, client_in(headers, token), &keys, kind)
+    limits::admit(recorder, permit, client_in(headers, token), keys, kind)
 }
 
 /// Names the client in the headers of a request that this node forwards.
@@ -141,10 +138,7 @@ fn address(headers: &HeaderMap) -> IpAddr {
 }
 
 fn agent(header: Option<&HeaderValue>) -> &str {
-    let text = header.map_or(&[][..], HeaderValue::as_bytes);
-    let name = text.iter().take(AGENT_BYTES_MAX);
-    let name = name.take_while(|byte| byte.is_ascii_graphic() && **byte != b'/');
-    str::from_utf8(&text[..name.count()]).unwrap_or_default()
+    header.map_or("", |text| agent_name(text.as_bytes()))
 }
 
 fn operation(method: &Method, route: &str) -> Option<Operation> {
@@ -211,7 +205,12 @@ impl Arrival {
     }
 
     /// Names its caller for admission control, and counts it against the operators' limits.
-    pub fn admit(&self, recorder: &Recorder, headers: &HeaderMap) -> ApiResult<()> {
+    pub fn admit(
+        &self,
+        recorder: &Recorder,
+        headers: &HeaderMap,
+        permit: Option<&Permit>,
+    ) -> ApiResult<()> {
         let may_keep_lock = match self.operation {
             Operation::Renew | Operation::BatchRenew => true,
             Operation::Delete => headers.contains_key(header::IF_MATCH),
@@ -222,12 +221,13 @@ impl Arrival {
         if !recorder.limits.has_any() {
             return Ok(());
         }
-        let (key, token) = (self.key(), self.token.as_deref());
+        let key = self.key();
+        let keys = (self.operation.is_write(), key.as_deref().into_iter());
         let kind = Kind {
             may_keep_lock,
             only_prefixes: false,
         };
-        limits::admit(recorder, token, client, key.as_deref().as_slice(), kind)
+        limits::admit(recorder, permit, client, keys, kind)
     }
 
     /// The key or prefix in the URI.
@@ -315,6 +315,8 @@ impl Recording {
 
 #[cfg(test)]
 mod tests {
+    use ringmaster_shared::api::limits::AGENT_BYTES_MAX;
+
     use super::*;
 
     #[test]

@@ -10,6 +10,7 @@ mod execute;
 mod parked;
 mod pipeline;
 mod recording;
+mod rename;
 mod several_keys;
 mod transport;
 

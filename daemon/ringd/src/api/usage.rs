@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use axum::{Extension, Json, extract::State};
 use futures_util::{StreamExt, stream};
-use jiff::Timestamp;
+use ringd_base::time::timestamp_of_ms;
 use ringd_node::{
     Node, SharedNode,
     access::tokens::Need,
@@ -102,8 +102,9 @@ pub async fn top(
 ) -> ApiResult<Json<TopResponse>> {
     let clients = ClientFilter::of(&query)
         .map_err(|_| ApiError::bad_request("query string: address must be an IP address"))?;
-    let oldest = Timestamp::now() - Duration::from_secs(PAST_SECONDS + 10);
-    if query.at.is_some_and(|at| at < oldest) {
+    let now = timestamp_of_ms(node.cluster_time_ms().await);
+    let kept = now - Duration::from_secs(PAST_SECONDS + 10)..now + Duration::from_secs(10);
+    if query.at.is_some_and(|at| !kept.contains(&at)) {
         return Err(ApiError::bad_request(
             "query string: at: the nodes keep only the last hour",
         ));

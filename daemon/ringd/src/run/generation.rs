@@ -1,5 +1,6 @@
 //! One generation of a node: from its identity file to a reason to stop, and on to the next one inside the process.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{net::UdpSocket, pin::pin, time::Duration};
 
 use ringd_base::{failure::Failure, identity::IdentityStore, lifecycle::facts::ProcessPhase, time};
@@ -165,11 +166,12 @@ async fn start_and_wait(
     }
 }
 
-/// Helps an operator with a node that was started by hand.
+/// Helps an operator with a node that was started by hand; once in a process.
 async fn log_next_step(node: &SharedNode) {
+    static IS_LOGGED: AtomicBool = AtomicBool::new(false);
     let mut lifecycle = node.lifecycle.watch();
     let serves = lifecycle.wait_for(|now| now.lifecycle == Lifecycle::Serving);
-    if serves.await.is_ok() {
+    if serves.await.is_ok() && !IS_LOGGED.swap(true, Ordering::Relaxed) {
         let in_use = node.topology.current().map(|ring| ring.replication_factor);
         if let Some(warning) = in_use.and_then(|n| warnings::replication_factor(&node.config, n)) {
             tracing::warn!("{warning}");

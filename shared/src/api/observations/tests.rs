@@ -60,7 +60,10 @@ fn the_rarest_view_comes_first() {
     assert_eq!(found[0].about, id("e"));
     assert_eq!(found[0].sees[&Dead], [id("c")]);
     assert_eq!(found[0].sees[&Alive], ["a", "b", "d"].map(id));
-    assert_eq!(found[0].summary(), "c marks e dead, 3 others alive");
+    assert_eq!(
+        found[0].summary(),
+        "e is dead for c, but alive for 3 others"
+    );
     assert_eq!(found[0].likely_cause(), "is the network between them cut?");
     let json = serde_json::to_value(&found[0]).expect("JSON");
     assert_eq!(json["sees"]["dead"][0], "c");
@@ -82,22 +85,22 @@ fn sentences() {
     let cases: [(Disagreement, &str, &str); 5] = [
         (
             about(&[(Alive, &["a"]), (Dead, &["b"])], &[]),
-            "b marks x dead, a alive",
+            "x is dead for b, but alive for a",
             "is the network between them cut?",
         ),
         (
             about(&[(Alive, &["a"]), (Dead, &["b", "c", "d"])], &[]),
-            "a marks x alive, 3 others dead",
+            "x is alive for a, but dead for 3 others",
             "does only a still reach x?",
         ),
         (
             about(&[(Stopped, &["a", "b"]), (Alive, &["c", "d", "e"])], &[]),
-            "a and b mark x stopped, 3 others alive",
+            "x is stopped for a and b, but alive for 3 others",
             "has gossip not reached all nodes yet?",
         ),
         (
             about(&[(Alive, &["c", "d"])], &["a"]),
-            "a does not list x, 2 others alive",
+            "x is unknown for a, but alive for 2 others",
             "has gossip not reached all nodes yet?",
         ),
         (
@@ -109,7 +112,7 @@ fn sentences() {
                 ],
                 &[],
             ),
-            "a marks x suspected, b and c dead, 5 others alive",
+            "x is suspected for a, dead for b and c, but alive for 5 others",
             "is the network between them cut?",
         ),
     ];

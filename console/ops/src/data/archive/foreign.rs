@@ -71,8 +71,8 @@ pub struct Skipped {
     pub keys: Vec<String>,
     /// The export was limited, and has only some of the keys.
     pub is_part: bool,
-    /// The keys of a Redis that the cluster cannot store, by the reason.
-    pub unsupported: BTreeMap<String, Vec<String>>,
+    /// The keys of a Redis that the cluster cannot store, by the reason: their number, and the first ones.
+    pub unsupported: BTreeMap<String, (usize, Vec<String>)>,
 }
 
 #[derive(Default)]

@@ -2,14 +2,16 @@
 //!
 //! It is no snapshot: a key that exists throughout is read once, with the value that it has at that moment.
 
-use std::{collections::HashSet, path::Path, time::Duration};
+mod source;
 
-use anyhow::{Context, anyhow, ensure};
-use jiff::{SignedDuration, Timestamp};
-use redis::{
-    Client, Cmd, Connection, ConnectionInfo, ConnectionLike, ErrorKind, FromRedisValue,
-    IntoConnectionInfo, RedisError, cmd,
+use std::{
+    collections::HashSet,
+    hash::{BuildHasher, RandomState},
 };
+
+use anyhow::ensure;
+use jiff::{SignedDuration, Timestamp};
+use redis::{Cmd, Connection, ConnectionLike, FromRedisValue, RedisResult, cmd};
 use ringmaster_client::admin::Content;
 use ringmaster_shared::{
     collection::{self, CollectionKind, ELEMENTS_MAX, Pair},
@@ -17,24 +19,30 @@ use ringmaster_shared::{
     json_text::JsonText,
 };
 
+pub use self::source::{credentials_in, is_url};
 use super::{Entry, Input, Skipped, Value, input};
-use crate::data::backup::Observer;
+use crate::data::{backup::Observer, bulk::Clock};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The keys of one pipeline.
 const PAGE_KEYS: usize = 256;
+/// A pipeline of values ends with the one that exceeds this.
+const PAGE_BYTES: usize = 4 << 20;
+/// More than Redis needs for an element of a hash or sorted set, beside twice its bytes.
+const ELEMENT_OVERHEAD: usize = 256;
+/// Of the keys that are left out for one reason.
+const NAMED_MAX: usize = 20;
 
-/// What the cluster can store.
+/// The error of a key that has changed its type since `TYPE`.
+const CHANGED: &[&str] = &["WRONGTYPE"];
+/// Also those of a command that the source lacks or forbids.
+const LACKING: &[&str] = &["WRONGTYPE", "ERR", "NOPERM"];
+
+/// What the cluster can store, and its time.
 #[derive(Debug, Clone, Copy)]
 pub struct Abilities {
     pub has_databases: bool,
     pub value_bytes_max: usize,
-}
-
-/// Also one that is mistyped, so that no message about a missing file repeats its password.
-pub fn is_url(source: &str) -> bool {
-    source.contains("://") && !Path::new(source).exists()
+    pub clock: Clock,
 }
 
 /// Reads the database that the URL names, or else all.
@@ -44,23 +52,13 @@ pub fn read(
     cluster: Abilities,
     observer: Observer,
 ) -> anyhow::Result<(Input, Skipped)> {
-    let invalid = "the URL is not redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE] or the same with rediss://; \
-                   percent-encode the password, or put it into REDISCLI_AUTH";
-    let mut target = url.into_connection_info().ok().context(invalid)?;
-    if let Some(password) = password.filter(|_| target.redis_settings().password().is_none()) {
-        let settings = target.redis_settings().clone().set_password(password);
-        target = target.set_redis_settings(settings);
-    }
-    let is_named = redis::parse_redis_url(url).is_some_and(|url| url.path().len() > 1);
-    let named = u16::try_from(target.redis_settings().db()).context(invalid)?;
+    let (target, named) = source::parse(url, password)?;
     let address = target.addr().to_string();
-    let of_source = |error| explained(error).context(format!("cannot read the Redis at {address}"));
-    let mut connection = connect(target).map_err(of_source)?;
-    let databases = if is_named {
-        vec![named]
-    } else {
-        databases(&mut connection, observer).map_err(of_source)?
-    };
+    let of_source =
+        |error| source::explained(error).context(format!("cannot read the Redis at {address}"));
+    let mut connection = source::connect(target).map_err(of_source)?;
+    let databases =
+        source::databases(&mut connection, named, observer.notice).map_err(of_source)?;
     ensure!(
         cluster.has_databases || databases.iter().all(|number| *number == 0),
         "this cluster has only database 0, and the import has others; run `ringmaster enable-databases` first"
@@ -84,55 +82,6 @@ pub fn read(
     })
 }
 
-fn connect(target: ConnectionInfo) -> anyhow::Result<Connection> {
-    let connection = Client::open(target)?.get_connection_with_timeout(CONNECT_TIMEOUT)?;
-    connection.set_read_timeout(Some(REPLY_TIMEOUT))?;
-    connection.set_write_timeout(Some(REPLY_TIMEOUT))?;
-    Ok(connection)
-}
-
-/// An error of the library has its cause in its text already.
-fn explained(error: anyhow::Error) -> anyhow::Error {
-    let Some(cause) = error.downcast_ref::<RedisError>() else {
-        return error;
-    };
-    match cause.code() {
-        Some("NOAUTH") => {
-            anyhow!("it needs a password; put that into the URL or into REDISCLI_AUTH")
-        }
-        Some("NOPERM") => anyhow!("{cause}; the user needs `~* +@read +select +info`"),
-        _ if cause.kind() == ErrorKind::Parse => {
-            anyhow!("it does not speak the Redis protocol; check the port")
-        }
-        _ if cause.to_string().contains("UnknownIssuer") => {
-            anyhow!("{cause}; set SSL_CERT_FILE to the file of its CA")
-        }
-        _ => anyhow!("{cause}"),
-    }
-}
-
-/// Those that have keys.
-fn databases(connection: &mut Connection, observer: Observer) -> anyhow::Result<Vec<u16>> {
-    let info: String = cmd("INFO").query(connection)?;
-    ensure!(
-        info.contains("# Keyspace"),
-        "it does not list its databases; end the URL with the number of one, such as /0"
-    );
-    if info.lines().any(|line| line == "cluster_enabled:1") {
-        (observer.notice)(
-            "warning: this is one node of a Redis Cluster; import from each of its primaries",
-        );
-    }
-    let number = |line: &str| {
-        line.strip_prefix("db")?
-            .split_once(":keys=")?
-            .0
-            .parse()
-            .ok()
-    };
-    Ok(info.lines().filter_map(number).collect())
-}
-
 /// A key that the cluster can store.
 struct Wanted {
     key: Vec<u8>,
@@ -140,6 +89,8 @@ struct Wanted {
     stored: String,
     /// `None` is a string.
     kind: Option<CollectionKind>,
+    /// About those of its value.
+    bytes: usize,
 }
 
 struct Reader {
@@ -158,7 +109,7 @@ impl Reader {
             cmd("SELECT").arg(number).exec(&mut self.connection)?;
         }
         // a scan may return a key twice
-        let (mut cursor, mut seen) = (0_u64, HashSet::new());
+        let (mut cursor, mut seen, hasher) = (0_u64, HashSet::new(), RandomState::new());
         loop {
             let mut keys: Vec<Vec<u8>>;
             (cursor, keys) = cmd("SCAN")
@@ -166,44 +117,53 @@ impl Reader {
                 .arg("COUNT")
                 .arg(PAGE_KEYS)
                 .query(&mut self.connection)?;
-            keys.retain(|key| seen.insert(key.clone()));
+            keys.retain(|key| seen.insert([0, 1].map(|half| hasher.hash_one((half, key)))));
             let wanted = self.of_known_type(keys, number)?;
             let wanted = self.within_limits(wanted)?;
-            self.entries(wanted)?.into_iter().try_for_each(&mut *add)?;
+            let mut bytes = 0;
+            let ends_page = |wanted: &Wanted| {
+                bytes = bytes % PAGE_BYTES + wanted.bytes;
+                bytes >= PAGE_BYTES
+            };
+            for page in self.within_memory(wanted)?.split_inclusive(ends_page) {
+                self.entries(page)?.into_iter().try_for_each(&mut *add)?;
+            }
             if cursor == 0 {
                 return Ok(());
             }
         }
     }
 
-    /// One pipeline. `None` for a key that has changed its type since `TYPE`.
+    /// One pipeline. A reply is `None` if it is an error with one of these codes.
     fn ask<T: FromRedisValue>(
         &mut self,
+        expected: &[&str],
         commands: impl Iterator<Item = Cmd>,
-    ) -> anyhow::Result<Vec<Option<T>>> {
+    ) -> RedisResult<Vec<Option<T>>> {
         let packed: Vec<_> = commands
             .map(|command| command.get_packed_command())
             .collect();
+        if packed.is_empty() {
+            return Ok(Vec::new());
+        }
         let replies = self
             .connection
             .req_packed_commands(&packed.concat(), 0, packed.len())?;
         let convert = |reply: redis::Value| match reply.extract_error() {
-            Err(error) if error.code() == Some("WRONGTYPE") => Ok(None),
+            Err(error) if error.code().is_some_and(|code| expected.contains(&code)) => Ok(None),
             reply => Ok(Some(T::from_redis_value(reply?)?)),
         };
         replies.into_iter().map(convert).collect()
     }
 
     fn skip(&mut self, stored: &str, why: String) {
-        self.skipped
-            .unsupported
-            .entry(why)
-            .or_default()
-            .push(stored.to_owned());
+        let (count, named) = self.skipped.unsupported.entry(why).or_default();
+        *count += 1;
+        named.extend((*count <= NAMED_MAX).then(|| stored.to_owned()));
     }
 
     fn of_known_type(&mut self, keys: Vec<Vec<u8>>, database: u16) -> anyhow::Result<Vec<Wanted>> {
-        let types = self.ask::<String>(keys.iter().map(|key| cmd("TYPE").arg(key).take()))?;
+        let types = self.ask::<String>(&[], keys.iter().map(|key| cmd("TYPE").arg(key).take()))?;
         let mut wanted = Vec::new();
         for (key, name) in keys.into_iter().zip(types) {
             let stored = database::prefix(database) + &String::from_utf8_lossy(&key);
@@ -225,7 +185,12 @@ impl Reader {
                 other => Err(format!("the type {other} is not supported")),
             };
             match kind {
-                Ok(kind) => wanted.push(Wanted { key, stored, kind }),
+                Ok(kind) => wanted.push(Wanted {
+                    key,
+                    stored,
+                    kind,
+                    bytes: 0,
+                }),
                 Err(why) => self.skip(&stored, why),
             }
         }
@@ -240,6 +205,7 @@ impl Reader {
             Some(CollectionKind::SortedSet) => ("ZCARD", ELEMENTS_MAX, "members"),
         };
         let sizes = self.ask::<usize>(
+            CHANGED,
             all.iter()
                 .map(|wanted| cmd(limit(wanted).0).arg(&wanted.key).take()),
         )?;
@@ -252,13 +218,80 @@ impl Reader {
                         format!("the value has more than {most} {unit}"),
                     );
                 }
-                _ => kept.push(wanted),
+                _ => kept.push(Wanted {
+                    bytes: size.unwrap_or(0),
+                    ..wanted
+                }),
             }
         }
         Ok(kept)
     }
 
-    fn entries(&mut self, all: Vec<Wanted>) -> anyhow::Result<Vec<Entry>> {
+    /// Leaves out the hashes and sorted sets that are certainly too large, without reading them.
+    fn within_memory(&mut self, all: Vec<Wanted>) -> anyhow::Result<Vec<Wanted>> {
+        let (mut kept, collections): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|wanted| wanted.kind.is_none());
+        let usage = |wanted: &Wanted| {
+            cmd("MEMORY")
+                .arg("USAGE")
+                .arg(&wanted.key)
+                .arg(&["SAMPLES", "0"])
+                .take()
+        };
+        let sizes = self.ask::<Option<usize>>(LACKING, collections.iter().map(usage))?;
+        let most = self.cluster.value_bytes_max;
+        for (wanted, size) in collections.into_iter().zip(sizes) {
+            match size.flatten() {
+                Some(bytes) if bytes.saturating_sub(ELEMENTS_MAX * ELEMENT_OVERHEAD) / 2 > most => {
+                    self.skip(
+                        &wanted.stored,
+                        format!("the value has more than {most} bytes"),
+                    );
+                }
+                size => kept.push(Wanted {
+                    bytes: size.unwrap_or(PAGE_BYTES),
+                    ..wanted
+                }),
+            }
+        }
+        Ok(kept)
+    }
+
+    /// The keys of the hashes in which single fields expire. Here those fields would stay for ever.
+    fn with_expiring_fields<'a>(
+        &mut self,
+        all: &'a [Wanted],
+        values: &[Option<redis::Value>],
+    ) -> RedisResult<Vec<&'a [u8]>> {
+        let hashes = all
+            .iter()
+            .zip(values)
+            .filter(|(wanted, _)| wanted.kind == Some(CollectionKind::Hash));
+        let questions = hashes.filter_map(|(wanted, value)| {
+            let fields = value.as_ref()?.as_map_iter()?;
+            let fields: Vec<Vec<u8>> = fields
+                .flat_map(|(name, _)| Vec::from_redis_value_ref(name))
+                .collect();
+            Some((
+                &wanted.key[..],
+                cmd("HPTTL")
+                    .arg(&wanted.key)
+                    .arg("FIELDS")
+                    .arg(fields.len())
+                    .arg(fields)
+                    .take(),
+            ))
+        });
+        let (keys, commands): (Vec<_>, Vec<_>) = questions.unzip();
+        let ttls = self.ask::<Vec<i64>>(LACKING, commands.into_iter())?;
+        let expiring = keys
+            .into_iter()
+            .zip(ttls)
+            .filter(|(_, ttls)| ttls.iter().flatten().any(|ttl| *ttl >= 0));
+        Ok(expiring.map(|(key, _)| key).collect())
+    }
+
+    fn entries(&mut self, all: &[Wanted]) -> anyhow::Result<Vec<Entry>> {
         let read = |Wanted { key, kind, .. }: &Wanted| match kind {
             None => cmd("GET").arg(key).take(),
             Some(CollectionKind::Hash) => cmd("HGETALL").arg(key).take(),
@@ -267,12 +300,23 @@ impl Reader {
                 .arg(&["0", "-1", "WITHSCORES"])
                 .take(),
         };
-        let values = self.ask::<redis::Value>(all.iter().map(read))?;
+        let values = self.ask::<redis::Value>(CHANGED, all.iter().map(read))?;
+        let expiring = self.with_expiring_fields(all, &values)?;
         // in a pipeline of their own, which is short, so that they count from a known moment
-        let asked = Timestamp::now();
-        let ttls = self.ask::<i64>(all.iter().map(|wanted| cmd("PTTL").arg(&wanted.key).take()))?;
+        let asked = self.cluster.clock.now();
+        let ttls = self.ask::<i64>(
+            &[],
+            all.iter().map(|wanted| cmd("PTTL").arg(&wanted.key).take()),
+        )?;
         let mut entries = Vec::new();
-        for ((wanted, value), ttl) in all.into_iter().zip(values).zip(ttls) {
+        for ((wanted, value), ttl) in all.iter().zip(values).zip(ttls) {
+            if expiring.contains(&&wanted.key[..]) {
+                self.skip(
+                    &wanted.stored,
+                    "single fields of the hash expire".to_owned(),
+                );
+                continue;
+            }
             let Some(value) = value else {
                 self.skip(
                     &wanted.stored,
@@ -295,7 +339,7 @@ impl Reader {
                     expires_at,
                 }];
                 entries.push(Entry {
-                    key: wanted.stored,
+                    key: wanted.stored.clone(),
                     values,
                 });
             }

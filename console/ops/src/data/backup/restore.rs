@@ -135,7 +135,7 @@ impl Restore {
         }
         let ring = connected.cluster.ring().await?;
         connected.cluster.note_ring(&ring);
-        redis_keys::check(&ring, &input, observer).await?;
+        redis_keys::check(&ring, &connected.status, &input, observer).await?;
         Ok(Self {
             clock: deadlines::clock_for(&connected.cluster, &ring, &input, &plan, observer).await?,
             cluster: connected.cluster,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
-use ringmaster_client::admin::Node;
+use ringmaster_client::{Client, admin::Node};
 use ringmaster_shared::api::{health::StatusResponse, ring::RingResponse};
 
 use super::Cluster;
@@ -37,6 +37,17 @@ impl Clock {
     pub fn now(self) -> Timestamp {
         let elapsed = SignedDuration::try_from(self.read.elapsed()).unwrap_or_default();
         self.time.checked_add(elapsed).unwrap_or(Timestamp::MAX)
+    }
+
+    /// The clock of this machine if it agrees with this reading, because that has only whole seconds.
+    #[must_use]
+    pub fn refined(self) -> Self {
+        let own = Timestamp::now();
+        if self.now().duration_since(own).as_secs() == 0 {
+            Self::at(own)
+        } else {
+            self
+        }
     }
 
     /// How far the clock of this machine is off, if that is more than the readings can explain.
@@ -73,6 +84,16 @@ impl Cluster {
         let nodes = nodes.into_iter().map(|(_, clock)| clock).collect();
         Ok(median(nodes))
     }
+}
+
+/// For times that a subcommand shows or asks about. It asks further nodes only if the first contradicts this machine.
+pub async fn cluster_time(client: &Client) -> anyhow::Result<Timestamp> {
+    let mut clock = Clock::of(&client.read(Node::status).await?);
+    if clock.own_error().is_some() {
+        let cluster = Cluster::new(client, |_| {});
+        clock = cluster.clock(&cluster.ring().await?).await?;
+    }
+    Ok(clock.refined().now())
 }
 
 /// Of two, the earlier one: in the cluster too, a value is due only when two clocks have reached its deadline.

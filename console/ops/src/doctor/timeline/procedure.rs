@@ -160,7 +160,10 @@ fn changed_ring(thread: &Thread, changed: &Occurrence, present: &Present) -> Sum
         ChangeKind::Leave => (summary.as_str(), "handed over"),
         _ => (summary.as_str(), "copied"),
     };
-    let joiner = changed.about.as_ref().filter(|_| is_join);
+    let joiner = changed
+        .about
+        .as_ref()
+        .filter(|_| is_join && joining.len() == 1);
     let zone = joiner.and_then(|id| present.members.get(id));
     let zone = zone.filter(|member| member.zone != "default");
     let zone = zone.map_or(String::new(), |member| format!(" zone {}", member.zone));
@@ -173,5 +176,5 @@ fn changed_ring(thread: &Thread, changed: &Occurrence, present: &Present) -> Sum
         _ => outcome.to_owned(),
     };
     Summary::new(changed.time, State::Done, format!("{brief}, {moved}"))
-        .detailed(format!("{outcome}{zone}, {moved}{took}"))
+        .detailed(format!("{brief}{zone}, {moved}{took}"))
 }

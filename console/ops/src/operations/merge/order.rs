@@ -17,7 +17,10 @@ use ringmaster_shared::{
 use tokio::time::{Instant, sleep};
 
 use super::Step;
-use crate::{cluster::Target, format::with_node_id};
+use crate::{
+    cluster::{Target, state::describe_state},
+    format::with_node_id,
+};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -148,13 +151,17 @@ fn merge_state(
 ) -> MergeState {
     let status = match status {
         Ok(status) => status,
-        Err(error) => return MergeState::Waiting(error.why().to_owned()),
+        Err(error) => {
+            return MergeState::Waiting(format!(
+                "{} is restarting ({})",
+                step.node_id,
+                error.why()
+            ));
+        }
     };
     if status.node.id != step.node_id {
         return MergeState::Waiting(format!("{} answers at its address", status.node.id));
     }
-    let waits = status.node.waiting_for.as_ref();
-    let waits = waits.map_or(String::new(), |w| format!(", waiting for: {w}"));
     let lifecycle = status.node.lifecycle;
     let cluster = &status.cluster.cluster_id;
     match lifecycle {
@@ -164,11 +171,17 @@ fn merge_state(
         {
             MergeState::Declined
         }
-        other if cluster == into => MergeState::Waiting(format!("it is {}{waits}", other.as_str())),
-        other => MergeState::Waiting(format!(
-            "it is not in the other cluster yet, but {}{waits}",
-            other.as_str()
-        )),
+        _ => MergeState::Waiting(
+            match status
+                .node
+                .waiting_for
+                .as_deref()
+                .and_then(|what| what.strip_prefix("pushing: "))
+            {
+                Some(records) => format!("{} copies {records}", step.node_id),
+                None => format!("{} is {}", step.node_id, describe_state(status)),
+            },
+        ),
     }
 }
 

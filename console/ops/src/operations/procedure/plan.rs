@@ -43,7 +43,7 @@ fn plan_begin(cluster: &Cluster, job: Job, pause: Duration) -> Result<Preview, R
         (plan.steps(), plan.effects(), plan.order)
     } else {
         let plan = rolling::plan(cluster, job == Job::Upgrade)?;
-        (plan.steps(), rolling::Plan::effects(pause), plan.order)
+        (plan.steps(), plan.effects(pause), plan.order)
     };
     Ok(Preview {
         job,

@@ -18,6 +18,7 @@ use crate::{
     cluster::{
         Cluster, Target,
         change::transition,
+        natural,
         restart::{awaits_restart, is_progressing},
         state::describe_state,
     },
@@ -26,6 +27,8 @@ use crate::{
     operations::progress::lanes::Stage,
 };
 
+/// What the restart of a node with a small store takes.
+const NODE_TIME: Duration = Duration::from_secs(1);
 /// The default time from one node's return to the next one's stop.
 pub const PAUSE: Duration = Duration::from_secs(3);
 
@@ -38,23 +41,24 @@ pub struct Plan {
 impl Plan {
     /// One sentence a step.
     pub fn steps(&self) -> Vec<String> {
-        let step = |t: &Target| {
-            format!(
-                "restart {}; continue when every peer sees it serving, its hints are delivered and a canary passes",
-                t.id
-            )
-        };
+        let step = |target: &Target| format!("restart {}", target.id);
         self.order.iter().map(step).collect()
     }
 
     /// What clients will notice.
-    pub fn effects(pause: Duration) -> Vec<String> {
+    pub fn effects(&self, pause: Duration) -> Vec<String> {
+        let nodes = self.order.len() as u32;
+        let expected = pause
+            .saturating_mul(nodes.saturating_sub(1))
+            .saturating_add(NODE_TIME * nodes);
         vec![
             "one node at a time, only while every partition keeps its quorum without it".to_owned(),
+            "the next follows when every peer sees it serving, its hints are delivered and a canary passes".to_owned(),
             format!(
                 "{} between nodes; a client that retries once within it sees no failed request",
                 describe_pause(pause)
             ),
+            format!("about {} in all; longer with large stores or many hints", format::age(expected)),
         ]
     }
 }
@@ -80,6 +84,7 @@ pub fn plan(cluster: &Cluster, only_outdated: bool) -> Result<Plan, Refusal> {
             "every node that answers runs the binary on its disk, and no restart was interrupted";
         return Err(Refusal(why.to_owned()));
     }
+    roster.sort_by(|(a, _), (b, _)| natural(&a.id, &b.id));
     let plan = Plan {
         order: roster.into_iter().map(|(target, _)| target).collect(),
     };
@@ -273,7 +278,7 @@ pub fn stage(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Stage {
 pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Option<Gate> {
     let status = match snapshot.view_of(snapshot.target(node)?) {
         Ok(view) => &view.status,
-        Err(why) => return Some(Gate::Waiting(format!("{node}: {why}"))),
+        Err(why) => return Some(Gate::Waiting(format!("{node} is restarting ({why})"))),
     };
     let lifecycle = status.node.lifecycle;
     if status.node.generation <= old {

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use anyhow::{Context, ensure};
+use ringmaster_ops::data::archive::Entry;
 use ringmaster_shared::{
     api::data::{BatchPut, BatchPutRequest},
     json_text::JsonText,
@@ -35,7 +36,7 @@ const OTHER_OUTPUT: [(&[&str], char, &str); 6] = [
     (&["keys", "cursor"], '[', "ringmaster list"),
     (&["kvs", "header"], '[', "etcdctl get"),
 ];
-const ENTRY_FIELDS: [&str; 5] = ["key", "value", "context", "ttl", "expires_at"];
+const ENTRY_FIELDS: [&str; 6] = ["key", "value", "raw", "context", "ttl", "expires_at"];
 const USE_IMPORT: &str =
     "`ringmaster import` reads the output of `ringmaster export`, etcd and Consul";
 
@@ -84,6 +85,10 @@ fn parse(text: &str) -> anyhow::Result<Vec<BatchPut>> {
     }
     let is_field = |entry: &BatchPut| ENTRY_FIELDS.contains(&entry.key.as_str());
     let is_one_entry = has("key") && has("value") && entries.iter().all(is_field);
+    ensure!(
+        is_one_entry || Entry::parse(text).is_err(),
+        "it looks like the output of `ringmaster export`; {USE_IMPORT}"
+    );
     ensure!(
         !is_one_entry,
         "it looks like one entry with \"key\" and \"value\"; write [{{\"key\": ..., \"value\": ...}}]"

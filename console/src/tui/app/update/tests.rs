@@ -289,7 +289,8 @@ fn every_connection_change_is_notified_and_logged() {
             ..app.link.clone()
         };
         update(&mut app, Msg::Link(Box::new(view)));
-        assert!(toast(&app).contains(state.label()), "{}", toast(&app));
+        let has_headline = state == LinkState::Disconnected;
+        assert_eq!(toast(&app).contains(state.label()), !has_headline);
         let change = app.link_log.back().expect("kept");
         assert_eq!((change.to, change.lasted_ms), (state, 2_000));
         assert_eq!(app.link_log.len(), n + 1);

@@ -1,4 +1,4 @@
-//! The middle of the ring: the verdict, the share of the keys in the worst class, and its caption.
+//! The middle of the ring: the share of the keys in the worst class, and its caption.
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 
@@ -11,7 +11,7 @@ use crate::tui::{
     },
 };
 
-/// The radii from which the figure has large digits, the verdict and two lines of caption, and doubled digits.
+/// The radii from which the figure has large digits, two lines of caption, and doubled digits.
 const LARGE: f64 = 13.0;
 const WORDY: f64 = 17.0;
 const DOUBLED: f64 = 26.0;
@@ -68,12 +68,10 @@ fn figure(view: &View) -> Figure {
             let copies = ring.label(Copies::All);
             let caption = ["all keys have", &copies.replacen(' ', " live ", 1)];
             match level {
-                Level::FewCopies => figure("!", Tone::Warn, caption, &copies),
-                Level::NeedsAttention => figure("!", Tone::Warn, caption, "attention"),
                 Level::Healthy | Level::Settling | Level::RollingRestart => {
-                    figure("OK", Tone::Good, caption, level.word())
+                    figure("OK", Tone::Good, caption, &copies)
                 }
-                _ => figure("!", level.tone(), caption, level.word()),
+                _ => figure("!", Tone::Warn, caption, &copies),
             }
         }
     }
@@ -102,14 +100,9 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, circle: Circle) {
         .into_iter()
         .map(|row| Line::styled(row, theme.ink(tone)));
     let words = theme.quiet_if(tone == Tone::Good);
-    let verdict = Line::styled(
-        format!("{} {}", level.glyph(theme), level.word()),
-        theme.strong(level.tone()),
-    );
     let brief = Line::styled(brief, theme.bold());
     let (above, lines): (u16, Vec<Line>) = if circle.radius >= WORDY {
-        let mut lines = vec![verdict, Line::default()];
-        lines.extend(digits);
+        let mut lines: Vec<Line> = digits.collect();
         if is_doubled {
             lines.extend([Line::default(), Line::styled(caption.join(" "), words)]);
         } else {
@@ -121,7 +114,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, circle: Circle) {
             let text = format!("{} {share} have {copies}", theme.glyphs.warn);
             lines.push(Line::styled(text, theme.style(Tone::Warn)));
         }
-        (if is_doubled { 4 } else { 3 }, lines)
+        (if is_doubled { 3 } else { 2 }, lines)
     } else if circle.radius >= LARGE {
         (2, digits.chain([brief]).collect())
     } else {

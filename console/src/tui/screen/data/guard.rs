@@ -72,6 +72,14 @@ impl Data {
         is_replaced.then_some(seen)
     }
 
+    /// Whether it resolves one of the keys that the search for siblings has found.
+    fn is_in_pass(&self, op: &DataOp) -> bool {
+        let has_siblings = self
+            .replaced_by(op)
+            .is_some_and(|old| old.sibling_values().count() > 1);
+        matches!(op, DataOp::Put { key, .. } if has_siblings && self.with_siblings.contains(key))
+    }
+
     /// Whether the last delete of this key was refused because the key had changed.
     fn has_refused_delete(&self, key: &str) -> bool {
         self.failed_write(key)
@@ -167,9 +175,18 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
             );
             harms.push(("Keep", text));
         }
-        if let count @ 2.. = replaced.sibling_values().count() {
-            let text =
-                format!("replaces the {count} siblings of {key} with the value on the screen");
+        let is_in_pass = data.is_in_pass(&op);
+        if let count @ 2.. = replaced.sibling_values().count()
+            && !(is_in_pass && data.is_resolving)
+        {
+            let rest = if is_in_pass {
+                "; the other keys of this search are not confirmed again"
+            } else {
+                ""
+            };
+            let text = format!(
+                "replaces the {count} siblings of {key} with the value on the screen{rest}"
+            );
             harms.push(("Resolve the siblings of", text));
         }
     }
@@ -205,6 +222,7 @@ fn key_replicas(ctx: &Context, key: &str) -> String {
 pub fn confirmed(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String> {
     ctx.may_write()?;
     check_idle(data)?;
+    data.is_resolving |= data.is_in_pass(&op);
     match op {
         // the key may be a lock, and an undo needs its value
         DataOp::Delete { key, expects: None } => {

@@ -21,7 +21,7 @@ use crate::tui::message::{Listed, NAMES_PAGE};
 pub const KEYS_MAX: usize = 10_000;
 /// Rows that are loaded below the cursor.
 pub const AHEAD: usize = NAMES_PAGE / 2;
-pub const NO_QUORUM: &str = "no quorum; :get KEY reads a single copy";
+pub const NO_QUORUM: &str = "no quorum";
 /// Requests of one pass.
 const PAGES_MAX: usize = 100;
 /// Requests that look for subfolders behind the loaded names.

@@ -8,7 +8,7 @@ use ringmaster_client::{
     Outcome,
     admin::{Condition, Content},
 };
-use ringmaster_ops::format;
+use ringmaster_ops::{data::lifetime::Lifetime, format};
 use ringmaster_shared::{
     api::data::{ReadResponse, ReplicasResponse},
     error::ErrorCode,
@@ -177,7 +177,11 @@ pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), S
         ctx.may_write()?;
     }
     show(data, ctx, op.key())?;
-    if let DataOp::Put { lifetime, .. } = &mut op {
+    if let DataOp::Put {
+        lifetime: lifetime @ Lifetime::Unset,
+        ..
+    } = &mut op
+    {
         *lifetime = data.lifetime(ctx);
     }
     let displayed = data.displayed();

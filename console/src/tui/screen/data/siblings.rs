@@ -17,7 +17,7 @@ pub fn search(ctx: &mut Context) -> Result<(), String> {
 
 pub fn found(data: &mut Data, ctx: &mut Context, keys: Result<Vec<String>, String>) {
     let opened = keys.and_then(|keys| {
-        data.with_siblings = keys.into();
+        (data.with_siblings, data.is_resolving) = (keys.into(), false);
         if data.with_siblings.is_empty() {
             ctx.notify(Tone::Info, "no key has siblings");
             return Ok(());

@@ -445,7 +445,7 @@ fn a_search_in_a_partial_outage_reports_that_keys_are_missing() {
     let mut console = Console::open(store, WIDE);
     console.press("/one");
     assert_eq!(console.rows(), ["a:one", "b:one"]);
-    console.sees(&["2+ keys", "Keys are missing here"]);
+    console.sees(&["2+ keys", "Keys may be stale or missing"]);
     console.press("x");
     assert!(!console.text().contains("No key contains this"));
 }

@@ -24,45 +24,46 @@ pub(super) fn are_known(view: &View) -> bool {
     !view.is_empty() && !view.standing.level.is_outdated() && !view.sees_only_itself()
 }
 
-fn label(check: Check) -> &'static str {
+/// If it passes, and if it fails.
+fn labels(check: Check) -> [&'static str; 2] {
     match check {
-        Check::MembersAnswer => "Members answer",
-        Check::MembersServe => "Members serve",
-        Check::OneCluster => "Nodes are one cluster",
-        Check::ViewsAgree => "Membership views agree",
-        Check::EpochsAgree => "Ring epochs agree",
-        Check::NoRingChange => "The ring is settled",
-        Check::Quorum => "Keys have a quorum",
-        Check::AllReplicas => "Keys have all copies",
-        Check::NoHintsOwed => "Hints are delivered",
-        Check::DisksWritable => "Disks take writes",
-        Check::PathsOpen => "Nodes reach each other",
-        Check::NodesKeepUp => "Nodes keep up",
-        Check::NoRestart => "Restarts are complete",
-        Check::AccessEnforced => "Access control",
-        Check::SettingsAgree => "Settings agree",
-        Check::NoOtherProblem => "No other problems",
+        Check::MembersAnswer => ["Members answer", "A member does not respond"],
+        Check::MembersServe => ["Members serve", "A member does not serve"],
+        Check::OneCluster => ["Nodes are one cluster", "Several clusters answer"],
+        Check::ViewsAgree => ["Membership views agree", "Membership views differ"],
+        Check::EpochsAgree => ["Ring epochs agree", "Ring epochs differ"],
+        Check::NoRingChange => ["The ring is settled", "The ring is changing"],
+        Check::Quorum => ["Keys have a quorum", "Keys lack a quorum"],
+        Check::AllReplicas => ["Keys have all copies", "Keys lack a copy"],
+        Check::NoHintsOwed => ["Hints are delivered", "Hints are pending"],
+        Check::DisksWritable => ["Disks take writes", "A disk takes no writes"],
+        Check::PathsOpen => ["Nodes reach each other", "A network path fails"],
+        Check::NodesKeepUp => ["Nodes keep up", "A node does not keep up"],
+        Check::NoRestart => ["Restarts are complete", "A restart is unfinished"],
+        Check::AccessEnforced => ["Access control", "Access control needs work"],
+        Check::SettingsAgree => ["Settings agree", "Settings differ"],
+        Check::NoOtherProblem => ["No other problems", "There is another problem"],
     }
 }
 
 fn draw_check(view: &View, buf: &mut Buffer, row: Rect, (check, is_ok): (Check, bool)) {
     let theme = &view.theme;
-    let (tone, answer) = match check {
-        _ if is_ok => (Tone::Good, ""),
-        _ if view.problems().next().is_none() => (Tone::Busy, "not yet"),
-        Check::Quorum => (Tone::Bad, "no"),
-        _ => (Tone::Warn, "no"),
+    let [passes, fails] = labels(check);
+    let failed = |tone| (theme.glyph(tone), tone, fails);
+    let (glyph, tone, text) = match check {
+        Check::AccessEnforced if is_ok && !check::has_access_control(view.cluster) => {
+            (theme.glyphs.pending, Tone::Quiet, "Access control is off")
+        }
+        _ if is_ok => (theme.glyphs.done, Tone::Good, passes),
+        _ if view.problems().next().is_none() => failed(Tone::Busy),
+        Check::Quorum => failed(Tone::Bad),
+        _ => failed(Tone::Warn),
     };
-    let (glyph, style) = if is_ok {
-        (theme.glyphs.done, theme.quiet())
-    } else {
-        (theme.glyph(tone), theme.plain())
-    };
-    let line = Line::from(vec![
+    let line = vec![
         theme.bullet(glyph, tone),
-        Span::styled(label(check), style),
-    ]);
-    widget::draw_ends(buf, row, line, &Line::styled(answer, theme.strong(tone)));
+        Span::styled(text, theme.quiet_if(is_ok)),
+    ];
+    widget::draw_line(buf, row, &line.into());
 }
 
 fn figure(checks: &[(Check, bool)]) -> String {

@@ -30,7 +30,7 @@ fn on_machines(mut app: App) -> App {
 fn the_overview_has_the_command_and_its_machine() {
     let mut operator = Operator::new(on_machines(fixture::five_one_dead()), (120, 36));
     operator.sees(&[
-        "No node has heard from it for 19 s. No write is lost.",
+        "It has been dead for",
         "Start it on its machine, and it will catch up:",
         " 10.0.0.3 $ systemctl start ringd ",
         "If it will not come back: X plans to take it out.",
@@ -85,7 +85,7 @@ fn only_a_current_view_passes_checks() {
         operator
     };
     doctor(fixture::healthy()).sees(&["No problems found", "16 of 16 checks pass"]);
-    doctor(fixture::one_dead()).sees(&["▲ Members answer"]);
+    doctor(fixture::one_dead()).sees(&["▲ A member does not respond"]);
     doctor(fixture::one_dead()).sees_no("Keys have a quorum");
     doctor(fixture::disconnected()).sees_no("checks pass");
     doctor(fixture::connected_to_standby()).sees_no("checks pass");

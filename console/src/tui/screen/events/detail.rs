@@ -7,7 +7,8 @@ use ringmaster_ops::{
     doctor::timeline::{LinkChange, Occurrence, State},
     format,
 };
-use ringmaster_shared::event::{Event, Severity};
+use ringmaster_shared::event::{Event, EventCode, Severity};
+use ringmaster_shared::load_history::STEP_S;
 
 use super::explanation;
 use crate::tui::{
@@ -38,6 +39,12 @@ pub(super) fn reports<'e>(row: &Row<'e>) -> Vec<&'e Event> {
     let mut reports: Vec<&Event> = occurrences(row).flat_map(|o| &o.reports).collect();
     reports.sort_by_key(|report| std::cmp::Reverse(report.time));
     reports
+}
+
+/// The step of time at which the row has reported a burst of load.
+pub(super) fn burst(row: &Row) -> Option<u64> {
+    let burst = occurrences(row).find(|o| o.code() == EventCode::LoadBurst)?;
+    Some(burst.time.as_second().cast_unsigned() / STEP_S)
 }
 
 /// For the clipboard: the sentence, and below it the reports, oldest first.
@@ -122,6 +129,9 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
     let action = match entry.state {
         _ if lasts && action.is_empty() => "Press 8 for the doctor's advice.".to_owned(),
         _ if lasts => format!("{action} Press 8 for the doctor's advice."),
+        _ if main.code() == EventCode::LoadBurst => {
+            "Enter shows its clients and keys in Top.".to_owned()
+        }
         State::UnderWay => "Wait; it is under way.".to_owned(),
         State::Note if main.severity() > Severity::Info && !action.is_empty() => action,
         _ => "Nothing.".to_owned(),

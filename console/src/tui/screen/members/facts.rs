@@ -199,15 +199,6 @@ impl<'a> Node<'a> {
         all.into_iter().chain(seeds).flatten().collect()
     }
 
-    /// The feed reports changes, not heartbeats, so the time is outdated for a member that is alive.
-    fn last_heard(&self) -> Option<Fact> {
-        let silent = self.info.filter(|info| info.status != MemberStatus::Alive);
-        fact(
-            "Last heard",
-            silent.map(|info| format!("{} ago", self.ago(info.last_seen))),
-        )
-    }
-
     fn hints_for_it(&self) -> Option<Fact> {
         match self.view.cluster.hints_for(&self.row.id) {
             0 => fact("Hints for it", "none".to_owned()),
@@ -260,7 +251,6 @@ impl<'a> Node<'a> {
         let [cpu, memory] = self.usage();
         let row = self.row;
         let all = [
-            self.last_heard(),
             cpu,
             memory,
             self.hints_for_it(),
@@ -270,11 +260,8 @@ impl<'a> Node<'a> {
                 self.status.map(|status| status.node.pid.to_string()),
             ),
             self.disk_sync(),
-            self.uptime(),
-            fact("Address", row.address.clone()),
             self.redis_port(),
             fact("Zone", row.zone.clone()),
-            fact("Disk free", row.figures.disk_free_bytes.map(format::bytes)),
             fact(
                 "Tombstones",
                 self.current()
@@ -305,7 +292,6 @@ impl<'a> Node<'a> {
                 "State",
                 format!("{}{}", self.view.mark(row).word, since.unwrap_or_default()),
             ),
-            self.last_heard(),
             fact("Address", format!("{}, zone {}", row.address, row.zone)),
             fact(
                 "Health",

@@ -285,7 +285,7 @@ fn mark(theme: &Theme, cell: Cell) -> Mark {
     }
 }
 
-/// The problems, or that there are none, and what is hidden.
+/// The problems, or that there are none, and how many members were not asked.
 fn messages(matrix: &Matrix, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let width = width.saturating_sub(2).max(1);
     let message = |glyph, tone, text: &str| {
@@ -308,8 +308,8 @@ fn messages(matrix: &Matrix, width: usize, theme: &Theme) -> Vec<Line<'static>> 
         };
         lines.extend(message(glyph, tone, &text));
     }
-    let hidden = matrix.hidden.as_deref().unwrap_or_default();
-    lines.extend(widget::wrap(hidden, theme.quiet(), width, 0, 3));
+    let not_asked = matrix.not_asked.as_deref().unwrap_or_default();
+    lines.extend(widget::wrap(not_asked, theme.quiet(), width, 0, 3));
     lines
 }
 

@@ -1,4 +1,4 @@
-//! The selected node: its place in the ring, its main facts and its graphs; opened, all that is known of it.
+//! The selected node: the nodes that share its partitions, its main facts and its graphs; opened, all that is known of it.
 
 use ratatui::{
     buffer::Buffer,
@@ -15,7 +15,6 @@ use crate::tui::{
     panel::{
         KeyHint, Panel, events,
         graphs::{self, Chart},
-        ring::{self, SMALL},
     },
     target::Target,
     theme::Tone,
@@ -70,22 +69,10 @@ fn panel<'a>(view: &View, row: &MemberRow) -> Panel<'a> {
 /// `names_matrix`: the matrix is not on the screen, so this panel has its key.
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow, names_matrix: bool) {
     let mut keys: Vec<KeyHint> = start_command(view, row).map(|_| COPY).into_iter().collect();
-    keys.push(Action::Enter.hint("all facts"));
+    keys.push(Action::Enter.hint("details"));
     keys.extend(names_matrix.then_some(Action::Matrix.hint("who sees whom")));
-    let inside = panel(view, row).keys(&keys).draw(view, buf, area).text;
-    let most = inside
-        .width
-        .saturating_sub(LIST_MIN + 1)
-        .min(inside.width / 20 * 11);
-    let width = (ring::small_width_for(inside.height) - 2).min(most.max(SMALL.0 - 2));
-    let [picture, rest] = beside(inside, width);
-    let mut lists = inside;
-    if rest.width > LIST_MIN && ring::fits_small(view, picture) {
-        ring::draw_small(view, buf, picture, &row.id);
-        [_, lists] = beside(rest, 1);
-    }
+    let lists = panel(view, row).keys(&keys).draw(view, buf, area).text;
     let mut rows = Rows::new(lists);
-    rows.skip((lists.height >= SMALL.1).into());
     if lists.width >= 2 * LIST_MIN + GAP {
         let [left, right] = beside(rows.rest(), (lists.width - GAP) * 9 / 20);
         draw_partners(view, buf, left, row);

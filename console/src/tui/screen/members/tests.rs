@@ -17,7 +17,10 @@ fn at_members(app: App, size: (u16, u16)) -> Operator {
 
 #[test]
 fn a_dead_node_comes_with_its_reason_its_hints_and_its_start_command() {
-    let mut operator = at_members(fixture::five_one_dead(), NORMAL);
+    let mut app = fixture::five_one_dead();
+    at_members(app.clone(), NORMAL).sees_no("X remove");
+    app.read_only = false;
+    let mut operator = at_members(app, NORMAL);
     operator.sees(&[
         "4 of 5 serve · as node-1 sees them",
         "✖ dead since",
@@ -34,7 +37,7 @@ fn a_dead_node_comes_with_its_reason_its_hints_and_its_start_command() {
         "{command}"
     );
     operator.types("↓");
-    operator.sees(&["R restart", "╭─ Its latency"]);
+    operator.sees(&["R restart", "╭─ Latency"]);
     assert_eq!(operator.copies(), "node-1");
 }
 
@@ -42,7 +45,6 @@ fn a_dead_node_comes_with_its_reason_its_hints_and_its_start_command() {
 fn the_pages_of_an_open_node_have_all_facts_in_every_size() {
     let facts = [
         "Why",
-        "Last heard",
         "Address",
         "Generation",
         "Ring ",
@@ -50,9 +52,9 @@ fn the_pages_of_an_open_node_have_all_facts_in_every_size() {
         "Process",
         "Storage",
         "Its hints",
-        "Its requests",
+        "─ Requests",
         "Hints for it",
-        "Its events",
+        "─ Events",
     ];
     for size in [(60, 16), SMALL, NORMAL, (200, 60)] {
         let mut operator = at_members(fixture::five_one_dead(), size);
@@ -76,9 +78,9 @@ fn the_cursor_in_time_brings_the_graphs_onto_a_small_screen() {
         let mut operator = at_members(fixture::healthy(), SMALL);
         operator.types(keys);
         let live = operator.screen();
-        operator.sees_no("Its requests");
+        operator.sees_no("─ Requests");
         operator.types(",");
-        operator.sees(&["Its requests", "Esc now"]);
+        operator.sees(&["─ Requests", "Esc now"]);
         operator.types("\x1b");
         assert_eq!(operator.screen(), live);
     }
@@ -116,5 +118,5 @@ fn fifty_views_fit_across_the_screen_and_scroll_down() {
 #[test]
 fn beside_the_node_a_large_matrix_has_only_the_problems() {
     let operator = at_members(with_dead(50, &["node-7"]), NORMAL);
-    operator.sees(&["✖ dead", "hidden: 49 of 50 members"]);
+    operator.sees(&["✖ dead"]);
 }

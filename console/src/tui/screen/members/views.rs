@@ -1,7 +1,7 @@
 //! Selects the rows, columns and messages of the matrix of membership views.
 //!
 //! Pure: depends only on the observations. In a large cluster the matrix shows only members and
-//! observers with problems, and a message counts the hidden ones. `matrix.rs` draws it.
+//! observers with problems. `matrix.rs` draws it.
 
 use std::collections::BTreeSet;
 
@@ -50,8 +50,7 @@ pub struct Matrix {
     pub rows: Vec<Row>,
     /// The observers that answered, also hidden ones.
     pub answered: usize,
-    /// A summary of what is hidden.
-    pub hidden: Option<String>,
+    pub not_asked: Option<String>,
     /// Messages about disagreements and about members reached over TCP only.
     pub trouble: Vec<String>,
     /// A message about members that unexpectedly did not answer.
@@ -86,13 +85,14 @@ impl Matrix {
         columns.sort_by(natural);
         rows.sort_by(|a, b| natural(&a.node_id, &b.node_id));
         let disputed = |id: &NodeId| seen.disagreements.iter().any(|d| d.about == *id);
-        let hidden = large.then(|| hidden(seen, members, columns.len(), rows.len()));
+
         Self {
             disputed: columns.iter().map(disputed).collect(),
             rows: rows.into_iter().map(|o| row(o, &columns)).collect(),
             columns,
             answered: seen.observers.iter().filter(|o| o.answered).count(),
-            hidden: hidden.flatten(),
+            not_asked: (seen.not_asked > 0)
+                .then(|| format!("{} not asked", format::plural(seen.not_asked, "member"))),
             trouble: trouble(seen),
             silent: silent(seen),
         }
@@ -120,39 +120,6 @@ fn outliers(seen: &ObservationsResponse) -> BTreeSet<&NodeId> {
     let blocked = |o: &&Observer| o.views.values().any(|v| v.udp_blocked);
     outliers.extend(seen.observers.iter().filter(blocked).map(|o| &o.node_id));
     outliers
-}
-
-fn hidden(
-    seen: &ObservationsResponse,
-    members: usize,
-    columns: usize,
-    rows: usize,
-) -> Option<String> {
-    let (columns, rows) = (
-        members.saturating_sub(columns),
-        seen.observers.len().saturating_sub(rows),
-    );
-    let mut parts = Vec::new();
-    if columns > 0 {
-        parts.push(format!(
-            "{} of {}, alive in all views",
-            format::count(columns as u64),
-            format::plural(members, "member")
-        ));
-    }
-    if rows > 0 {
-        parts.push(format!(
-            "{} with the majority view",
-            format::plural(rows, "observer")
-        ));
-    }
-    if seen.not_asked > 0 {
-        parts.push(format!(
-            "{} not asked",
-            format::plural(seen.not_asked, "member")
-        ));
-    }
-    (!parts.is_empty()).then(|| format!("hidden: {}", parts.join("; ")))
 }
 
 fn row(observer: &Observer, columns: &[NodeId]) -> Row {
@@ -272,9 +239,11 @@ mod tests {
         assert_eq!(matrix.rows[4].cells[0], Cell::Silent);
         assert_eq!(
             matrix.trouble,
-            ["node-003 marks node-005 dead, 3 others alive: is the network between them cut?"]
+            [
+                "node-005 is dead for node-003, but alive for 3 others: is the network between them cut?"
+            ]
         );
-        assert_eq!(matrix.hidden, None);
+        assert_eq!(matrix.not_asked, None);
         assert!(
             matrix
                 .silent
@@ -296,9 +265,7 @@ mod tests {
         assert_eq!(matrix.columns, ["node-005", "node-100"].map(id));
         let rows: Vec<&str> = matrix.rows.iter().map(|r| r.observer.as_str()).collect();
         assert_eq!(rows, ["node-001", "node-042", "node-100"]);
-        let hidden = "hidden: 118 of 120 members, alive in all views; \
-                      117 observers with the majority view";
-        assert_eq!(matrix.hidden.as_deref(), Some(hidden));
+
         assert_eq!(
             matrix.silent, None,
             "no answer is expected from a dead node"

@@ -79,7 +79,9 @@ impl Stop {
                 Self::new(glyphs.pending, "no change", Tone::Quiet, &reasons)
             }
             _ if effect.needed > 0 => needed(effect.needed, &KEYS_NEED_IT),
-            0 if ring.read_only == 0 => safe(&["all keys still work", "all keys work"]),
+            0 if ring.read_only == 0 && view.caveat().is_none() => {
+                safe(&["all keys still work", "all keys work"])
+            }
             _ => safe(&["no more keys fail", "no more fail"]),
         }
     }
@@ -137,7 +139,9 @@ pub fn answer(view: &View, room: usize) -> (Line<'static>, String) {
         all if all == up => {
             let is_safe = |zone: &Zone| zone.stop.is_safe();
             let reason = match (ring.has_zones(), ring.zones.iter().all(is_safe)) {
-                _ if lost > 0 || ring.read_only > 0 => "No more keys would fail than do now.",
+                _ if lost > 0 || ring.read_only > 0 || view.caveat().is_some() => {
+                    "No more keys would fail than do now."
+                }
                 (true, true) => "So may one whole zone: every key has a copy to spare.",
                 (true, false) => "Not every zone may: some keys need more than one of its nodes.",
                 (false, _) => "Every key has a copy to spare.",

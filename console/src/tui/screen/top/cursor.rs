@@ -66,7 +66,15 @@ impl Cursor {
         let is_named = |row: &usize| names.get(*row) == self.name.as_ref();
         // two rows may have one name, such as a watch and a blocking read of one key
         let mut rows = std::iter::once(self.row.min(last)).chain(0..=last);
-        Some(rows.find(is_named).unwrap_or(self.row.min(last)))
+        rows.find(is_named)
+            .or(self.client().is_none().then_some(self.row.min(last)))
+    }
+
+    /// A client stays selected while it pauses and has no row, so that a limit never hits another one.
+    fn client(&self) -> Option<&Name> {
+        self.name
+            .as_ref()
+            .filter(|name| matches!(name, Name::Client(_)))
     }
 }
 
@@ -78,7 +86,8 @@ impl Top {
 
     pub(super) fn selected(&self) -> Option<Name> {
         let mut names = self.names();
-        self.cursor.row_in(&names).map(|row| names.swap_remove(row))
+        let shown = self.cursor.row_in(&names).map(|row| names.swap_remove(row));
+        shown.or_else(|| self.cursor.client().cloned())
     }
 
     pub(super) fn focus(&mut self, pane: Pane) {
@@ -96,7 +105,7 @@ impl Top {
     }
 
     pub(super) fn step(&mut self, by: isize) {
-        if let Some(row) = self.row() {
+        if let Some(row) = self.row().or((by != 0).then_some(self.cursor.row)) {
             self.select(row.saturating_add_signed(by));
         }
     }

@@ -11,7 +11,7 @@ use ringmaster_shared::api::{
 use super::{Top, rows::Name};
 use crate::{
     cli::args::limit_seconds,
-    tui::context::{Confirm, ConfirmAction, Context, PromptKind, Tone},
+    tui::context::{Confirm, ConfirmAction, Context, Prompt, PromptKind, Tone},
 };
 
 const OFF: &str = "off";
@@ -63,7 +63,10 @@ pub(super) fn ask_for_rate(top: &mut Top, ctx: &mut Context) -> Result<(), Strin
         .ok_or("select a client or a prefix; Tab changes the panel")?;
     let mut limits = top.limits().iter();
     let is_limited = limits.any(|limit| limit.selector == subject.selector);
-    ctx.ask(PromptKind::Limit, if is_limited { OFF } else { "" });
+    ctx.prompt = Some(Prompt {
+        subject: subject.selector.describe(true),
+        ..Prompt::new(PromptKind::Limit, if is_limited { OFF } else { "" })
+    });
     (top.limiting, ctx.toast) = (Some(subject), None);
     Ok(())
 }

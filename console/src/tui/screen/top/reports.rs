@@ -1,6 +1,6 @@
 //! The three reports of the screen, and when each is requested. One request of each is on its way at a time.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::api::{
     contents::SizesResponse,
     top::{ClientId, TopQuery, TopResponse},
@@ -144,7 +144,8 @@ impl Reports {
             let query = TopQuery {
                 prefix: prefix.clone(),
                 limit: Some(ROWS),
-                at,
+                // a sample of the graphs covers the seconds before its time
+                at: at.map(|at| at - SignedDuration::from_secs(1)),
                 ..TopQuery::default()
             };
             Request::Load(client.iter().fold(query, TopQuery::of_client))

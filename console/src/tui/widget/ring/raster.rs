@@ -1,4 +1,4 @@
-//! Turns bands and lines into cells. A solid band is sampled 8 × 8 times a cell, and gets the block that differs least.
+//! Turns bands into cells. A solid band is sampled 8 × 8 times a cell, and gets the block that differs least.
 
 use std::f64::consts::TAU;
 
@@ -128,14 +128,6 @@ fn dot_at(x: usize, y: usize) -> Point {
     ((x as f64 + 0.5) * DOT, (y as f64 + 0.5) * DOT)
 }
 
-/// The distance of a point from a line that ends at `a` and `b`.
-fn off_line(point: Point, a: Point, b: Point) -> f64 {
-    let (dx, dy) = (b.0 - a.0, b.1 - a.1);
-    let along = ((point.0 - a.0) * dx + (point.1 - a.1) * dy) / (dx * dx + dy * dy);
-    let along = along.clamp(0.0, 1.0);
-    (point.0 - a.0 - along * dx).hypot(point.1 - a.1 - along * dy)
-}
-
 type Drawn = (char, Style, Option<usize>);
 
 fn solid(picture: &Picture, near: &[&Band], cell: Position) -> Option<Drawn> {
@@ -159,15 +151,10 @@ fn solid(picture: &Picture, near: &[&Band], cell: Position) -> Option<Drawn> {
     Some((glyph, style, band.owner))
 }
 
-fn dotted(picture: &Picture, near: &[&Band], cell: Position, middle: Point) -> Option<Drawn> {
+fn dotted(picture: &Picture, near: &[&Band], cell: Position) -> Option<Drawn> {
     let dot = |x: usize, y: usize| (usize::from(cell.x) * 2 + x, usize::from(cell.y) * 4 + y);
     let mut first = None;
-    let lines = picture
-        .lines
-        .iter()
-        .filter(|(a, b, _)| off_line(middle, *a, *b) < CELL_REACH);
-    let lines: Vec<_> = lines.collect();
-    if near.is_empty() && lines.is_empty() {
+    if near.is_empty() {
         return None;
     }
     let glyph = braille(|x, y| {
@@ -175,13 +162,8 @@ fn dotted(picture: &Picture, near: &[&Band], cell: Position, middle: Point) -> O
         let band = near
             .iter()
             .find(|band| band.has_dot(picture.circle, (x, y)));
-        let line = || {
-            lines
-                .iter()
-                .find(|(a, b, _)| off_line(dot_at(x, y), *a, *b) < DOT / 2.0)
-        };
         let found = band.map(|band| (band.style, band.owner));
-        let found = found.or_else(|| line().map(|(_, _, style)| (*style, None)));
+
         first = first.or(found);
         found.is_some()
     })?;
@@ -201,7 +183,7 @@ pub(super) fn draw(picture: &Picture, buf: &mut Buffer) -> Vec<(usize, Rect)> {
             polar.1 > band.outer - band.thickness - CELL_REACH && band.distance(polar) < CELL_REACH
         };
         let near: Vec<&Band> = picture.bands.iter().filter(is_near).collect();
-        let drawn = solid(picture, &near, cell).or_else(|| dotted(picture, &near, cell, middle));
+        let drawn = solid(picture, &near, cell).or_else(|| dotted(picture, &near, cell));
         if let Some((glyph, style, _)) = drawn {
             buf[cell].set_char(glyph).set_style(style);
         }

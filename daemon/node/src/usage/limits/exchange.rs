@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use jiff::Timestamp;
 use ringmaster_shared::{
     api::{
         limits::{Limit, LimitOrder},
@@ -15,7 +14,7 @@ use super::Entry;
 use crate::{
     SharedNode,
     stage::Running,
-    usage::members::{Question, ask_all},
+    usage::members::{Question, ask_all, knows_a_peer},
 };
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -24,13 +23,8 @@ const ANSWER_TIME: Duration = Duration::from_secs(1);
 pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
     let limits = &node.recorder.limits;
     // a node that has started asks at once, because it serves a flood in full until it knows the limits
-    let mut members = running.gossip.watch();
-    let knows_a_peer = members.wait_for(|members| {
-        let mut states = members.iter().map(|member| &member.state);
-        states.any(|state| state.id != node.facts.id && state.status.is_reachable())
-    });
     tokio::select! {
-        _ = knows_a_peer => {}
+        () = knows_a_peer(&node, &running) => {}
         () = limits.added.notified() => {}
     }
     loop {
@@ -39,7 +33,7 @@ pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
             limits.added.notified().await;
         }
         tokio::time::sleep(EVERY).await;
-        limits.measure(Timestamp::now());
+        limits.measure(limits.now());
     }
 }
 
@@ -50,14 +44,19 @@ pub async fn once(node: &SharedNode, running: &Running) -> BTreeMap<NodeId, Abse
     let mut answers = ask_all::<Vec<Entry>>(node, running, &question, ANSWER_TIME).await;
     answers.reports.remove(&node.facts.id);
     let others: Vec<_> = answers.reports.into_values().collect();
-    limits.merge(&others.concat(), Timestamp::now());
+    limits.set_time(node.cluster_time_ms().await);
+    limits.merge(&others.concat(), limits.now());
     limits.divide(&others);
     answers.missing
 }
 
-pub(in crate::usage) fn answer(node: &SharedNode, theirs: &[Entry]) -> Vec<Entry> {
-    node.recorder.limits.merge(theirs, Timestamp::now());
-    node.recorder.limits.entries()
+pub(in crate::usage) async fn answer(node: &SharedNode, theirs: &[Entry]) -> Vec<Entry> {
+    let limits = &node.recorder.limits;
+    if !theirs.is_empty() {
+        limits.set_time(node.cluster_time_ms().await);
+    }
+    limits.merge(theirs, limits.now());
+    limits.entries()
 }
 
 /// Sets or removes a limit on this node. [`once`] spreads it.
@@ -66,5 +65,7 @@ pub fn change(
     order: LimitOrder,
     set_by: Option<String>,
 ) -> Result<Limit, String> {
-    node.recorder.limits.change(order, set_by, Timestamp::now())
+    node.recorder
+        .limits
+        .change(order, set_by, node.recorder.limits.now())
 }

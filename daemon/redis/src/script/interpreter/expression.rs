@@ -18,7 +18,7 @@ impl<'a> Interpreter<'a> {
             Expression::Variable(at) => Ok(this.cells[this.frame.variables[*at]].clone()),
             Expression::Unknown(name) => Err(lacking(name)),
             Expression::Function(function) => this.closure(function),
-            Expression::Table(items, fields) => this.table(items, fields),
+            Expression::Table(entries) => this.table(entries),
             Expression::First(inner) => this.evaluate(inner),
             Expression::And(both) | Expression::Or(both) => match this.evaluate(&both[0])? {
                 left if left.is_true() == matches!(expression, Expression::Or(_)) => Ok(left),
@@ -100,12 +100,19 @@ impl<'a> Interpreter<'a> {
         Ok(self.new_closure(Closure::Function(function, variables)))
     }
 
-    fn table(&mut self, items: &'a [Expression], fields: &'a [[Expression; 2]]) -> Result<Lua> {
-        let items = self.evaluate_all(items)?;
+    fn table(&mut self, entries: &'a [(Option<Expression>, Expression)]) -> Result<Lua> {
+        let (mut items, mut fields) = (Vec::new(), Vec::new());
+        for (at, (key, value)) in entries.iter().enumerate() {
+            match key {
+                Some(key) => fields.push([self.evaluate(key)?, self.evaluate(value)?]),
+                None if at + 1 < entries.len() => items.push(self.evaluate(value)?),
+                None => items.extend(self.evaluate_all(std::slice::from_ref(value))?),
+            }
+        }
         let listed = items.len();
         let mut table = Table::from(items);
-        for field in fields {
-            let [key, value] = self.evaluate_both(field)?;
+        for [key, value] in fields {
+            self.environment.count_bytes(key.size() + value.size())?;
             // as in Lua, an item overrides a field
             if slot(&key).is_none_or(|at| at >= listed) {
                 table.set(key, value)?;

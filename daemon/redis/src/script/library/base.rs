@@ -13,7 +13,7 @@ pub static BASE: Library = Library {
     name: "_G",
     functions: &[
         Builtin("assert", assert),
-        Builtin("error", |lua, given| Err(raised(lua, given.get(0)))),
+        Builtin("error", error),
         Builtin("ipairs", |_, given| iterate(&NEXT_ITEM, given, position(0))),
         Builtin("next", next),
         Builtin("pairs", |_, given| iterate(&NEXT, given, Lua::Nil)),
@@ -58,8 +58,18 @@ fn raised(lua: &mut Interpreter<'_>, value: &Lua) -> Error {
     if let Some(error) = error_of(lua, value) {
         return error;
     }
+    lua.raised = Some(value.clone());
     let text = to_string(value).to_bytes(STRING_DIGITS).unwrap_or_default();
     Error::invalid(String::from_utf8_lossy(&text))
+}
+
+fn error(lua: &mut Interpreter<'_>, given: &Arguments) -> Values {
+    let level = given.optional(1, Arguments::integer, 1)?;
+    Err(match given.get(0) {
+        // Lua makes a message of it
+        number @ Lua::Number(_) if level > 0 => raised(lua, &to_string(number)),
+        value => raised(lua, value),
+    })
 }
 
 fn assert(lua: &mut Interpreter<'_>, given: &Arguments) -> Values {
@@ -74,7 +84,10 @@ fn assert(lua: &mut Interpreter<'_>, given: &Arguments) -> Values {
 fn protected_call(lua: &mut Interpreter<'_>, given: &Arguments) -> Values {
     match lua.call(given.any(0)?, given.from(1).to_vec()) {
         Ok(values) => Ok([vec![Lua::Boolean(true)], values].concat()),
-        Err(Error::Invalid(why)) => Ok(vec![Lua::Boolean(false), Lua::text(why)]),
+        Err(Error::Invalid(why)) => Ok(vec![
+            Lua::Boolean(false),
+            lua.raised.take().unwrap_or_else(|| Lua::text(why)),
+        ]),
         Err(refusal) => Err(refusal),
     }
 }

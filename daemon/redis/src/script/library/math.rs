@@ -29,11 +29,15 @@ pub static MATH: Library = Library {
         }),
         Builtin("random", random),
         Builtin("randomseed", |lua, given| {
-            lua.random = given.integer(0)?.cast_unsigned();
+            // it wraps as in C, so a time in milliseconds is a seed
+            lua.random = i64::from(given.number(0)? as i64 as i32).cast_unsigned();
             Ok(Vec::new())
         }),
     ],
-    constants: &[("huge", f64::INFINITY), ("pi", PI)],
+    constants: &[
+        ("huge", || Lua::Number(f64::INFINITY)),
+        ("pi", || Lua::Number(PI)),
+    ],
     lacking: &[
         "acos", "asin", "atan", "atan2", "cos", "cosh", "deg", "frexp", "ldexp", "mod", "rad",
         "sin", "sinh", "tan", "tanh",

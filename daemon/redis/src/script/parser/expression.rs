@@ -146,7 +146,7 @@ impl Parser<'_> {
     }
 
     fn table(&mut self) -> Result<Expression> {
-        let (mut items, mut fields) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
         while !self.accept("}") {
             let key = if self.accept("[") {
                 Some(self.expression_before("]")?)
@@ -155,14 +155,14 @@ impl Parser<'_> {
             } else {
                 None
             };
-            match key {
-                Some(key) => fields.push([key, self.expect("=").and_then(|()| self.expression())?]),
-                None => items.push(self.expression()?),
+            if key.is_some() {
+                self.expect("=")?;
             }
+            entries.push((key, self.expression()?));
             if self.peek() != b"}" && !self.accept(";") {
                 self.expect(",")?;
             }
         }
-        Ok(Expression::Table(items, fields))
+        Ok(Expression::Table(entries))
     }
 }

@@ -32,8 +32,8 @@ pub enum Expression {
     /// `...`
     Rest,
     Function(Function),
-    /// The items of its list, and its keys with their values.
-    Table(Vec<Expression>, Vec<[Expression; 2]>),
+    /// Its values in their order, with a key unless they are items of its list.
+    Table(Vec<(Option<Expression>, Expression)>),
     /// In parentheses, which keep only the first of several values.
     First(Box<Expression>),
     And(Box<[Expression; 2]>),

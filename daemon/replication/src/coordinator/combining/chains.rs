@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::{key::Key, version::Value};
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Updated {
     pub found: Option<Value>,
-    pub now: u64,
+    pub now: Now,
     /// It had no effect, because its watched revision had passed.
     pub is_skipped: bool,
     /// Time spent waiting for other writes of the same key, also through other nodes.

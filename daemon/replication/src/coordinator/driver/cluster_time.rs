@@ -11,6 +11,7 @@ use ringd_rpc::{
     frames::{Request, Response},
     peers::Class,
 };
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::{event::EventCode, id::NodeId};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -87,8 +88,12 @@ impl Inner {
     }
 
     /// The moment from which a `ttl` counts.
-    pub async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
-        Ok(for_deadlines(self.ask_time(until).await?)?.later)
+    pub async fn time_for_deadlines(&self, until: Instant) -> Result<Now, ReplicationError> {
+        let time = for_deadlines(self.ask_time(until).await?)?;
+        Ok(Now {
+            ms: time.later,
+            uncertainty_ms: time.later.saturating_sub(time.earlier),
+        })
     }
 
     /// A time by which values may be due: the remembered one if there is one.

@@ -20,12 +20,16 @@ const QUERIES_MAX: usize = 64;
 /// partitions.
 const BATCH_MIN: usize = 64;
 const BATCH_MAX: usize = 1000;
+/// Of a listing whose first keys may all be skipped.
+const BATCH_FIRST: usize = 16;
 /// Concurrent quorum reads of keys about which replicas disagree.
 const CHECKS_AT_ONCE: usize = 8;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListRequest {
     pub prefix: String,
+    /// Keys with this prefix are skipped like those of a folder.
+    pub except: Option<&'static str>,
     /// Without any, there are no folders.
     pub delimiters: Vec<String>,
     /// [`Listing::after`] of the previous page.
@@ -36,6 +40,8 @@ pub struct ListRequest {
     pub sizes: bool,
     /// Skip the partitions without a quorum, unless none has one.
     pub allows_partial: bool,
+    /// List those partitions from the replicas that remain, if there are any.
+    pub allows_stale: bool,
     /// `None` lists all.
     pub partitions: Option<Range<PartitionId>>,
 }
@@ -106,6 +112,7 @@ pub(super) struct Walk<'a> {
 impl<'a> Walk<'a> {
     pub fn new(request: &'a ListRequest) -> Self {
         let batch = match (request.delimiters.is_empty(), request.counts) {
+            _ if request.except.is_some() && request.after.is_none() => BATCH_FIRST,
             (true, _) => request.limit.clamp(1, BATCH_MAX),
             (false, true) => BATCH_MAX,
             (false, false) => BATCH_MIN,
@@ -136,12 +143,16 @@ impl<'a> Walk<'a> {
             if self.is_full() {
                 return Step::Done;
             }
-            if presence == Presence::Disputed {
+            let except = self
+                .request
+                .except
+                .filter(|prefix| key.as_str().starts_with(prefix));
+            if presence == Presence::Disputed && except.is_none() {
                 let disputed = self.disputed().map(|(key, _)| key.clone());
                 return Step::Check(disputed.take(CHECKS_AT_ONCE).collect());
             }
-            self.after = Some(key.to_string());
-            if presence == Presence::Present {
+            self.after = Some(except.map_or_else(|| key.to_string(), end_of_folder));
+            if presence == Presence::Present && except.is_none() {
                 self.add(&key, folder);
             }
             let after = self.after.as_deref();
@@ -243,7 +254,8 @@ impl<'a> Walk<'a> {
 
     /// Small batches waste little on large folders; large ones pass many keys and small folders in one query.
     fn adapt_batch(&mut self, skipped: usize) {
-        if self.request.delimiters.is_empty() || self.request.counts || self.received == 0 {
+        let skips = !self.request.delimiters.is_empty() || self.request.except.is_some();
+        if !skips || self.request.counts || self.received == 0 {
             return;
         }
         self.batch = if skipped * 2 > self.received {

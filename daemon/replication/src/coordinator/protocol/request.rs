@@ -101,7 +101,7 @@ impl WriteRequest {
     pub fn set_time(&mut self, time: Time) {
         self.time = Some(time.earlier);
         if let Condition::ChangedBy(chain) = &self.condition {
-            chain.set_time(time.later);
+            chain.set_time(time);
         } else if let (Some(value), Some(ttl)) = (&mut self.value, self.ttl) {
             *value = value.until(time.later + ttl);
         }

@@ -6,16 +6,18 @@
 //!
 //! The updates that wait for one key form a [`Chain`], which is one write.
 
+use super::readings::Time;
 use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering::Relaxed},
+        atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
     },
 };
 
 use parking_lot::Mutex;
 use ringd_base::failpoints::broken;
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::version::{Record, Revision, Value};
 
 /// The most that an update can do.
@@ -31,8 +33,8 @@ pub enum Scope {
 /// What a client does to one key.
 pub trait Update: fmt::Debug + Send + Sync {
     /// The key's next value, and whether that counts as written even if it equals the old one. Pure, because each ballot
-    /// may call it. `now` is in Unix milliseconds.
-    fn apply(&self, held: Option<&Value>, now: u64) -> (Option<Value>, bool);
+    /// may call it.
+    fn apply(&self, held: Option<&Value>, now: Now) -> (Option<Value>, bool);
 
     fn scope(&self) -> Scope;
 
@@ -54,7 +56,7 @@ pub fn value_of(record: &Record) -> Option<&Value> {
 #[derive(Debug, PartialEq)]
 pub struct Evaluation {
     /// Read after the value was found. So its deadline does not count from a later moment.
-    pub now: u64,
+    pub now: Now,
     /// The value that each update finds, and then the one that the last leaves.
     pub values: Vec<Option<Value>>,
     /// The positions of the updates whose watched revision has passed.
@@ -73,6 +75,7 @@ pub struct Chain {
     clock: Box<dyn Fn() -> u64 + Send + Sync>,
     /// What fresh readings add to that.
     correction: AtomicI64,
+    uncertainty_ms: AtomicU64,
     /// The steps of an election mostly find the same value.
     latest: Mutex<Option<Arc<Evaluation>>>,
 }
@@ -88,6 +91,7 @@ impl Chain {
             updates,
             clock: Box::new(clock),
             correction: AtomicI64::new(0),
+            uncertainty_ms: AtomicU64::new(0),
             latest: Mutex::default(),
         })
     }
@@ -97,10 +101,20 @@ impl Chain {
     }
 
     /// An evaluation by the estimate stays only if that was right, to the millisecond and not early.
-    pub fn set_time(&self, now: u64) {
+    pub fn set_time(
+        &self,
+        Time {
+            earlier,
+            later: now,
+        }: Time,
+    ) {
+        self.uncertainty_ms
+            .store(now.saturating_sub(earlier), Relaxed);
         let correction = now.cast_signed() - (self.clock)().cast_signed();
         self.correction.store(correction, Relaxed);
-        let is_wrong = |known: &mut Arc<Evaluation>| !(now..=now + 1).contains(&known.now);
+        let is_wrong = |known: &mut Arc<Evaluation>| {
+            !(now..=now + 1).contains(&known.now.ms) || known.now.earliest() > earlier + 1
+        };
         self.latest.lock().take_if(is_wrong);
     }
 
@@ -112,7 +126,10 @@ impl Chain {
             known.values[0].as_ref() != value_of(held) || known.revision != revision
         });
         let evaluation = latest.get_or_insert_with(|| {
-            let now = (self.clock)().saturating_add_signed(self.correction.load(Relaxed));
+            let now = Now {
+                ms: (self.clock)().saturating_add_signed(self.correction.load(Relaxed)),
+                uncertainty_ms: self.uncertainty_ms.load(Relaxed),
+            };
             let mut values = vec![value_of(held).cloned()];
             let (mut must_store, mut is_touched, mut skipped) = (false, false, Vec::new());
             for (at, update) in self.updates.iter().enumerate() {
@@ -180,7 +197,7 @@ mod tests {
         let ticks = AtomicU64::new(1);
         let chain = Chain::new(Vec::new(), move || ticks.fetch_add(1, Relaxed));
         let (first, later) = (record("a", 1, 1), record("a", 2, 2));
-        let times = [&first, &first, &later].map(|held| chain.evaluate(held).now);
+        let times = [&first, &first, &later].map(|held| chain.evaluate(held).now.ms);
         assert_eq!(times, [1, 1, 2]);
     }
 
@@ -189,7 +206,7 @@ mod tests {
     struct Touch(Option<Revision>);
 
     impl Update for Touch {
-        fn apply(&self, held: Option<&Value>, _: u64) -> (Option<Value>, bool) {
+        fn apply(&self, held: Option<&Value>, _: Now) -> (Option<Value>, bool) {
             (held.cloned(), true)
         }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use ringd_base::failpoints::while_broken;
+use ringmaster_shared::clock::Now;
 use ringmaster_shared::{proposal::WriteBallot, version::Value};
 
 use super::{
@@ -48,7 +49,7 @@ pub fn chain_of(function: Function, id: WriteId) -> Arc<Chain> {
 }
 
 impl Update for (Function, WriteId) {
-    fn apply(&self, held: Option<&Value>, _: u64) -> (Option<Value>, bool) {
+    fn apply(&self, held: Option<&Value>, _: Now) -> (Option<Value>, bool) {
         let own = number(1 << self.1);
         let value = match (self.0, held.and_then(Value::deadline)) {
             (Swap, Some(deadline)) => Some(own.until(deadline)),

@@ -23,6 +23,7 @@ use ringmaster_shared::{
             Consistency,
         },
         expiry::{BatchRenew, BatchRenewRequest},
+        top::Operation,
     },
     error::ErrorCode,
     key::Key,
@@ -161,7 +162,7 @@ pub async fn get(
     let batch = Batch::new(service, level.consistency, &headers, permit.as_deref());
     let wanted: BatchGetRequest = body::parse(&headers, &held.bytes)?;
     bounded(wanted.keys.len())?;
-    batch.admit(wanted.keys.iter(), false)?;
+    batch.admit(wanted.keys.iter(), Operation::BatchGet)?;
     let together = batch.read_together(&wanted.keys).await;
     let reads = wanted.keys.into_iter().zip(together);
     let reads = reads.map(|(text, read)| batch.finish_read(text, read));
@@ -258,7 +259,10 @@ pub async fn renew(
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchRenewRequest = body::parse(&headers, &held.bytes)?;
     bounded(wanted.entries.len())?;
-    batch.admit(wanted.entries.iter().map(|entry| &entry.key), true)?;
+    batch.admit(
+        wanted.entries.iter().map(|entry| &entry.key),
+        Operation::BatchRenew,
+    )?;
     let results = stream::iter(wanted.entries)
         .map(|entry| batch.renew(entry))
         .buffered(SINGLES_AT_ONCE)
@@ -318,10 +322,10 @@ impl<'a> Batch<'a> {
     fn admit<'k>(
         &self,
         keys: impl Iterator<Item = &'k String>,
-        may_keep_lock: bool,
+        operation: Operation,
     ) -> ApiResult<()> {
         let request = (self.headers, self.permit);
-        crate::api::recording::admit_batch(&self.node.recorder, request, keys, may_keep_lock)
+        crate::api::recording::admit_batch(&self.node.recorder, request, keys, operation)
     }
 
     /// For each text: its key and what was read, unless the key has to be read alone.
@@ -367,7 +371,10 @@ impl<'a> Batch<'a> {
         condition: Condition,
     ) -> ApiResult<Response> {
         bounded(changes.len())?;
-        self.admit(changes.iter().map(|change| &change.key), false)?;
+        self.admit(
+            changes.iter().map(|change| &change.key),
+            Operation::BatchPut,
+        )?;
         let request = |change| self.request(change, &condition);
         let requests = changes.iter().map(request).collect();
         let answers = self.write_all(requests).await;

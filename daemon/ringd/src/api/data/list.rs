@@ -31,6 +31,8 @@ struct Page {
     sizes: bool,
     #[serde(default)]
     partial: bool,
+    #[serde(default)]
+    stale: bool,
 }
 
 /// Keys and folders in byte order.
@@ -40,6 +42,7 @@ struct Page {
            ("counts" = Option<bool>, Query, description = "Count the keys of each folder, up to 10,000"),
            ("sizes" = Option<bool>, Query, description = "Report the size of each key's value"),
            ("partial" = Option<bool>, Query, description = "Skip the partitions without a quorum, instead of returning 503"),
+        ("stale" = Option<bool>, Query, description = "Like `partial`, but list those partitions from the replicas that remain"),
            ("limit" = Option<usize>, Query, description = "Keys and folders together: 1 to 1000, 100 by default"),
            ("cursor" = Option<String>, Query, description = "From the previous page")),
     responses((status = 200, body = ListResponse)))]
@@ -64,7 +67,8 @@ pub async fn list(
         counts: page.counts,
         sizes: page.sizes,
         allows_partial: page.partial,
-        partitions: None,
+        allows_stale: page.stale,
+        ..ListRequest::default()
     };
     let service = DataService::open(&node)?;
     let found = service.list(&request).await?;

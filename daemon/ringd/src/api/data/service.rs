@@ -13,6 +13,7 @@ use ringd_replication::coordinator::{
 };
 use ringmaster_shared::{
     api::data::Consistency,
+    clock::Now,
     collection, context,
     error::ErrorCode,
     id::ClusterId,
@@ -216,7 +217,7 @@ impl<'a> DataService<'a> {
     }
 
     /// For a request that needs the time before its write begins.
-    pub async fn time_for_deadlines(&self) -> ApiResult<u64> {
+    pub async fn time_for_deadlines(&self) -> ApiResult<Now> {
         let _slot = self.admission_slot()?;
         Ok(self
             .coordinator()

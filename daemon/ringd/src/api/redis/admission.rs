@@ -5,7 +5,6 @@ use ringd_node::{
     admission::{Caller, set_caller},
     usage::{Client, limits::Kind},
 };
-use ringmaster_shared::key::Key;
 
 use crate::api::{error::ApiResult, limits, login::Permit};
 
@@ -21,21 +20,24 @@ impl Sender<'_> {
         &self,
         node: &Node,
         name: &str,
-        keys: impl Iterator<Item = &'k Key>,
+        is_write: bool,
+        mut keys: impl Iterator<Item = &'k str>,
     ) -> ApiResult<()> {
-        let may_keep_lock = matches!(name, "EVAL" | "EVALSHA" | "EXPIRE" | "PEXPIRE" | "DEL");
-        let mut keys = keys.map(Key::as_str).peekable();
-        let first = keys.peek().copied().unwrap_or_default();
-        set_caller(Caller::of(self.client, may_keep_lock).with_key(first));
-        if !node.recorder.limits.has_any() {
-            return Ok(());
-        }
-        let keys: Vec<&str> = keys.collect();
-        let token = self.permit.and_then(Permit::token).map(AsRef::as_ref);
+        let (first, second) = (keys.next(), keys.next());
+        let may_keep_lock =
+            second.is_none() && matches!(name, "EVAL" | "EVALSHA" | "EXPIRE" | "PEXPIRE" | "DEL");
+        set_caller(Caller::of(self.client, may_keep_lock).with_key(first.unwrap_or_default()));
+        let keys = first.into_iter().chain(second).chain(keys);
         let kind = Kind {
             may_keep_lock,
             only_prefixes: false,
         };
-        limits::admit(&node.recorder, token, self.client, &keys, kind)
+        limits::admit(
+            &node.recorder,
+            self.permit,
+            self.client,
+            (is_write, keys),
+            kind,
+        )
     }
 }

@@ -10,11 +10,10 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use ringd_base::time::unix_ms;
-use ringd_node::{redis::fetch_script, restart::hold::Pass};
+use ringd_node::{redis::scripts, restart::hold::Pass};
 use ringd_redis::{Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, Work};
 use ringd_rpc::tls::Tls;
-use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
+use ringmaster_shared::{clock::Now, error::ErrorCode, member::Lifecycle};
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
@@ -147,26 +146,27 @@ impl<'a, 'p> Connection<'a, 'p> {
         self.check_connection()?;
         let missing = node.redis.scripts.missing(&words);
         if !missing.is_empty() && self.credentials.is_logged_in() {
-            join_all(missing.iter().map(|digest| fetch_script(node, digest))).await;
+            join_all(missing.iter().map(|digest| scripts::fetch(node, digest))).await;
         }
-        let (name, action) = self.session.handle(
-            &words,
-            &mut self.credentials,
-            self.api.abilities(),
-            unix_ms(),
-        );
+        let (name, action) =
+            self.session
+                .handle(&words, &mut self.credentials, self.api.abilities());
         drop(words);
         self.take_slot()?;
         let work = match action {
             Action::Quit => return Err(Reply::OK.into()),
             Action::Work(work) => work,
-            Action::Reply(reply) => {
-                let client = recording::client(&self.credentials, &self.session);
-                let is_logged_in = self.credentials.is_logged_in();
-                recording::record_reply(node, client, is_logged_in, name, &reply, began.elapsed());
+            Action::WithTime(program) => {
+                let now = Now::exactly(Box::pin(node.cluster_time_ms()).await);
                 drop(in_flight);
-                let _memory = ended::memory_for(&self.api.state, &reply, UNCOUNTED_BYTES)?;
-                return self.send(reply).await;
+                return self.reply(name, program.reply(None, now), began).await;
+            }
+            Action::Reply(reply) => {
+                if let ("SCRIPT", Reply::Bulk(digest)) = (name, &reply) {
+                    Box::pin(scripts::share(node, digest)).await;
+                }
+                drop(in_flight);
+                return self.reply(name, reply, began).await;
             }
         };
         self.await_turn(work.is_write()).await?;
@@ -187,7 +187,9 @@ impl<'a, 'p> Connection<'a, 'p> {
             work => work,
         };
         let permit = self.credentials.permit.as_ref();
-        let admitted = self.sender().admit(node, name, work.keys());
+        let admitted = self
+            .sender()
+            .admit(node, name, work.is_write(), work.names());
         let result = match admitted {
             Ok(()) => execute::run(&work, node, permit, began).await,
             Err(refusal) => Err(refusal),
@@ -203,6 +205,15 @@ impl<'a, 'p> Connection<'a, 'p> {
             UNCOUNTED_BYTES,
         );
         self.answer(name, work, ended).await
+    }
+
+    /// For a command without keys.
+    async fn reply(&mut self, name: &'static str, reply: Reply, began: Instant) -> Result<(), End> {
+        let client = recording::client(&self.credentials, &self.session);
+        let (node, is_logged_in) = (self.api.node(), self.credentials.is_logged_in());
+        recording::record_reply(node, client, is_logged_in, name, &reply, began.elapsed());
+        let _memory = ended::memory_for(&self.api.state, &reply, UNCOUNTED_BYTES)?;
+        self.send(reply).await
     }
 
     fn sender(&self) -> Sender<'_> {

@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use ringd_node::{Node, access::tokens::Need};
 use ringd_redis::{Access, Job, Pipeline, Plan, Program, Reply, Work};
-use ringd_replication::coordinator::{ReadOutcome, Scope, Update, WriteRequest, value_of};
+use ringd_replication::coordinator::{ReadOutcome, Scope, Update, Updated, WriteRequest, value_of};
 use ringmaster_shared::{
     api::data::Consistency::Quorum,
+    clock::Now,
     error::ErrorCode,
     id::NodeId,
     key::Key,
@@ -14,7 +15,7 @@ use ringmaster_shared::{
 };
 use tokio::time::Instant;
 
-use super::several_keys;
+use super::{rename, several_keys};
 use crate::api::{
     data::service::DataService,
     error::{ApiError, ApiResult},
@@ -63,7 +64,7 @@ pub async fn run(
         }
         Work::Job(job) => Box::pin(several_keys::read(&service, job)).await,
         Work::SetEach(jobs) => Box::pin(several_keys::set(&mut service, jobs)).await,
-        Work::Rename(rename) => Box::pin(several_keys::rename(&service, rename)).await,
+        Work::Rename(rename) => Box::pin(rename::run(&service, rename)).await,
         Work::Scan(scan) => {
             login::check(permit, Need::List(&scan.prefix))?;
             Box::pin(several_keys::scan(&service, scan)).await
@@ -104,7 +105,7 @@ impl AsUpdate {
 }
 
 impl Update for AsUpdate {
-    fn apply(&self, held: Option<&Value>, now: u64) -> (Option<Value>, bool) {
+    fn apply(&self, held: Option<&Value>, now: Now) -> (Option<Value>, bool) {
         let (value, is_new, _) = self.0.run(held, now);
         (value, is_new)
     }
@@ -146,7 +147,12 @@ pub async fn on_key(service: &DataService<'_>, job: &Job) -> ApiResult<Answer> {
         }
         Plan::PlainWrite => overwrite(service, program, key).await,
         Plan::Update => {
-            let updated = service.update(key, AsUpdate::of(job), job.bytes).await;
+            let updated = match service.update(key, AsUpdate::of(job), job.bytes).await {
+                Err(full) if is_full(&full) && program.may_remove() => {
+                    Box::pin(without_storing(service, job, full)).await
+                }
+                updated => updated,
+            };
             updated.map(|updated| Answer {
                 waited: updated.waited,
                 ..Answer::from(if updated.is_skipped {
@@ -160,6 +166,49 @@ pub async fn on_key(service: &DataService<'_>, job: &Job) -> ApiResult<Answer> {
     written.map_err(failed_write)
 }
 
+/// Whether full disks have refused the write before it stored anything.
+pub fn is_full(error: &ApiError) -> bool {
+    error.code() == ErrorCode::ReadOnly && !error.may_have_written()
+}
+
+/// A program that has no effect unless it deletes its key, so full disks take it.
+#[derive(Debug)]
+struct OnlyDeleting(Arc<Program>);
+
+impl Update for OnlyDeleting {
+    fn apply(&self, held: Option<&Value>, now: Now) -> (Option<Value>, bool) {
+        (self.0.outcome(held, now).value.and(held.cloned()), false)
+    }
+
+    fn scope(&self) -> Scope {
+        Scope::Delete
+    }
+
+    fn may_set_deadline(&self) -> bool {
+        self.0.may_set_deadline()
+    }
+
+    fn watched(&self) -> Option<&Revision> {
+        self.0.watched()
+    }
+}
+
+/// Only the key's value shows whether a script releases a lock. If it would store a value, the `refusal` stands.
+async fn without_storing(
+    service: &DataService<'_>,
+    job: &Job,
+    refusal: ApiError,
+) -> ApiResult<Updated> {
+    let update = Arc::new(OnlyDeleting(Arc::clone(&job.program)));
+    let updated = service.update(&job.keys[0], update, job.bytes).await?;
+    let outcome = job.program.outcome(updated.found.as_ref(), updated.now);
+    let stores = outcome.is_new || (outcome.value.is_some() && outcome.value != updated.found);
+    if stores && !updated.is_skipped {
+        return Err(refusal);
+    }
+    Ok(updated)
+}
+
 /// Storage can fail after other replicas have stored the write.
 pub fn failed_write(error: ApiError) -> ApiError {
     let is_of_storage = error.code() == ErrorCode::StorageUnavailable;
@@ -169,7 +218,10 @@ pub fn failed_write(error: ApiError) -> ApiError {
 pub fn after_read(service: &DataService<'_>, program: &Program, read: &ReadOutcome) -> Answer {
     let reply = match program.watched() {
         Some(watched) if *watched != read.record.revision() => Reply::NullArray,
-        _ => program.reply(value_of(&read.record), service.coordinator().time_to_show()),
+        _ => program.reply(
+            value_of(&read.record),
+            Now::exactly(service.coordinator().time_to_show()),
+        ),
     };
     Answer {
         slowest: read.responded.last().cloned(),
@@ -180,12 +232,12 @@ pub fn after_read(service: &DataService<'_>, program: &Program, read: &ReadOutco
 async fn overwrite(service: &DataService<'_>, program: &Program, key: &Key) -> ApiResult<Answer> {
     let ttl = program.ttl();
     let now = if ttl.is_some() {
-        service.coordinator().time_to_show()
+        Now::exactly(service.coordinator().time_to_show())
     } else if program.may_set_deadline() {
         // an absolute deadline that has passed makes it a delete
         service.time_for_deadlines().await?
     } else {
-        0
+        Now::exactly(0)
     };
     let outcome = program.outcome(None, now);
     if outcome.reply != Reply::OK {

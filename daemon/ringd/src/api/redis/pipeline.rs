@@ -10,6 +10,7 @@ use ringd_node::{
     admission::{CALLER, caller},
 };
 use ringd_redis::{Following, Job, PIPELINE_BYTES_MAX, PIPELINE_COMMANDS_MAX, Pipeline, next_runs};
+use ringmaster_shared::key::Key;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{
@@ -148,7 +149,12 @@ impl Window {
                 let (request, state) = &mut self.commands[number - self.answered];
                 *state = State::Running;
                 if admitted.is_ok() {
-                    admitted = sender.admit(&api.node, request.name, request.job.keys.iter());
+                    admitted = sender.admit(
+                        &api.node,
+                        request.name,
+                        request.job.is_write(),
+                        request.job.keys.iter().map(Key::as_str),
+                    );
                 }
                 // those from the first refused one on run again
                 if admitted.is_ok() {
@@ -251,7 +257,12 @@ async fn of_one_key(
     let programs = jobs.iter().map(|job| Arc::clone(&job.program)).collect();
     let update = Arc::new(AsUpdate(Pipeline(programs)));
     let updating = service.update(key, update.clone(), first.bytes);
-    let updated = updating.await.map_err(failed_write)?;
+    let updated = match updating.await {
+        Err(error) if execute::is_full(&error) => {
+            return Ok(vec![execute::single(&service, first).await?]);
+        }
+        updated => updated.map_err(failed_write)?,
+    };
     let (.., replies) = update.0.run(updated.found.as_ref(), updated.now);
     service.count_further_writes(began, replies.len() - 1);
     let answer = |reply| Answer {

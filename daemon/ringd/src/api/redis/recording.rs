@@ -9,7 +9,6 @@ use ringd_redis::{Access, Job, Reply, Session, Work};
 use ringmaster_shared::{
     api::top::{LoggedRequest, Operation},
     error::ErrorCode,
-    key::Key,
 };
 
 use super::{credentials::Credentials, execute::Answer};
@@ -158,16 +157,13 @@ fn status(reply: &Reply) -> u16 {
 
 impl<'a> Command<'a> {
     fn of(name: &'static str, work: &'a Work) -> Self {
-        let mut keys: Vec<_> = work.keys().map(Key::as_str).collect();
+        let keys = work.names().collect();
         let (operation, bytes) = match work {
             Work::Job(job) => (operation(job), job.bytes),
             Work::SetEach(jobs) => (Operation::BatchPut, jobs.iter().map(|job| job.bytes).sum()),
             Work::Rename(_) => (Operation::BatchPut, 0),
             Work::Watch(_) => (Operation::Get, 0),
-            Work::Scan(scan) => {
-                keys.push(&scan.prefix);
-                (Operation::List, 0)
-            }
+            Work::Scan(_) => (Operation::List, 0),
         };
         Self {
             name,

@@ -1,10 +1,8 @@
 //! The commands that go key by key. If one fails after it has changed a key, its outcome is unknown.
 
 use futures_util::{TryFutureExt, future::join_all};
-use ringd_redis::{Job, REPLY_BYTES_MAX, Rename, Reply, Scan};
-use ringd_replication::coordinator::{
-    ListRequest, ReadOutcome, SINGLES_AT_ONCE, WriteRequest, value_of,
-};
+use ringd_redis::{Job, REPLY_BYTES_MAX, Reply, Scan};
+use ringd_replication::coordinator::{ListRequest, ReadOutcome, SINGLES_AT_ONCE, value_of};
 use ringmaster_shared::{
     api::data::{BATCH_MAX, Consistency::Quorum},
     error::ErrorCode,
@@ -64,32 +62,6 @@ pub async fn set(service: &mut DataService<'_>, jobs: &[Job]) -> ApiResult<Answe
     Ok(Reply::OK.into())
 }
 
-/// If a client writes the old key in the meantime, its value is copied again. The request's deadline ends the repetitions.
-pub async fn rename(service: &DataService<'_>, rename: &Rename) -> ApiResult<Answer> {
-    let mut has_copied = false;
-    loop {
-        let read = service.read(&rename.from, Quorum).await;
-        let read = read.map_err(|error| error.with_unknown_outcome_if(has_copied))?;
-        let value = match value_of(&read.record) {
-            None if !has_copied => return Ok(Reply::Error("ERR no such key".into()).into()),
-            Some(value) if rename.from != rename.to => value.clone(),
-            _ => return Ok(Reply::OK.into()),
-        };
-        let copy = WriteRequest::plain(rename.to.clone(), Some(value), service.timeout());
-        let copied = service.write(copy).await;
-        copied.map_err(|error| failed_write(error).with_unknown_outcome_if(has_copied))?;
-        has_copied = true;
-        let deleted = on_key(service, &rename.deletion(read.record.revision())).await;
-        if deleted
-            .map_err(|error| error.with_unknown_outcome_if(true))?
-            .reply
-            != Reply::NullArray
-        {
-            return Ok(Reply::OK.into());
-        }
-    }
-}
-
 async fn read_each(
     service: &DataService<'_>,
     keys: &[Key],
@@ -125,6 +97,7 @@ pub async fn scan(service: &DataService<'_>, scan: &Scan) -> ApiResult<Answer> {
         let mut request = ListRequest {
             prefix: scan.prefix.clone(),
             limit: LISTED_AT_ONCE,
+            except: scan.hidden_prefix(),
             partitions: Some(partitions),
             ..ListRequest::default()
         };

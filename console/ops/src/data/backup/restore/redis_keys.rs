@@ -2,7 +2,9 @@
 
 use anyhow::ensure;
 use ringmaster_shared::{
-    api::ring::RingResponse, collection::NOT_YET_ACCEPTED, database::RESERVED_PREFIX,
+    api::{health::StatusResponse, ring::RingResponse},
+    collection::NOT_YET_ACCEPTED,
+    database::RESERVED_PREFIX,
 };
 use tokio::task::spawn_blocking;
 
@@ -11,6 +13,7 @@ use crate::data::{archive::Input, backup::observer::Observer};
 /// Only warns of databases, because earlier releases took any key with their prefix.
 pub(super) async fn check(
     ring: &RingResponse,
+    status: &StatusResponse,
     input: &Input,
     observer: Observer,
 ) -> anyhow::Result<()> {
@@ -18,12 +21,19 @@ pub(super) async fn check(
         ring.accepts_format_6 || !input.has_collections(),
         NOT_YET_ACCEPTED
     );
-    if ring.has_redis_databases {
+    let is_foreign = matches!(input, Input::Backup(backup) if backup.manifest.origin.cluster_id.as_str() != status.cluster.cluster_id);
+    if ring.has_redis_databases && !(is_foreign && status.node.redis_port.is_some()) {
         return Ok(());
     }
     let mut entries = input.entries()?.map_while(Result::ok);
     let has_prefix = move || entries.any(|entry| entry.key.starts_with(RESERVED_PREFIX));
-    if spawn_blocking(has_prefix).await? {
+    let has_prefix = spawn_blocking(has_prefix).await?;
+    if ring.has_redis_databases && !has_prefix {
+        (observer.notice)(
+            "warning: all keys of the backup are in Redis database 0, and this cluster keeps databases apart; \
+             an application whose URL names another one finds its keys only after you set it to database 0",
+        );
+    } else if !ring.has_redis_databases && has_prefix {
         (observer.notice)(&format!(
             "warning: the keys that begin with {RESERVED_PREFIX} belong to Redis databases, which this cluster lacks; \
              run `ringmaster enable-databases` before you write them"

@@ -17,7 +17,7 @@ fn a_node_has_merged_when_it_serves_in_the_other_cluster() {
     moved.node.generation += 2;
     assert_eq!(at(&moved), MergeState::Merged);
     moved.node.lifecycle = Lifecycle::Joining;
-    assert_eq!(at(&moved), MergeState::Waiting("it is joining".to_owned()));
+    assert_eq!(at(&moved), MergeState::Waiting("x is joining".to_owned()));
     moved.node.id = id("z");
     assert!(is_waiting(at(&moved)), "another node answers there");
 }

@@ -349,7 +349,7 @@ fn a_listed_key_is_read_before_it_is_edited() {
 fn values_are_json_when_they_are_json() {
     for (line, want) in [
         (":put k {\"a\":[1]}\n", json!({"a": [1]})),
-        (":put k hi there\n", json!("hi there")),
+        (":put k 'hi there'\n", json!("hi there")),
     ] {
         let mut app = app();
         let effects = typed(&mut app, line);

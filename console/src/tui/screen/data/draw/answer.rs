@@ -167,14 +167,42 @@ impl Text<'_> {
         format!("{count} siblings")
     }
 
-    fn failure(&mut self, answer: &DataAnswer, failure: &DataFailure) {
-        let theme = &self.view.theme;
+    /// What the replicas that remain have of a key without a quorum; `None` if that is not known.
+    fn surviving_copy(&mut self, answer: &DataAnswer, failure: &DataFailure) -> Option<()> {
+        let is_read = !answer.op.is_write() && failure.code == Some(ErrorCode::QuorumNotMet);
+        let mut replicas = answer.replicas.iter().flat_map(|all| &all.replicas);
+        let survivor = replicas.find(|replica| is_read && replica.error.is_none());
+        let warning = self.view.theme.strong(Tone::Warn);
         if let Some(value) = &failure.one_copy {
             self.add(
-                theme.strong(Tone::Warn),
-                "▲ read from a single copy: it may be stale",
+                warning,
+                "▲ read from a single copy: it may be stale or deleted",
             );
             self.value(value);
+        } else {
+            let replica = survivor.filter(|replica| !replica.present)?;
+            let state = if replica.written_at.is_some() {
+                "deleted"
+            } else {
+                "not found"
+            };
+            self.add(
+                warning,
+                &format!("▲ {state} on {}; that may be stale", replica.node_id),
+            );
+        }
+        if let Some(own) =
+            survivor.and_then(|replica| self.view.cluster.last_status(&replica.node_id))
+        {
+            let started = format::event_time(own.node.start_time, self.view.utc);
+            self.quiet(&format!("{} was not running before {started}", own.node.id));
+        }
+        Some(())
+    }
+
+    fn failure(&mut self, answer: &DataAnswer, failure: &DataFailure) {
+        let theme = &self.view.theme;
+        if self.surviving_copy(answer, failure).is_some() {
             return self.quiet(&failure.message);
         }
         if failure.code == Some(ErrorCode::KeyNotFound) {

@@ -347,13 +347,13 @@ fn sort_note(browser: &Browser) -> Option<(Tone, String)> {
 /// What the operator must know about the rows: that some are missing, and why.
 fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
     let quiet = |text: &str| Some((Tone::Quiet, text.to_owned()));
-    let partial = || Some((Tone::Warn, format!("▲ Keys are missing here: {NO_QUORUM}")));
-    let failed = |why| {
+    let partial = || {
         Some((
             Tone::Warn,
-            format!("▲ Some keys may be missing here: {why}"),
+            format!("▲ Keys may be stale or missing: {NO_QUORUM}"),
         ))
     };
+    let failed = |why| Some((Tone::Warn, format!("▲ Keys may be stale or missing: {why}")));
     if let Some(search) = &browser.search {
         let scanned = format::count(search.scanned);
         return match &search.failure {

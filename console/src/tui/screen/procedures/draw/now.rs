@@ -138,7 +138,7 @@ pub fn keys_lines(view: &View, lanes: &Lanes, width: u16) -> Lines {
 pub fn draw_own(view: &View, buf: &mut Buffer, area: Rect, progress: &Progress) -> Rect {
     let (theme, width, lanes) = (&view.theme, text::width_in(area), progress.lanes.as_ref());
     let gate = progress.waiting_for.as_ref().map_or(Vec::new(), |gate| {
-        text::sentence(theme, Tone::Busy, &format!("waiting for: {gate}"), width)
+        text::sentence(theme, Tone::Busy, gate, width)
     });
     let step = progress.steps.iter().find(|s| s.state != StepState::Done);
     // after a failure, the runner starts the nodes again before it ends

@@ -43,7 +43,11 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         yields: Some(5),
         ..List::default()
     };
-    section.list(buf, area, list, ["No request was slow or refused.", ""]);
+    let empty = match top.reports.at {
+        Some(_) => "The nodes keep none of that time.",
+        None => "No request was slow or refused.",
+    };
+    section.list(buf, area, list, [empty, ""]);
 }
 
 fn cells(view: &View, request: &LoggedRequest) -> Vec<Cell> {

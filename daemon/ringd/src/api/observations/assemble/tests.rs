@@ -87,7 +87,10 @@ fn a_member_that_does_not_answer_is_listed_with_the_reason() {
     );
     assert!(got.observers[2].sees.is_empty());
     assert_eq!(got.disagreements.len(), 1);
-    assert_eq!(got.disagreements[0].summary(), "a marks c dead, b alive");
+    assert_eq!(
+        got.disagreements[0].summary(),
+        "c is dead for a, but alive for b"
+    );
     assert!(got.observers[1].views[&id("c")].since.is_some());
     assert_eq!((got.well, got.not_asked), (0, 0));
 }
@@ -140,7 +143,7 @@ fn a_large_cluster_shows_trouble_whatever_was_asked_for() {
     assert_eq!(got.not_asked, 1_000 - 257);
     let sentence = got.disagreements[0].summary();
     assert!(
-        sentence.starts_with("node-00001 marks node-00007 alive, 2"),
+        sentence.starts_with("node-00007 is alive for node-00001, but dead for 2"),
         "{sentence}"
     );
     let bytes = serde_json::to_vec(&got).expect("JSON").len();

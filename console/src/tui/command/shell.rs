@@ -1,0 +1,163 @@
+//! Reads a line of the prompt with the parser of the command line. A flag takes effect, or the line is refused.
+
+use clap::{FromArgMatches, Subcommand as _, parser::ValueSource};
+use ringmaster_ops::{
+    data::{lifetime::Lifetime, value::value_of},
+    operations::{
+        order::NodeOrder,
+        progress::{Job, ProcedureKind},
+    },
+};
+
+use super::{Command, valid};
+use crate::{
+    cli::args::BatchVerb,
+    tui::message::{DataOp, Subcommand},
+};
+
+/// The flags that [`of_verb`] applies.
+const FLAGS: &str = "abort clean finish hold outdated reason rolling seed ttl";
+/// These run as they do in a shell, with all their flags.
+const SUBCOMMANDS: [&str; 3] = ["backup", "bundle", "restore"];
+
+pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
+    let mut words = if verb == "put" {
+        split_around_json(rest)?
+    } else {
+        split(rest)?
+    };
+    if let ("put", [key]) = (verb, &words[..]) {
+        return Ok(Command::Edit(valid(key)?));
+    }
+    words.insert(0, verb.to_owned());
+    if !SUBCOMMANDS.contains(&verb) {
+        return of_verb(read(&words, |flag| {
+            FLAGS.split(' ').any(|known| known == flag)
+        })?);
+    }
+    let arguments: Vec<String> = words.into_iter().map(with_home).collect();
+    let asks =
+        matches!(read(&arguments, |flag| flag != "yes")?, BatchVerb::Restore(args) if !args.list);
+    Ok(Command::Subcommand(Subcommand {
+        arguments,
+        applies_after: asks.then(|| verb.to_owned()),
+        ..Subcommand::default()
+    }))
+}
+
+fn split(text: &str) -> Result<Vec<String>, String> {
+    shlex::split(text).ok_or_else(|| "a quote is not closed".to_owned())
+}
+
+/// A JSON object or list after the key is one word. A shell would strip its quotes, and damaged text would be stored.
+fn split_around_json(text: &str) -> Result<Vec<String>, String> {
+    let mut starts = text
+        .match_indices(['{', '['])
+        .map(|(at, _)| text.split_at(at));
+    let Some((before, rest)) =
+        starts.find(|(before, _)| before.ends_with(' ') && split(before).is_ok())
+    else {
+        return split(text);
+    };
+    let mut values = serde_json::Deserializer::from_str(rest).into_iter::<serde_json::Value>();
+    if let Some(Err(error)) = values.next() {
+        return Err(format!("not valid JSON: {error}; a text needs quotes"));
+    }
+    let (json, after) = rest.split_at(values.byte_offset());
+    Ok([split(before)?, vec![json.to_owned()], split(after)?].concat())
+}
+
+fn with_home(word: String) -> String {
+    match (word.strip_prefix("~/"), std::env::home_dir()) {
+        (Some(rest), Some(home)) => home.join(rest).display().to_string(),
+        _ => word,
+    }
+}
+
+fn read(words: &[String], applies: fn(&str) -> bool) -> Result<BatchVerb, String> {
+    let mut parser = BatchVerb::augment_subcommands(clap::Command::new("").no_binary_name(true));
+    let matches = parser
+        .try_get_matches_from_mut(words)
+        .map_err(|e| in_one_line(&e))?;
+    if let Some((verb, given)) = matches.subcommand() {
+        let all = parser
+            .find_subcommand(verb)
+            .into_iter()
+            .flat_map(clap::Command::get_arguments);
+        let typed = all.filter(|arg| {
+            given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
+        });
+        if let Some(flag) = typed
+            .filter_map(clap::Arg::get_long)
+            .find(|flag| !applies(flag))
+        {
+            return Err(format!("--{flag} works only in a shell"));
+        }
+    }
+    BatchVerb::from_arg_matches(&matches).map_err(|e| in_one_line(&e))
+}
+
+fn in_one_line(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let lines = text.trim_start_matches("error: ").lines().map(str::trim);
+    lines
+        .take_while(|line| !line.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+fn of_verb(verb: BatchVerb) -> Result<Command, String> {
+    let one = |keys: &[String]| match keys {
+        [key] => valid(key),
+        _ => Err("name one key; quote a key with spaces".to_owned()),
+    };
+    Ok(match verb {
+        BatchVerb::Get(args) => Command::Data(DataOp::Get {
+            key: one(&args.keys)?,
+        }),
+        BatchVerb::Del(args) => Command::Data(DataOp::Delete {
+            key: one(&args.keys)?,
+            expects: None,
+        }),
+        BatchVerb::Put(args) => {
+            let value = args.value.filter(|value| value != "-");
+            Command::Data(DataOp::Put {
+                key: one(args.key.as_slice())?,
+                value: value_of(&value.ok_or("only a shell has standard input")?)?.into(),
+                lifetime: args
+                    .ttl
+                    .map_or(Lifetime::Unset, |ttl| Lifetime::Chosen(Some(ttl))),
+                expects: None,
+            })
+        }
+        BatchVerb::Restart(args) => match args.node {
+            Some(node) => Command::Order(NodeOrder::Restart, vec![node]),
+            None if args.clean => Command::Restart(Job::begin(ProcedureKind::CleanRestart)),
+            None if args.outdated => Command::Restart(Job::Upgrade),
+            None if args.rolling => Command::Restart(Job::Rolling),
+            None => Command::TakeOver { aborts: args.abort },
+        },
+        BatchVerb::Drain(args) => Command::Order(
+            NodeOrder::Drain {
+                reason: args.reason,
+            },
+            args.nodes,
+        ),
+        BatchVerb::Resume(args) => Command::Order(
+            NodeOrder::Resume {
+                reason: args.reason,
+            },
+            args.nodes,
+        ),
+        BatchVerb::Standby(args) => Command::Order(
+            NodeOrder::Standby {
+                hold_s: args.hold,
+                reason: args.reason,
+            },
+            args.nodes,
+        ),
+        BatchVerb::Start(args) => Command::Order(args.order(), args.nodes),
+        BatchVerb::Change(verb) => Command::Change(verb.into_parts().0),
+        _ => return Err("this command works only in a shell".to_owned()),
+    })
+}
