@@ -1,5 +1,7 @@
 //! Hashes, sorted sets, databases, `WATCH` and scripts, through several nodes and the rest of the product.
 
+use std::cell::Cell;
+
 use futures_util::future::join_all;
 use reqwest::Method;
 use ringmaster_client::{Client, ErrorKind};
@@ -193,6 +195,36 @@ async fn a_rename_keeps_the_deadline_and_loses_no_concurrent_write() {
         writer.call("MSET a v b v").await;
         tokio::join!(renamer.call("RENAME a b"), writer.call("RENAME b a"));
         assert_ne!(number(&mut renamer, "EXISTS a b").await, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_rename_that_fails_takes_back_only_its_own_copy() {
+    let cluster = Cluster::start_with_redis(3).await;
+    let (mut renamer, mut other) = (cluster.redis(0).await, cluster.redis(2).await);
+    let mut writers = [cluster.redis(1).await, cluster.redis(0).await];
+    for _ in 0..5 {
+        other.call("MSET old 1 new 0").await;
+        let has_ended = Cell::new(false);
+        let renaming = async {
+            renamer.call("RENAME old new").await;
+            has_ended.set(true);
+        };
+        let keep_busy = async |writer: &mut Redis| {
+            for _ in (0..200).take_while(|_| !has_ended.get()) {
+                writer.call("SET old 1 XX").await;
+            }
+        };
+        let overwriting_the_copy = async {
+            while !has_ended.get() && number(&mut other, "GET new").await == 0 {}
+            assert_eq!(other.call("SET new 1").await, Resp::ok());
+        };
+        tokio::join!(
+            renaming,
+            join_all(writers.iter_mut().map(|writer| keep_busy(writer))),
+            overwriting_the_copy
+        );
+        assert_eq!(number(&mut other, "GET new").await, 1);
     }
 }
 

@@ -235,14 +235,19 @@ fn without_passwords(error: clap::Error) -> clap::Error {
     let words: Vec<String> = words
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
-    let secrets = words
-        .iter()
-        .filter_map(|word| credentials_in(word))
-        .flat_map(|all| all.split(','));
     let text = error.to_string();
-    let masked = secrets
-        .filter(|secret| !secret.is_empty())
-        .fold(text.clone(), |text, secret| text.replace(secret, "***"));
+    let mut masked = text.clone();
+    for secret in words.iter().filter_map(|word| credentials_in(word)) {
+        masked = masked.replace(&format!("{secret}@"), "***@");
+        for part in secret
+            .split(',')
+            .filter(|part| !part.is_empty() && *part != secret)
+        {
+            for end in ['@', '\''] {
+                masked = masked.replace(&format!("{part}{end}"), &format!("***{end}"));
+            }
+        }
+    }
     if masked == text {
         return error;
     }

@@ -1,6 +1,6 @@
 //! Keeps the loaded scripts on all members, so that they survive a rolling restart and the loss of a node.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::ready};
 use ringd_rpc::{
@@ -16,6 +16,9 @@ use crate::{
     usage::members::{Question, ask_all, knows_a_peer},
 };
 
+/// The client waits so long for a member that hangs. That one fetches the script when it needs it.
+const SHARE_TIME: Duration = Duration::from_millis(100);
+
 /// Sends a script that a client has loaded to all members.
 pub async fn share(node: &SharedNode, digest: &[u8]) {
     if let Some(running) = node.running()
@@ -25,7 +28,7 @@ pub async fn share(node: &SharedNode, digest: &[u8]) {
             node,
             &running,
             &Question::LoadScript(source.into()),
-            survey::ANSWER_TIME,
+            SHARE_TIME,
         )
         .await;
     }

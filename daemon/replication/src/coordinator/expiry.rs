@@ -64,13 +64,14 @@ impl Coordinator {
         self.inner.time_to_show()
     }
 
-    /// [`Self::time_to_show`] after recent readings of other clocks, if those arrive soon.
+    /// This node's clock, corrected by recent readings of other clocks, if those arrive soon.
     pub async fn checked_time(&self) -> u64 {
         const PATIENCE: Duration = Duration::from_millis(250);
         if self.check_deadlines_accepted().is_ok() {
             drop(self.inner.estimate_time(Instant::now() + PATIENCE).await);
         }
-        self.time_to_show()
+        let own = self.inner.ctx.replica.clock.wall_ms();
+        self.inner.time.corrected(own)
     }
 
     /// The time that is left until a deadline, as far as this node knows without asking.

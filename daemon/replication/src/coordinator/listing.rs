@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
 use jiff::Timestamp;
-use ringd_base::time::{timestamp_of_ms, unix_ms};
+use ringd_base::time::timestamp_of_ms;
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
@@ -102,12 +102,9 @@ impl Coordinator {
                             replicas[usize::from(topology.partition_of(key))].contains(node)
                         });
                         if !joined.deadlines.is_empty() {
-                            let now = if is_stale {
-                                unix_ms()
-                            } else {
-                                inner.estimate_time(deadline).await?
-                            };
-                            joined.dispute_due(now);
+                            if !is_stale {
+                                joined.dispute_due(inner.estimate_time(deadline).await?);
+                            }
                             deadlines.append(&mut joined.deadlines);
                         }
                         walk.listed(joined.keys, joined.more);

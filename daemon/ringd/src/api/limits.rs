@@ -101,8 +101,8 @@ fn check(order: &LimitOrder) -> ApiResult<()> {
         "selector: name a token, an address, an agent or a prefix".to_owned()
     } else if names.any(|name| name.len() > KEY_MAX_BYTES) {
         format!("selector: a name may have {KEY_MAX_BYTES} bytes")
-    } else if prefix.as_deref() == Some("") && order.seconds > 0 {
-        "selector: an empty prefix would match every key; leave it out".to_owned()
+    } else if prefix.as_deref() == Some("") && order.rate == 0 && order.seconds > 0 {
+        "selector: an empty prefix would block every key; leave it out".to_owned()
     } else if order.seconds > SECONDS_MAX {
         "seconds: a limit lasts at most a day".to_owned()
     } else {
@@ -137,8 +137,13 @@ fn surprises(node: &SharedNode, order: &LimitOrder) -> Vec<String> {
             format!("nodes see only the start of an agent, so this matches every {short:?}")
         })
     });
-    let pattern = prefix.as_ref().filter(|prefix| prefix.contains('*'));
-    let of_prefix = pattern.map(|_| "a prefix is no pattern: its * matches only a *".to_owned());
+    let of_prefix = match prefix.as_deref() {
+        Some("") => Some("an empty prefix matches every key".to_owned()),
+        Some(prefix) if prefix.contains('*') => {
+            Some("a prefix is no pattern: its * matches only a *".to_owned())
+        }
+        _ => None,
+    };
     [of_token, of_agent, of_prefix]
         .into_iter()
         .flatten()

@@ -52,7 +52,7 @@ pub fn read(
     cluster: Abilities,
     observer: Observer,
 ) -> anyhow::Result<(Input, Skipped)> {
-    let (target, named) = source::parse(url, password)?;
+    let (target, named) = source::parse(url, password, observer.notice)?;
     let address = target.addr().to_string();
     let of_source =
         |error| source::explained(error).context(format!("cannot read the Redis at {address}"));

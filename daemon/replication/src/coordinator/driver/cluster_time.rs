@@ -51,6 +51,14 @@ impl ClusterTime {
         *self.0.lock()
     }
 
+    /// The time nearest to `own` that the last readings allow. One other clock cannot outvote this one.
+    pub fn corrected(&self, own: u64) -> u64 {
+        self.last().map_or(own, |last| {
+            let age = last.age_ms();
+            own.max(last.time.earlier + age).min(last.time.later + age)
+        })
+    }
+
     /// How far this node's clock was ahead at the last question, in milliseconds.
     pub fn offset_ms(&self) -> i64 {
         self.last().map_or(0, |last| last.time.offset_of(last.own))

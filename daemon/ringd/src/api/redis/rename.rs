@@ -3,12 +3,10 @@
 //! If the old key cannot be deleted, the new one gets its previous value back. Deleting first could lose the value in a
 //! crash.
 
-use std::sync::Arc;
-
 use ringd_redis::{Rename, Reply};
-use ringd_replication::coordinator::{Scope, Update, value_of};
+use ringd_replication::coordinator::{Condition, WriteRequest, value_of};
 use ringmaster_shared::{
-    api::data::Consistency::Quorum, clock::Now, error::ErrorCode, key::Key, version::Value,
+    api::data::Consistency::Quorum, error::ErrorCode, key::Key, version::Value,
 };
 use tokio::time::Instant;
 
@@ -20,23 +18,36 @@ use crate::api::{
 
 const ATTEMPTS: usize = 8;
 
-/// The new key, once it has a copy.
-struct Copied {
-    previous: Option<Value>,
-    copy: Value,
+/// The state of the new key.
+enum Target {
+    Untouched,
+    /// `unchanged` names the version of the copy. Its value proves nothing: another client may write the same.
+    Copied {
+        previous: Option<Value>,
+        unchanged: Condition,
+    },
+    /// Another client writes it too, so the copy cannot be taken back.
+    Contested,
 }
 
 pub async fn run(service: &DataService<'_>, rename: &Rename) -> ApiResult<Answer> {
-    let mut copied = None;
-    match (attempt(service, rename, &mut copied).await, copied) {
-        (Err(error), Some(Copied { previous, copy })) if !error.may_have_written() => {
+    let mut target = Target::Untouched;
+    match (attempt(service, rename, &mut target).await, target) {
+        (
+            Err(error),
+            Target::Copied {
+                previous,
+                unchanged,
+            },
+        ) if !error.may_have_written() => {
             let undo = async {
                 // the attempts may have used all the time
                 let service = DataService::open_since(service.node(), Instant::now())?;
-                swap(&service, &rename.to, Some(copy), previous).await
+                write(&service, &rename.to, previous, unchanged).await
             };
             Err(error.with_unknown_outcome_if(undo.await.is_err()))
         }
+        (Err(error), Target::Contested) => Err(error.with_unknown_outcome_if(true)),
         (result, _) => result.map(Answer::from),
     }
 }
@@ -44,81 +55,77 @@ pub async fn run(service: &DataService<'_>, rename: &Rename) -> ApiResult<Answer
 async fn attempt(
     service: &DataService<'_>,
     rename: &Rename,
-    copied: &mut Option<Copied>,
+    target: &mut Target,
 ) -> ApiResult<Reply> {
     // a write that times out has an unknown outcome
     let until = Instant::now() + service.timeout() / 4;
-    for _ in (0..ATTEMPTS).take_while(|_| Instant::now() < until) {
+    let mut attempts = 0;
+    while matches!(target, Target::Contested) || (attempts < ATTEMPTS && Instant::now() < until) {
+        attempts += 1;
         let read = service.read(&rename.from, Quorum).await?;
-        let copy = match value_of(&read.record) {
-            None if copied.is_none() => return Ok(Reply::Error("ERR no such key".into())),
-            Some(value) if rename.from != rename.to => value.clone(),
+        let value = match value_of(&read.record) {
+            None if attempts == 1 => return Ok(Reply::Error("ERR no such key".into())),
+            Some(value) if rename.from != rename.to => value,
             _ => return Ok(Reply::OK),
         };
-        let expected = copied.as_ref().map(|earlier| earlier.copy.clone());
-        let found = swap(service, &rename.to, expected, Some(copy.clone())).await?;
-        let previous = copied.take().map_or(found, |earlier| earlier.previous);
-        *copied = Some(Copied { previous, copy });
+        *target = copy(service, &rename.to, value, target).await?;
         let deleted = on_key(service, &rename.deletion(read.record.revision())).await?;
         if deleted.reply != Reply::NullArray {
             return Ok(Reply::OK);
         }
     }
-    Err(contended())
-}
-
-fn contended() -> ApiError {
-    ApiError::new(
+    Err(ApiError::new(
         ErrorCode::TooBusy,
         "other clients keep writing a key of this RENAME",
-    )
+    ))
 }
 
-/// Returns the value that it has replaced. Fails if one is `expected`, and the key has another.
-async fn swap(
+async fn copy(
     service: &DataService<'_>,
     key: &Key,
-    expected: Option<Value>,
-    value: Option<Value>,
-) -> ApiResult<Option<Value>> {
-    let bytes = value.as_ref().map_or(0, Value::len);
-    let swap = Arc::new(Swap { expected, value });
-    let found = service
-        .update(key, swap.clone(), bytes)
-        .await
-        .map_err(failed_write)?
-        .found;
-    swap.replaces(found.as_ref())
-        .then_some(found)
-        .ok_or_else(contended)
-}
-
-#[derive(Debug)]
-struct Swap {
-    expected: Option<Value>,
-    value: Option<Value>,
-}
-
-impl Swap {
-    fn replaces(&self, held: Option<&Value>) -> bool {
-        self.expected.is_none() || self.expected.as_ref() == held
-    }
-}
-
-impl Update for Swap {
-    fn apply(&self, held: Option<&Value>, _: Now) -> (Option<Value>, bool) {
-        if self.replaces(held) {
-            (self.value.clone(), self.value.is_some())
-        } else {
-            (held.cloned(), false)
+    value: &Value,
+    target: &Target,
+) -> ApiResult<Target> {
+    let known = match target {
+        Target::Untouched => {
+            let record = service.read(key, Quorum).await?.record;
+            Some(match value_of(&record) {
+                Some(held) => (Some(held.clone()), Condition::Exactly(record.clock.clone())),
+                None => (None, Condition::Absent),
+            })
+        }
+        Target::Copied {
+            previous,
+            unchanged,
+        } => Some((previous.clone(), unchanged.clone())),
+        Target::Contested => None,
+    };
+    if let Some((previous, unchanged)) = known {
+        match write(service, key, Some(value.clone()), unchanged).await {
+            Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
+            written => {
+                return Ok(Target::Copied {
+                    previous,
+                    unchanged: written?,
+                });
+            }
         }
     }
+    write(service, key, Some(value.clone()), Condition::Always).await?;
+    Ok(Target::Contested)
+}
 
-    fn scope(&self) -> Scope {
-        self.value.as_ref().map_or(Scope::Delete, |_| Scope::Store)
-    }
-
-    fn may_set_deadline(&self) -> bool {
-        false
-    }
+/// Returns the condition that holds until the key is written again.
+async fn write(
+    service: &DataService<'_>,
+    key: &Key,
+    value: Option<Value>,
+    condition: Condition,
+) -> ApiResult<Condition> {
+    let request = WriteRequest {
+        condition,
+        ..WriteRequest::plain(key.clone(), value, service.timeout())
+    };
+    let written = service.write(request).await.map_err(failed_write)?;
+    Ok(Condition::Exactly(written.context))
 }

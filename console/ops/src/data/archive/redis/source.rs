@@ -14,7 +14,8 @@ const INVALID: &str = "the URL is not redis://[USER:PASSWORD@]HOST[:PORT][/DATAB
 
 /// Also one that is mistyped, so that no message about a missing file repeats its password.
 pub fn is_url(source: &str) -> bool {
-    (source.contains(":/") || credentials_in(source).is_some()) && !Path::new(source).exists()
+    let is_path = source.starts_with(['/', '.']) || Path::new(source).exists();
+    !is_path && (source.contains(":/") || credentials_in(source).is_some())
 }
 
 /// The part of a URL, also of a mistyped one, that may contain a password.
@@ -23,20 +24,29 @@ pub fn credentials_in(text: &str) -> Option<&str> {
     Some(credentials.trim_start_matches('/'))
 }
 
-/// Also returns the database, if the URL names one. Refuses each part that would have no effect.
+/// Also returns the database, if the URL names one. Reports each part that has no effect.
 pub fn parse(
     text: &str,
     password: Option<String>,
+    notice: fn(&str),
 ) -> anyhow::Result<(ConnectionInfo, Option<u16>)> {
     let url = redis::parse_redis_url(text).context(INVALID)?;
     let mut target = text.into_connection_info().ok().context(INVALID)?;
     let is_socket = url.scheme().ends_with("unix");
     let is_used =
         |name: &str| name == "protocol" || (is_socket && ["db", "user", "pass"].contains(&name));
+    let unused: Vec<_> = url
+        .query_pairs()
+        .map(|(name, _)| name)
+        .filter(|name| !is_used(name))
+        .collect();
     ensure!(
-        url.query_pairs().all(|(name, _)| is_used(&name)) && url.fragment().is_none(),
-        "options after ? or # have no effect, and SSL_CERT_FILE names a CA; {INVALID}"
+        !unused.contains(&"db".into()) && url.fragment().is_none(),
+        "?db= and # have no effect; {INVALID}"
     );
+    if !unused.is_empty() {
+        notice("the options after ? have no effect; SSL_CERT_FILE names a CA");
+    }
     if let Some(password) = password.filter(|_| target.redis_settings().password().is_none()) {
         let settings = target.redis_settings().clone().set_password(password);
         target = target.set_redis_settings(settings);
