@@ -27,7 +27,7 @@ async fn it_switches_nodes_and_survives_the_loss_of_all() {
     cluster.nodes[killed].kill9();
     let other = |s: &str| connected_to(s).is_some_and(|e| e != first && all.contains(&e));
     console.wait_for("another node", GENEROUS, other);
-    let degraded = |s: &str| other(s) && s.contains("dead") && s.contains("degraded");
+    let degraded = |s: &str| other(s) && s.contains("dead") && s.contains("DEGRADED");
     console.wait_for("the dead node", GENEROUS, degraded);
 
     for node in &mut cluster.nodes {

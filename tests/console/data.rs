@@ -374,7 +374,7 @@ async fn a_standby_node_as_first_endpoint_does_not_represent_the_cluster() {
 
     let mut console = open(&all);
     let seen = console.wait_for("the serving nodes", GENEROUS, |s| {
-        s.contains("degraded") && s.contains("2 of 3 serve")
+        s.contains("DEGRADED") && s.contains("2 of 3 serve")
     });
     assert_eq!(connected_to(&seen).as_ref(), Some(&all[1]), "{seen}");
     console.press("8");

@@ -90,7 +90,7 @@ async fn a_node_that_is_paused_again_and_again_is_named() {
         let seen = console.text();
         let named =
             |l: &str| l.contains("node-2") && (l.contains("slow") || l.contains("unstable"));
-        if seen.contains("▲ degraded") && seen.lines().any(named) {
+        if seen.contains("▲ DEGRADED") && seen.lines().any(named) {
             break;
         }
         assert!(began.elapsed() < GENEROUS, "not noticed: {seen}");
@@ -153,7 +153,7 @@ async fn a_split_cluster_is_merged_whole() {
     cluster.write(founder, "there", &json!("b"), GENEROUS).await;
     let mut console = open(&endpoints(&cluster)[..4]);
     console.wait_for("the first sign", GENEROUS, |s| {
-        s.contains("needs attention") && s.contains("other cluster")
+        s.contains("NEEDS ATTENTION") && s.contains("other cluster")
     });
     console.press("8");
     console.wait_for("the finding", GENEROUS, |s| {

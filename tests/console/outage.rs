@@ -24,11 +24,11 @@ async fn the_survivors_keys_are_shown_as_possibly_stale() {
         cluster.nodes[node].stop().await;
     }
     let mut console = open(&endpoints(&cluster));
-    console.wait_for("the outage", GENEROUS, |s| s.contains("0 of 3 serve"));
+    console.wait_for("the outage", GENEROUS, |s| s.contains("1 of 3 up"));
     for (keys, parts) in [
         ("5", ["kept", "Keys may be stale"]),
         (":get gone\r", ["deleted on node-1", "may be stale"]),
-        (":get kept\r", ["its value", "stale or deleted"]),
+        (":get kept\r", ["its value", "read from a single copy"]),
     ] {
         console.press_until(keys, parts[0], GENEROUS, |s| {
             parts.iter().all(|part| s.contains(part))

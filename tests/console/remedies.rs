@@ -132,7 +132,7 @@ async fn with_two_of_three_nodes_dead_only_their_start_is_proposed() {
         cluster.nodes[node].kill9();
     }
     before.wait_for("the first sign", GENEROUS, |s| {
-        s.contains("UNAVAILABLE") && s.contains("1 of 3 serve")
+        s.contains("UNAVAILABLE") && s.contains("1 of 3 up")
     });
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "the only finding", |s| {

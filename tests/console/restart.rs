@@ -69,7 +69,7 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
 
     // then a rolling restart from the same screen
     let before = cluster.statuses().await;
-    open_preview(&mut console, "rolling", &["restart node-1; continue when"]);
+    open_preview(&mut console, "rolling", &["restart node-1"]);
     confirm(&mut console, "rolling");
     let done = "rolling restart of 3 nodes done in";
     let seen = console.wait_for("its end", LONG, |s| s.contains(done));

@@ -36,10 +36,7 @@ async fn a_rolling_restart_loses_no_request() {
     let plan = wait(plan.expect("a shell")).await;
     assert_eq!(plan.code, Some(0), "{plan:?}");
     assert!(plan.out.contains("a pause of 3 s between"), "{plan:?}");
-    assert!(
-        plan.out.contains("restart node-2; continue when"),
-        "{plan:?}"
-    );
+    assert!(plan.out.contains("2. restart node-2"), "{plan:?}");
 }
 
 #[tokio::test]

@@ -199,6 +199,33 @@ async fn a_rename_keeps_the_deadline_and_loses_no_concurrent_write() {
 }
 
 #[tokio::test]
+async fn a_rename_replaces_no_later_value_that_another_has_moved() {
+    let cluster = Cluster::start_with_redis(3).await;
+    let mut workers = join_all((0..6).map(|n| cluster.redis(n % 3))).await;
+    let mut publisher = cluster.redis(0).await;
+    for _ in 0..30 {
+        publisher.call("SET next 1").await;
+        let publishing = async {
+            publisher.call("SET next 2").await;
+            publisher.call("RENAME next live").await
+        };
+        tokio::join!(
+            join_all(
+                workers
+                    .iter_mut()
+                    .map(|worker| worker.call("RENAME next live"))
+            ),
+            publishing
+        );
+        let both = [
+            number(&mut publisher, "GET live").await,
+            number(&mut publisher, "GET next").await,
+        ];
+        assert!(both.contains(&2), "{both:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_rename_that_fails_takes_back_only_its_own_copy() {
     let cluster = Cluster::start_with_redis(3).await;
     let (mut renamer, mut other) = (cluster.redis(0).await, cluster.redis(2).await);

@@ -91,7 +91,14 @@ pub fn parse(line: &str) -> Result<Command, String> {
         None => {}
     }
     let Some(spec) = table::find(name) else {
-        return Err(format!("no command {name:?}; the menu lists them"));
+        // other screens print the subcommand
+        return match SPECS
+            .iter()
+            .find(|spec| !rest.is_empty() && spec.subcommand == line)
+        {
+            Some(spec) => parse(spec.names[0]),
+            None => Err(format!("no command {name:?}; an empty prompt lists them")),
+        };
     };
     if spec.follow == Follow::Nothing && !rest.is_empty() {
         return Err(format!("{} takes no arguments", spec.usage));

@@ -53,8 +53,9 @@ pub fn draw_view(
     let live = ctx.frozen.is_some().then(|| View::live(ctx));
     let live = live.as_ref().unwrap_or(view);
     tabs::draw(live, buf, top, size);
-    headline::draw(live, buf, second, size);
     let screen = screens.get(ctx.screen);
+    let past = ctx.moment.filter(|_| screen.shows_moment());
+    headline::draw(live, buf, second, size, past);
     if screen.needs_cluster() && view.is_empty() {
         waiting::draw(view, buf, body);
     } else {

@@ -256,7 +256,15 @@ fn epochs(case: &Case) -> Option<Finding> {
     let stamps: Vec<_> = case
         .members()
         .filter(|m| m.status.is_reachable() && m.lifecycle == Lifecycle::Serving)
-        .map(|m| (&m.node_id, m.ring_epoch, m.ring_digest.as_str()))
+        .map(
+            |m| match case.answer_of(&m.node_id).map(|status| &status.cluster) {
+                // gossip lags behind a ring change that has just ended
+                Some(own) if own.ring_epoch > m.ring_epoch => {
+                    (&m.node_id, own.ring_epoch, own.ring_digest.as_str())
+                }
+                _ => (&m.node_id, m.ring_epoch, m.ring_digest.as_str()),
+            },
+        )
         .collect();
     let epochs: BTreeSet<_> = stamps.iter().map(|s| s.1).collect();
     let versions: BTreeSet<_> = stamps.iter().map(|s| (s.1, s.2)).collect();

@@ -186,8 +186,8 @@ fn disconnected(case: &Case) -> Finding {
         let advice = "Check the logs of the nodes, and start those that are down:";
         fix.push(Fix::advice(advice));
         fix.extend(case.members().map(|m| case.start_command(&m.node_id)));
-        let known = "The screens keep the last known state, marked stale. The cluster itself may \
-                     be healthy: only this console's connection to it is known to be broken.";
+        let known = "The screens keep the last known state, marked stale. The nodes are down, \
+                     or this console cannot reach them.";
         ("The console lost the connection to all nodes", known)
     };
     let down = endpoints.iter().filter(|e| e.rest == Way::Down).count();

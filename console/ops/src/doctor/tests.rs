@@ -258,6 +258,7 @@ fn each_problem_has_one_finding() {
                 .expect("a member");
             m.ring_epoch = 4;
             m.ring_digest = "old".to_owned();
+            change_status(scene, "node-2", |own| own.cluster.ring_epoch = 4);
         }),
         (Code::RingFork, |scene| {
             let members = &mut scene.cluster.members.as_mut().expect("members").value;
@@ -515,6 +516,8 @@ fn epochs_may_differ_right_after_a_ring_change() {
     let members = &mut scene.cluster.members.as_mut().expect("members").value;
     let behind = members.cluster_members.get_mut(&id("node-2"));
     behind.expect("a member").ring_epoch = 4;
+    assert_eq!(codes(&scene), [], "only gossip is behind");
+    change_status(&mut scene, "node-2", |own| own.cluster.ring_epoch = 4);
     for (seconds_ago, severity) in [(60, Severity::Warning), (5, Severity::Info)] {
         let code = EventCode::RingChanged;
         let event = fixture::event(seconds_ago, code, Severity::Info, "node-1", "done");

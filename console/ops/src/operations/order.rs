@@ -73,7 +73,7 @@ impl NodeOrder {
                 format!("restarts and serves nothing for {hold_s} s, or until an order to start")
             }
             Self::Start => "ends its standby and serves with the data on its disk".to_owned(),
-            Self::Seed(seed) => format!("joins the cluster of {seed}; its settings keep their seeds"),
+            Self::Seed(seed) => format!("joins the cluster of {seed}; correct the seeds in its settings too"),
             Self::Repair => "compares its replicas with the others, and repairs differences".to_owned(),
             Self::Dismiss => "shows no notice of an unfinished restart".to_owned(),
         }

@@ -196,8 +196,7 @@ impl MemberRow {
     }
 
     pub fn serves(&self) -> bool {
-        self.status.is_some_and(MemberStatus::is_reachable)
-            && self.lifecycle == Some(Lifecycle::Serving)
+        self.status == Some(MemberStatus::Alive) && self.lifecycle == Some(Lifecycle::Serving)
     }
 
     /// Whether an operator has to look at it first.

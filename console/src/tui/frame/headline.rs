@@ -9,6 +9,7 @@ use ringmaster_ops::format;
 
 use crate::tui::{
     action::{Action, ScreenId},
+    context::moment::time_of,
     target::Target,
     theme::Tone,
     view::{Size, View, standing::Level},
@@ -17,7 +18,8 @@ use crate::tui::{
 
 const GAP: &str = "   ";
 
-pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
+/// `past` is the earlier moment that the screen shows.
+pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: Option<u64>) {
     let (theme, standing) = (&view.theme, &view.standing);
     let (level, tone) = (standing.level, standing.level.tone());
     let is_bar = matches!(tone, Tone::Warn | Tone::Bad) && level != Level::FewCopies;
@@ -35,10 +37,14 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     let is_urgent =
         is_bar || is_restarting || level == Level::FewCopies || view.problems().next().is_some();
     let is_frozen = view.ctx.frozen.is_some();
-    let (long, short) = match level {
+    let (long, short) = match past.map(|step| format::clock(time_of(step))) {
         _ if is_frozen => (
             "frozen below: press Space ".to_owned(),
             "frozen ".to_owned(),
+        ),
+        Some(time) => (
+            format!("looking back at {time}: press Esc "),
+            format!("at {time}: Esc "),
         ),
         _ if is_urgent && view.ctx.screen == screen => (String::new(), String::new()),
         _ if is_urgent => {
@@ -52,7 +58,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
                 format!("press {} ", screen.key()),
             )
         }
-        Level::Settling => ("nothing to do ".to_owned(), String::new()),
+        _ if level == Level::Settling => ("nothing to do ".to_owned(), String::new()),
         _ => keys(view),
     };
     let room = |right: &str| {
@@ -61,7 +67,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     let wanted = format::width(&standing.sentence(usize::MAX));
     let right = match size {
         Size::Normal | Size::Large if wanted < room(&long) => long,
-        _ if is_urgent || is_frozen || wanted < room(&short) => short,
+        _ if is_urgent || is_frozen || past.is_some() || wanted < room(&short) => short,
         _ => String::new(),
     };
     let [first, text, last] = if is_bar {

@@ -74,7 +74,14 @@ pub(super) fn draw(
 /// What may be typed, and the keys with their descriptions. An error replaces both.
 fn hint(view: &View, prompt: &Prompt) -> Line<'static> {
     let theme = &view.theme;
-    if let Some(error) = &prompt.error {
+    let toast = view
+        .ctx
+        .toast
+        .as_ref()
+        .filter(|toast| toast.until_ms > view.ctx.now_ms);
+    if let Some(error) = &prompt.error
+        && toast.is_none_or(|toast| toast.text != *error)
+    {
         let text = format!("{} {} ", theme.glyphs.warn, format::printable(error));
         return Line::styled(text, theme.style(Tone::Warn));
     }

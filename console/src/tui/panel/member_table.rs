@@ -128,17 +128,21 @@ pub fn point(ctx: &mut Context, target: &Target) {
     }
 }
 
-/// `4 of 5 serve`
+/// `4 of 5 serve`. Without a quorum, a node that is up serves no client.
 pub fn serving(view: &View) -> String {
     let listed = || {
         view.members
             .iter()
             .filter(|row| row.status.is_some() || row.owns_percent.is_some())
     };
-    let has_quorum = view.standing.level != Level::Unavailable;
-    let serves = |row: &&MemberRow| has_quorum && row.serves() && !view.cut_off().contains(&row.id);
+    let serves = |row: &&MemberRow| row.serves() && !view.cut_off().contains(&row.id);
+    let state = match view.standing.level {
+        Level::Unavailable => "up",
+        level if level.is_outdated() => "were up",
+        _ => "serve",
+    };
     format!(
-        "{} of {} serve",
+        "{} of {} {state}",
         listed().filter(serves).count(),
         listed().count()
     )

@@ -101,8 +101,6 @@ fn check(order: &LimitOrder) -> ApiResult<()> {
         "selector: name a token, an address, an agent or a prefix".to_owned()
     } else if names.any(|name| name.len() > KEY_MAX_BYTES) {
         format!("selector: a name may have {KEY_MAX_BYTES} bytes")
-    } else if prefix.as_deref() == Some("") && order.rate == 0 && order.seconds > 0 {
-        "selector: an empty prefix would block every key; leave it out".to_owned()
     } else if order.seconds > SECONDS_MAX {
         "seconds: a limit lasts at most a day".to_owned()
     } else {

@@ -180,13 +180,12 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
             && !(is_in_pass && data.is_resolving)
         {
             let rest = if is_in_pass {
-                "; the other keys of this search are not confirmed again"
+                "; further keys are resolved without this question"
             } else {
                 ""
             };
-            let text = format!(
-                "replaces the {count} siblings of {key} with the value on the screen{rest}"
-            );
+            let text =
+                format!("replaces the {count} siblings of {key} with the selected value{rest}");
             harms.push(("Resolve the siblings of", text));
         }
     }

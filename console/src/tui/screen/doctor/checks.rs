@@ -42,7 +42,7 @@ fn labels(check: Check) -> [&'static str; 2] {
         Check::NoRestart => ["Restarts are complete", "A restart is unfinished"],
         Check::AccessEnforced => ["Access control", "Access control needs work"],
         Check::SettingsAgree => ["Settings agree", "Settings differ"],
-        Check::NoOtherProblem => ["No other problems", "There is another problem"],
+        Check::NoOtherProblem => ["No other problems", "A problem needs attention"],
     }
 }
 

@@ -33,7 +33,7 @@ fn the_overview_has_the_command_and_its_machine() {
         "It has been dead for",
         "Start it on its machine, and it will catch up:",
         " 10.0.0.3 $ systemctl start ringd ",
-        "If it will not come back: X plans to take it out.",
+        "If it will not come back: X plans to remove it.",
     ]);
     assert_eq!(operator.copies(), "systemctl start ringd");
     operator.types("j");

@@ -302,5 +302,7 @@ fn the_peak_is_the_step_with_the_most_requests_of_all_nodes() {
     }
     session.types("p");
     assert_eq!(session.operator.app.moment, Some(first + 1));
-    session.operator.sees(&["Esc now", "those of the present"]);
+    session
+        .operator
+        .sees(&["looking back at", "those of the present"]);
 }

@@ -16,7 +16,9 @@ use crate::api::{
     error::{ApiError, ApiResult},
 };
 
-const ATTEMPTS: usize = 8;
+const COPIES_MAX: usize = 8;
+/// After so many conflicts on the new key, with no write of the old one, the copy has no condition.
+const CONFLICTS_MAX: usize = 4;
 
 /// The state of the new key.
 enum Target {
@@ -28,6 +30,28 @@ enum Target {
     },
     /// Another client writes it too, so the copy cannot be taken back.
     Contested,
+}
+
+impl Target {
+    /// The value that a copy replaces, and the condition that no other client has written it.
+    async fn state(
+        &self,
+        service: &DataService<'_>,
+        key: &Key,
+    ) -> ApiResult<(Option<Value>, Condition)> {
+        if let Self::Copied {
+            previous,
+            unchanged,
+        } = self
+        {
+            return Ok((previous.clone(), unchanged.clone()));
+        }
+        let record = service.read(key, Quorum).await?.record;
+        Ok(match value_of(&record) {
+            Some(held) => (Some(held.clone()), Condition::Exactly(record.clock.clone())),
+            None => (None, Condition::Absent),
+        })
+    }
 }
 
 pub async fn run(service: &DataService<'_>, rename: &Rename) -> ApiResult<Answer> {
@@ -59,17 +83,43 @@ async fn attempt(
 ) -> ApiResult<Reply> {
     // a write that times out has an unknown outcome
     let until = Instant::now() + service.timeout() / 4;
-    let mut attempts = 0;
-    while matches!(target, Target::Contested) || (attempts < ATTEMPTS && Instant::now() < until) {
-        attempts += 1;
+    let (mut copies, mut conflicts) = (0, Vec::new());
+    while !matches!(target, Target::Copied { .. })
+        || (copies < COPIES_MAX && Instant::now() < until)
+    {
+        // first, or the copy could replace a later value of the old key, which another RENAME has moved
+        let (previous, unchanged) = target.state(service, &rename.to).await?;
         let read = service.read(&rename.from, Quorum).await?;
         let value = match value_of(&read.record) {
-            None if attempts == 1 => return Ok(Reply::Error("ERR no such key".into())),
+            None if copies == 0 => return Ok(Reply::Error("ERR no such key".into())),
             Some(value) if rename.from != rename.to => value,
             _ => return Ok(Reply::OK),
         };
-        *target = copy(service, &rename.to, value, target).await?;
-        let deleted = on_key(service, &rename.deletion(read.record.revision())).await?;
+        let revision = read.record.revision();
+        conflicts.retain(|earlier| *earlier == revision);
+        let is_forced = conflicts.len() >= CONFLICTS_MAX;
+        let condition = if is_forced {
+            Condition::Always
+        } else {
+            unchanged
+        };
+        *target = match write(service, &rename.to, Some(value.clone()), condition).await {
+            Err(error) if error.code() == ErrorCode::PreconditionFailed => {
+                conflicts.push(revision);
+                if copies > 0 {
+                    *target = Target::Contested;
+                }
+                continue;
+            }
+            Err(error) => return Err(error),
+            Ok(_) if is_forced || matches!(target, Target::Contested) => Target::Contested,
+            Ok(unchanged) => Target::Copied {
+                previous,
+                unchanged,
+            },
+        };
+        copies += 1;
+        let deleted = on_key(service, &rename.deletion(revision)).await?;
         if deleted.reply != Reply::NullArray {
             return Ok(Reply::OK);
         }
@@ -78,41 +128,6 @@ async fn attempt(
         ErrorCode::TooBusy,
         "other clients keep writing a key of this RENAME",
     ))
-}
-
-async fn copy(
-    service: &DataService<'_>,
-    key: &Key,
-    value: &Value,
-    target: &Target,
-) -> ApiResult<Target> {
-    let known = match target {
-        Target::Untouched => {
-            let record = service.read(key, Quorum).await?.record;
-            Some(match value_of(&record) {
-                Some(held) => (Some(held.clone()), Condition::Exactly(record.clock.clone())),
-                None => (None, Condition::Absent),
-            })
-        }
-        Target::Copied {
-            previous,
-            unchanged,
-        } => Some((previous.clone(), unchanged.clone())),
-        Target::Contested => None,
-    };
-    if let Some((previous, unchanged)) = known {
-        match write(service, key, Some(value.clone()), unchanged).await {
-            Err(error) if error.code() == ErrorCode::PreconditionFailed => {}
-            written => {
-                return Ok(Target::Copied {
-                    previous,
-                    unchanged: written?,
-                });
-            }
-        }
-    }
-    write(service, key, Some(value.clone()), Condition::Always).await?;
-    Ok(Target::Contested)
 }
 
 /// Returns the condition that holds until the key is written again.

@@ -195,7 +195,7 @@ impl Text<'_> {
             survivor.and_then(|replica| self.view.cluster.last_status(&replica.node_id))
         {
             let started = format::event_time(own.node.start_time, self.view.utc);
-            self.quiet(&format!("{} was not running before {started}", own.node.id));
+            self.quiet(&format!("{} last started at {started}", own.node.id));
         }
         Some(())
     }

@@ -42,7 +42,7 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
     };
     let text = inside.text;
     let width = usize::from(text.width);
-    let (tone, word) = verdict(replicas);
+    let (tone, word) = verdict(view, replicas);
     let verb = if answer.op.is_write() {
         "took"
     } else {
@@ -78,7 +78,7 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
 
 /// For the compact layout: one line if all is well, else one more for each replica that is not.
 pub fn brief(view: &View, replicas: &ReplicasResponse) -> Vec<Line<'static>> {
-    let (theme, (tone, word)) = (&view.theme, verdict(replicas));
+    let (theme, (tone, word)) = (&view.theme, verdict(view, replicas));
     let mut first = Line::from(Span::styled(word, theme.strong(tone)));
     first.push_span(" ");
     let mut flaws = Vec::new();
@@ -96,16 +96,21 @@ pub fn brief(view: &View, replicas: &ReplicasResponse) -> Vec<Line<'static>> {
     flaws
 }
 
-fn verdict(all: &ReplicasResponse) -> (Tone, String) {
+fn verdict(view: &View, all: &ReplicasResponse) -> (Tone, String) {
     let answered = all.replicas.iter().filter(|r| r.error.is_none()).count();
+    let is_stored = all.replicas.iter().any(|r| r.fingerprint.is_some());
+    let is_gone = |r: &ReplicaView| {
+        let status = view.member(&r.node_id).and_then(|row| row.status);
+        r.error.is_none() && status.is_some_and(|status| !status.is_reachable())
+    };
     match all.replicas.len() {
+        _ if all.replicas.iter().any(is_gone) => (Tone::Warn, "▲ as last read".to_owned()),
         _ if !all.agree() => (Tone::Warn, "▲ different".to_owned()),
         _ if answered == 0 => (Tone::Warn, "▲ no answer".to_owned()),
+        count if answered < count && !is_stored => (Tone::Warn, format!("▲ {answered} answered")),
         2.. if answered == 1 => (Tone::Warn, "▲ only 1 copy".to_owned()),
         count if answered < count => (Tone::Warn, format!("▲ {answered} identical")),
-        _ if all.replicas.iter().all(|r| r.fingerprint.is_none()) => {
-            (Tone::Quiet, "○ not stored".to_owned())
-        }
+        _ if !is_stored => (Tone::Quiet, "○ not stored".to_owned()),
         1 => (Tone::Good, "✓ stored".to_owned()),
         _ => (Tone::Good, "✓ identical".to_owned()),
     }

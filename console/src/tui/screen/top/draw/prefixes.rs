@@ -62,9 +62,13 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
     section.keys.push(Action::NextPanel.hint(next));
     if reports.at.is_some() {
         section.warn("keys, sizes and locks are those of the present".to_owned());
-        let earlier = Action::InTime(-1).hint("earlier");
-        let (later, now) = (Action::InTime(1).hint("later"), Action::Back.hint("now"));
-        section.keys.splice(..0, [earlier, later, now]);
+        let (earlier, later) = (
+            Action::InTime(-1).hint("earlier"),
+            Action::InTime(1).hint("later"),
+        );
+        // the clients are in another panel
+        section.keys.rotate_right(1);
+        section.keys.splice(1..1, [earlier, later]);
         section.keys.retain(|hint| *hint != BACK);
     }
     section.keys.extend([

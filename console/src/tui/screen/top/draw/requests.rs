@@ -44,7 +44,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         ..List::default()
     };
     let empty = match top.reports.at {
-        Some(_) => "The nodes keep none of that time.",
+        Some(_) => "There were none, or later ones have replaced them.",
         None => "No request was slow or refused.",
     };
     section.list(buf, area, list, [empty, ""]);
