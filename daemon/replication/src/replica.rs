@@ -161,14 +161,8 @@ impl LocalReplica {
             } => self.write_batch(epoch, entries, issued).await,
             Request::WriteGroup {
                 entries, issued, ..
-            } => {
-                let (clients, began) = (self.jobs.clients(), Instant::now());
-                clients.single_write_arrived(began);
-                let requests = entries.len() as u32;
-                let written = self.write_batch(epoch, entries, issued).await;
-                clients.served(began.elapsed() * requests);
-                written
-            }
+            } => self.write_group(epoch, entries, issued).await,
+            Request::Commit { entries, issued } => self.commit(epoch, entries, issued).await,
             Request::PrepareGroup { entries } => self.prepare_group(epoch, &entries).await,
             Request::ProposeGroup { entries, issued } => {
                 let replica = self.clone();

@@ -50,7 +50,11 @@ pub fn least(now_ms: u64, ended: u64) -> u64 {
 
 /// Whether a ballot of this round must last for [`PACE`] before its winner is stored.
 pub fn is_paced(round: u64, now_ms: u64) -> bool {
-    round > now_ms.saturating_add(LEASE)
+    round > last_unpaced(now_ms)
+}
+
+pub fn last_unpaced(now_ms: u64) -> u64 {
+    now_ms.saturating_add(LEASE)
 }
 
 /// The bound to save before this round is promised, or a timestamp with these milliseconds is used.

@@ -272,6 +272,12 @@ pub enum Request {
         /// The last entry that the receiver's log had at the move. `None` if the sender cannot take its place.
         lsn: Option<u64>,
     },
+    /// A `WriteGroup` of the receiver's open proposals with these ballots, which the sender has accepted too. Other keys
+    /// are skipped. Only for nodes whose handshake offers it.
+    Commit {
+        entries: Vec<(Key, WriteBallot)>,
+        issued: Hlc,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

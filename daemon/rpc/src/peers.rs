@@ -109,6 +109,8 @@ pub struct RemotePeer {
     pub takes_batches: bool,
     /// Whether it answers the requests of [groups](Request::is_group).
     pub takes_groups: bool,
+    /// Whether it answers [`Request::Commit`].
+    pub takes_commits: bool,
     /// Whether it answers [`Request::Usage`].
     pub reports_usage: bool,
     /// Whether it answers [`Request::Changes`] and [`Request::ScanVersions`].

@@ -1,7 +1,7 @@
 //! Serves the requests about several keys. Each key gets the answer of its single request, but the epoch is checked
 //! once, and the records are synced together.
 //!
-//! No key waits for a lock. A ballot whose key is busy with another one is refused as outbid, which is always safe.
+//! No ballot waits for a lock. One whose key is busy with another one is refused as outbid, which is always safe.
 
 use std::sync::Arc;
 
@@ -16,10 +16,12 @@ use ringmaster_shared::{
     proposal::{Proposal, WriteBallot},
     version::Record,
 };
+use tokio::time::Instant;
 
 use super::{
     LocalReplica,
     refusals::{ReplicaRefusal, refusal},
+    rules,
     votes::outbid,
     weight,
 };
@@ -139,6 +141,51 @@ impl LocalReplica {
         for (answer, (key, hlc)) in answers.iter_mut().zip(written) {
             if matches!(answer, BatchAnswer::Done) && self.is_overtaken(&key, hlc) {
                 *answer = BatchAnswer::Overtaken;
+            }
+        }
+        Ok(Response::Batch { answers })
+    }
+
+    /// As [`Self::write_batch`], for single requests, to which batches and background jobs yield.
+    pub(super) async fn write_group(
+        &self,
+        epoch: Epoch,
+        entries: Vec<(Key, Arc<Record>)>,
+        issued: Hlc,
+    ) -> Result<Response, ReplicaRefusal> {
+        let (clients, began) = (self.jobs.clients(), Instant::now());
+        clients.single_write_arrived(began);
+        let requests = entries.len() as u32;
+        let written = self.write_batch(epoch, entries, issued).await;
+        clients.served(began.elapsed() * requests);
+        written
+    }
+
+    /// Stores the record of each open proposal that has its entry's ballot, and skips the other keys.
+    pub(super) async fn commit(
+        &self,
+        epoch: Epoch,
+        entries: Vec<(Key, WriteBallot)>,
+        issued: Hlc,
+    ) -> Result<Response, ReplicaRefusal> {
+        let _guard = self.guard_batch(epoch, entries.len())?;
+        let mut answers = vec![BatchAnswer::Skipped; entries.len()];
+        let (mut places, mut winners) = (Vec::new(), Vec::new());
+        for (at, (key, ballot)) in entries.into_iter().enumerate() {
+            // the vote has the lock until it is synced
+            let _lock = self.promises.lock(&key).await?;
+            let open = self.store.proposal(&key)?;
+            if let Some(open) = open.filter(|open| rules::is_committed(open, ballot)) {
+                places.push(at);
+                winners.push((key, Arc::new(open.record)));
+            }
+        }
+        if !winners.is_empty()
+            && let Response::Batch { answers: stored } =
+                self.write_group(epoch, winners, issued).await?
+        {
+            for (at, answer) in places.into_iter().zip(stored) {
+                answers[at] = answer;
             }
         }
         Ok(Response::Batch { answers })

@@ -19,6 +19,11 @@ pub fn check_undecided(proposal: &Proposal, stored: &VersionVector) -> Result<()
     Ok(())
 }
 
+/// Whether a commit of this ballot stores the open proposal. A rival may have bid the same round.
+pub fn is_committed(open: &Proposal, ballot: WriteBallot) -> bool {
+    open.ballot == ballot || (broken("commit-ballot") && open.ballot.round == ballot.round)
+}
+
 /// Whether a read-only replica refuses a proposal. If it has promised the ballot, the coordinator either knows of the
 /// full disk and must finish this proposal before it deletes, or began before the disk filled up.
 pub fn needs_space(proposal: &Proposal, is_new_ballot: bool) -> bool {

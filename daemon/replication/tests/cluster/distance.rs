@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ringd_base::time::unix_ms;
+use ringd_rpc::frames::Request;
 use ringmaster_shared::clock::Now;
 use ringmaster_shared::version::Value;
 use tokio::time::Instant;
@@ -12,7 +13,7 @@ use crate::{
     rounds,
     testing::{
         key,
-        lab::{PATIENCE, TestCluster, settled, until},
+        lab::{PATIENCE, TestCluster, Wire, settled, until},
         number,
     },
 };
@@ -24,6 +25,7 @@ const DAY_MS: i64 = 24 * 3_600_000;
 async fn two() -> TestCluster {
     let lab = TestCluster::start(&settled(1, &["a", "b"]), &["a", "b"]);
     lab.use_latest_format().await;
+    lab.wire("b", Wire::Far);
     lab
 }
 
@@ -84,8 +86,8 @@ async fn a_ttl_adds_no_step_to_a_write() {
     for (name, condition, ttl, expected) in [
         ("plain", Condition::Always, None, (2, 1)),
         ("plain-ttl", Condition::Always, Some(HOUR_MS), (2, 1)),
-        ("create", Condition::Absent, None, (3, 2)),
-        ("create-ttl", Condition::Absent, Some(HOUR_MS), (3, 2)),
+        ("create", Condition::Absent, None, (2, 2)),
+        ("create-ttl", Condition::Absent, Some(HOUR_MS), (2, 2)),
     ] {
         let write = async |node: &Coordinator| node.write(put(name, condition, ttl)).await;
         let (steps, written) = steps(&lab, "a", write).await;
@@ -99,7 +101,7 @@ async fn a_ttl_adds_no_step_to_a_write() {
     let read = steps(&lab, "a", async |_| lab.get("a", "plain").await.is_ok());
     assert_eq!(read.await, ((1, 0), true));
     let update = steps(&lab, "a", async |node| expire(node, "plain").await.is_ok());
-    assert_eq!(update.await, ((3, 2), true));
+    assert_eq!(update.await, ((2, 2), true));
     let batch = ["x", "y", "z"].map(|name| put(name, Condition::Always, Some(HOUR_MS)));
     let write = async |node: &Coordinator| {
         node.write_batch_then(batch.into(), Instant::now(), |_| {})
@@ -110,10 +112,82 @@ async fn a_ttl_adds_no_step_to_a_write() {
     assert_eq!(round_trips, 2);
 }
 
+#[tokio::test]
+async fn a_batch_takes_one_sync_with_more_nodes_than_replicas() {
+    let names = ["a", "b", "c", "d", "e"];
+    let lab = TestCluster::with_jobs(&settled(1, &names), &names, &[]);
+    let mut messages = Vec::new();
+    for run in 0..20 {
+        let before = lab.held();
+        lab.hold(|_, request| matches!(request, Request::WriteBatch { .. }));
+        let batch = (0..64).map(|n| put(&format!("{run}/{n}"), Condition::Always, None));
+        let writing =
+            lab.node("a")
+                .coordinator
+                .write_batch_then(batch.collect(), Instant::now(), |_| {});
+        let counting = async {
+            until("records are sent", || lab.held() >= before + 4).await;
+            messages.push(lab.held() - before);
+            lab.hold(|_, _| false);
+        };
+        tokio::join!(writing, counting).0.expect("admitted");
+    }
+    // on a busy machine, the hedge timer may divide a batch
+    assert_eq!(messages.iter().min(), Some(&4), "{messages:?}");
+}
+
+#[tokio::test]
+async fn a_paced_round_is_not_committed_early() {
+    let lab = two().await;
+    lab.wire("b", Wire::Up);
+    let own = &lab.node("a").replica;
+    own.promises
+        .raise(unix_ms() + HOUR_MS)
+        .await
+        .expect("saved");
+    lab.hold(|_, request| matches!(request, Request::Propose { .. } | Request::Commit { .. }));
+    let voting = async {
+        until("a has accepted it", || own.store.has_proposal(&key("k"))).await;
+        drop(own.promises.lock(&key("k")).await);
+        lab.hold(|_, request| matches!(request, Request::Commit { .. }));
+    };
+    let writing = lab
+        .node("a")
+        .coordinator
+        .write(put("k", Condition::Absent, None));
+    tokio::join!(writing, voting)
+        .0
+        .expect("it waits for no commit");
+}
+
+#[tokio::test]
+async fn a_replica_that_votes_after_the_answer_gets_the_record() {
+    // its commit overtakes the proposal, or it knows no commits
+    for wire in [Wire::Up, Wire::NoGroups] {
+        let names = ["a", "b", "c"];
+        let lab = TestCluster::with_jobs(&settled(1, &names), &names, &[]);
+        lab.use_latest_format().await;
+        lab.wire("b", Wire::Far);
+        lab.wire("c", wire);
+        lab.hold(|to, request| to == "c" && matches!(request, Request::Propose { .. }));
+        let writing = lab
+            .node("a")
+            .coordinator
+            .write(put("k", Condition::Absent, None));
+        writing.await.expect("created");
+        lab.hold(|_, _| false);
+        let store = &lab.node("c").replica.store;
+        until("c has it", || {
+            store.get(&key("k")).expect("reads").is_some()
+        })
+        .await;
+    }
+}
+
 /// The coordinator has never asked for the time, so it cannot tell whether the lock is due.
 #[tokio::test]
 async fn a_lock_is_renewed_released_or_refused_without_a_round_for_the_time() {
-    for (what, expected) in [("renew", (3, 2)), ("release", (3, 2)), ("refuse", (1, 0))] {
+    for (what, expected) in [("renew", (2, 2)), ("release", (2, 2)), ("refuse", (1, 0))] {
         let lab = two().await;
         let take = || put("lock", Condition::Absent, Some(HOUR_MS));
         let taken = lab

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use ringd_rpc::frames::{Request, Response};
+use ringd_rpc::frames::{BatchAnswer, Request, Response};
 use ringmaster_shared::{
     clock::Hlc,
     key::Key,
@@ -78,11 +78,21 @@ impl Pair<'_> {
     async fn ask(&mut self) {
         let Proposal { ballot, record } = self.proposal();
         let record = Arc::new(record);
-        let request = match self.random.random_range(0..5) {
+        let request = match self.random.random_range(0..6) {
             0 => ReplicaRequest::Version,
             1 => ReplicaRequest::Record,
             2 => ReplicaRequest::Store(record),
             3 => ReplicaRequest::Prepare { ballot },
+            4 => {
+                let round = self
+                    .memory
+                    .proposal
+                    .as_ref()
+                    .map_or(ballot.round, |open| open.ballot.round);
+                ReplicaRequest::Commit {
+                    ballot: WriteBallot { round, ..ballot },
+                }
+            }
             _ => ReplicaRequest::Propose { ballot, record },
         };
         let issued = self.around_now();
@@ -97,6 +107,11 @@ impl Pair<'_> {
         match (real, in_memory) {
             (Response::Stale { .. }, Err(Refusal::Failed(failure))) => {
                 assert_eq!(failure.kind, FailureKind::Stale);
+            }
+            (Response::Batch { answers }, Ok(in_memory)) => {
+                let is_stored = matches!(answers[..], [BatchAnswer::Done | BatchAnswer::Overtaken]);
+                assert_eq!(is_stored, in_memory == ReplicaResponse::Committed);
+                self.compared.push(format!("{in_memory:?}"));
             }
             (real, in_memory) => {
                 let expected = ReplicaResponse::from_wire(real.clone()).map(Ok);
@@ -192,6 +207,8 @@ async fn the_replica_in_memory_answers_as_the_real_one() {
         "Overtaken",
         "Promised",
         "Outbid",
+        "Committed",
+        "NotCommitted",
         "Stale",
         "Holds",
         "Differs",

@@ -6,7 +6,7 @@ use ringd_storage::read_only::{self, Origin};
 use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
-    proposal::Proposal,
+    proposal::{Proposal, WriteBallot},
     quorum::{QuorumRequirement, ReplicaGroup},
     version::Record,
 };
@@ -82,6 +82,14 @@ pub enum Refusal {
 
 pub type Answer = Result<ReplicaResponse, Refusal>;
 
+/// What a state machine gets when the connection of this request breaks.
+pub fn broken_connection(request: &ReplicaRequest) -> Answer {
+    match request {
+        ReplicaRequest::Commit { .. } => Ok(ReplicaResponse::NotCommitted),
+        _ => Err(Refusal::Failed(fails(FailureKind::Unknown))),
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct Replica {
     pub stored: Record,
@@ -105,6 +113,9 @@ impl Replica {
     }
 
     pub fn answer(&mut self, request: ReplicaRequest, issued: u64, epoch: u64) -> Answer {
+        if let ReplicaRequest::Commit { ballot } = request {
+            return self.commit(ballot, issued, epoch);
+        }
         if epoch < self.epoch {
             return Err(Refusal::Newer(self.epoch));
         }
@@ -136,6 +147,7 @@ impl Replica {
                 }
                 ReplicaResponse::Stored
             }
+            ReplicaRequest::Commit { .. } => unreachable!("answered above"),
             ReplicaRequest::Prepare { ballot } => {
                 match self.promises.promise(KEY, ballot, Vote::Promise) {
                     Err(promised) => ReplicaResponse::Outbid(promised),
@@ -172,6 +184,24 @@ impl Replica {
             }
         } else {
             answer
+        })
+    }
+
+    fn commit(&mut self, ballot: WriteBallot, issued: u64, epoch: u64) -> Answer {
+        if epoch < self.epoch && !broken("commit-epoch") {
+            return Err(Refusal::Newer(self.epoch));
+        }
+        self.epoch = self.epoch.max(epoch);
+        let open = self
+            .proposal
+            .clone()
+            .filter(|open| rules::is_committed(open, ballot) && !self.is_recovering());
+        let store = open.map(|open| ReplicaRequest::Store(open.record.into()));
+        let is_stored = store.is_some_and(|store| self.answer(store, issued, self.epoch).is_ok());
+        Ok(if is_stored {
+            ReplicaResponse::Committed
+        } else {
+            ReplicaResponse::NotCommitted
         })
     }
 

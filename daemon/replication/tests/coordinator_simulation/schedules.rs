@@ -113,6 +113,7 @@ impl Trio {
             hold_elections: true,
             accepts_anchors: true,
             has_cutoffs: true,
+            commits_early_up_to: u64::MAX,
         };
         let (ballot, step) = Ballot::begin(&attempt.election, ballot, &replicas, &id(attempt.name));
         attempt.ballot = Some(ballot);

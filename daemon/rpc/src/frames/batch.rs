@@ -98,7 +98,7 @@ impl Request {
             Self::WriteBatch { entries, .. } | Self::WriteGroup { entries, .. } => {
                 Some(entries.len())
             }
-            Self::PrepareGroup { entries } => Some(entries.len()),
+            Self::PrepareGroup { entries } | Self::Commit { entries, .. } => Some(entries.len()),
             Self::ProposeGroup { entries, .. } => Some(entries.len()),
             _ => None,
         }
@@ -107,7 +107,10 @@ impl Request {
     pub fn is_group(&self) -> bool {
         matches!(
             self,
-            Self::PrepareGroup { .. } | Self::ProposeGroup { .. } | Self::WriteGroup { .. }
+            Self::PrepareGroup { .. }
+                | Self::ProposeGroup { .. }
+                | Self::WriteGroup { .. }
+                | Self::Commit { .. }
         )
     }
 

@@ -269,6 +269,10 @@ fn requests() -> Vec<Request> {
             epoch: 2,
             lsn: Some(3),
         },
+        Request::Commit {
+            entries: vec![(key("k"), WriteBallot { round: 2, tie: 3 })],
+            issued: Hlc(1),
+        },
     ]
 }
 

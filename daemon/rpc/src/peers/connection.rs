@@ -177,6 +177,7 @@ impl Connection {
         let peer = self.peer();
         if (request.batch_len().is_some() && !peer.takes_batches)
             || (request.is_group() && !peer.takes_groups)
+            || (matches!(request, Request::Commit { .. }) && !peer.takes_commits)
             || (matches!(request, Request::Usage { .. }) && !peer.reports_usage)
             || (request.is_for_watches() && !peer.serves_watches)
         {

@@ -60,6 +60,8 @@ pub const HEADER_FIGURES: &str = "x-ring-figures";
 pub const HEADER_BATCHES: &str = "x-ring-batches";
 /// The responder answers the requests of groups; 0.3.0 and earlier would close the connection.
 const HEADER_GROUPS: &str = "x-ring-groups";
+/// The responder answers `Request::Commit`; 0.5.0 and earlier would close the connection.
+const HEADER_COMMITS: &str = "x-ring-commits";
 /// The responder answers `Request::Usage`; 0.3.0 and earlier would close the connection.
 const HEADER_USAGE: &str = "x-ring-usage";
 /// The responder answers `Request::Changes` and `ScanVersions`; 0.2.0 and earlier would close the connection.
@@ -363,6 +365,7 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         takes_batches: headers.contains_key(HEADER_BATCHES),
         reports_usage: headers.contains_key(HEADER_USAGE),
         takes_groups: headers.contains_key(HEADER_GROUPS),
+        takes_commits: headers.contains_key(HEADER_COMMITS),
         serves_watches: headers.contains_key(HEADER_WATCHES),
         record_format: record_format(headers),
     })
@@ -414,6 +417,7 @@ pub(crate) fn add_state_headers(
     headers.insert(HeaderName::from_static(HEADER_FIGURES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_BATCHES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_GROUPS), 1.into());
+    headers.insert(HeaderName::from_static(HEADER_COMMITS), 1.into());
     headers.insert(HeaderName::from_static(HEADER_USAGE), 1.into());
     headers.insert(HeaderName::from_static(HEADER_WATCHES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_DEADLINES), 1.into());

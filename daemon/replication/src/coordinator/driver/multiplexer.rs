@@ -45,7 +45,23 @@ struct Ticket {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Envelope {
     pub to: NodeId,
+    pub is_commit: bool,
     tickets: Vec<Ticket>,
+}
+
+impl Envelope {
+    /// A replica answers a commit as it does a write, or skips the key.
+    fn interpret(&self, input: Input) -> Input {
+        use ReplicaResponse::{Committed, NotCommitted, Overtaken, Stored};
+
+        match input {
+            _ if !self.is_commit => input,
+            Input::Response(from, Stored | Overtaken | Committed) => {
+                Input::Response(from, Committed)
+            }
+            _ => Input::Response(self.to.clone(), NotCommitted),
+        }
+    }
 }
 
 /// Requests of one kind to one replica.
@@ -55,6 +71,12 @@ pub struct Message {
     pub issued: Hlc,
     /// In the order of the tickets; never empty.
     pub requests: Vec<(Key, ReplicaRequest)>,
+}
+
+impl Message {
+    fn has_records(&self) -> bool {
+        matches!(self.requests[0].1, ReplicaRequest::Store(_))
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -70,6 +92,8 @@ struct KeyState {
 pub struct Multiplexer {
     keys: Vec<KeyState>,
     unsent: Vec<Message>,
+    /// Records stay unsent, so that later ones share their message and their sync.
+    pub holds_records: bool,
     inputs: VecDeque<(Ticket, Input)>,
 }
 
@@ -83,6 +107,7 @@ impl Multiplexer {
         Self {
             keys: keys.into_iter().map(state).collect(),
             unsent: Vec::new(),
+            holds_records: false,
             inputs: VecDeque::new(),
         }
     }
@@ -128,8 +153,13 @@ impl Multiplexer {
                 continue;
             }
             let tickets = vec![ticket];
+            let is_commit = matches!(request, ReplicaRequest::Commit { .. });
             self.unsent.push(Message {
-                envelope: Envelope { to, tickets },
+                envelope: Envelope {
+                    to,
+                    is_commit,
+                    tickets,
+                },
                 issued: *issued,
                 requests: vec![(key.clone(), request)],
             });
@@ -149,11 +179,19 @@ impl Multiplexer {
 
     /// The messages to send, once all inputs were taken.
     pub fn take_messages(&mut self) -> Vec<Message> {
+        if self.holds_records {
+            return self
+                .unsent
+                .extract_if(.., |message| !message.has_records())
+                .collect();
+        }
         std::mem::take(&mut self.unsent)
     }
 
     pub fn has_messages(&self) -> bool {
-        !self.unsent.is_empty()
+        self.unsent
+            .iter()
+            .any(|message| !(self.holds_records && message.has_records()))
     }
 
     /// Whether any key still waits for the answer to this message.
@@ -169,6 +207,7 @@ impl Multiplexer {
     pub fn answered(&mut self, envelope: &Envelope, inputs: impl IntoIterator<Item = Input>) {
         let first = self.inputs.len();
         let tickets = envelope.tickets.iter().copied();
+        let inputs = inputs.into_iter().map(|input| envelope.interpret(input));
         self.inputs.extend(tickets.zip(inputs));
         if broken("batch-answers") {
             for at in first..self.inputs.len() {
@@ -181,7 +220,7 @@ impl Multiplexer {
     /// nothing about that message, but it may have served others.
     pub fn change_topology(&mut self, refused: Option<&Envelope>) {
         let mut refusers = vec![None; self.keys.len()];
-        if let Some(Envelope { to, tickets }) = refused {
+        if let Some(Envelope { to, tickets, .. }) = refused {
             for ticket in tickets.iter().filter(|t| self.is_current(**t)) {
                 refusers[ticket.at] = Some(to.clone());
             }
@@ -250,6 +289,25 @@ mod tests {
         let shapes: Vec<_> = messages.iter().map(shape).collect();
         let expected = [("a", 1, 2), ("b", 1, 3), ("a", 2, 1), ("b", 1, 1)];
         assert_eq!(shapes, expected.map(|(to, t, n)| (to.to_owned(), t, n)));
+    }
+
+    #[test]
+    fn held_records_share_a_message_and_delay_no_query() {
+        let mut multiplexer = three_keys();
+        multiplexer.holds_records = true;
+        for at in 0..2 {
+            ask(
+                &mut multiplexer,
+                at,
+                "a",
+                ReplicaRequest::Store(Arc::default()),
+            );
+            assert!(!multiplexer.has_messages());
+            ask(&mut multiplexer, 2, "a", ReplicaRequest::Version);
+            assert_eq!(multiplexer.take_messages().len(), 1);
+        }
+        multiplexer.holds_records = false;
+        assert_eq!(multiplexer.take_messages()[0].requests.len(), 2);
     }
 
     #[test]

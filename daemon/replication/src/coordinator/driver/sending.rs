@@ -45,7 +45,7 @@ impl Driver {
             self.has_prepared |= is_prepare;
             let (inner, to) = (Arc::clone(&self.inner), envelope.to.clone());
             let is_local = to == *inner.ctx.me();
-            let call: BoxFuture<'static, CallOutcome> = if self.is_single() {
+            let call: BoxFuture<'static, CallOutcome> = if self.is_single() && !envelope.is_commit {
                 let (key, ask) = requests.remove(0);
                 let class = class(&ask);
                 let request = ask.into_wire(key, issued);

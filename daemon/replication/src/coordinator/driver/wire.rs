@@ -12,12 +12,14 @@ use crate::coordinator::protocol::messages::{Promise, ReplicaRequest, ReplicaRes
 pub fn batch_request(requests: Vec<(Key, ReplicaRequest)>, issued: Hlc, source: Source) -> Request {
     let (mut keys, mut whole) = (Vec::new(), false);
     let (mut records, mut ballots, mut proposals) = (Vec::new(), Vec::new(), Vec::new());
+    let mut commits = Vec::new();
     for (key, request) in requests {
         whole = matches!(request, ReplicaRequest::Record);
         match request {
             ReplicaRequest::Version | ReplicaRequest::Record => keys.push(key),
             ReplicaRequest::Store(record) => records.push((key, record)),
             ReplicaRequest::Prepare { ballot } => ballots.push((key, ballot)),
+            ReplicaRequest::Commit { ballot } => commits.push((key, ballot)),
             ReplicaRequest::Propose { ballot, record } => proposals.push((key, ballot, record)),
         }
     }
@@ -28,6 +30,9 @@ pub fn batch_request(requests: Vec<(Key, ReplicaRequest)>, issued: Hlc, source: 
     } else if !proposals.is_empty() {
         let entries = proposals;
         Request::ProposeGroup { entries, issued }
+    } else if !commits.is_empty() {
+        let entries = commits;
+        Request::Commit { entries, issued }
     } else if source == Source::Batch {
         let entries = records;
         Request::WriteBatch { entries, issued }
@@ -54,6 +59,10 @@ impl ReplicaRequest {
                 key,
                 ballot,
                 whole: true,
+            },
+            Self::Commit { ballot } => Request::Commit {
+                entries: vec![(key, ballot)],
+                issued,
             },
             Self::Propose { ballot, record } => Request::Propose {
                 key,
@@ -111,7 +120,11 @@ impl ReplicaResponse {
                 record.as_ref().map(Record::max_hlc)
             }
             Self::ReadOnly { answer, .. } | Self::WithRound { answer, .. } => answer.hlc(),
-            Self::Stored | Self::Overtaken | Self::Outbid(_) => None,
+            Self::Stored
+            | Self::Overtaken
+            | Self::Outbid(_)
+            | Self::Committed
+            | Self::NotCommitted => None,
         }
     }
 }

@@ -31,7 +31,6 @@ use crate::{
         Inner, ReplicationError, WriteOutcome, WriteResult,
         protocol::{
             in_place::InPlace,
-            messages::{FailureKind, ReplicaFailure},
             operation::{Replicas, Step, WriteOperation},
             request::WriteRequest,
             write::Written,
@@ -199,6 +198,7 @@ impl Writes {
             let step = resumed.unwrap_or_else(|| self.keys[at].operation.attempt(least));
             self.advance(at, step).await;
         }
+        let mut holds_records = self.driver.source == Source::Batch;
         loop {
             for (at, ending) in self.endings.drain(..) {
                 report(at, ending);
@@ -214,7 +214,13 @@ impl Writes {
             }
             let can_hedge = |write: &Write| write.lock.is_some() && write.operation.can_hedge();
             let can_hedge = self.keys.iter().any(can_hedge);
-            self.driver.exchange(can_hedge).await;
+            // Keys with different replicas end their queries on different responses. The hedge timer limits the wait.
+            let is_querying = |write: &Write| write.lock.is_some() && write.operation.is_querying();
+            holds_records = holds_records
+                && self.driver.may_wait_for_hedge()
+                && self.keys.iter().any(is_querying);
+            self.driver.multiplexer.holds_records = holds_records;
+            self.driver.exchange(can_hedge || holds_records).await;
             while let Some((at, input)) = self.driver.multiplexer.next_input() {
                 let is_skipped = matches!(input, Input::Skipped);
                 match self.take(at, input) {
@@ -302,7 +308,7 @@ impl Writes {
     fn take(&mut self, at: usize, input: Input) -> Step {
         let write = &mut self.keys[at];
         if write.lock.is_none() {
-            write.take_after_end(input);
+            self.take_after_end(at, input);
             return Step::Wait;
         }
         let operation = &mut write.operation;
@@ -318,6 +324,20 @@ impl Writes {
             }
             Input::Late => operation.on_late(),
             Input::Deadline => Step::Failed(operation.on_deadline()),
+        }
+    }
+
+    fn take_after_end(&mut self, at: usize, input: Input) {
+        let (replica, answer) = match input {
+            Input::Response(replica, response) => (replica, Ok(response)),
+            Input::Failed(replica, failure) => (replica, Err(failure.why)),
+            _ => return,
+        };
+        if let Step::Ask(requests) = self.keys[at]
+            .operation
+            .on_answer_after_end(&replica, answer)
+        {
+            self.driver.multiplexer.ask(at, requests);
         }
     }
 
@@ -416,7 +436,7 @@ impl Writes {
         let until = Instant::now() + TAIL;
         while room.is_some() && self.driver.exchange_in_tail(until).await {
             while let Some((at, input)) = self.driver.multiplexer.next_input() {
-                self.keys[at].take_after_end(input);
+                self.take_after_end(at, input);
             }
         }
         // a pending request to the local replica holds its epoch
@@ -453,20 +473,6 @@ impl Write {
         let machine = self.operation.storing()?;
         machine.record().filter(|_| machine.is_confirmed())
     }
-
-    /// Notes which of the remaining replicas have the record.
-    fn take_after_end(&mut self, input: Input) {
-        match (self.operation.storing(), input) {
-            (Some(machine), Input::Response(replica, response)) => {
-                machine.on_response(&replica, response);
-            }
-            (Some(machine), Input::Failed(replica, ReplicaFailure { why, .. })) => {
-                let kind = FailureKind::Unknown;
-                machine.on_failure(&replica, ReplicaFailure { kind, why });
-            }
-            _ => {}
-        }
-    }
 }
 
 impl Driver {
@@ -477,6 +483,13 @@ impl Driver {
             hold_elections: self.quorums.topology.holds_elections(),
             accepts_anchors: self.quorums.topology.accepts_anchors,
             has_cutoffs: self.quorums.topology.accepts_format_6,
+            commits_early_up_to: match self.source {
+                Source::SingleRequests => {
+                    rounds::last_unpaced(self.inner.ctx.replica.clock.now_ms())
+                }
+                // replicas count a commit as the request of a client
+                Source::Batch | Source::Background => 0,
+            },
         }
     }
 
@@ -495,6 +508,10 @@ impl Driver {
         self.cancel_dropped();
         self.issued = None;
         sleep_until(until).await;
+    }
+
+    fn may_wait_for_hedge(&self) -> bool {
+        !self.has_hedged && Instant::now() + 2 * self.hedge_delay() < self.deadline
     }
 
     fn least_ballot(&self) -> WriteBallot {

@@ -28,6 +28,10 @@ pub enum ReplicaRequest {
         ballot: WriteBallot,
         record: Arc<Record>,
     },
+    /// Store the record of the open proposal, if that has this ballot.
+    Commit {
+        ballot: WriteBallot,
+    },
 }
 
 impl ReplicaRequest {
@@ -38,7 +42,7 @@ impl ReplicaRequest {
     pub fn is_large(&self) -> bool {
         match self {
             Self::Store(record) | Self::Propose { record, .. } => weight(record) > LARGE_BYTES,
-            Self::Version | Self::Record | Self::Prepare { .. } => false,
+            Self::Version | Self::Record | Self::Prepare { .. } | Self::Commit { .. } => false,
         }
     }
 }
@@ -51,6 +55,9 @@ pub enum ReplicaResponse {
     Stored,
     /// The record is stored, but its timestamp is before the cutoff of a promised round.
     Overtaken,
+    /// The answers to a commit. Each failure of one is `NotCommitted`, so it is not taken for that of the vote.
+    Committed,
+    NotCommitted,
     Promised(Promise),
     /// The replica has promised this later ballot.
     Outbid(WriteBallot),

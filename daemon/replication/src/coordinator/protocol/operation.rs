@@ -12,6 +12,7 @@
 //! - A replica that reports a full disk in the version query or with its promise does not count for the write.
 //!   So a write that too few replicas would take is stored on none.
 
+mod commits;
 mod inputs;
 mod time;
 
@@ -27,6 +28,7 @@ use ringmaster_shared::{
     version::{Actor, Dot, Presence, Record, VersionVector},
 };
 
+use self::commits::Commits;
 use super::{
     election::{Ballot, Decision, Election, Fate},
     in_place::InPlace,
@@ -53,6 +55,8 @@ pub struct Replicas {
     pub accepts_anchors: bool,
     /// False while a member may run 0.4.0, which takes an overtaken write for a successful one.
     pub has_cutoffs: bool,
+    /// The last round whose winner may be stored by early commits. Later ones may be paced.
+    pub commits_early_up_to: u64,
 }
 
 /// What the driver has to do next.
@@ -113,6 +117,7 @@ pub struct WriteOperation {
     me: NodeId,
     phase: Phase,
     election: Option<Box<Election>>,
+    commits: Commits,
     /// No client waits: it only finishes the open proposal.
     only_finishes: bool,
     /// The highest round that is known to be used for the key.
@@ -136,6 +141,7 @@ impl WriteOperation {
             me,
             phase: Phase::Before(Start::Beginning),
             election: None,
+            commits: Commits::default(),
             only_finishes: false,
             used_round: 0,
             skipped_rounds: 0,
@@ -227,6 +233,7 @@ impl WriteOperation {
 
     fn next(&mut self, start: Start) -> Step {
         self.phase = Phase::Before(start);
+        self.commits = Commits::default();
         Step::Attempt
     }
 
@@ -336,6 +343,10 @@ impl WriteOperation {
             Phase::StoreOther(machine)
         };
         match self.after_write(step) {
+            Step::Ask(mut requests) if !self.commits.is_empty() => {
+                requests.retain(|(to, _)| !self.commits.awaits(to));
+                Step::Ask(requests)
+            }
             Step::Ask(requests) => Step::Publish { round, requests },
             step => step,
         }

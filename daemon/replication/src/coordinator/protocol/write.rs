@@ -444,6 +444,17 @@ impl WriteMachine {
         }
     }
 
+    /// The request for a replica that was left out when the record was sent.
+    pub fn store_on(&self, replica: &NodeId) -> MachineStep<Written> {
+        let WritePhase::Store { record, .. } = &self.phase else {
+            return MachineStep::Wait;
+        };
+        MachineStep::Ask(vec![(
+            replica.clone(),
+            ReplicaRequest::Store(record.clone()),
+        )])
+    }
+
     /// Continues under a changed topology. `refuser` reported it and did nothing. The driver must
     /// drop responses to earlier requests.
     pub fn on_topology_change(

@@ -123,7 +123,9 @@ impl World {
             let request = &message.requests[0].1;
             let is_store = matches!(
                 request,
-                ReplicaRequest::Store(_) | ReplicaRequest::Propose { .. }
+                ReplicaRequest::Store(_)
+                    | ReplicaRequest::Propose { .. }
+                    | ReplicaRequest::Commit { .. }
             );
             let is_vote = ballot_of(request).is_some();
             usual.push(Event::Message(n, Fate::Answered));
@@ -319,6 +321,16 @@ fn search(first: World) -> Result<Outcomes, String> {
 /// One run to its end, in a random order.
 fn simulate(clients: &[(Kind, &[usize])], seed: u64) -> Result<Outcomes, String> {
     let (mut world, mut random) = (World::new(clients, 8), StdRng::seed_from_u64(seed));
+    // half of the runs commit early
+    for (node, client) in world
+        .clients
+        .iter_mut()
+        .enumerate()
+        .take(REPLICAS)
+        .filter(|_| seed % 2 == 1)
+    {
+        client.node = node;
+    }
     let mut outcomes = Outcomes::new();
     loop {
         let [usual, faults] = world.events();
@@ -434,7 +446,10 @@ fn overlapping_groups_of_elections_are_linearizable_under_random_faults() {
         (Reads, &[0, 1, 2]),
         (Writes, &[2, 0]),
     ];
-    holds_at_random(&creates, &["batch-serials", "batch-answers", "promises"]);
+    holds_at_random(
+        &creates,
+        &["batch-serials", "batch-answers", "promises", "late-vote"],
+    );
     let sweeps: [(Kind, &[usize]); 5] = [
         (Sweeps, &[0, 1, 2]),
         (Renews, &[2, 1, 0]),

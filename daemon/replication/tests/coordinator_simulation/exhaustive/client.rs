@@ -105,6 +105,7 @@ pub fn replicas() -> Replicas {
         hold_elections: true,
         accepts_anchors: true,
         has_cutoffs: true,
+        commits_early_up_to: u64::MAX,
     }
 }
 

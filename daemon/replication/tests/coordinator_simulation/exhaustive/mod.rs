@@ -8,6 +8,7 @@
 
 mod batches;
 mod client;
+mod commits;
 mod expiry;
 mod failed_writes;
 mod mixed;

@@ -24,16 +24,15 @@ use rustc_hash::FxHashSet;
 use test_base::bound::Bound;
 
 use super::{
-    super::replica::{REPLICAS, Refusal, Replica},
+    super::replica::{REPLICAS, Replica, broken_connection},
     client::{Client, write_of},
     scenario::{CLIENTS_MAX, Faults, Scenario, UNLIMITED},
     steps::{ClientInput, Id, Permutation, Steps},
     verdict::{History, Outcome, WriteId},
 };
 use crate::{
-    coordinator::protocol::messages::{FailureKind, ReplicaRequest, ReplicaResponse},
+    coordinator::protocol::messages::{ReplicaRequest, ReplicaResponse},
     replica::rules::KeyFacts,
-    testing::fails,
 };
 
 /// The largest scenario has 25 million states.
@@ -105,7 +104,9 @@ impl Search {
         let request = &self.steps.sent.get(sent).request;
         matches!(
             request,
-            ReplicaRequest::Store(_) | ReplicaRequest::Propose { .. }
+            ReplicaRequest::Store(_)
+                | ReplicaRequest::Propose { .. }
+                | ReplicaRequest::Commit { .. }
         )
     }
 
@@ -200,7 +201,7 @@ impl Search {
             let mut results = self.results((state.replicas[at], &silent[at]), serve);
             let served = results.len();
             if state.faults_left.broken_connections > 0 {
-                let lost = Err(Refusal::Failed(fails(FailureKind::Unknown)));
+                let lost = broken_connection(&self.steps.sent.get(message.sent).request);
                 results.push((state.replicas[at], self.steps.answers.id(lost)));
             }
             for (result, (replica, answer)) in results.into_iter().enumerate() {
@@ -218,7 +219,13 @@ impl Search {
                 };
                 let abandoned_before = abandoned(&state);
                 let state = self.with_input(state, message.client, input);
-                let waits_on = abandoned(&state) == abandoned_before
+                // with early commits, a ballot ends without dropping its requests
+                let is_own_store = |m: &Message| {
+                    usize::from(m.to) == self.steps.programs[usize::from(m.client)].node
+                        && self.writes(m.sent)
+                };
+                let waits_on = !state.messages[sent..].iter().any(is_own_store)
+                    && abandoned(&state) == abandoned_before
                     && state.messages[..sent]
                         .iter()
                         .any(|m| m.client == message.client);
@@ -437,6 +444,10 @@ impl Search {
                 ReplicaRequest::Store(_) => loses_records && held.watermark == 0,
                 ReplicaRequest::Propose { .. } => {
                     state.faults_left.restarts > 0 || held.is_recovering()
+                }
+                // its proposal may still arrive
+                ReplicaRequest::Commit { ballot } => {
+                    loses_records || !ballot.is_decided_in(&held.stored.clock)
                 }
                 _ => return false,
             };

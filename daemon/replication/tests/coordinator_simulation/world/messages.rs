@@ -1,7 +1,9 @@
 //! Messages between coordinators and replicas.
 
-use super::{super::replica::index_of, *};
-use crate::testing::fails;
+use super::{
+    super::replica::{broken_connection, index_of},
+    *,
+};
 
 impl Simulation {
     pub(super) fn send(&mut self, op: OpId, asks: Vec<(NodeId, ReplicaRequest)>) {
@@ -9,7 +11,7 @@ impl Simulation {
             let at = index_of(&to);
             let serial = self.ops[op].serial;
             if self.lost() {
-                self.maybe_report((op, serial), at);
+                self.maybe_report((op, serial), at, &ask);
                 continue;
             }
             let longest = self.longest_delay(op, &ask);
@@ -38,7 +40,9 @@ impl Simulation {
                 self.counters.equal_rounds += usize::from(before.is_some_and(|other| other != op));
             }
             ReplicaRequest::Store(_) if self.is_stranded(op) => return self.outage,
-            ReplicaRequest::Store(_) | ReplicaRequest::Propose { .. }
+            ReplicaRequest::Store(_)
+            | ReplicaRequest::Propose { .. }
+            | ReplicaRequest::Commit { .. }
                 if self.random.random_bool(self.lateness) =>
             {
                 self.counters.late_writes += 1;
@@ -75,9 +79,9 @@ impl Simulation {
     }
 
     /// Some lost messages are reported as a lost connection; the others only cause a timeout.
-    fn maybe_report(&mut self, (op, serial): (OpId, u32), from: usize) {
+    fn maybe_report(&mut self, (op, serial): (OpId, u32), from: usize, ask: &ReplicaRequest) {
         if self.random.random_bool(0.5) {
-            let response = Err(Refusal::Failed(fails(FailureKind::Unknown)));
+            let response = broken_connection(ask);
             let event = Event::Replied {
                 op,
                 serial,
@@ -96,14 +100,14 @@ impl Simulation {
         (issued, epoch): (u64, u64),
     ) {
         if !self.nodes[at].up {
-            return self.maybe_report((op, serial), at);
+            return self.maybe_report((op, serial), at, &ask);
         }
-        let response = self.nodes[at].replica.answer(ask, issued, epoch);
+        let response = self.nodes[at].replica.answer(ask.clone(), issued, epoch);
         if let Err(Refusal::Failed(failure)) = &response {
             self.counters.stale += usize::from(failure.kind == FailureKind::Stale);
         }
         if self.lost() {
-            return self.maybe_report((op, serial), at);
+            return self.maybe_report((op, serial), at, &ask);
         }
         self.within(
             30,

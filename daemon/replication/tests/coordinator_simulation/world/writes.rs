@@ -25,6 +25,7 @@ impl Simulation {
             hold_elections: self.elections,
             accepts_anchors: self.elections,
             has_cutoffs: self.elections,
+            commits_early_up_to: u64::MAX,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use ringd_base::failpoints::broken;
+use ringd_base::{failpoints::broken, large::LARGE_BYTES};
 use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
@@ -19,7 +19,7 @@ use crate::coordinator::protocol::{
     request::{Condition, needs_at},
     step::{MachineStep, OperationFailure},
 };
-use crate::rounds;
+use crate::{replica::weight, rounds};
 
 /// One attempt to decide a write.
 #[derive(Debug, Clone)]
@@ -374,6 +374,21 @@ impl Ballot {
             is_in_place: false,
         };
         self.to_waiting(&ReplicaRequest::Propose { ballot, record })
+    }
+
+    /// The ballot and its votes, while it proposes the election's own record. A large one has a connection of its own,
+    /// so a commit would overtake it.
+    pub fn small_proposal_of(&self, election: &Election) -> Option<(WriteBallot, &QuorumTracker)> {
+        let Phase::Propose {
+            record,
+            is_in_place,
+            ..
+        } = &self.phase
+        else {
+            return None;
+        };
+        let is_own = *is_in_place || election.is_in(record);
+        (is_own && weight(record) <= LARGE_BYTES).then_some((self.number, &self.responses))
     }
 
     /// Whether the promises returned this dot.

@@ -3,12 +3,12 @@
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{id::NodeId, version::RecordVersion};
 
-use super::{Phase, Replicas, Start, Step, WriteOperation};
+use super::{Commits, Phase, Replicas, Start, Step, WriteOperation};
 use crate::coordinator::protocol::{
     in_place::InPlace,
     messages::{FailureKind, READ_ONLY, ReplicaFailure, ReplicaResponse},
     quorum::{QuorumTracker, Reach},
-    step::{CONTENDED, OperationFailure},
+    step::{CONTENDED, MachineStep, OperationFailure},
 };
 
 impl WriteOperation {
@@ -32,6 +32,9 @@ impl WriteOperation {
     }
 
     pub fn on_response(&mut self, replica: &NodeId, response: ReplicaResponse) -> Step {
+        if let Some(step) = self.follow_commit(replica, Some(&response)) {
+            return step;
+        }
         if self.foretells_refusal(&response) {
             let (kind, why) = (FailureKind::ReadOnly, READ_ONLY.to_owned());
             let unreachable = &mut self.replicas.reach.unreachable;
@@ -64,8 +67,10 @@ impl WriteOperation {
                 _ => Step::Wait,
             },
             (Phase::Ballot(ballot), Some(election)) => {
-                let step = ballot.on_response(election, replica, response);
-                self.after_ballot(step)
+                match ballot.on_response(election, replica, response) {
+                    MachineStep::Wait if *replica == self.me => self.commit_early(),
+                    step => self.after_ballot(step),
+                }
             }
             (Phase::Read(machine), _) => {
                 let step = machine.on_response(replica, response);
@@ -80,6 +85,9 @@ impl WriteOperation {
     }
 
     pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> Step {
+        if let Some(step) = self.follow_commit(replica, None) {
+            return step;
+        }
         match (&mut self.phase, &mut self.election) {
             (Phase::Look(responses), _) => {
                 responses.failed(replica, failure.why);
@@ -105,6 +113,25 @@ impl WriteOperation {
             }
             (Phase::Before(_) | Phase::Ballot(_), _) => Step::Wait,
         }
+    }
+
+    /// After the end: notes whether one of the remaining replicas has the record. It may return [`Step::Ask`].
+    pub fn on_answer_after_end(
+        &mut self,
+        replica: &NodeId,
+        answer: Result<ReplicaResponse, String>,
+    ) -> Step {
+        if let Some(step) = self.follow_commit(replica, answer.as_ref().ok()) {
+            return step;
+        }
+        if let Some(machine) = self.storing() {
+            let kind = FailureKind::Unknown;
+            match answer {
+                Ok(response) => machine.on_response(replica, response),
+                Err(why) => machine.on_failure(replica, ReplicaFailure { kind, why }),
+            };
+        }
+        Step::Wait
     }
 
     /// A replica does not answer a read or ballot in a message of several keys. After [`Step::Attempt`], the write continues alone.
@@ -145,6 +172,11 @@ impl WriteOperation {
         }
     }
 
+    /// Whether it is a plain write that has no record yet.
+    pub fn is_querying(&self) -> bool {
+        matches!(&self.phase, Phase::Write(machine) if machine.record().is_none())
+    }
+
     /// Whether [`Self::on_late`] would do anything.
     pub fn can_hedge(&self) -> bool {
         match &self.phase {
@@ -160,6 +192,7 @@ impl WriteOperation {
     /// the pending requests.
     pub fn on_topology_change(&mut self, refuser: Option<&NodeId>, replicas: Replicas) -> Step {
         self.replicas = replicas;
+        self.commits = Commits::default();
         let needs_election = self.needs_election();
         let Replicas { needs, reach, .. } = &self.replicas;
         match &mut self.phase {

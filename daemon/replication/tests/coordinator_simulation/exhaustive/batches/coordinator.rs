@@ -67,6 +67,7 @@ enum Machine {
 pub struct Coordinator {
     pub id: WriteId,
     pub kind: Kind,
+    pub node: usize,
     pub multiplexer: Multiplexer,
     pub epoch: u64,
     machines: Vec<Machine>,
@@ -79,6 +80,7 @@ impl Coordinator {
         Self {
             id,
             kind,
+            node: REPLICAS + usize::from(id),
             multiplexer: Multiplexer::new(keys.iter().map(|n| key(&n.to_string())), Hlc(0)),
             epoch: 0,
             machines: vec![Machine::NotStarted; keys.len()],
@@ -164,7 +166,7 @@ impl Coordinator {
     }
 
     fn node(&self) -> ringmaster_shared::id::NodeId {
-        node_id(REPLICAS + usize::from(self.id))
+        node_id(self.node)
     }
 
     /// Hands all inputs to their keys. Returns the keys that have ended since the last call.
