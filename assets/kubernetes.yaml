@@ -27,6 +27,7 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [list, delete]}
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [ringd], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [ringd-cluster], verbs: [get, create, patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -63,11 +64,11 @@ kind: StatefulSet
 metadata:
   name: ringd
   labels: {app.kubernetes.io/name: ringd}
+  # Every other job ends.
+  annotations: {ringmaster/job: ringd-update}
 spec:
   serviceName: ringd-nodes
-  # Keep this at the size of your cluster. Before you lower it, run `ringmaster leave` for the last pods.
-  # Without the line, `kubectl apply` would scale an existing StatefulSet to 1.
-  replicas: 3
+  # The update job sets the replicas, so that no default shrinks a cluster.
   # All start together: a pod that waits for others must not block them.
   podManagementPolicy: Parallel
   # With Parallel, a RollingUpdate stops a pod even while another one is down. So the update job replaces the pods.
@@ -81,25 +82,26 @@ spec:
       labels: {app.kubernetes.io/name: ringd}
       annotations: {kubectl.kubernetes.io/default-container: ringd}
     spec:
-      automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        # With Always, each start would let the group read the rotated gossip keys, and ringd refuses them.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {app.kubernetes.io/name: ringd}
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: ringd
+              topologyKey: kubernetes.io/hostname
+            weight: 100
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      terminationGracePeriodSeconds: 60
       containers:
         - name: ringd
           image: ringmaster:0.6.0
@@ -129,6 +131,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # The update job creates this secret once the pods have formed a cluster.
+            - name: RINGD_EXISTING_CLUSTER
+              valueFrom: {secretKeyRef: {name: ringd-cluster, key: exists, optional: true}}
             # For `kubectl exec -it ringd-0 -- ringmaster`.
             - {name: RINGMASTER_ENDPOINTS, value: "$(POD_NAME).ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081"}
             - {name: RINGMASTER_CA_FILE, value: /etc/ringd/ca.crt}
@@ -176,9 +181,11 @@ kind: Job
 metadata:
   name: ringd-update
   labels: {app.kubernetes.io/name: ringd-update}
+  # Argo CD has a constant revision, so after a revert it would find an earlier job of this name.
+  annotations: {argocd.argoproj.io/hook: Sync, argocd.argoproj.io/hook-delete-policy: BeforeHookCreation}
 spec:
   # So the next `kubectl apply` runs it again.
-  ttlSecondsAfterFinished: 0
+  ttlSecondsAfterFinished: 10
   template:
     metadata:
       labels: {app.kubernetes.io/name: ringd-update}
@@ -187,13 +194,13 @@ spec:
       serviceAccountName: ringd-update
       enableServiceLinks: false
       securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        # With Always, each start would let the group read the rotated gossip keys, and ringd refuses them.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: update
           image: ringmaster:0.6.0
@@ -201,7 +208,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          command: [ringmaster, kubernetes, update, ringd, --cluster-domain=cluster.local, --secret=ringd]
+          command: [ringmaster, kubernetes, update, ringd, --cluster-domain=cluster.local, --job=ringd-update, --secret=ringd]
           resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 256Mi}}
           volumeMounts: [{name: tmp, mountPath: /tmp}]
       volumes: [{name: tmp, emptyDir: {medium: Memory}}]

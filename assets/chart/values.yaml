@@ -1,10 +1,15 @@
-# docs/operations/kubernetes.md has the commands. The name of the release is that of the Service and the pods.
+# docs/operations/kubernetes.md has the commands.
+
+# Of the Service and the pods; it cannot be changed later. Without it, that of the release.
+name: null
 
 # The number of nodes, at least 3. Without it, a new cluster has 3 and an existing one keeps its size.
 # A smaller size decommissions the last nodes, and deletes their claims once they have handed over their data.
 size: null
 
 image: ringmaster:0.6.0
+# Of the update job, if `image` is older than the chart.
+jobImage: null
 
 # The volume of each node; Kubernetes cannot change these later. 10Gi are enough for 5 million small keys.
 storage:
@@ -25,6 +30,7 @@ clusterDomain: cluster.local
 userId: 65532
 
 # Spreads the pods evenly over zones, and gives each node the zone of its machine. It creates a ClusterRole.
+# "preferred" also schedules a pod whose existing volume makes the zones uneven.
 zones: false
 
 # Serves Redis clients at port 6379, with TLS.
@@ -34,6 +40,7 @@ redis: false
 env: []
 
 # Further fields of every pod's spec, such as imagePullSecrets, nodeSelector and tolerations.
+# Maps are merged with those of the chart. Jobs ignore the rules that spread pods, and the update job keeps its account.
 pod: {}
 
 backup:

@@ -43,6 +43,12 @@ impl MemberStatus {
 
 /// Prefix of `waiting_for` on a node that drains in order to stop. Consoles of 0.3.0 and earlier depend on it.
 pub const STOPPING_REASON: &str = "it is about to stop";
+/// In the `waiting_for` of a node that has left the ring with all its data handed over: before it stops, and after
+/// each later start.
+pub const HAS_LEFT: [&str; 2] = [
+    "load balancers to notice that it has left",
+    "all its data was handed over",
+];
 
 /// Lifecycle state of a node, reported by itself.
 #[derive(

@@ -1,7 +1,7 @@
 //! Conditional writes before they have won: ballots and proposals.
 //!
 //! The replicas of a key decide its conditional writes one after the other, by Paxos
-//! (`docs/design/replication.md`). The version vector of a record has the round in which the latest one was
+//! (`docs/design/elections.md`). The version vector of a record has the round in which the latest one was
 //! decided. It tells which proposals have won or lost.
 
 use std::sync::LazyLock;

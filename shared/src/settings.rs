@@ -208,6 +208,13 @@ pub static SETTINGS: &[Setting] = &[
     ).own(),
     switch(setting(
         CLUSTER,
+        "existing_cluster",
+        "BOOL",
+        Some("false"),
+        "Never found a cluster: with an empty data directory, wait until a seed belongs to one",
+    )),
+    switch(setting(
+        CLUSTER,
         "wait_after_leave",
         "BOOL",
         Some("false"),

@@ -97,3 +97,23 @@ async fn a_removed_node_waits_and_returns_with_the_writes_that_only_it_has() {
     cluster.agree().await;
     cluster.reads(0, "only", &json!(1)).await;
 }
+
+#[tokio::test]
+async fn empty_nodes_of_an_existing_cluster_found_no_second_one() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.set_env("RINGD_EXISTING_CLUSTER", "true");
+    cluster.prepare(2);
+    let seeds = cluster.seeds(&[1, 2]);
+    cluster.nodes[1].start(&[]);
+    cluster.nodes[1].exits_with(2).await;
+    for node in [1, 2] {
+        cluster.run(node, &seeds).await;
+    }
+    cluster.nodes[2]
+        .prints("because existing_cluster is set")
+        .await;
+    let all = endpoints(&cluster);
+    succeeds(&all[2..], &["start", "node-3", "--seed", &all[0]]).await;
+    cluster.all_agree().await;
+    assert_eq!(cluster.founders(), 1);
+}

@@ -1,19 +1,30 @@
+{{- define "ringd.name" -}}
+{{- $name := .Values.name | default .Release.Name }}
+{{- /* Kubernetes allows 63 characters for the name of a Job, and 52 for that of a CronJob. */}}
+{{- $most := empty .Values.backup.claim | ternary 47 44 }}
+{{- if or (gt (len $name) $most) (not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" $name)) }}
+{{- fail (printf "%q must begin with a letter, and have at most %d lower-case letters, digits and dashes; set the value `name`" $name $most) }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
 {{- define "ringd.secret" -}}
-{{ .Values.secret | default .Release.Name }}
+{{ .Values.secret | default (include "ringd.name" .) }}
 {{- end }}
 
 {{/* The domain of the pods, in the arguments or variables of a container that has POD_NAMESPACE. */}}
 {{- define "ringd.domain" -}}
-{{ .Release.Name }}-nodes.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}
+{{ include "ringd.name" . }}-nodes.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* A name of its own for each change makes Helm and GitOps tools run the job again, without hooks. */}}
+{{/* A name of its own for each change makes Helm run the job again, without hooks. */}}
 {{- define "ringd.job" -}}
-{{ .Release.Name }}-update
+{{ include "ringd.name" . }}-update
 {{- if not .Values.manifest }}-{{ list .Values .Chart.Version .Release.Revision | toJson | sha256sum | trunc 8 }}{{ end }}
 {{- end }}
 
-{{- define "ringd.pod" -}}
+{{/* With Always as the policy, each start would let the group read the rotated gossip keys, and ringd refuses them. */}}
+{{- define "ringd.defaults" -}}
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
@@ -22,16 +33,58 @@ securityContext:
   runAsGroup: {{ int . }}
   fsGroup: {{ int . }}
   {{- end }}
-  # With Always, each start would let the group read the rotated gossip keys, and ringd refuses them.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
-{{- with .Values.pod }}
-{{ toYaml . }}
+{{- end }}
+
+{{/* The pod of a job. The rules that spread the nodes could leave no machine for it, and it has an account of its own. */}}
+{{- define "ringd.jobPod" -}}
+{{- $given := omit (deepCopy (.Values.pod | default dict)) "affinity" "topologySpreadConstraints" "serviceAccountName" "automountServiceAccountToken" }}
+{{- with dig "affinity" "nodeAffinity" nil (.Values.pod | default dict) }}{{ $_ := set $given "affinity" (dict "nodeAffinity" .) }}{{ end }}
+{{- mergeOverwrite (include "ringd.defaults" . | fromYaml) $given | toYaml }}
+{{- end }}
+
+{{- define "ringd.nodeDefaults" -}}
+{{- $name := include "ringd.name" . -}}
+{{ include "ringd.defaults" . }}
+automountServiceAccountToken: false
+terminationGracePeriodSeconds: 60
+affinity:
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 100
+        podAffinityTerm:
+          topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: {{ $name }}}
+{{- if .Values.zones }}
+serviceAccountName: {{ $name }}
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: topology.kubernetes.io/zone
+    whenUnsatisfiable: {{ kindIs "string" .Values.zones | ternary "ScheduleAnyway" "DoNotSchedule" }}
+    labelSelector:
+      matchLabels: {app.kubernetes.io/name: {{ $name }}}
 {{- end }}
 {{- end }}
 
+{{/* Refuses the values that the chart would override, or that would break its Services and probes. */}}
+{{- define "ringd.check" -}}
+{{- if eq (toString .Values.enabled) "false" }}{{ fail "enabled: false needs `condition: ringmaster.enabled` in the dependency" }}{{ end }}
+{{- range list "containers" "initContainers" "volumes" "restartPolicy" "serviceAccount" "hostname" "subdomain" }}
+{{- if hasKey ($.Values.pod | default dict) . }}{{ fail (printf "the chart sets pod.%s itself" .) }}{{ end }}
+{{- end }}
+{{- $own := list "NODE_ID" "PORT" "BIND" "ADVERTISE" "DATA_DIR" "WAIT_AFTER_LEAVE" "EXISTING_CLUSTER" "TLS_DIR" "TOKENS_FILE" "GOSSIP_KEYRING_FILE" }}
+{{- if .Values.redis }}{{ $own = append $own "REDIS_PORT" }}{{ end }}
+{{- if .Values.zones }}{{ $own = append $own "CONFIG" }}{{ end }}
+{{- range .Values.env }}
+{{- if and (hasPrefix "RINGD_" .name) (has (trimPrefix "RINGD_" .name) $own) }}{{ fail (printf "env: the chart sets %s itself" .name) }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes the image. */}}
 {{- define "ringd.container" -}}
-image: {{ .Values.image }}
+image: {{ . }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

@@ -1,5 +1,5 @@
 {{- if .Values.backup.claim }}
-{{- $name := .Release.Name }}
+{{- $name := include "ringd.name" . }}
 {{- range $task := list "backup" "restore" }}
 ---
 apiVersion: batch/v1
@@ -19,10 +19,13 @@ spec:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
-          {{- include "ringd.pod" $ | nindent 10 }}
+          {{- with ($.Values.pod).serviceAccountName }}
+          serviceAccountName: {{ . }}
+          {{- end }}
+          {{- include "ringd.jobPod" $ | nindent 10 }}
           containers:
             - name: {{ $task }}
-              {{- include "ringd.container" $ | nindent 14 }}
+              {{- include "ringd.container" $.Values.image | nindent 14 }}
               {{- if eq $task "backup" }}
               command: [ringmaster, backup, /backups/{{ $name }}, --keep={{ int $.Values.backup.keep }}]
               {{- else }}
@@ -39,10 +42,10 @@ spec:
                 - {name: secrets, mountPath: /etc/ringd, readOnly: true}
           volumes:
             - name: backups
-              persistentVolumeClaim: {claimName: {{ $.Values.backup.claim }}}
+              persistentVolumeClaim: {claimName: {{ $.Values.backup.claim | quote }}}
             - name: secrets
               secret:
-                secretName: {{ include "ringd.secret" $ }}
+                secretName: {{ include "ringd.secret" $ | quote }}
                 defaultMode: 0440
                 items:
                   - {key: ca.crt, path: ca.crt}

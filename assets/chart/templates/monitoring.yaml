@@ -1,5 +1,5 @@
 {{- if .Values.monitoring.enabled }}
-{{- $name := .Release.Name }}
+{{- $name := include "ringd.name" . }}
 {{- $secret := include "ringd.secret" . }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -31,5 +31,8 @@ metadata:
   name: {{ $name }}
   labels: {{ toJson .Values.monitoring.labels }}
 spec:
-  {{- .Files.Get "alerts.yaml" | replace "job=~\"ringd.*\"" (printf "job=\"ringd/%s/%s\"" .Release.Namespace $name) | nindent 2 }}
+  {{- $job := printf "job=\"ringd/%s/%s\"" .Release.Namespace $name }}
+  {{- $rules := .Files.Get "alerts.yaml" | replace "job=~\"ringd.*\"" $job }}
+  {{- $rules = regexReplaceAll "(ringd_[a-z_]+)[{]" $rules (printf "${1}{%s," $job) }}
+  {{- regexReplaceAll "(ringd_[a-z_]+)([^a-z_{])" $rules (printf "${1}{%s}${2}" $job) | nindent 2 }}
 {{- end }}

@@ -1,5 +1,8 @@
-{{- $name := .Release.Name }}
+{{- $name := include "ringd.name" . }}
 {{- $domain := include "ringd.domain" . }}
+{{- include "ringd.check" . }}
+{{- $env := dict }}
+{{- range .Values.env }}{{ $_ := set $env .name true }}{{ end }}
 # Evictions take one node at a time: every key keeps two of its three replicas.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -16,15 +19,11 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {app.kubernetes.io/name: {{ $name }}}
+  # Every other job ends.
+  annotations: {ringmaster/job: {{ include "ringd.job" . }}}
 spec:
   serviceName: {{ $name }}-nodes
-  {{- if .Values.manifest }}
-  # Keep this at the size of your cluster. Before you lower it, run `ringmaster leave` for the last pods.
-  # Without the line, `kubectl apply` would scale an existing StatefulSet to 1.
-  replicas: 3
-  {{- else }}
   # The update job sets the replicas, so that no default shrinks a cluster.
-  {{- end }}
   # All start together: a pod that waits for others must not block them.
   podManagementPolicy: Parallel
   # With Parallel, a RollingUpdate stops a pod even while another one is down. So the update job replaces the pods.
@@ -40,28 +39,11 @@ spec:
       labels: {app.kubernetes.io/name: {{ $name }}}
       annotations: {kubectl.kubernetes.io/default-container: ringd}
     spec:
-      automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
-      {{- include "ringd.pod" . | nindent 6 }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {app.kubernetes.io/name: {{ $name }}}
+      {{- mergeOverwrite (include "ringd.nodeDefaults" . | fromYaml) (deepCopy (.Values.pod | default dict)) | toYaml | nindent 6 }}
       {{- if .Values.zones }}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels: {app.kubernetes.io/name: {{ $name }}}
-      serviceAccountName: {{ $name }}
       initContainers:
         - name: zone
-          {{- include "ringd.container" . | nindent 10 }}
+          {{- include "ringd.container" (.Values.jobImage | default .Values.image) | nindent 10 }}
           command: [ringmaster, kubernetes, zone, $(MACHINE), /tmp/ringd.toml]
           env:
             - name: MACHINE
@@ -73,17 +55,21 @@ spec:
       {{- end }}
       containers:
         - name: ringd
-          {{- include "ringd.container" . | nindent 10 }}
+          {{- include "ringd.container" .Values.image | nindent 10 }}
           args:
             - --node-id=$(POD_NAME)
             - --bind=0.0.0.0
             - --advertise=$(POD_NAME).{{ $domain }}:8081
             - --allowed-hosts={{ $name }},{{ $name }}.$(POD_NAMESPACE),{{ $name }}.$(POD_NAMESPACE).svc,{{ $name }}.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}
+              {{- if $env.RINGD_ALLOWED_HOSTS }},$(RINGD_ALLOWED_HOSTS){{ end }}
             # A cluster is founded only if the first three pods and all that run have none.
             {{- range until 3 }}
             - --seed-node={{ $name }}-{{ . }}.{{ $domain }}:8081
             {{- end }}
             - --seed-node={{ $domain }}:8081
+            {{- range list "RINGD_SEED_NODE" "RINGD_SEED_NODES" }}{{ if get $env . }}
+            - --seed-nodes=$({{ . }})
+            {{- end }}{{ end }}
             - --data-dir=/var/lib/ringd
             # Kubernetes would restart a node that has left for ever.
             - --wait-after-leave
@@ -99,6 +85,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # The update job creates this secret once the pods have formed a cluster.
+            - name: RINGD_EXISTING_CLUSTER
+              valueFrom: {secretKeyRef: {name: {{ $name }}-cluster, key: exists, optional: true}}
             # For `kubectl exec -it {{ $name }}-0 -- ringmaster`.
             - {name: RINGMASTER_ENDPOINTS, value: "$(POD_NAME).{{ $domain }}:8081"}
             - {name: RINGMASTER_CA_FILE, value: /etc/ringd/ca.crt}
@@ -146,6 +135,6 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: {{ .Values.storage.size }}}}
-        {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
+        {{- if kindIs "string" .Values.storage.className }}
+        storageClassName: {{ quote .Values.storage.className }}
         {{- end }}

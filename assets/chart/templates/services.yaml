@@ -1,4 +1,4 @@
-{{- $name := .Release.Name }}
+{{- $name := include "ringd.name" . }}
 apiVersion: v1
 kind: Service
 metadata:

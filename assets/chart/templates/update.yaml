@@ -1,4 +1,4 @@
-{{- $name := .Release.Name }}
+{{- $name := include "ringd.name" . }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: {{ $name }}-update}
@@ -16,6 +16,7 @@ rules:
   {{- else }}
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}, {{ $name }}-ca], verbs: [get, create, patch]}
   {{- end }}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-cluster], verbs: [get, create, patch]}
   {{- if .Values.size }}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [delete]}
   {{- end }}
@@ -32,10 +33,12 @@ kind: Job
 metadata:
   name: {{ include "ringd.job" . }}
   labels: {app.kubernetes.io/name: {{ $name }}-update}
+  # Argo CD has a constant revision, so after a revert it would find an earlier job of this name.
+  annotations: {argocd.argoproj.io/hook: Sync, argocd.argoproj.io/hook-delete-policy: BeforeHookCreation}
 spec:
   {{- if .Values.manifest }}
   # So the next `kubectl apply` runs it again.
-  ttlSecondsAfterFinished: 0
+  ttlSecondsAfterFinished: 10
   {{- end }}
   template:
     metadata:
@@ -43,11 +46,11 @@ spec:
     spec:
       restartPolicy: OnFailure
       serviceAccountName: {{ $name }}-update
-      {{- include "ringd.pod" . | nindent 6 }}
+      {{- include "ringd.jobPod" . | nindent 6 }}
       containers:
         - name: update
-          {{- include "ringd.container" . | nindent 10 }}
-          command: [ringmaster, kubernetes, update, {{ $name }}, --cluster-domain={{ .Values.clusterDomain }}
+          {{- include "ringd.container" (.Values.jobImage | default .Values.image) | nindent 10 }}
+          command: [ringmaster, kubernetes, update, {{ $name }}, --cluster-domain={{ .Values.clusterDomain }}, --job={{ include "ringd.job" . }}
             {{- with .Values.secret }}, --secret={{ . }}{{ end }}
             {{- with .Values.size }}, --size={{ int . }}{{ end }}]
           resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 256Mi}}

@@ -1,8 +1,8 @@
 {{- if .Values.zones }}
-{{- $role := printf "%s-%s-zone" .Release.Namespace .Release.Name }}
+{{- $role := printf "%s-%s-zone" .Release.Namespace (include "ringd.name" .) }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: {{ .Release.Name }}}
+metadata: {name: {{ include "ringd.name" . }}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -13,5 +13,5 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: {{ $role }}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role }}}
-subjects: [{kind: ServiceAccount, name: {{ .Release.Name }}, namespace: {{ .Release.Namespace | quote }}}]
+subjects: [{kind: ServiceAccount, name: {{ (.Values.pod).serviceAccountName | default (include "ringd.name" .) }}, namespace: {{ .Release.Namespace | quote }}}]
 {{- end }}

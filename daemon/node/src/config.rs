@@ -69,6 +69,8 @@ pub struct Config {
     pub join: JoinMode,
     /// A start of a node that is out of the ring waits, and does not fail.
     pub wait_after_leave: bool,
+    /// The node never founds a cluster.
+    pub existing_cluster: bool,
     pub gossip: GossipConfig,
     pub encryption: SecrecyConfig,
     pub access: AccessConfig,
@@ -208,6 +210,7 @@ impl Config {
             discovery,
             copy,
             adopt: layers.required("adopt", boolean)?,
+            existing_cluster: layers.required("existing_cluster", boolean)?,
             wait_after_leave: layers.required("wait_after_leave", boolean)?,
             replication_factor: layers.required("replication_factor", |t| whole(t, 1, 9))? as u8,
             is_factor_given: !layers.all(&["replication_factor"]).is_empty(),

@@ -18,7 +18,7 @@ use ringmaster_shared::{
         ReceivedOrder, RingUpdate,
     },
     id::NodeId,
-    member::STOPPING_REASON,
+    member::{HAS_LEFT, STOPPING_REASON},
     topology::ChangeKind,
 };
 
@@ -83,6 +83,12 @@ pub fn waiting_cause(node: &NodeStatus) -> Option<WaitingCause> {
     };
     node.waiting_cause
         .or_else(|| node.waiting_for.as_deref().map(in_text))
+}
+
+/// Whether it has handed over all its data, unlike a node that was removed.
+pub fn has_left(node: &NodeStatus) -> bool {
+    let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
+    HAS_LEFT.iter().any(|text| waiting_for.contains(text))
 }
 
 /// `node-2 and node-3`, if a node's `waiting_for` says that it lacks them for a quorum.

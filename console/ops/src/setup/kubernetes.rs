@@ -9,18 +9,22 @@ pub mod secret;
 mod step;
 mod trust;
 
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::{path::Path, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use ringmaster_client::Client;
-use ringmaster_shared::{api::ring::Change, id::NodeId};
+use ringmaster_shared::{
+    api::{health::StatusResponse, ring::Change},
+    id::NodeId,
+};
 use tokio::time::sleep;
 
-pub use self::api::Api;
-use self::step::{Nodes, Step};
+use self::step::{Nodes, StatefulSet, Step};
+pub use self::{api::Api, step::Wish};
 use crate::{
-    cluster::target::set_and_ordinal,
-    collect::{Collector, Probes, connect},
+    cluster::{messages::has_left, target::set_and_ordinal},
+    collect::{Collector, Probes, Snapshot, connect},
     operations::{
         change,
         wait::readiness::{Goal, readiness},
@@ -55,21 +59,21 @@ impl Names {
 pub struct Job<'a> {
     pub api: &'a Api,
     pub names: &'a Names,
-    /// Without it, the cluster never shrinks.
-    pub size: Option<u16>,
+    pub wish: Wish,
     pub secret: &'a str,
     /// Private and empty.
     pub dir: &'a Path,
 }
 
 impl Job<'_> {
-    /// Returns when all pods are up to date and serve. `report` gets each step, and each new reason to wait.
+    /// Returns when all pods are up to date and serve, or a later release takes over.
+    /// `report` gets each step, and each new reason to wait.
     pub async fn run(&self, report: impl Fn(&str)) {
-        let (mut decommissioned, mut last) = (BTreeSet::new(), String::new());
+        let mut last = String::new();
         loop {
-            let line = match self.take_step(&mut decommissioned).await {
-                Ok(Some(done)) => done,
-                Ok(None) => return report("all pods are up to date, and all members serve"),
+            let line = match self.take_step().await {
+                Ok(Continue(done)) => done,
+                Ok(Break(result)) => return report(result),
                 Err(why) => format!("waiting: {why:#}"),
             };
             if line != last {
@@ -80,11 +84,8 @@ impl Job<'_> {
         }
     }
 
-    /// What it did; `None` if nothing is left to do.
-    async fn take_step(
-        &self,
-        decommissioned: &mut BTreeSet<u16>,
-    ) -> anyhow::Result<Option<String>> {
+    /// What it did, or why the job ends.
+    async fn take_step(&self) -> anyhow::Result<ControlFlow<&'static str, String>> {
         let Self { api, names, .. } = self;
         let set = api.stateful_set(&names.set).await?;
         let access = secret::save_access(api, self.secret, self.dir).await?;
@@ -92,9 +93,22 @@ impl Job<'_> {
             |ordinal| format!("{}.{}:{PORT}", names.pod(ordinal), names.headless_service());
         let endpoints: Vec<_> = (0..set.replicas.max(SIZE_MIN)).map(address).collect();
         let client = connect::client(&endpoints, &access)?;
-        let nodes = self.ask_nodes(&client).await;
-        Ok(Some(match step::next(&set, &nodes, self.size) {
-            Step::Done => return Ok(None),
+        let nodes = self.ask_nodes(&client, &set).await;
+        // the nodes may have taken seconds to answer
+        ensure!(
+            api.stateful_set(&names.set).await? == set,
+            "the pods are changing"
+        );
+        // an earlier chart has no name for the job, and grants no access to that secret
+        if self.wish.job.is_some()
+            && self.wish.job == set.job
+            && nodes.as_ref().is_ok_and(|nodes| !nodes.members.is_empty())
+        {
+            secret::record_cluster(api, names).await?;
+        }
+        Ok(Continue(match step::next(&set, &nodes, &self.wish) {
+            Step::Done => return Ok(Break("all pods are up to date, and all members serve")),
+            Step::Superseded => return Ok(Break("the job of a later release has taken over")),
             Step::Wait(why) => bail!(why),
             Step::Grow(replicas) => {
                 api.scale(&names.set, replicas).await?;
@@ -107,18 +121,25 @@ impl Job<'_> {
             }
             Step::Restart(pod) => {
                 api.delete_pod(pod).await?;
-                format!("deleted {}, which was outdated and did not run", pod.name)
+                format!("deleted {}, which was outdated and did not serve", pod.name)
             }
             Step::Decommission(ordinal) => {
                 decommission(&client, &names.pod(ordinal)).await?;
-                decommissioned.insert(ordinal);
+
                 format!("{} is handing over its data", names.pod(ordinal))
             }
-            Step::RemoveLast(ordinal) => {
+            Step::Recreate(pod) => {
+                api.delete_claim_of(&pod.name).await?;
+                api.delete_pod(pod).await?;
+                format!("{} had left the ring, and gets a new claim", pod.name)
+            }
+            Step::RemoveLast {
+                ordinal,
+                with_claim,
+            } => {
                 let pod = names.pod(ordinal);
-                // A later pod could not join with this volume. That of a removed node may hold the only copy of writes.
-                if decommissioned.contains(&ordinal) {
-                    api.delete_claim(&format!("data-{pod}")).await?;
+                if with_claim {
+                    api.delete_claim_of(&pod).await?;
                 }
                 api.scale(&names.set, ordinal).await?;
                 format!("removed {pod}, which is not in the ring")
@@ -126,27 +147,54 @@ impl Job<'_> {
         }))
     }
 
-    async fn ask_nodes(&self, client: &Client) -> Result<Nodes, String> {
+    async fn ask_nodes(&self, client: &Client, set: &StatefulSet) -> Result<Nodes, String> {
         let snapshot = Collector::new(client).snapshot(Probes::All).await;
         let snapshot = snapshot.map_err(|error| format!("no node answers: {error}"))?;
         let ordinal = |id: &NodeId| {
             set_and_ordinal(id.as_str()).and_then(|(set, n)| (set == self.names.set).then_some(n))
         };
-        let obstacle = |goal| {
-            let found = readiness(&snapshot, goal);
-            (!found.is_ready()).then(|| found.why())
+        let those = |is_meant: fn(&StatusResponse) -> bool| {
+            let statuses = snapshot.views().map(|(_, view)| &view.status);
+            statuses
+                .filter(|status| is_meant(status))
+                .filter_map(|status| ordinal(&status.node.id))
+                .collect()
         };
-        let members = &snapshot.targets;
-        let silent = snapshot.members().filter(|(_, view)| view.is_err());
+        let outdated = set.pods.iter().filter(|pod| pod.is_outdated);
         let mut views = snapshot.views();
         Ok(Nodes {
-            members: members.iter().filter_map(|m| ordinal(&m.id)).collect(),
-            silent: silent.filter_map(|(m, _)| ordinal(&m.id)).collect(),
+            members: snapshot
+                .targets
+                .iter()
+                .filter_map(|m| ordinal(&m.id))
+                .collect(),
+            working: those(|status| !status.storage.read_only),
+            left: those(|status| has_left(&status.node)),
             is_changing: views.any(|(_, view)| view.ring.transition.is_some()),
-            why_not_all: obstacle(Goal::AllMembers),
-            why_not_all_but_one: obstacle(Goal::Members(members.len().saturating_sub(1))),
+            why_not_all: obstacle(&snapshot, Goal::AllMembers),
+            why_not_without: outdated
+                .filter_map(|pod| Some((pod.ordinal, obstacle_without(&snapshot, &pod.name)?)))
+                .collect(),
         })
     }
+}
+
+fn obstacle(snapshot: &Snapshot, goal: Goal) -> Option<String> {
+    let found = readiness(snapshot, goal);
+    (!found.is_ready()).then(|| found.why())
+}
+
+fn obstacle_without(snapshot: &Snapshot, pod: &str) -> Option<String> {
+    let mut others = snapshot.clone();
+    others.answers.retain(|answer| {
+        !answer
+            .view
+            .as_ref()
+            .is_ok_and(|view| view.status.node.id.as_str() == pod)
+    });
+    others.targets.retain(|member| member.id.as_str() != pod);
+    let why = obstacle(&others, Goal::Members(others.targets.len()))?;
+    Some(obstacle(snapshot, Goal::AllMembers).unwrap_or(format!("without {pod}, {why}")))
 }
 
 async fn decommission(client: &Client, pod: &str) -> anyhow::Result<()> {

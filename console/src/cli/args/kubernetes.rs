@@ -25,6 +25,9 @@ pub struct UpdateArgs {
     /// The number of nodes; without it, the cluster never shrinks
     #[arg(long, value_parser = value_parser!(u16).range(i64::from(SIZE_MIN)..))]
     pub size: Option<u16>,
+    /// Act only while the annotation ringmaster/job of the stateful set has this name
+    #[arg(long, value_name = "NAME")]
+    pub job: Option<String>,
     /// An existing secret [default: NAME, which is created if it is missing]
     #[arg(long)]
     pub secret: Option<String>,

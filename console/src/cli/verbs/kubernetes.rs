@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::Context;
 use ringmaster_ops::{
-    setup::kubernetes::{Api, Job, Names, secret},
+    setup::kubernetes::{Api, Job, Names, Wish, secret},
     staged::cannot,
 };
 
@@ -42,7 +42,10 @@ async fn update(api: &Api, args: &UpdateArgs) -> anyhow::Result<()> {
     let job = Job {
         api,
         names: &names,
-        size: args.size,
+        wish: Wish {
+            job: args.job.clone(),
+            size: args.size,
+        },
         secret: args.secret.as_ref().unwrap_or(&args.name),
         dir: dir.path(),
     };

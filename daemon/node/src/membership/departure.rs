@@ -9,7 +9,12 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
-use ringmaster_shared::{event::EventCode, id::NodeId, member::Lifecycle, topology::Topology};
+use ringmaster_shared::{
+    event::EventCode,
+    id::NodeId,
+    member::{HAS_LEFT, Lifecycle},
+    topology::Topology,
+};
 
 use crate::{Node, SharedNode, restart::orders::Order, stage::Running};
 
@@ -36,7 +41,8 @@ fn sentence(id: &NodeId, departure: &Departure) -> String {
     } = departure;
     if departure.as_asked {
         format!(
-            "{id} has left cluster {cluster_id} at epoch {epoch}; all its data was handed over, so its data directory may be deleted"
+            "{id} has left cluster {cluster_id} at epoch {epoch}; {}, so its data directory may be deleted",
+            HAS_LEFT[1]
         )
     } else {
         format!("{id} was removed from cluster {cluster_id} at epoch {epoch}")
@@ -104,7 +110,7 @@ async fn end(node: &Node, departure: &Departure) {
         let why = reason.clone();
         node.events.info(EventCode::MemberLeft, Some(id), reason);
         if node.config.wait_after_leave {
-            let waits = "load balancers to notice that it has left".to_owned();
+            let waits = HAS_LEFT[0].to_owned();
             node.lifecycle.set(Lifecycle::Draining, Some(waits));
             tokio::time::sleep(LINGER).await;
         }

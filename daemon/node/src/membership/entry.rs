@@ -75,6 +75,10 @@ pub async fn found(
     opened: &Opened,
     claim: Option<FoundingClaim>,
 ) -> Result<Vec<MemberState>, Failure> {
+    if node.config.existing_cluster {
+        let why = "existing_cluster is set, but the data directory has no cluster; name a seed";
+        return Err(Failure::Usage(why.into()));
+    }
     let why = match (&claim, &opened.lookup) {
         (None, _) => "no seed was given and there was no cluster in the data directory",
         (Some(_), Some(lookup)) if lookup.decides() => {

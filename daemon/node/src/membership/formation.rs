@@ -96,6 +96,13 @@ async fn decide(
     claim: Option<FoundingClaim>,
     answers: &BTreeMap<String, SeedAnswer>,
 ) -> Result<Decided, Failure> {
+    if node.config.existing_cluster {
+        return Ok(Err(
+            "a seed that belongs to a cluster, because existing_cluster is set; \
+             in Kubernetes, see \"Lost claims\" in docs/operations/kubernetes.md"
+                .into(),
+        ));
+    }
     let follows = claim
         .as_ref()
         .is_some_and(|claim| claim.founder != node.facts.id);

@@ -63,11 +63,18 @@ impl Api {
             request = request.header(CONTENT_TYPE, kind).body(body.to_string());
         }
         let response = request.send().await?;
-        let (status, body) = (response.status(), response.json::<Value>().await?);
-        match status {
+        match response.status() {
             StatusCode::NOT_FOUND => Ok(None),
-            _ if status.is_success() => Ok(Some(body)),
-            _ => bail!("{}", text(&body["message"])),
+            status if status.is_success() => Ok(Some(response.json().await?)),
+            status => {
+                // a throttled request gets plain text
+                let body = response.text().await?;
+                let json: Value = serde_json::from_str(&body).unwrap_or_default();
+                bail!(
+                    "{status}: {}",
+                    json["message"].as_str().unwrap_or(body.trim())
+                )
+            }
         }
     }
 
@@ -93,6 +100,9 @@ impl Api {
         let pods = self.get(&self.core(&selected)).await?;
         let pods = items(&pods["items"]).filter_map(|pod| read_pod(pod, &set));
         Ok(StatefulSet {
+            job: set["metadata"]["annotations"]["ringmaster/job"]
+                .as_str()
+                .map(str::to_owned),
             replicas: serde_json::from_value(set["spec"]["replicas"].clone())?,
             is_observed: set["status"]["observedGeneration"] == set["metadata"]["generation"],
             pods: pods.collect(),
@@ -125,8 +135,8 @@ impl Api {
         self.send(Method::DELETE, &path, &options).await.map(drop)
     }
 
-    pub(super) async fn delete_claim(&self, name: &str) -> anyhow::Result<()> {
-        let path = self.core(&format!("persistentvolumeclaims/{name}"));
+    pub(super) async fn delete_claim_of(&self, pod: &str) -> anyhow::Result<()> {
+        let path = self.core(&format!("persistentvolumeclaims/data-{pod}"));
         self.send(Method::DELETE, &path, &Value::Null)
             .await
             .map(drop)

@@ -82,6 +82,16 @@ fn generate(names: &Names, ca: &[u8], ca_key: &[u8]) -> anyhow::Result<Files> {
     Ok(files)
 }
 
+/// While this secret exists, pods start with `existing_cluster`. It outlives the release, as the claims do.
+pub(super) async fn record_cluster(api: &Api, names: &Names) -> anyhow::Result<()> {
+    let name = format!("{}-cluster", names.set);
+    if api.secret(&name).await?.is_some() {
+        return Ok(());
+    }
+    api.create_secret(&name, &[("exists".into(), "true".into())].into())
+        .await
+}
+
 /// Saves the CA and the operator's token in `dir`. A volume would get a new secret only after a minute.
 pub(super) async fn save_access(api: &Api, secret: &str, dir: &Path) -> anyhow::Result<Access> {
     let files = api.secret(secret).await?;

@@ -3,12 +3,14 @@
 //! Every member first gets its pod, then outdated pods are replaced, and then surplus members leave.
 //! A pod that runs is stopped only while all other members serve.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::SIZE_MIN;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StatefulSet {
+    /// The job of the latest release. Helm leaves that of a failed one running.
+    pub job: Option<String>,
     pub replicas: u16,
     /// Its controller has seen the latest change, so that [`Pod::is_outdated`] is right.
     pub is_observed: bool,
@@ -31,32 +33,50 @@ pub struct Pod {
 #[derive(Debug, Clone, Default)]
 pub struct Nodes {
     pub members: BTreeSet<u16>,
-    pub silent: BTreeSet<u16>,
+    /// The pods whose node answers and can write, with or without a quorum.
+    pub working: BTreeSet<u16>,
+    /// Those whose node has handed over all its data.
+    pub left: BTreeSet<u16>,
     pub is_changing: bool,
-    /// `None` if so many members serve, take writes and reach each other.
+    /// `None` if all members serve, take writes and reach each other.
     pub why_not_all: Option<String>,
-    pub why_not_all_but_one: Option<String>,
+    /// The same without an outdated pod, for each that is needed.
+    pub why_not_without: BTreeMap<u16, String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step<'a> {
     Grow(u16),
-    /// Delete a pod whose node does not run. The budget would keep two of them for ever.
+    /// Delete a pod whose node does not run, or is no member. The budget would keep two of them for ever.
     Restart(&'a Pod),
     Evict(&'a Pod),
     Decommission(u16),
-    RemoveLast(u16),
+    /// The claim of a node that was removed may hold the only copy of writes, so it stays.
+    RemoveLast {
+        ordinal: u16,
+        with_claim: bool,
+    },
+    /// Delete the pod and the claim of a node that has left, so that it can join again.
+    Recreate(&'a Pod),
     Wait(String),
     Done,
+    Superseded,
 }
 
-pub fn next<'a>(
-    set: &'a StatefulSet,
-    nodes: &Result<Nodes, String>,
-    size: Option<u16>,
-) -> Step<'a> {
+/// What one release asks for.
+#[derive(Debug, Clone, Default)]
+pub struct Wish {
+    pub job: Option<String>,
+    /// Without it, the cluster never shrinks, and no claim is deleted.
+    pub size: Option<u16>,
+}
+
+pub fn next<'a>(set: &'a StatefulSet, nodes: &Result<Nodes, String>, wish: &Wish) -> Step<'a> {
+    if set.job != wish.job {
+        return Step::Superseded;
+    }
     let last_member = nodes.iter().find_map(|nodes| nodes.members.last());
-    let size = size.unwrap_or(set.replicas).max(SIZE_MIN);
+    let size = wish.size.unwrap_or(set.replicas).max(SIZE_MIN);
     let needed = last_member.map_or(size, |last| size.max(last + 1));
     if set.replicas < needed {
         return Step::Grow(needed);
@@ -64,52 +84,99 @@ pub fn next<'a>(
     if !set.is_observed {
         return Step::Wait("Kubernetes has not seen the change yet".to_owned());
     }
-    let outdated = || {
-        let pods = set.pods.iter();
-        pods.filter(|pod| pod.is_outdated && !pod.is_terminating)
-    };
-    if let Some(pod) = outdated().find(|pod| !pod.is_running) {
+    let outdated = || set.live_pods().filter(|pod| pod.is_outdated);
+    if let Some(pod) = outdated().find(|pod| !pod.is_running)
+        && !revision_may_be_bad(set, nodes.as_ref().ok())
+    {
         return Step::Restart(pod);
     }
     let nodes = match nodes {
         Ok(nodes) => nodes,
         Err(why) => return Step::Wait(why.clone()),
     };
-    if nodes.is_changing {
-        return Step::Wait("the ring is changing".to_owned());
-    }
     let last = set.replicas - 1;
     let is_surplus = set.replicas > size;
-    // without a ring, nothing is known about any pod
-    if is_surplus && !nodes.members.is_empty() && !nodes.members.contains(&last) {
-        return Step::RemoveLast(last);
+    // Without a ring, nothing is known about any pod. One that is ready may not have noticed its departure yet.
+    let is_outside = |ordinal| {
+        !nodes.members.is_empty() && !nodes.members.contains(&ordinal) && !set.is_ready(ordinal)
+    };
+    if is_surplus && is_outside(last) && !nodes.is_changing {
+        return Step::RemoveLast {
+            ordinal: last,
+            with_claim: nodes.left.contains(&last),
+        };
     }
-    let next = outdated().max_by_key(|pod| (!pod.is_ready, pod.ordinal));
-    if let Some(why) = obstacle(set, nodes, next) {
-        return Step::Wait(why);
+    for pod in set.live_pods().filter(|pod| is_outside(pod.ordinal)) {
+        if wish.size.is_some() && nodes.left.contains(&pod.ordinal) {
+            return Step::Recreate(pod);
+        }
+        if pod.is_outdated {
+            return Step::Restart(pod);
+        }
     }
-    match next {
-        Some(pod) => Step::Evict(pod),
+    // a ring change may be waiting for a sick pod
+    let may_evict = |pod: &&Pod| {
+        (!nodes.is_changing || !nodes.working.contains(&pod.ordinal))
+            && obstacle(set, nodes, Some(pod.ordinal)).is_none()
+    };
+    if let Some(pod) = outdated().filter(may_evict).max_by_key(|pod| pod.ordinal) {
+        return Step::Evict(pod);
+    }
+    match obstacle(set, nodes, outdated().map(|pod| pod.ordinal).max()) {
+        _ if nodes.is_changing => Step::Wait("the ring is changing".to_owned()),
+        Some(why) => Step::Wait(why),
         None if is_surplus => Step::Decommission(last),
         None => Step::Done,
     }
 }
 
-/// Why not all pods and members serve, apart from this pod.
-fn obstacle(set: &StatefulSet, nodes: &Nodes, spared: Option<&Pod>) -> Option<String> {
-    let spared = spared.map(|pod| pod.ordinal);
-    let of_nodes = match spared {
-        Some(ordinal) if nodes.silent.contains(&ordinal) => &nodes.why_not_all_but_one,
-        _ => &nodes.why_not_all,
-    };
-    let is_ready = |ordinal| {
-        let mut pods = set.pods.iter();
-        pods.any(|pod| pod.ordinal == ordinal && pod.is_ready && !pod.is_terminating)
-    };
-    let unready = (0..set.replicas).find(|n| Some(*n) != spared && !is_ready(*n));
-    let of_pods = unready.map(|ordinal| format!("pod {ordinal} is not ready"));
-    of_nodes.clone().or(of_pods)
+impl StatefulSet {
+    fn live_pods(&self) -> impl Iterator<Item = &Pod> {
+        self.pods.iter().filter(|pod| !pod.is_terminating)
+    }
+
+    fn is_ready(&self, ordinal: u16) -> bool {
+        self.live_pods()
+            .any(|pod| pod.ordinal == ordinal && pod.is_ready)
+    }
 }
+
+/// Whether a pod has the new revision, or is about to get it, and does not work. While no pod is ready, one that only
+/// lacks a quorum counts as working.
+fn revision_may_be_bad(set: &StatefulSet, nodes: Option<&Nodes>) -> bool {
+    let is_outdated = |ordinal: &u16| {
+        set.live_pods()
+            .any(|pod| pod.ordinal == *ordinal && pod.is_outdated)
+    };
+    let is_down = !set.live_pods().any(|pod| pod.is_ready);
+    let works = |ordinal| {
+        nodes.is_some_and(|nodes| {
+            nodes.working.contains(&ordinal)
+                && (is_down || set.is_ready(ordinal) || !nodes.members.contains(&ordinal))
+        })
+    };
+    !(0..set.replicas)
+        .filter(|ordinal| !is_outdated(ordinal))
+        .all(works)
+}
+
+/// Why not all pods and members serve, apart from this pod.
+fn obstacle(set: &StatefulSet, nodes: &Nodes, spared: Option<u16>) -> Option<String> {
+    let of_nodes = spared.map_or(nodes.why_not_all.as_ref(), |ordinal| {
+        nodes.why_not_without.get(&ordinal)
+    });
+    // a new pod may be unable to join until the sick one is replaced
+    let is_sick = spared.is_some_and(|ordinal| !nodes.working.contains(&ordinal));
+    let may_wait = |n: &u16| is_sick && nodes.working.contains(n) && !nodes.members.contains(n);
+    let unready =
+        (0..set.replicas).find(|n| Some(*n) != spared && !set.is_ready(*n) && !may_wait(n));
+    of_nodes
+        .cloned()
+        .or(unready.map(|ordinal| format!("pod {ordinal} is not ready")))
+}
+
+#[cfg(test)]
+mod simulation;
 
 #[cfg(test)]
 mod tests {
@@ -128,6 +195,7 @@ mod tests {
         StatefulSet {
             replicas: pods.len() as u16,
             is_observed: true,
+            job: None,
             pods: (0..).zip(pods.chars()).map(pod).collect(),
         }
     }
@@ -135,15 +203,19 @@ mod tests {
     fn nodes(members: u16, silent: &[u16]) -> Nodes {
         Nodes {
             members: (0..members).collect(),
-            silent: silent.iter().copied().collect(),
+            working: (0..members).filter(|n| !silent.contains(n)).collect(),
+            left: [members].into(),
             is_changing: false,
             why_not_all: (!silent.is_empty()).then(String::new),
-            why_not_all_but_one: (silent.len() > 1).then(String::new),
+            why_not_without: (0..9)
+                .filter(|n| silent.iter().any(|other| other != n))
+                .map(|n| (n, String::new()))
+                .collect(),
         }
     }
 
     fn step(pods: &str, nodes: &Result<Nodes, String>, size: Option<u16>) -> String {
-        match next(&set(pods), nodes, size) {
+        match next(&set(pods), nodes, &Wish { job: None, size }) {
             Step::Evict(pod) => format!("Evict({})", pod.ordinal),
             Step::Restart(pod) => format!("Restart({})", pod.ordinal),
             Step::Wait(_) => "Wait".to_owned(),
@@ -157,7 +229,12 @@ mod tests {
             ("ooo", 3, &[][..], "Evict(2)"),
             ("oos", 3, &[], "Wait"),
             ("oot", 3, &[], "Wait"),
-            ("ooo", 3, &[0], "Wait"),
+            // it is ready, but takes no writes
+            ("ouu", 3, &[0], "Evict(0)"),
+            ("uoo", 3, &[0], "Wait"),
+            // the new revision may be the cause
+            ("cos", 3, &[0, 2], "Wait"),
+            ("ccs", 3, &[0, 1], "Restart(0)"),
             ("hoo", 3, &[0], "Evict(0)"),
             ("hho", 3, &[0, 1], "Wait"),
             ("cco", 3, &[0, 1], "Restart(0)"),
@@ -183,7 +260,12 @@ mod tests {
             ("uuu", 5, Some(3), "Grow(5)"),
             ("uuuuu", 5, Some(3), "Decommission(4)"),
             ("usuuu", 5, Some(3), "Wait"),
-            ("uuuus", 4, Some(3), "RemoveLast(4)"),
+            (
+                "uuuus",
+                4,
+                Some(3),
+                "RemoveLast { ordinal: 4, with_claim: true }",
+            ),
             ("sssss", 0, Some(3), "Wait"),
         ] {
             assert_eq!(
