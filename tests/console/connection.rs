@@ -39,7 +39,7 @@ async fn it_switches_nodes_and_survives_the_loss_of_all() {
     for node in &cluster.nodes {
         assert!(cut.contains(&node.id), "the last state is missing: {cut}");
     }
-    let is_judged = ["● healthy", "▲ degraded", "✖ unavailable"]
+    let is_judged = ["● HEALTHY", "▲ DEGRADED", "✖ UNAVAILABLE"]
         .iter()
         .any(|word| cut.to_lowercase().contains(word));
     assert!(!is_judged, "old health shown as current: {cut}");

@@ -16,7 +16,7 @@ use super::real::RealRedis;
 const SESSIONS: &str = r"for n = 1, tonumber(ARGV[1]) do
         redis.call('select', n % 3)
         local key = 'session:' .. n
-        if n % 5 == 0 then redis.call('hset', key, 'user', n, '\0\255', '\172\237')
+        if n % 5 == 0 then redis.call('hset', key, 'user', n, '\255\0', '\172\237')
         elseif n % 5 == 1 then redis.call('zadd', key, n / 7, 'a', '-inf', '\255')
         else redis.call('set', key, (n % 2 == 0 and '\128' or 'ü') .. n) end
         if n % 100 ~= 0 then redis.call('pexpire', key, 3600000 + 7 * n) end

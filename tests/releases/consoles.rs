@@ -207,7 +207,7 @@ impl<'a> Console<'a> {
     fn shows_the_dashboard(&self) {
         let mut screen = Terminal::spawn(self.program, &flags(&self.endpoints), ROWS, COLUMNS);
         screen.wait_for("the live feed", GENEROUS, |s| {
-            s.contains("Connected") && s.contains("healthy") && s.contains("node-4")
+            s.contains("Connected") && s.to_lowercase().contains("healthy") && s.contains("node-4")
         });
     }
 }

@@ -18,7 +18,7 @@ pub async fn judge(site: &Site, dashboard: &Terminal, trial: &str) {
             let (served, copies) = tokio::join!(site.clients(), site.fewest_copies());
             let (status, check) = tokio::join!(site.console(&["status"]), site.console(&["check"]));
             let frame = dashboard.text();
-            holds(frame.contains(" serve ") && !is_outdated(&frame), &frame)?;
+            holds(frame.contains(" of 3 ") && !is_outdated(&frame), &frame)?;
             let running = || {
                 (0..NODES)
                     .filter(|node| !site.is_down(*node))

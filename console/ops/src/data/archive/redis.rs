@@ -65,6 +65,8 @@ pub fn read(
     );
     input::collect(|add| {
         let mut reader = Reader {
+            reports_memory: source::knows(&mut connection, &["MEMORY", "USAGE", "k"]),
+            has_field_ttls: source::knows(&mut connection, &["HPTTL", "k", "FIELDS", "1", "f"]),
             connection,
             skipped: Skipped::default(),
             cluster,
@@ -95,6 +97,8 @@ struct Wanted {
 
 struct Reader {
     connection: Connection,
+    reports_memory: bool,
+    has_field_ttls: bool,
     skipped: Skipped,
     cluster: Abilities,
 }
@@ -238,7 +242,11 @@ impl Reader {
                 .arg(&["SAMPLES", "0"])
                 .take()
         };
-        let sizes = self.ask::<Option<usize>>(LACKING, collections.iter().map(usage))?;
+        let sizes = if self.reports_memory {
+            self.ask::<Option<usize>>(LACKING, collections.iter().map(usage))?
+        } else {
+            vec![None; collections.len()]
+        };
         let most = self.cluster.value_bytes_max;
         for (wanted, size) in collections.into_iter().zip(sizes) {
             match size.flatten() {
@@ -266,7 +274,7 @@ impl Reader {
         let hashes = all
             .iter()
             .zip(values)
-            .filter(|(wanted, _)| wanted.kind == Some(CollectionKind::Hash));
+            .filter(|(wanted, _)| self.has_field_ttls && wanted.kind == Some(CollectionKind::Hash));
         let questions = hashes.filter_map(|(wanted, value)| {
             let fields = value.as_ref()?.as_map_iter()?;
             let fields: Vec<Vec<u8>> = fields

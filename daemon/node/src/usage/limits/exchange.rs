@@ -44,7 +44,7 @@ pub async fn once(node: &SharedNode, running: &Running) -> BTreeMap<NodeId, Abse
     let mut answers = ask_all::<Vec<Entry>>(node, running, &question, ANSWER_TIME).await;
     answers.reports.remove(&node.facts.id);
     let others: Vec<_> = answers.reports.into_values().collect();
-    limits.set_time(node.cluster_time_ms().await);
+    set_time(node).await;
     limits.merge(&others.concat(), limits.now());
     limits.divide(&others);
     answers.missing
@@ -53,10 +53,19 @@ pub async fn once(node: &SharedNode, running: &Running) -> BTreeMap<NodeId, Abse
 pub(in crate::usage) async fn answer(node: &SharedNode, theirs: &[Entry]) -> Vec<Entry> {
     let limits = &node.recorder.limits;
     if !theirs.is_empty() {
-        limits.set_time(node.cluster_time_ms().await);
+        set_time(node).await;
     }
     limits.merge(theirs, limits.now());
     limits.entries()
+}
+
+/// If only two clocks answer, both nodes take the later one, so that they agree when a limit ends.
+async fn set_time(node: &SharedNode) {
+    let own = node.cluster_time_ms().await;
+    let agreed = node
+        .running()
+        .map_or(own, |running| running.coordinator.time_to_show());
+    node.recorder.limits.set_time(agreed);
 }
 
 /// Sets or removes a limit on this node. [`once`] spreads it.

@@ -24,6 +24,13 @@ pub fn credentials_in(text: &str) -> Option<&str> {
     Some(credentials.trim_start_matches('/'))
 }
 
+/// Whether the source has this command. Its error for an unknown one repeats the arguments, and cannot be parsed
+/// unless those are ASCII.
+pub fn knows(connection: &mut Connection, command: &[&str]) -> bool {
+    let reply = cmd(command[0]).arg(&command[1..]).exec(connection);
+    !reply.is_err_and(|error| error.code() == Some("ERR"))
+}
+
 /// Also returns the database, if the URL names one. Reports each part that has no effect.
 pub fn parse(
     text: &str,
