@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use test_support::{
     binaries::{binaries, install, write_program},
     cluster::Cluster,
+    command::{endpoints, ringmaster},
     released::V0_2_0,
 };
 
@@ -75,6 +76,24 @@ async fn a_signal_during_the_last_check_stops_the_node() {
     cluster.api(0).begin_restart().await;
     cluster.nodes[0].exits_with(0).await;
     assert_eq!(cluster.nodes[0].logged(EventCode::NodeStarted).len(), 1);
+}
+
+#[tokio::test]
+async fn a_restart_fails_if_the_last_check_keeps_the_old_process() {
+    for how in ["node-1", "--clean"] {
+        let (cluster, program) = service().await;
+        // only at the last check is the gossip port closed
+        let script = format!(
+            "grep -qs ':{:04X} ' /proc/net/udp /proc/net/udp6 || exit 1",
+            cluster.nodes[0].port
+        );
+        run_first(&program, &script, &binaries().ringd);
+        let restart = ringmaster(&endpoints(&cluster), &["restart", how, "--yes"]).await;
+        assert!(
+            restart.code == Some(1) && restart.err.contains("kept the old binary"),
+            "{restart:?}"
+        );
+    }
 }
 
 /// That version would never unblock a signal.

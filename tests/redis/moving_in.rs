@@ -76,7 +76,7 @@ async fn an_import_copies_a_live_redis_and_names_what_it_leaves_out() {
         ])
         .await
         .expect("a reply");
-    redis.call("SET far v EXAT 99999999999").await;
+    redis.call("SET far v EXAT 1900000000000").await;
     redis
         .send(&["SET", "quotes", &"\"".repeat(900_000)])
         .await

@@ -81,7 +81,7 @@ pub fn help() -> Vec<Hint> {
 
 /// Parses a line; the error says what is expected.
 pub fn parse(line: &str) -> Result<Command, String> {
-    let line = line.trim();
+    let line = line.trim().trim_start_matches("ringmaster ");
     let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let (name, rest) = (name.to_lowercase(), rest.trim());
     let name = name.as_str();
@@ -223,8 +223,8 @@ mod tests {
                 Command::Data(DataOp::Put {
                     key: "k".into(),
                     value: JsonText::parse("{\"a\": \"it's\"}")
-                        .unwrap()
-                        .unwrap()
+                        .expect("valid")
+                        .expect("valid")
                         .into(),
                     lifetime: Lifetime::Chosen(Some(std::time::Duration::from_secs(30))),
                     expects: None,
@@ -238,7 +238,7 @@ mod tests {
                 "backup ~/b",
                 Command::Subcommand(Subcommand::of([
                     "backup",
-                    &format!("{}/b", std::env::home_dir().unwrap().display()),
+                    &format!("{}/b", std::env::home_dir().expect("valid").display()),
                 ])),
             ),
             (
@@ -249,6 +249,7 @@ mod tests {
             ("put 'cfg/db pool'  7", put("cfg/db pool", "7")),
             (r#"put "a b""#, Command::Edit("a b".into())),
             ("put k", Command::Edit("k".into())),
+            ("put k '#f00'", put("k", "\"#f00\"")),
             ("put k 42", put("k", "42")),
             ("put k 1.10", put("k", "1.10")),
             ("put k {\"a\": 1}", put("k", "{\"a\": 1}")),
@@ -299,6 +300,8 @@ mod tests {
             ("put", "usage: :put KEY [VALUE]"),
             (r#"put k {"a": 1,}"#, "not valid JSON: trailing comma"),
             (r#"put k "open"#, "quote is not closed"),
+            ("put k issue #42", "single quotes"),
+            (r"put k C:\tmp", "single quotes"),
             ("put k hello world", "unexpected argument 'world'"),
             ("put k 5 --raw", "--raw works only in a shell"),
             ("put k -", "standard input"),

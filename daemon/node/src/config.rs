@@ -47,6 +47,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// For the log and `--check`; the running node is well.
     pub data_dir_warning: Option<String>,
+    /// The warning that a restart could not replace this process.
+    pub kept_process: std::sync::OnceLock<String>,
     /// See [`warnings::all`].
     warnings: std::sync::OnceLock<Vec<String>>,
     pub bind: IpAddr,
@@ -202,6 +204,7 @@ impl Config {
             data_dir,
             data_dir_warning,
             warnings: std::sync::OnceLock::new(),
+            kept_process: std::sync::OnceLock::new(),
             bind,
             advertise,
             zone,

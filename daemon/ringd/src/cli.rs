@@ -18,6 +18,7 @@ use ringd_node::{
     membership::merge,
     restart::{shutdown_cause::End, ticket::StandbyTicket},
 };
+use ringmaster_shared::member::KEPT_PROCESS;
 
 use crate::{
     exec::Program,
@@ -152,6 +153,9 @@ fn keep_running(
         signals.resume().map_err(|e| cannot_listen(&e))?;
         logging::begin_generation();
         tracing::error!("cannot start again ({why}); restarting inside the old process");
+        config
+            .kept_process
+            .get_or_init(|| format!("{KEPT_PROCESS}: {why}; correct that, and restart it again"));
         ticket = standby;
         left.table = None;
     }

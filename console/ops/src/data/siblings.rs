@@ -79,7 +79,7 @@ impl Count {
     pub fn sentence(self, flags: &[String]) -> String {
         let keys = format::plural_of(self.keys, "key has", "keys have");
         let result = match (self.keys, self.complete) {
-            (0, true) => return "no key has siblings".to_owned(),
+            (0, true) => return "no existing key has siblings".to_owned(),
             (0, false) => "some keys may have".to_owned(),
             (_, true) => keys,
             (_, false) => format!("at least {keys}"),

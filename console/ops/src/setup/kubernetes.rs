@@ -128,6 +128,10 @@ impl Job<'_> {
 
                 format!("{} is handing over its data", names.pod(ordinal))
             }
+            Step::ReleaseClaim(ordinal) => {
+                api.delete_claim_of(&names.pod(ordinal)).await?;
+                format!("{} has left the ring", names.pod(ordinal))
+            }
             Step::Recreate(pod) => {
                 api.delete_claim_of(&pod.name).await?;
                 api.delete_pod(pod).await?;

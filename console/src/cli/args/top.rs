@@ -5,7 +5,7 @@ use std::{io::IsTerminal, time::Duration};
 use clap::{Args, builder::RangedU64ValueParser};
 use jiff::Timestamp;
 use ringmaster_shared::{
-    api::top::{ROWS_DEFAULT, ROWS_MAX, TopQuery},
+    api::top::{PAST_SECONDS, ROWS_DEFAULT, ROWS_MAX, TopQuery},
     time,
 };
 
@@ -56,6 +56,7 @@ impl TopArgs {
             at: self.at.map(|moment| match moment {
                 Moment::Ago(age) => now.checked_sub(age).unwrap_or_default(),
                 Moment::At(time) => time,
+                Moment::Clock(since_midnight) => of_clock(since_midnight, now),
             }),
         }
     }
@@ -93,9 +94,16 @@ pub struct DuArgs {
 enum Moment {
     Ago(Duration),
     At(Timestamp),
+    /// `03:00:00`, as the dashboard shows it.
+    Clock(Duration),
 }
 
 fn moment(text: &str) -> Result<Moment, String> {
+    if text.contains(':')
+        && let Ok(clock) = time::duration(text.trim_end_matches('Z'))
+    {
+        return Ok(Moment::Clock(clock));
+    }
     let ago = time::duration(text).ok().map(Moment::Ago);
     let at = ago.or_else(|| time::timestamp(text).ok().map(Moment::At));
     at.ok_or_else(|| {
@@ -103,6 +111,39 @@ fn moment(text: &str) -> Result<Moment, String> {
     })
 }
 
+/// The dashboard names a period by its end. A time of day that is not of the last hour is an age.
+fn of_clock(clock: Duration, now: Timestamp) -> Timestamp {
+    let passed = (now.as_second() - clock.as_secs().cast_signed())
+        .rem_euclid(24 * 3600)
+        .cast_unsigned();
+    let age = if passed < PAST_SECONDS {
+        Duration::from_secs(passed + 1)
+    } else {
+        clock
+    };
+    now.checked_sub(age).unwrap_or_default()
+}
+
 fn rows() -> RangedU64ValueParser<usize> {
     (1..=ROWS_MAX as u64).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_of_the_dashboard_selects_the_period_that_ends_then() {
+        let now = "2027-01-31T00:05:00Z".parse().expect("a time");
+        for (typed, meant) in [
+            ("00:00:20", "31T00:00:19Z"),
+            ("23:59:40Z", "30T23:59:39Z"),
+            ("00:10:00", "30T23:55:00Z"),
+        ] {
+            let Ok(Moment::Clock(clock)) = moment(typed) else {
+                panic!("{typed}");
+            };
+            assert_eq!(of_clock(clock, now).to_string(), format!("2027-01-{meant}"));
+        }
+    }
 }

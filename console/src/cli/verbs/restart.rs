@@ -22,7 +22,7 @@ use ringmaster_ops::{
         progress::{CleanOptions, Job, Preview, ProcedureKind, Progress, StepState, StepView},
     },
 };
-use ringmaster_shared::api::procedure::CANCELLED;
+use ringmaster_shared::api::{health::NodeStatus, procedure::CANCELLED};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
@@ -33,6 +33,9 @@ use crate::{
     signals,
 };
 
+/// Nodes of 0.5.0 and earlier notice a replaced binary within this time.
+const BINARY_CHECK_INTERVAL: Duration = Duration::from_secs(6);
+
 pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     if let Some(node) = &args.node {
         return super::orders::restart(client, node, args).await;
@@ -41,7 +44,16 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         return super::orders::dismiss(client, args).await;
     }
     let output = args.output.output;
-    let snapshot = Collector::new(client).snapshot(Probes::All).await?;
+    let mut snapshot = Collector::new(client).snapshot(Probes::All).await?;
+    let may_not_know = |node: &NodeStatus| node.clean_restart.is_none() && !node.program_replaced;
+    if args.outdated
+        && snapshot
+            .answering()
+            .any(|(_, view)| may_not_know(&view.status.node))
+    {
+        tokio::time::sleep(BINARY_CHECK_INTERVAL).await;
+        snapshot = Collector::new(client).snapshot(Probes::All).await?;
+    }
     let cluster = snapshot.cluster();
     let options = CleanOptions {
         merge: cluster

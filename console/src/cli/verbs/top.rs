@@ -70,7 +70,11 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
     }
     let mut text = lines(&top, &held, &args.prefix, now);
     if let Some(at) = query.at {
-        text[0] = format!("{WINDOW_SECONDS} s around {at:.0}: {}", totals(&top));
+        let start = at
+            - std::time::Duration::from_secs(
+                at.as_second().cast_unsigned() % WINDOW_SECONDS as u64,
+            );
+        text[0] = format!("{WINDOW_SECONDS} s from {start:.0}: {}", totals(&top));
     }
     args.output.output.print(&document, text)?;
     Ok(exit::OK)

@@ -45,8 +45,14 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
     }))
 }
 
+/// Refuses a comment or an unquoted backslash, which a shell would drop from a value.
 fn split(text: &str) -> Result<Vec<String>, String> {
-    shlex::split(text).ok_or_else(|| "a quote is not closed".to_owned())
+    let words = shlex::split(text).ok_or("a quote is not closed")?;
+    let has_comment = shlex::split(&format!("{text} end")).as_ref() == Some(&words);
+    if has_comment || (text.contains('\\') && !text.contains(['\'', '"'])) {
+        return Err("put a word with # or \\ in single quotes".to_owned());
+    }
+    Ok(words)
 }
 
 /// A JSON object or list after the key is one word. A shell would strip its quotes, and damaged text would be stored.

@@ -44,7 +44,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
         ),
         Some(time) => (
             format!("looking back at {time}: press Esc "),
-            format!("at {time}: Esc "),
+            format!("below: {time} Esc "),
         ),
         _ if is_urgent && view.ctx.screen == screen => (String::new(), String::new()),
         _ if is_urgent => {

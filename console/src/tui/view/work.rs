@@ -144,6 +144,20 @@ pub fn copying(view: &View) -> Option<String> {
         .reduce(|a, b| format!("{a}; {b}"))
 }
 
+/// `node-7 leaves`, while the end of that ring change has not reached every node.
+pub fn departure(view: &View, finding: &Finding) -> Option<String> {
+    let changes = view
+        .cluster
+        .events
+        .iter()
+        .filter(|event| event.code == EventCode::RingChanged);
+    let last = changes.max_by_key(|event| event.time)?;
+    let spreads = matches!(finding.code, Code::ViewsConverging | Code::EpochsDiffer)
+        && view.since(last.time) < SPREADS_WITHIN;
+    let node = last.details["leaving"][0].as_str().filter(|_| spreads)?;
+    Some(format!("{} leaves", format::printable(node)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -194,18 +208,4 @@ mod tests {
             "Clean restart: flush"
         );
     }
-}
-
-/// `node-7 leaves`, while the end of that ring change has not reached every node.
-pub fn departure(view: &View, finding: &Finding) -> Option<String> {
-    let changes = view
-        .cluster
-        .events
-        .iter()
-        .filter(|event| event.code == EventCode::RingChanged);
-    let last = changes.max_by_key(|event| event.time)?;
-    let spreads = matches!(finding.code, Code::ViewsConverging | Code::EpochsDiffer)
-        && view.since(last.time) < SPREADS_WITHIN;
-    let node = last.details["leaving"][0].as_str().filter(|_| spreads)?;
-    Some(format!("{} leaves", format::printable(node)))
 }

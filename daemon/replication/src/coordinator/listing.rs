@@ -24,6 +24,7 @@ use ringmaster_shared::{
     api::data::{Consistency, ReplicaView},
     id::{NodeId, PartitionId},
     key::Key,
+    member::Lifecycle,
     quorum::QuorumRequirement,
     topology::{Access, Topology},
     version::{Presence, Record, RecordVersion},
@@ -195,7 +196,16 @@ impl Inner {
         if request.allows_partial || request.allows_stale {
             let unreachable = self.unreachable_members(topology);
             let ids = topology.members.iter().map(|member| member.id.clone());
-            let reachable: Vec<_> = ids.filter(|id| !unreachable.contains_key(id)).collect();
+            let has_data = |id: &NodeId| {
+                self.ctx
+                    .client
+                    .member(id)
+                    .is_none_or(|m| m.state.lifecycle != Lifecycle::Recovering)
+            };
+            let reachable: Vec<_> = ids
+                .filter(|id| !unreachable.contains_key(id))
+                .filter(has_data)
+                .collect();
             let lowered = all.clone().map(|(p, need)| {
                 let is_lowered = request.allows_stale && !need.is_met_by(&reachable);
                 (p, if is_lowered { need.one() } else { need })

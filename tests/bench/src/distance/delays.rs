@@ -27,8 +27,9 @@ impl Delays {
         if self.sync.is_zero() {
             return Vec::new();
         }
+        // strace stops a thread at every call until its first traced one. Threads of Rust and Go begin with `sigaltstack`.
         let command = format!(
-            "strace -D -f --seccomp-bpf -qq -o /dev/null --trace=fsync,fdatasync --inject=fsync,fdatasync:delay_exit={}",
+            "strace -D -f --seccomp-bpf -qq -o /dev/null --trace=sigaltstack,fsync,fdatasync --inject=fsync,fdatasync:delay_exit={}",
             self.sync.as_micros()
         );
         command.split(' ').map(str::to_owned).collect()

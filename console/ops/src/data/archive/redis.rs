@@ -340,7 +340,7 @@ impl Reader {
                 // the nodes refuse a deadline beyond their limit, and the restore lists it
                 let deadline = asked
                     .checked_add(SignedDuration::from_millis(ttl))
-                    .unwrap_or(Timestamp::MAX);
+                    .unwrap_or(Timestamp::MAX - SignedDuration::from_secs(1));
                 let expires_at = (ttl >= 0).then_some(deadline);
                 let values = vec![Value {
                     content,

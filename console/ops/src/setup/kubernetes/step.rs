@@ -51,6 +51,9 @@ pub enum Step<'a> {
     Restart(&'a Pod),
     Evict(&'a Pod),
     Decommission(u16),
+    /// Its node has left, and may have stopped answering by the time its pod is not ready. Kubernetes keeps the claim
+    /// until the pod ends.
+    ReleaseClaim(u16),
     /// The claim of a node that was removed may hold the only copy of writes, so it stays.
     RemoveLast {
         ordinal: u16,
@@ -105,6 +108,11 @@ pub fn next<'a>(set: &'a StatefulSet, nodes: &Result<Nodes, String>, wish: &Wish
             ordinal: last,
             with_claim: nodes.left.contains(&last),
         };
+    }
+    if wish.size.is_some()
+        && let Some(left) = nodes.left.iter().find(|left| set.is_ready(**left))
+    {
+        return Step::ReleaseClaim(*left);
     }
     for pod in set.live_pods().filter(|pod| is_outside(pod.ordinal)) {
         if wish.size.is_some() && nodes.left.contains(&pod.ordinal) {

@@ -72,6 +72,13 @@ impl Data {
         is_replaced.then_some(seen)
     }
 
+    /// Whether the key was read as deleted, with a sibling that has a value.
+    fn hides_value(&self, key: &str) -> bool {
+        let seen = self.seen.iter().find(|s| s.answer.op.key() == key);
+        let failure = seen.and_then(|seen| seen.answer.result.as_ref().err());
+        failure.is_some_and(|failure| failure.details["siblings"].is_array())
+    }
+
     /// Whether it resolves one of the keys that the search for siblings has found.
     fn is_in_pass(&self, op: &DataOp) -> bool {
         let has_siblings = self
@@ -189,9 +196,19 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
             harms.push(("Resolve the siblings of", text));
         }
     }
+    let hides_value = data.hides_value(op.key());
+    if hides_value {
+        harms.push((
+            "Resolve the siblings of",
+            format!("discards a write of {key} that was concurrent with its delete"),
+        ));
+    }
     let &(title, _) = harms.first()?;
     let name = Confirm::name(op.key());
-    let (undo, word) = match replaced.map(Answered::is_restorable) {
+    let (undo, word) = match replaced
+        .map(Answered::is_restorable)
+        .or(hides_value.then_some(false))
+    {
         Some(false) => ("cannot be undone", &*name),
         Some(true) if op.expects().is_some() || !matches!(op, DataOp::Delete { .. }) => {
             ("u undoes it while this console runs", Confirm::UNDOABLE)

@@ -156,7 +156,7 @@ pub fn next_sibling(data: &mut Data, ctx: &mut Context) {
             data.sibling = (data.sibling + 1) % count.max(1);
             data.scroll.top = 0;
         }
-        None => ctx.notify(Tone::Info, "the key has no siblings"),
+        None => ctx.notify(Tone::Info, "there is no sibling to choose"),
     }
 }
 

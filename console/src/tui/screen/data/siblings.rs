@@ -19,7 +19,7 @@ pub fn found(data: &mut Data, ctx: &mut Context, keys: Result<Vec<String>, Strin
     let opened = keys.and_then(|keys| {
         (data.with_siblings, data.is_resolving) = (keys.into(), false);
         if data.with_siblings.is_empty() {
-            ctx.notify(Tone::Info, "no key has siblings");
+            ctx.notify(Tone::Info, "no existing key has siblings");
             return Ok(());
         }
         if ctx.prompt.is_some() || ctx.confirm.is_some() {
@@ -60,7 +60,7 @@ pub(super) fn resolved(
 
 pub(super) fn keep(data: &mut Data, ctx: &mut Context) -> Result<(), String> {
     if data.read().is_none_or(|read| read.siblings.is_none()) {
-        return Err("the key has no siblings".to_owned());
+        return Err("there is no sibling to choose".to_owned());
     }
     let (key, expects) = (data.key.clone(), None);
     let op = match data.content() {

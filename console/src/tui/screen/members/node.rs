@@ -70,7 +70,7 @@ fn panel<'a>(view: &View, row: &MemberRow) -> Panel<'a> {
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow, names_matrix: bool) {
     let mut keys: Vec<KeyHint> = start_command(view, row).map(|_| COPY).into_iter().collect();
     keys.push(Action::Enter.hint("details"));
-    keys.extend(names_matrix.then_some(Action::Matrix.hint("who sees whom")));
+    keys.extend(names_matrix.then_some(Action::Matrix.hint("member views")));
     let lists = panel(view, row).keys(&keys).draw(view, buf, area).text;
     let mut rows = Rows::new(lists);
     if lists.width >= 2 * LIST_MIN + GAP {

@@ -47,7 +47,7 @@ fn a_peer_stores_only_a_proposal_that_has_won() {
     let scenario = a_write_through(0).client(2, &[REPLACE]).in_every_order();
     // or an outbid ballot would end at once
     while_broken("hedging", || {
-        needs(&["hedging,commit-after-vote"], scenario.clone())
+        needs(&["hedging,commit-after-vote"], scenario.clone());
     });
     needs(&["commit-ballot", "late-vote"], scenario);
 }

@@ -11,7 +11,7 @@ impl Simulation {
             let at = index_of(&to);
             let serial = self.ops[op].serial;
             if self.lost() {
-                self.maybe_report((op, serial), at, &ask);
+                self.maybe_report((op, serial), at, broken_connection(&ask));
                 continue;
             }
             let longest = self.longest_delay(op, &ask);
@@ -79,9 +79,8 @@ impl Simulation {
     }
 
     /// Some lost messages are reported as a lost connection; the others only cause a timeout.
-    fn maybe_report(&mut self, (op, serial): (OpId, u32), from: usize, ask: &ReplicaRequest) {
+    fn maybe_report(&mut self, (op, serial): (OpId, u32), from: usize, response: Answer) {
         if self.random.random_bool(0.5) {
-            let response = broken_connection(ask);
             let event = Event::Replied {
                 op,
                 serial,
@@ -99,15 +98,16 @@ impl Simulation {
         ask: ReplicaRequest,
         (issued, epoch): (u64, u64),
     ) {
+        let lost = broken_connection(&ask);
         if !self.nodes[at].up {
-            return self.maybe_report((op, serial), at, &ask);
+            return self.maybe_report((op, serial), at, lost);
         }
-        let response = self.nodes[at].replica.answer(ask.clone(), issued, epoch);
+        let response = self.nodes[at].replica.answer(ask, issued, epoch);
         if let Err(Refusal::Failed(failure)) = &response {
             self.counters.stale += usize::from(failure.kind == FailureKind::Stale);
         }
         if self.lost() {
-            return self.maybe_report((op, serial), at, &ask);
+            return self.maybe_report((op, serial), at, lost);
         }
         self.within(
             30,

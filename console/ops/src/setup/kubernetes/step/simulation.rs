@@ -26,6 +26,8 @@ enum Phase {
     Absent,
     Starting,
     Runs,
+    /// It has left, and its readiness probe has not failed yet. Then its process ends.
+    Lingers,
     Hangs,
     Terminating,
 }
@@ -45,7 +47,7 @@ impl Slot {
     }
 
     fn answers(self) -> bool {
-        self.phase == Phase::Runs && self.revision != Revision::Crashes
+        matches!(self.phase, Phase::Runs | Phase::Lingers) && self.revision != Revision::Crashes
     }
 
     fn works(self) -> bool {
@@ -111,7 +113,8 @@ impl World {
             ordinal,
             is_outdated: slot.revision != self.revision,
             is_running: slot.answers() || slot.phase == Phase::Hangs,
-            is_ready: slot.answers() && slot.is_member() && has_quorum,
+            is_ready: slot.phase == Phase::Lingers
+                || (slot.answers() && slot.is_member() && has_quorum),
             is_terminating: slot.phase == Phase::Terminating,
             ..Pod::default()
         };
@@ -161,13 +164,16 @@ impl World {
                 }
             }
             (Phase::Absent, _) if ordinal < self.replicas => {
-                (slot.phase, slot.revision) = (Phase::Starting, self.revision)
+                (slot.phase, slot.revision) = (Phase::Starting, self.revision);
             }
             (Phase::Starting | Phase::Hangs, _) => slot.phase = Phase::Runs,
             (Phase::Runs, Claim::Empty) if may_change_ring && slot.works() => {
-                slot.claim = Claim::Member
+                slot.claim = Claim::Member;
             }
-            (Phase::Runs, Claim::Leaving) if may_change_ring => slot.claim = Claim::Left,
+            (Phase::Runs, Claim::Leaving) if may_change_ring => {
+                (slot.claim, slot.phase) = (Claim::Left, Phase::Lingers);
+            }
+            (Phase::Lingers, _) => slot.phase = Phase::Starting,
             _ => {}
         }
     }
@@ -213,6 +219,7 @@ impl World {
             ordinal,
             with_claim: true,
         }
+        | Step::ReleaseClaim(ordinal)
         | Step::Recreate(&Pod { ordinal, .. }) = step
         {
             self.delete_claim(ordinal);
@@ -230,7 +237,7 @@ impl World {
                 self.stop(ordinal);
                 self.replicas = ordinal;
             }
-            Step::Wait(_) | Step::Done | Step::Superseded => {}
+            Step::ReleaseClaim(_) | Step::Wait(_) | Step::Done | Step::Superseded => {}
         }
         step == Step::Done
     }
@@ -272,4 +279,15 @@ fn the_latest_wish_is_reached_and_no_step_does_harm() {
             "seed {seed}: {world:#?}"
         );
     }
+}
+
+#[test]
+fn a_shrink_deletes_the_claim_although_the_node_stops_first() {
+    let mut world = World::new();
+    world.release(world.revision, Some(3));
+    for _ in 0..10 {
+        world.run_job(1, false);
+        world.advance(3);
+    }
+    assert_eq!(world.slots[3].claim, Claim::Empty);
 }

@@ -27,6 +27,8 @@ use crate::tui::{
     widget,
 };
 
+/// Columns for a value that has lost against a concurrent delete.
+const HIDDEN_COLUMNS: usize = 200;
 /// Bytes of a value on the screen; `ringmaster get` prints all.
 const SHOWN_MAX: usize = 64 * 1024;
 
@@ -210,11 +212,19 @@ impl Text<'_> {
             let asked: Vec<NodeId> = serde_json::from_value(asked.clone()).unwrap_or_default();
             let has_siblings = failure.details["siblings"].is_array();
             let why = if has_siblings {
-                &failure.message
+                "deleted, but a concurrent write remains:"
             } else {
                 "no such key"
             };
             self.add(theme.plain(), &format!("{} {why}", theme.glyphs.pending));
+            for sibling in failure.details["siblings"].as_array().into_iter().flatten() {
+                if let Some(value) = sibling.get("value").filter(|value| !value.is_null()) {
+                    self.add(
+                        theme.plain(),
+                        &format::truncate(&value.to_string(), HIDDEN_COLUMNS, "…"),
+                    );
+                }
+            }
             return self.quiet(&format!("asked {}", format::names(&asked)));
         }
         let (tone, what, next) = match answer.leaves() {

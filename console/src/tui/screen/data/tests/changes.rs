@@ -131,6 +131,21 @@ fn discarding_siblings_asks() {
 }
 
 #[test]
+fn discarding_a_value_behind_a_delete_asks() {
+    let mut console = open("1", None);
+    let request = operation(&console.press(":get gone\n"));
+    let mut msg = console.store.operate(&console.app, &request);
+    if let Msg::Answer(answer) = &mut msg
+        && let Err(failure) = &mut answer.result
+    {
+        failure.details = serde_json::json!({"siblings": [{"value": 1}, {}]});
+    }
+    console.handle(msg);
+    assert_eq!(console.run("e7\n"), 0);
+    assert!(console.dialog().contains("concurrent with its delete"));
+}
+
+#[test]
 fn a_new_key_is_named_first_and_may_have_blanks() {
     let mut console = open("1", None);
     assert_eq!(console.run("pk pool\n"), 0);
