@@ -1,11 +1,12 @@
 //! Under a supervisor that restarts after every exit, a node that is out of the ring waits, and can join again.
 
 use reqwest::Method;
+use ringmaster_shared::member::HAS_LEFT;
 use serde_json::json;
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
     command::{endpoints, ringmaster, spawn, succeeds},
-    wait::GENEROUS,
+    wait::{GENEROUS, eventually, holds},
 };
 
 async fn start(nodes: usize) -> Cluster {
@@ -39,7 +40,13 @@ async fn adopt(cluster: &Cluster, index: usize) -> Option<i32> {
 #[tokio::test]
 async fn a_node_that_left_waits_and_joins_only_with_an_empty_data_directory() {
     let mut cluster = start(2).await;
-    succeeds(&endpoints(&cluster), &["leave", "node-2", "--yes"]).await;
+    // by this, the job in Kubernetes knows that its claim may be deleted
+    let reports_it = eventually("it reports that it has left", GENEROUS, async || {
+        let status: serde_json::Value = cluster.api(1).get("/api/v1/status").await?;
+        holds(status["node"]["waiting_for"] == HAS_LEFT[0], status)
+    });
+    let all = endpoints(&cluster);
+    tokio::join!(succeeds(&all, &["leave", "node-2", "--yes"]), reports_it);
     cluster.nodes[1].exits_with(0).await;
     let seed = cluster.seed(0);
     cluster.nodes[1].start(&seed);

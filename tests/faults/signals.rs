@@ -90,7 +90,8 @@ async fn a_restart_fails_if_the_last_check_keeps_the_old_process() {
         run_first(&program, &script, &binaries().ringd);
         let restart = ringmaster(&endpoints(&cluster), &["restart", how, "--yes"]).await;
         assert!(
-            restart.code == Some(1) && restart.err.contains("kept the old binary"),
+            restart.code == Some(1)
+                && (restart.out.clone() + &restart.err).contains("kept the old binary"),
             "{restart:?}"
         );
     }

@@ -1,6 +1,9 @@
 //! Derives the lifecycle from the facts. Pure.
 
-use ringmaster_shared::{api::health::WaitingCause, member::Lifecycle};
+use ringmaster_shared::{
+    api::health::WaitingCause,
+    member::{HAS_LEFT, Lifecycle},
+};
 
 use super::LifecycleState;
 
@@ -28,6 +31,8 @@ pub enum RingPlace {
 pub struct Facts {
     pub phase: ProcessPhase,
     pub place: RingPlace,
+    /// It has left with all its data handed over, and answers for some more seconds.
+    pub lingers: bool,
     /// Started with `--join manual`: joins only by an operator's plan.
     pub waits_for_plan: bool,
     /// The data was lost and is being copied back.
@@ -58,6 +63,7 @@ impl Facts {
             drained: None,
             broken: None,
             awaits_requests: false,
+            lingers: false,
             waiting_for: None,
         }
     }
@@ -113,7 +119,11 @@ fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
     }
     match facts.place {
         RingPlace::Departed => {
-            let why = "it is no longer a member of the ring";
+            let why = if facts.lingers {
+                HAS_LEFT[0]
+            } else {
+                "it is no longer a member of the ring"
+            };
             return (Lifecycle::Draining, Some(why.into()));
         }
         RingPlace::Outside if facts.waits_for_plan => {

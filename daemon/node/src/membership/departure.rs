@@ -9,12 +9,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
-use ringmaster_shared::{
-    event::EventCode,
-    id::NodeId,
-    member::{HAS_LEFT, Lifecycle},
-    topology::Topology,
-};
+use ringmaster_shared::{event::EventCode, id::NodeId, member::HAS_LEFT, topology::Topology};
 
 use crate::{Node, SharedNode, restart::orders::Order, stage::Running};
 
@@ -110,8 +105,7 @@ async fn end(node: &Node, departure: &Departure) {
         let why = reason.clone();
         node.events.info(EventCode::MemberLeft, Some(id), reason);
         if node.config.wait_after_leave {
-            let waits = HAS_LEFT[0].to_owned();
-            node.lifecycle.set(Lifecycle::Draining, Some(waits));
+            node.control.update(|facts| facts.lingers = true);
             tokio::time::sleep(LINGER).await;
         }
         Order::Stop { why }

@@ -146,6 +146,8 @@ impl<'a, 'p> Connection<'a, 'p> {
         self.check_connection()?;
         let missing = node.redis.scripts.missing(&words);
         if !missing.is_empty() && self.credentials.is_logged_in() {
+            // a node that is starting cannot ask the others yet
+            self.await_turn(true).await?;
             join_all(missing.iter().map(|digest| scripts::fetch(node, digest))).await;
         }
         let (name, action) =
