@@ -248,7 +248,7 @@ async fn a_rename_that_fails_takes_back_only_its_own_copy() {
         };
         tokio::join!(
             renaming,
-            join_all(writers.iter_mut().map(|writer| keep_busy(writer))),
+            join_all(writers.iter_mut().map(keep_busy)),
             overwriting_the_copy
         );
         assert_eq!(number(&mut other, "GET new").await, 1);
