@@ -40,7 +40,7 @@ securityContext:
 {{/* The pod of a job. The rules that spread the nodes could leave no machine for it, and it has an account of its own. */}}
 {{- define "ringd.jobPod" -}}
 {{- $given := omit (deepCopy (.Values.pod | default dict)) "affinity" "topologySpreadConstraints" "serviceAccountName" "automountServiceAccountToken" }}
-{{- with dig "affinity" "nodeAffinity" nil (.Values.pod | default dict) }}{{ $_ := set $given "affinity" (dict "nodeAffinity" .) }}{{ end }}
+{{- with ((.Values.pod).affinity).nodeAffinity }}{{ $_ := set $given "affinity" (dict "nodeAffinity" .) }}{{ end }}
 {{- mergeOverwrite (include "ringd.defaults" . | fromYaml) $given | toYaml }}
 {{- end }}
 
