@@ -114,6 +114,22 @@ async fn a_wiped_bootstrap_node_that_founded_a_cluster_is_merged_back() {
 }
 
 #[tokio::test]
+async fn a_merge_that_ended_half_way_is_completed() {
+    let mut cluster = Cluster::start(3).await;
+    let other = cluster.add_other_cluster(2).await;
+    cluster.write(other[0], "k", &json!(1), GENEROUS).await;
+    let [into, first, last] = [0, other[0], other[1]].map(|i| cluster.nodes[i].address());
+    succeeds(
+        &[],
+        &["adopt", "--endpoints", &first, "--into", &into, "--yes"],
+    )
+    .await;
+    succeeds(&[into, last], &["restart", "--clean", "--merge", "--yes"]).await;
+    cluster.agree().await;
+    cluster.reads(other[1], "k", &json!(1)).await;
+}
+
+#[tokio::test]
 async fn no_merge_begins_while_a_member_of_either_cluster_is_down() {
     let mut cluster = Cluster::start(3).await;
     let other = cluster.add_other_cluster(2).await;

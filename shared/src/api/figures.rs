@@ -12,7 +12,7 @@ use super::{
     health::{CopyProgress, StatusResponse, Usage},
     history::Seconds,
 };
-use crate::id::NodeId;
+use crate::{id::NodeId, member::Load};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FiguresResponse {
@@ -50,6 +50,9 @@ pub struct NodeFigures {
     pub copying: Option<CopyProgress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
+    /// As in the member list, which takes longer to follow the larger the cluster is. Absent from 0.5.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<Load>,
     /// Its load in the last ten seconds. Absent if it did not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<Seconds>,
@@ -68,6 +71,7 @@ impl NodeFigures {
             hints_owed: status.storage.hints_owed.clone(),
             copying: status.replication.copying,
             usage: status.node.usage,
+            load: None,
             seconds: None,
         }
     }

@@ -11,7 +11,7 @@ use ringmaster_shared::{
         health::{AccessStatus, CopyProgress},
     },
     id::NodeId,
-    member::Lifecycle,
+    member::{Lifecycle, Load},
     rights::Rights,
 };
 
@@ -56,6 +56,14 @@ impl Cluster {
             cpu_share: cpu_ms_per_s.map(|ms| f64::from(ms) / 1000.0),
             memory_bytes: figures.usage.map(|usage| usage.memory_bytes),
         }
+    }
+
+    /// Gossip is the last resort: among 30 nodes, its figures can be half a minute old.
+    pub fn load_of(&self, id: &NodeId) -> Option<Load> {
+        let reported = self
+            .relayed(id, self.picture_ms())
+            .and_then(|figures| figures.load);
+        reported.or_else(|| self.member(id).map(|member| member.load))
     }
 
     /// The hints that the nodes that answer hold for `target`.
@@ -181,6 +189,7 @@ mod tests {
             timestamp: status.value.timestamp + 1,
             hints_owed: [(id("node-3"), hints)].into(),
             disk_free_bytes: Some(9),
+            load: Some(Load::default()),
             ..NodeFigures::of(&status.value)
         };
         let figures = Box::new(FiguresResponse {
@@ -212,6 +221,15 @@ mod tests {
         relay(&mut cluster, "node-2", false, 5);
         assert_eq!(shown(&cluster), (false, Some(9), 0), "the last known");
         assert_eq!(cluster.figures(&id("other"), NOW_MS), Figures::default());
+    }
+
+    #[test]
+    fn a_reported_load_overrides_that_of_gossip() {
+        let (mut cluster, node) = (fixture::healthy().cluster, id("node-2"));
+        for answered in [true, false] {
+            relay(&mut cluster, "node-2", answered, 0);
+            assert_eq!(cluster.load_of(&node) == Some(Load::default()), answered);
+        }
     }
 
     #[test]

@@ -6,7 +6,8 @@
 //! - A partition is available if some node reaches a quorum of its replicas.
 //! - It has all replicas if each of those nodes reaches them all.
 //! - A stop loses it if a remaining node serves it now and would not, or if none would.
-//! - A stop is safe if it loses no partition, and takes no copy from one that lacks its quorum already.
+//! - A stop is safe if it loses no partition, takes no copy from one that lacks its quorum already, and leaves a node
+//!   that is not drained.
 
 #[cfg(test)]
 mod tests;
@@ -48,11 +49,13 @@ pub struct StopEffect {
     pub needed: u16,
     /// Those of `needed` that have no other live copy.
     pub last_copies: u16,
+    /// No node would answer clients any more.
+    pub leaves_only_drained: bool,
 }
 
 impl StopEffect {
     pub fn is_safe(self) -> bool {
-        self.lost.partitions() == 0 && self.needed == 0
+        self.lost.partitions() == 0 && self.needed == 0 && !self.leaves_only_drained
     }
 }
 
@@ -75,6 +78,13 @@ pub fn reached_by(status: &StatusResponse, alive: &Nodes) -> Nodes {
         reached.remove(&path.node_id);
     }
     reached
+}
+
+impl Cluster {
+    pub fn is_all_drained(&self) -> bool {
+        self.reach()
+            .is_some_and(|reach| reach.is_drained_without(&[]))
+    }
 }
 
 impl<'a> Reach<'a> {
@@ -198,6 +208,13 @@ impl<'a> Reach<'a> {
         reached.cloned().collect()
     }
 
+    /// Whether all other running nodes are drained. They then refuse clients, even with a quorum.
+    pub fn is_drained_without(&self, nodes: &[NodeId]) -> bool {
+        let mut running = self.views.iter().flat_map(|view| &view.replicas);
+        self.drained.iter().any(|id| !nodes.contains(id))
+            && running.all(|id| nodes.contains(id) || self.drained.contains(id))
+    }
+
     /// How many partitions can be read, but not written.
     pub fn read_only_partitions(&self) -> u16 {
         if self.read_only.is_empty() {
@@ -238,13 +255,18 @@ impl<'a> Reach<'a> {
         }
         let if_ended = self.without(&self.silent).effect_if_all_run(nodes);
         std::cmp::max_by_key(if_ended, if_running, |effect| {
-            (effect.lost.partitions(), effect.needed)
+            (
+                effect.lost.partitions(),
+                effect.needed,
+                effect.leaves_only_drained,
+            )
         })
     }
 
     fn effect_if_all_run(&self, nodes: &[NodeId]) -> StopEffect {
         let mut effect = StopEffect {
             lost: self.lost_without(nodes),
+            leaves_only_drained: self.is_drained_without(nodes) && !self.is_drained_without(&[]),
             ..StopEffect::default()
         };
         let running = self.running();

@@ -114,6 +114,7 @@ impl Case<'_> {
                 (None, _) => down.push(id),
             }
         }
+        let follows_other_node = !steps.is_empty() && how.is_empty();
         if !down.is_empty() && !how.is_empty() {
             steps.push(Fix::advice(how));
         }
@@ -123,7 +124,7 @@ impl Case<'_> {
             if self.container_of(id).is_some() && steps.contains(&self.start_command(id)) {
                 continue;
             }
-            if down.len() > 1 || self.host_of_machine(id).is_some() {
+            if down.len() > 1 || follows_other_node || self.host_of_machine(id).is_some() {
                 steps.push(self.on_machine(id, ":"));
             }
             steps.push(self.start_command(id));

@@ -398,7 +398,11 @@ fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding>
         return None;
     }
     let why = status.node.waiting_for.as_ref();
-    let title = format!("{id} is drained: other nodes answer its clients");
+    let title = if case.cluster.is_all_drained() {
+        format!("{id} is drained, and no node answers its clients")
+    } else {
+        format!("{id} is drained: other nodes answer its clients")
+    };
     let finding = Finding::warning(Code::NodeDrained, title)
         .explain(
             "It stays drained until it is resumed or restarts. It still stores its replicas and takes \

@@ -34,7 +34,8 @@ impl Verdict {
             return None;
         }
         let takes_writes = !has_code(findings, Code::WriteQuorumLost);
-        if counts.unavailable > 0 || counts.total == 0 || !takes_writes {
+        let is_drained = has_code(findings, Code::NodeDrained) && cluster.is_all_drained();
+        if counts.unavailable > 0 || counts.total == 0 || !takes_writes || is_drained {
             return Some(Self::Unavailable);
         }
         let about = || findings.iter().filter(|f| !f.code.is_about_this_console());

@@ -102,8 +102,12 @@ impl Participants {
             // its old cluster still lists a node that has merged
             asked.any(|n| n.cluster() == cluster || n.cluster() == into)
         };
+        let has_merged = |id: &NodeId, address: &str| {
+            let member = self.into.cluster_members.get(id);
+            member.is_some_and(|member| member.address == address && member.status.is_reachable())
+        };
         ring.chain(heard)
-            .filter(|(n, id, _)| !was_asked(n.cluster(), id))
+            .filter(|(n, id, address)| !was_asked(n.cluster(), id) && !has_merged(id, address))
             .map(|(n, id, address)| ((n.cluster().to_owned(), id.clone()), address.clone()))
             .collect()
     }

@@ -224,6 +224,8 @@ pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
             "{} would stay without a quorum",
             partitions(effect.unavailable)
         ))
+    } else if effect.leaves_only_drained {
+        Some("no node would answer clients, because the others are drained".to_owned())
     } else {
         (read_only > 0).then(|| format!("{} would still take no writes", partitions(read_only)))
     };

@@ -270,8 +270,8 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
             .map(|(_, lifecycle)| lifecycle)
             .or(own.map(|s| s.node.lifecycle)),
         owns_percent: place.map(|p| p.owns_percent),
-        load: info.filter(|_| reachable).map(|i| i.load),
-        last_load: info.map(|i| i.load),
+        load: cluster.load_of(&id).filter(|_| reachable),
+        last_load: cluster.load_of(&id),
         uptime_s: own
             .filter(|_| answers)
             .map(|s| s.node.uptime_seconds)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{cluster::Metric, format};
+use ringmaster_shared::member::MemberStatus;
 
 use super::{KeyHint, Panel, graphs, node_grid};
 use crate::tui::{
@@ -135,17 +136,14 @@ pub fn serving(view: &View) -> String {
             .iter()
             .filter(|row| row.status.is_some() || row.owns_percent.is_some())
     };
-    let serves = |row: &&MemberRow| row.serves() && !view.cut_off().contains(&row.id);
-    let state = match view.standing.level {
-        Level::Unavailable => "up",
-        level if level.is_outdated() => "were up",
-        _ => "serve",
+    let serving = listed().filter(|row| row.serves() && !view.cut_off().contains(&row.id));
+    let up = listed().filter(|row| row.status == Some(MemberStatus::Alive));
+    let (count, state) = match view.standing.level {
+        Level::Unavailable => (up.count(), "up"),
+        level if level.is_outdated() => (up.count(), "were up"),
+        _ => (serving.count(), "serve"),
     };
-    format!(
-        "{} of {} {state}",
-        listed().filter(serves).count(),
-        listed().count()
-    )
+    format!("{count} of {} {state}", listed().count())
 }
 
 pub struct MemberTable {

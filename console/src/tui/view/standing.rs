@@ -30,6 +30,8 @@ pub enum Level {
     NoWrites,
     PartlyDown,
     Unavailable,
+    /// All running nodes are drained.
+    Drained,
     /// There is no ring, or the connected node does not know the others.
     #[default]
     Unknown,
@@ -50,6 +52,7 @@ impl Level {
             | Self::NoWrites
             | Self::PartlyDown
             | Self::Unavailable
+            | Self::Drained
             | Self::Disconnected => Tone::Bad,
             Self::Unknown | Self::Connecting => Tone::Quiet,
         }
@@ -69,7 +72,7 @@ impl Level {
             Self::NeedsAttention => "needs attention",
             Self::NoWrites => "no writes",
             Self::PartlyDown => "partly down",
-            Self::Unavailable => "unavailable",
+            Self::Unavailable | Self::Drained => "unavailable",
             Self::Unknown => "health unknown",
             Self::Connecting => "connecting",
             Self::Stale => "stale",
@@ -135,6 +138,7 @@ impl Level {
             Some(Verdict::NeedsAttention) => Self::NeedsAttention,
             Some(Verdict::Unavailable) => match view.ring.count(Copies::NoQuorum) {
                 all if all == view.ring.parts.len() => Self::Unavailable,
+                _ if view.cluster.is_all_drained() => Self::Drained,
                 0 => Self::NoWrites,
                 _ => Self::PartlyDown,
             },
@@ -230,7 +234,7 @@ fn causes(view: &View, level: Level) -> Vec<String> {
         Level::Settling => about_cluster().find(|f| f.is_passing()),
         _ => about_cluster().next(),
     };
-    let nodes = unwell(view);
+    let nodes = unwell(view, level);
     match level {
         Level::Settling => work::copying(view)
             .or_else(|| work::departure(view, finding?))
@@ -245,9 +249,12 @@ fn causes(view: &View, level: Level) -> Vec<String> {
 }
 
 /// `node-3 and node-5 are dead`, and for less room `2 nodes are dead`. Empty if all members of the ring are well.
-fn unwell(view: &View) -> Vec<String> {
+fn unwell(view: &View, level: Level) -> Vec<String> {
     let word = |row: &MemberRow| match (view.mark(row), row.lifecycle) {
         (mark, Some(Lifecycle::Draining)) if mark.tone == Tone::Busy => Some("drained"),
+        (mark, Some(Lifecycle::Recovering)) if mark.tone == Tone::Busy && level.is_outage() => {
+            Some("recovering")
+        }
         (mark, _) if mark.word == "standby" => Some("in standby"),
         (mark, _) => matches!(mark.tone, Tone::Warn | Tone::Bad).then_some(mark.word),
     };
@@ -334,6 +341,7 @@ fn effect(view: &View, level: Level) -> String {
             None => String::new(),
         },
         (Level::Unknown | Level::Connecting, _) => String::new(),
+        (Level::Drained, _) => "No node answers clients.".to_owned(),
         (Level::Unavailable, _) => "No key has a quorum.".to_owned(),
         (Level::PartlyDown, _) => format!(
             "{} cannot be read or written.",

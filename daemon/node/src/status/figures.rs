@@ -144,6 +144,7 @@ pub(crate) fn response(node: &Node) -> Option<Response> {
 
 fn own_report(node: &Node) -> Report {
     let mut figures = NodeFigures::of(&node.views().status);
+    figures.load = Some(node.load(unix_ms() / 1000));
     figures.seconds = node.load_log.lock().latest_seconds(SECONDS);
     let stage = node.stage();
     let keys = stage.store().map(ringd_storage::Store::keys_by_partition);

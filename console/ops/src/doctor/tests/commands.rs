@@ -299,6 +299,13 @@ fn a_process_that_hangs_is_looked_for_before_it_is_started() {
         outage.iter().any(|line| line == "$ kill -CONT 4102"),
         "{outage:?}"
     );
+    let start = outage
+        .iter()
+        .position(|line| line.starts_with("$ ringd --node-id=node-2"));
+    assert!(
+        outage[start.expect("a command") - 1].contains("node-2"),
+        "{outage:?}"
+    );
     let is_cut_off = "If the others run, only node-1 is cut off: check its network.";
     assert_ne!(outage[0], is_cut_off, "node-2 has ended");
     hang(&mut scene, "node-2");

@@ -47,6 +47,7 @@ fn figure(view: &View) -> Figure {
             ["the state of the", "keys is not known"],
             "unknown",
         ),
+        (Level::Drained, _) => figure("0", Tone::Bad, ["nodes", "answer clients"], "keys work"),
         (Level::Unavailable, _) => figure("0", Tone::Bad, ["keys", "have a quorum"], "keys work"),
         (_, Copies::NoQuorum) => share(
             ring.count(Copies::NoQuorum),

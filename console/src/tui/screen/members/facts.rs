@@ -14,7 +14,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MemberInfo},
-    member::MemberStatus,
+    member::{Lifecycle, MemberStatus},
 };
 
 use crate::tui::{
@@ -188,7 +188,13 @@ impl<'a> Node<'a> {
             toned(if is_dead { Tone::Bad } else { Tone::Warn }, reason),
             warning("UDP", udp),
             warning("Read-only", read_only),
-            warning("State", waiting.map(|what| format!("waits for {what}"))),
+            warning(
+                "State",
+                waiting.map(|what| match self.row.lifecycle {
+                    Some(Lifecycle::Draining) => what.clone(),
+                    _ => format!("waits for {what}"),
+                }),
+            ),
             warning("Health", lag),
             toned(Tone::Bad, fact("REST", error)),
         ];

@@ -79,6 +79,12 @@ impl Stop {
                 Self::new(glyphs.pending, "no change", Tone::Quiet, &reasons)
             }
             _ if effect.needed > 0 => needed(effect.needed, &KEYS_NEED_IT),
+            _ if effect.leaves_only_drained => Self::new(
+                glyphs.warn,
+                "must stay",
+                Tone::Warn,
+                &["the others are drained", "others drained"],
+            ),
             0 if ring.read_only == 0 && view.caveat().is_none() => {
                 safe(&["all keys still work", "all keys work"])
             }
@@ -132,6 +138,10 @@ pub fn answer(view: &View, room: usize) -> (Line<'static>, String) {
             said("No key has a quorum.", Tone::Bad),
             "Nodes have to return before any key works.",
         ),
+        _ if view.cluster.is_all_drained() => (
+            said("No node answers clients.", Tone::Bad),
+            "Resume a drained node.",
+        ),
         0 => (
             said("No node may stop.", Tone::Warn),
             "Each one holds keys that have no copy to spare.",
@@ -147,6 +157,9 @@ pub fn answer(view: &View, room: usize) -> (Line<'static>, String) {
                 (false, _) => "Every key has a copy to spare.",
             };
             (said("Any one node may stop.", Tone::Good), reason)
+        }
+        _ if ring.members.iter().any(|m| m.stop.leaves_only_drained) => {
+            (only(view, &safe, up, room), "Only one node is not drained.")
         }
         _ => (
             only(view, &safe, up, room),

@@ -3,6 +3,7 @@ use crate::tui::{
     app::App,
     context::Context,
     fixture::{self, shapes},
+    panel::member_table,
 };
 
 fn headline(app: &App, room: usize) -> String {
@@ -50,6 +51,40 @@ fn the_headline_names_the_node_and_the_share_of_the_keys() {
         &shapes::cluster(2, 1, 1, "node"),
         "healthy: All keys have 1 copy. No node may fail.",
     );
+}
+
+fn drain_two(app: &mut App) {
+    for node in app.ctx.cluster.nodes.values_mut().take(2) {
+        node.status.as_mut().expect("answered").value.node.lifecycle = Lifecycle::Draining;
+    }
+}
+
+#[test]
+fn a_quorum_of_drained_nodes_answers_no_client() {
+    let mut app = fixture::healthy();
+    drain_two(&mut app);
+    let may_stop = |n: usize| View::new(&app).ring.members[n].may_stop();
+    assert_eq!([0, 1, 2].map(may_stop), [true, true, false]);
+    let mut app = fixture::one_dead();
+    drain_two(&mut app);
+    assert_eq!(headline(&app, 30), "unavailable: No node answers clients.");
+}
+
+#[test]
+fn an_outage_names_a_recovering_node_and_counts_it_as_up() {
+    let (mut app, wiped) = (fixture::one_dead(), fixture::id("node-2"));
+    let cluster = &mut app.ctx.cluster;
+    let members = &mut cluster
+        .members
+        .as_mut()
+        .expect("members")
+        .value
+        .cluster_members;
+    members.get_mut(&wiped).expect("a member").lifecycle = Lifecycle::Recovering;
+    let node = cluster.nodes.get_mut(&wiped).expect("a node");
+    node.status.as_mut().expect("answered").value.node.lifecycle = Lifecycle::Recovering;
+    assert!(headline(&app, 100).contains("node-2 is recovering"));
+    assert_eq!(member_table::serving(&View::new(&app)), "2 of 3 up");
 }
 
 #[test]

@@ -76,7 +76,8 @@ impl Runner {
         self.record.merge_time = began.elapsed();
         let Some(ended) = ended else {
             self.record
-                .log("a node that has its order to merge continues; no node was restarted");
+                .log("a node that has its order to merge continues; no node was restarted. Repeat the command: \
+                 nodes that have not merged may lack a quorum");
             return Err(Stop::Cancelled);
         };
         ended.map_err(|(id, Failure(why, _))| {

@@ -122,9 +122,7 @@ fn menu_rows(page: Page, has_summaries: bool, is_airy: bool) -> Vec<Row> {
                 MenuEntry::Restart(ProcedureKind::CleanRestart) => {
                     "all to standby, clear gossip state, start again".to_owned()
                 }
-                MenuEntry::Restart(ProcedureKind::RollingRestart) => {
-                    "one node at a time, quorum kept throughout".to_owned()
-                }
+                MenuEntry::Restart(ProcedureKind::RollingRestart) => rolling_summary(page.view),
                 MenuEntry::Change(verb) => summary(verb, page.view.cluster),
             };
             line.push_span(Span::styled(format!("   {summary}"), theme.quiet()));
@@ -133,6 +131,15 @@ fn menu_rows(page: Page, has_summaries: bool, is_airy: bool) -> Vec<Row> {
     }
     rows.extend(blank());
     rows
+}
+
+/// The plan finds further obstacles, but costs too much for each frame.
+fn rolling_summary(view: &View) -> String {
+    let mut in_ring = view.members.iter().filter(|row| row.owns_percent.is_some());
+    match in_ring.find(|row| !row.serves()) {
+        Some(row) => format!("not now: {} does not serve", row.id),
+        None => "one node at a time, quorum kept throughout".to_owned(),
+    }
 }
 
 /// Keeps the selected row in view. Each row that can be selected is a target of the named list.

@@ -142,8 +142,13 @@ impl<'a> Section<'a> {
             .extend(own.map(|limit| limits::sentence(limit, self.view.utc)));
     }
 
+    /// The prefixes are always on the screen, so the other panels do not repeat their note.
     pub fn lacks(&mut self, missing: &BTreeMap<NodeId, Absence>) {
-        self.warnings.extend(missing_note(missing));
+        if self.pane == Pane::Prefixes
+            || self.top.load().is_none_or(|load| load.missing != *missing)
+        {
+            self.warnings.extend(missing_note(missing));
+        }
     }
 
     pub fn warn(&mut self, text: String) {
