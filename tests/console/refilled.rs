@@ -3,9 +3,10 @@
 use std::{fs::OpenOptions, os::unix::fs::FileExt, path::Path};
 
 use test_support::{
+    binaries::{binaries, write_program},
+    cluster::Cluster,
     command::{endpoints, ringmaster},
     restarts::{restarted_with_data, same_cluster_with_data, start_with_keys},
-    wait::{GENEROUS, eventually},
 };
 
 /// Inverts some bytes in the log of the store.
@@ -60,15 +61,44 @@ async fn a_bootstrap_node_without_data_founds_no_cluster() {
     let mut cluster = start_with_keys().await;
     let all = endpoints(&cluster);
     let before = cluster.statuses().await;
-    // the node runs, and may write a file in between
-    eventually("its data directory is gone", GENEROUS, async || {
-        Ok(std::fs::remove_dir_all(cluster.data_dir(0))?)
-    })
-    .await;
+    let data = cluster.data_dir(0);
+    std::fs::rename(&data, data.with_extension("lost")).expect("moved");
     let ended = ringmaster(&all, &["restart", "--clean", "--yes"]).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let why = "node-1 entered standby without its cluster";
     assert!(ended.err.contains(why), "{ended:?}");
     cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;
+}
+
+#[tokio::test]
+async fn a_clean_restart_stops_no_node_for_an_empty_directory_or_a_taken_port() {
+    let mut cluster = Cluster::empty();
+    let program = cluster.install(&binaries().ringd);
+    cluster.form(1).await;
+    let before = cluster.statuses().await[0].node.generation;
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = taken.local_addr().expect("bound").port();
+    for (arguments, why) in [
+        (
+            format!("\"$@\" --redis-port={port}"),
+            "cannot listen on port",
+        ),
+        (
+            "\"${@/--data-dir=*/--data-dir=$0.empty}\"".to_owned(),
+            "new data_dir is empty",
+        ),
+    ] {
+        let ringd = binaries().ringd.display().to_string();
+        write_program(
+            format!("#!/bin/bash\nexec '{ringd}' {arguments}\n"),
+            &program,
+        );
+        let ended = ringmaster(&endpoints(&cluster), &["restart", "--clean", "--yes"]).await;
+        assert!(
+            ended.code != Some(0) && ended.err.contains(why),
+            "{ended:?}"
+        );
+        assert_eq!(cluster.statuses().await[0].node.generation, before);
+    }
 }

@@ -5,9 +5,17 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::json;
 use test_support::{
-    callers::Http, cluster::Cluster, raw::start_incomplete_request, redis::Resp, restarts::ByHand,
+    binaries::{binaries, write_program},
+    callers::Http,
+    cluster::Cluster,
+    raw::{self, start_incomplete_request},
+    redis::Resp,
+    restarts::ByHand,
 };
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 async fn node(settings: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::empty().with_redis();
@@ -114,6 +122,70 @@ async fn the_write_of_a_client_that_has_closed_is_dropped() {
     assert_eq!(redis.read().await.expect("a reply"), Resp::Nil);
     assert!(redis.read().await.expect("a reply").is_error("TRYAGAIN"));
     assert_eq!(cluster.api(0).value("k").await.expect("read"), None);
+}
+
+/// Sends each kind of write, with more bytes than the server reads with a head, and closes the sending halves.
+async fn abandon_writes(cluster: &Cluster) -> Vec<TcpStream> {
+    let mut connections = Vec::new();
+    for (method, path, body) in [
+        ("PUT", "data/k", r#"{"value":1}"#),
+        ("DELETE", "data/k", "{}"),
+        ("POST", "data/k/renew", r#"{"ttl":1}"#),
+        ("POST", "batch/put", r#"{"items":[{"key":"k","value":1}]}"#),
+        ("POST", "batch/delete", r#"{"items":[{"key":"k"}]}"#),
+        ("POST", "batch/renew", r#"{"items":[{"key":"k","ttl":1}]}"#),
+    ] {
+        let request = format!(
+            "{method} /api/v1/{path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+             Content-Length: 30000\r\n\r\n{body:30000}"
+        );
+        let mut tcp = TcpStream::connect(cluster.nodes[0].address())
+            .await
+            .expect("open");
+        tcp.write_all(request.as_bytes()).await.expect("sent");
+        tcp.shutdown().await.expect("closed");
+        connections.push(tcp);
+    }
+    connections
+}
+
+async fn assert_dropped(connections: Vec<TcpStream>) {
+    for mut tcp in connections {
+        let mut response = Vec::new();
+        tcp.read_to_end(&mut response).await.expect("read");
+        let error = raw::parse(&response).expect("a response").error();
+        assert!(error.error.contains("the node was delayed"), "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn abandoned_writes_with_an_unread_body_are_dropped() {
+    let cluster = node(&[PATIENT]).await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    let writes = abandon_writes(&cluster).await;
+    restart.standby().await;
+    restart.start().await;
+    assert_dropped(writes).await;
+}
+
+#[tokio::test]
+async fn abandoned_writes_in_the_queue_of_an_inherited_listener_are_dropped() {
+    let mut cluster = Cluster::empty();
+    let program = cluster.install(&binaries().ringd);
+    cluster.form(1).await;
+    let script = format!(
+        "#!/bin/bash\nif [ $LISTEN_FDS ]; then echo between processes >&2; until [ -e \"$0.go\" ]; do sleep 0.05; done; fi\n\
+         exec -a \"$0\" '{}' \"$@\"\n",
+        binaries().ringd.display()
+    );
+    write_program(script, &program);
+    let api = cluster.api(0);
+    tokio::join!(api.restart(), async {
+        cluster.nodes[0].prints("between processes").await;
+        let writes = abandon_writes(&cluster).await;
+        std::fs::write(format!("{}.go", program.display()), "").expect("written");
+        assert_dropped(writes).await;
+    });
 }
 
 #[tokio::test]

@@ -308,7 +308,7 @@ impl Node {
             setting_warnings: factor
                 .into_iter()
                 .chain(warnings::all(&self.config).iter().cloned())
-                .chain(self.config.kept_process.get().cloned())
+                .chain(self.config.kept_process.clone())
                 .collect(),
             access: self.access.snapshot(&self.config),
             uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),

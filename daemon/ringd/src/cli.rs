@@ -122,6 +122,7 @@ fn keep_running(
     mut signals: Signals,
     listeners: Listeners,
 ) -> Result<ExitCode, Failure> {
+    let config = &mut config.clone();
     let mut ticket = StandbyTicket::from_environment();
     let mut left = ManuallyDrop::new(Leftovers {
         table: None,
@@ -132,7 +133,7 @@ fn keep_running(
         let End::Replace { standby, adopts } = user::for_owner(&config.data_dir, node)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let checked = program.check_blocking(&config.data_dir);
+        let checked = program.check_blocking(config);
         logging::flush();
         // a later signal is for the next program
         signals.pause();
@@ -153,9 +154,9 @@ fn keep_running(
         signals.resume().map_err(|e| cannot_listen(&e))?;
         logging::begin_generation();
         tracing::error!("cannot start again ({why}); restarting inside the old process");
-        config
-            .kept_process
-            .get_or_init(|| format!("{KEPT_PROCESS}: {why}; correct that, and restart it again"));
+        config.kept_process = Some(format!(
+            "{KEPT_PROCESS}: {why}; correct that, and restart it again"
+        ));
         ticket = standby;
         left.table = None;
     }

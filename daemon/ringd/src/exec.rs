@@ -16,7 +16,10 @@ use std::{
 };
 
 use ringd_base::identity;
-use ringd_node::restart::ticket::{self, StandbyTicket};
+use ringd_node::{
+    config::Config,
+    restart::ticket::{self, StandbyTicket},
+};
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use crate::{
@@ -34,6 +37,10 @@ pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
 /// It also prints this, and the PID of its parent. Earlier versions fail if they inherit their port, and a wrapper script
 /// that forks would keep the port open for good.
 pub const ADOPTS_LISTENERS: &str = "adopts the listeners of";
+/// And this, if it would start as a new node.
+pub const HAS_NO_IDENTITY: &str = "has an empty data directory";
+/// The ports of the node that asks for a check. Any other port in the settings has to be free.
+pub const OWN_PORTS: &str = "_RINGD_OWN_PORTS";
 /// Reading the settings takes milliseconds, but the machine may be busy.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
 /// This version reads data directories of format 1 only.
@@ -54,6 +61,8 @@ pub struct Program {
 pub struct Checked {
     unblocks_signals: bool,
     adopts_listeners: bool,
+    /// `data_dir` was changed to an empty directory.
+    pub leaves_data_behind: bool,
 }
 
 impl Program {
@@ -84,13 +93,13 @@ impl Program {
     }
 
     /// [`Self::check`] outside a runtime.
-    pub fn check_blocking(&self, data_dir: &Path) -> Result<Checked, String> {
+    pub fn check_blocking(&self, config: &Config) -> Result<Checked, String> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
         runtime
             .map_err(|error| error.to_string())?
-            .block_on(self.check(data_dir))
+            .block_on(self.check(config))
     }
 
     /// Returns only on failure, with the reason. `signals` are paused.
@@ -119,18 +128,23 @@ impl Program {
     }
 
     /// Fails with the reason why this program, started again as it was, would end at once.
-    pub async fn check(&self, data_dir: &Path) -> Result<Checked, String> {
+    pub async fn check(&self, config: &Config) -> Result<Checked, String> {
+        let data_dir = &config.data_dir;
         let program = self.path.display();
         is_executable_format(&self.path)
             .map_err(|why| format!("{program} cannot be executed: {why}"))?;
         let mut command = self.command();
         command.arg(format!("--{CHECK}")).args(&self.args);
         command.env(HANDOVER, CHECK);
+        let redis_port = config.redis_port.unwrap_or(config.port);
+        command.env(OWN_PORTS, format!("{} {redis_port}", config.port));
         let (printed, complaint) = self.output(command).await?;
         let adopts = format!("{ADOPTS_LISTENERS} {}", std::process::id());
         let checked = Checked {
             unblocks_signals: printed.lines().any(|line| line == UNBLOCKS_SIGNALS),
             adopts_listeners: printed.lines().any(|line| line == adopts),
+            leaves_data_behind: printed.lines().any(|line| line == HAS_NO_IDENTITY)
+                && identity::format_of(data_dir).is_some(),
         };
         match verdict(&printed, &complaint) {
             Verdict::Passes => Ok(checked),

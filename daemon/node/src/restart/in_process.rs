@@ -16,7 +16,7 @@ const POLL_EVERY: Duration = Duration::from_millis(1);
 
 /// Why a clean restart has to replace the process, if so.
 pub fn obstacle(node: &Node) -> Option<&'static str> {
-    if node.program.is_replaced() || node.config.kept_process.get().is_some() {
+    if node.program.is_replaced() || node.config.kept_process.is_some() {
         Some("the binary has changed")
     } else if node
         .config

@@ -32,6 +32,7 @@ use super::{
     query::NoQuery,
 };
 use crate::api::state::{Api, SharedApi};
+use crate::exec::Checked;
 
 type Accepted = ApiResult<(StatusCode, Json<OrderResponse>)>;
 
@@ -119,7 +120,7 @@ pub async fn quiesce(
             "holds requests only for a restart procedure that has its lease",
         ));
     }
-    starts_again(&node, &api).await?;
+    keeps_its_data(&node, starts_again(&node, &api).await?)?;
     match node.control.facts().phase {
         ProcessPhase::Stopping => return Err(conflict(&node, STOPPING)),
         ProcessPhase::Standby => return Ok(done(&node, StatusCode::OK, "is in standby already")),
@@ -154,7 +155,10 @@ pub async fn standby(
     let is_of_procedure = procedure::admit(&node, &headers)?;
     // a quiesced node has passed the check, and its clients are waiting
     if node.lifecycle.get() != Lifecycle::Standby && !node.hold.is_active() {
-        starts_again(&node, &api).await?;
+        let checked = starts_again(&node, &api).await?;
+        if is_of_procedure {
+            keeps_its_data(&node, checked)?;
+        }
     }
     let why = reason(order.reason.as_deref());
     let now = time::unix_ms();
@@ -357,14 +361,23 @@ pub async fn refill(
 }
 
 /// Refuses an order after which this node would not come back.
-async fn starts_again(node: &Node, api: &Api) -> ApiResult<()> {
-    let checked = api.program.check(&node.config.data_dir).await;
-    checked.map(drop).map_err(|why| {
+async fn starts_again(node: &Node, api: &Api) -> ApiResult<Checked> {
+    let checked = api.program.check(&node.config).await;
+    checked.map_err(|why| {
         conflict(
             node,
             &format!("keeps running, as it could not start again: {why}"),
         )
     })
+}
+
+/// If all nodes of a clean restart started empty, they would found another cluster.
+fn keeps_its_data(node: &Node, next: Checked) -> ApiResult<()> {
+    if next.leaves_data_behind {
+        let why = "keeps running: its new data_dir is empty; stop it and move its data there";
+        return Err(conflict(node, why));
+    }
+    Ok(())
 }
 
 fn give(node: &Node, order: Order) -> ApiResult<()> {

@@ -3,6 +3,7 @@
 pub mod sending_half;
 
 use std::{
+    cell::Cell,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
@@ -24,6 +25,8 @@ tokio::task_local! {
     pub static SENDING_HALF: SendingHalf;
     /// For how long the request has waited for this node to serve.
     pub static WAITED: Duration;
+    /// Whether the next write on this connection has waited for a restart, in the node or in the listener's queue.
+    pub static IS_DELAYED: Cell<bool>;
 }
 
 /// From when the timeout of the current request counts. That includes its wait for the node, but not its upload.

@@ -38,7 +38,11 @@ use self::hop::{Hop, Target};
 use super::{
     body::answer_write,
     client_connection::arrival,
-    data::{batch, service::serves, wait},
+    data::{
+        batch,
+        service::{refuse_if_abandoned, serves},
+        wait,
+    },
     error::{ApiResult, not_serving},
     recording::Waited,
     state::ApiState,
@@ -146,6 +150,9 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     // read in any case, so that the connection can be reused
     let body = whole(state, &parts, body).await?;
     let arrived = arrival();
+    if !only_reads(&parts) {
+        refuse_if_abandoned(node).await?;
+    }
     let deadline = arrived + node.config.limits.request_timeout;
     let _slot = node.admission.enter(body.len())?;
     let mut states = node.lifecycle.watch();
@@ -192,6 +199,10 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
         }
         attempt += 1;
     }
+}
+
+fn only_reads(parts: &Parts) -> bool {
+    parts.method.is_safe() || parts.uri.path() == batch::GET_PATH
 }
 
 async fn whole(state: &ApiState, parts: &Parts, body: Body) -> ApiResult<Bytes> {
@@ -277,7 +288,7 @@ async fn forward(
     body: &Bytes,
 ) -> ApiResult<Option<Response>> {
     let node = &state.node;
-    let reads = parts.method.is_safe() || parts.uri.path() == batch::GET_PATH;
+    let reads = only_reads(parts);
     // longer than the timeout of the target, so that its own response is returned
     let patience = node.config.limits.request_timeout + Duration::from_secs(1);
     for target in targets {

@@ -11,6 +11,7 @@ mod refused_nodes;
 mod stalling;
 
 use std::{
+    cell::Cell,
     convert::Infallible,
     io,
     net::SocketAddr,
@@ -47,10 +48,10 @@ use tower::util::BoxCloneSyncService;
 
 use super::{
     client_connection::{
-        CONNECTED_FROM,
+        CONNECTED_FROM, IS_DELAYED,
         sending_half::{Half, SendingHalf},
     },
-    data::watch,
+    data::{service::READ_AHEAD_TIME, watch},
     error::ApiError,
 };
 use backend::Backends;
@@ -201,10 +202,17 @@ impl Acceptor {
         serve: impl Fn(Self, TcpStream, SocketAddr, ConnectionSlot) -> F,
     ) {
         let mut failing = false;
+        // an inherited listener has queued connections since the previous process stopped
+        let mut is_backlog = true;
         loop {
             let accepted = tokio::select! {
+                biased;
                 () = self.stop.cancelled() => return,
                 accepted = listener.accept() => accepted,
+                () = tokio::time::sleep(READ_AHEAD_TIME), if is_backlog => {
+                    is_backlog = false;
+                    continue;
+                }
             };
             match accepted {
                 Ok((stream, from)) => {
@@ -220,7 +228,8 @@ impl Acceptor {
                     };
                     let Some(place) = place else { return };
                     let serving = serve(self.clone(), stream, from, place);
-                    let serving = CALLER.scope(std::cell::Cell::default(), serving);
+                    let serving = CALLER.scope(Cell::default(), serving);
+                    let serving = IS_DELAYED.scope(Cell::new(is_backlog), serving);
                     self.connections
                         .spawn(CONNECTED_FROM.scope(from.ip(), serving));
                 }

@@ -4,11 +4,14 @@
 //! data directory in use. Root checks the node of a service as that service's user. It checks any other node as
 //! root, and warns if the directory's owner could not start it.
 
-use std::{net::TcpListener, path::Path};
+use std::{
+    net::{TcpListener, UdpSocket},
+    path::Path,
+};
 
 use ringd_base::{
     failure::Failure,
-    identity::{IdentityStore, Owner},
+    identity::{self, IdentityStore, Owner},
     permissions::{self, Need},
 };
 use ringd_gossip::encryption;
@@ -22,7 +25,7 @@ use ringd_node::{
 use ringd_storage::{Store, free_bytes};
 
 use crate::{
-    exec::{ADOPTS_LISTENERS, CAN_START, UNBLOCKS_SIGNALS},
+    exec::{ADOPTS_LISTENERS, CAN_START, HAS_NO_IDENTITY, OWN_PORTS, UNBLOCKS_SIGNALS},
     signals::HANDOVER,
     user,
 };
@@ -46,8 +49,27 @@ pub fn check(config: &Config) -> Result<String, Failure> {
     if std::env::var_os(HANDOVER).is_some() {
         let parent = std::os::unix::process::parent_id();
         text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
+        if identity::format_of(dir).is_none() {
+            text.extend([HAS_NO_IDENTITY, "\n"]);
+        }
+        check_new_ports(config)?;
     }
     Ok(text)
+}
+
+fn check_new_ports(config: &Config) -> Result<(), Failure> {
+    let Ok(own) = std::env::var(OWN_PORTS) else {
+        return Ok(());
+    };
+    let ports = [config.port].into_iter().chain(config.redis_port);
+    for port in ports.filter(|port| !own.split(' ').any(|own| own == port.to_string())) {
+        let failure = |error| Failure::Failed(format!("cannot listen on port {port}: {error}"));
+        TcpListener::bind((config.bind, port)).map_err(failure)?;
+        if port == config.port {
+            UdpSocket::bind((config.bind, port)).map_err(failure)?;
+        }
+    }
+    Ok(())
 }
 
 /// `owner`: the user that root has switched to.

@@ -336,9 +336,7 @@ async fn close_coordinator(coordinator: Coordinator) {
 async fn close_store(store: &Store) -> Result<(), Failure> {
     if store.poisoned().is_some() {
         // closing would fail with the same error
-        tracing::warn!(
-            "stopping: the store is left as it is; acknowledged writes are in its log and are replayed at the next start"
-        );
+        tracing::warn!("stopping: the store is left as it is; the next start replays its log");
         return Ok(());
     }
     let failed = match timeout(CLOSE, store.close()).await {

@@ -7,7 +7,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::Path,
 };
 
@@ -27,6 +27,9 @@ pub(crate) trait LogFile: Send {
     fn sync(&mut self) -> io::Result<()>;
     /// Truncates the file to `len` bytes, durably, to undo a failed append.
     fn cut(&mut self, len: u64) -> io::Result<()>;
+    fn is_unlinked(&self) -> bool {
+        false
+    }
 }
 
 /// Creates and opens segments.
@@ -85,6 +88,10 @@ impl Segment {
 }
 
 impl LogFile for Segment {
+    fn is_unlinked(&self) -> bool {
+        self.file.metadata().is_ok_and(|file| file.nlink() == 0)
+    }
+
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let end = self.at + bytes.len() as u64;
         self.allocate(end)?;

@@ -254,7 +254,7 @@ pub async fn renew(
     body: Body,
 ) -> ApiResult<Response> {
     let held = api.bodies.read(&headers, body, body_max(&node)).await?;
-    let service = DataService::open(&node)?;
+    let service = DataService::open_to_write(&node).await?;
     let batch = Batch::new(service, Consistency::Quorum, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchRenewRequest = body::parse(&headers, &held.bytes)?;

@@ -3,7 +3,7 @@
 //!
 //! All waits of a write end by one deadline, which counts from the arrival of its request.
 
-use std::{iter::repeat_n, sync::Arc, time::Duration};
+use std::{cell::Cell, iter::repeat_n, sync::Arc, time::Duration};
 
 use ringd_base::{large::LARGE_BYTES, time};
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout};
 use super::lifetime::TimeLeft;
 use crate::api::{
     body::busy,
-    client_connection::{SENDING_HALF, arrival},
+    client_connection::{IS_DELAYED, SENDING_HALF, arrival},
     error::{ApiError, ApiResult, not_serving},
 };
 
@@ -51,6 +51,21 @@ pub fn abandoned() -> ApiError {
     busy("the node was delayed, and the client has closed its side of the connection")
 }
 
+/// For an HTTP write that may have waited for a restart or a pause. Read its body first, which hides the end of the
+/// connection.
+pub async fn refuse_if_abandoned(node: &Node) -> ApiResult<()> {
+    let is_delayed = IS_DELAYED.try_with(Cell::take).unwrap_or(false);
+    if (is_delayed || node.was_paused(node.config.limits.request_timeout))
+        && let Ok(client) = SENDING_HALF.try_get()
+        && Box::pin(timeout(READ_AHEAD_TIME, client.closed()))
+            .await
+            .is_ok()
+    {
+        return Err(abandoned());
+    }
+    Ok(())
+}
+
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {
     node: &'a Node,
@@ -66,17 +81,10 @@ impl<'a> DataService<'a> {
         Self::open_since(node, arrival())
     }
 
-    /// For an HTTP request that writes. It may have waited in its socket during a pause of the process.
+    /// For an HTTP request that writes, after its body was read.
     pub async fn open_to_write(node: &'a Node) -> ApiResult<Self> {
         let service = Self::open(node)?;
-        if node.was_paused(service.timeout())
-            && let Ok(client) = SENDING_HALF.try_get()
-            && Box::pin(timeout(READ_AHEAD_TIME, client.closed()))
-                .await
-                .is_ok()
-        {
-            return Err(abandoned());
-        }
+        refuse_if_abandoned(node).await?;
         Ok(service)
     }
 

@@ -27,7 +27,7 @@ use tower::Service;
 
 use super::{backend::Backends, refused};
 use crate::api::{
-    client_connection::{SENDING_HALF, WAITED, sending_half::SendingHalf},
+    client_connection::{IS_DELAYED, SENDING_HALF, WAITED, sending_half::SendingHalf},
     data::{service::abandoned, wait},
     error::ApiError,
 };
@@ -105,6 +105,7 @@ impl Dispatcher {
             () = self.client.closed(), if is_write => return refused(abandoned()),
             pass = self.backends.hold.wait(arrived, bytes) => pass,
         };
+        IS_DELAYED.with(|is_delayed| is_delayed.set(is_write));
         let mut response = pin!(WAITED.scope(arrived.elapsed(), self.route(request)));
         if bytes > LARGE_BYTES {
             if let Ok(response) = timeout(LARGE_TURN, &mut response).await {
