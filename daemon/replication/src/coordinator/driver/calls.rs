@@ -105,14 +105,17 @@ impl Calls {
         measured.map(|call| &call.envelope.to)
     }
 
-    /// Lets the calls run during other work, and keeps their answers for [`Self::next`].
+    /// Lets the calls run while other work waits, and keeps their answers for [`Self::next`].
     pub async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         let poll = |cx: &mut Context<'_>| {
-            for call in &mut self.pending {
-                call.is_done(cx);
+            let done = work.as_mut().poll(cx);
+            if done.is_pending() {
+                for call in &mut self.pending {
+                    call.is_done(cx);
+                }
             }
-            work.as_mut().poll(cx)
+            done
         };
         poll_fn(poll).await
     }

@@ -537,7 +537,8 @@ impl Driver {
         if operation.must_keep_unseen() {
             let is_needed = |actor: &_, earlier: &_| operation.needs_new_actor(actor, earlier);
             let protecting = self.inner.unresolved.change_actor_if(identity, is_needed);
-            let Ok(protected) = timeout_at(self.deadline, protecting).await else {
+            let Ok(protected) = timeout_at(self.deadline, self.calls.during(protecting)).await
+            else {
                 return Err(self.error(at, operation.on_deadline()));
             };
             protected.map_err(|why| match why {
@@ -545,7 +546,11 @@ impl Driver {
                 ActorChangeError::Storage(why) => ReplicationError::Storage(why),
             })?;
         }
-        let version = timeout_at(self.deadline, self.inner.ctx.new_version(write.dots, seen)).await;
+        // the local promise for another key may be ahead in the queue for the identity file
+        let version = self
+            .calls
+            .during(self.inner.ctx.new_version(write.dots, seen));
+        let version = timeout_at(self.deadline, version).await;
         // last, so that no pause of the process gives an old request a timestamp above later writes
         match version.ok().filter(|_| Instant::now() < self.deadline) {
             Some(version) => version.map_err(|error| ReplicationError::Storage(error.to_string())),

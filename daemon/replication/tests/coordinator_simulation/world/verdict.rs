@@ -47,12 +47,13 @@ impl Simulation {
                 began && self.returned(op).is_none_or(|returned| returned > from)
             })
         };
-        let twice = |first: &Op, (second, returned): &(&Op, u64)| {
-            !deleted_between(first.invoked.min(second.invoked), *returned)
+        // the one that began first may take effect last
+        let twice = |(first, one): &(&Op, u64), (second, other): &(&Op, u64)| {
+            !deleted_between(first.invoked.min(second.invoked), *one.max(other))
         };
         let pairs = won.iter().enumerate();
         pairs
-            .filter(|(n, second)| won[..*n].iter().any(|(first, _)| twice(first, second)))
+            .filter(|(n, second)| won[..*n].iter().any(|first| twice(first, second)))
             .count()
     }
 
