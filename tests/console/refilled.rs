@@ -72,14 +72,20 @@ async fn a_bootstrap_node_without_data_founds_no_cluster() {
 }
 
 #[tokio::test]
-async fn a_clean_restart_stops_no_node_for_an_empty_directory_or_a_taken_port() {
+async fn a_restart_stops_no_node_for_an_empty_directory_or_a_taken_port() {
     let mut cluster = Cluster::empty();
     let program = cluster.install(&binaries().ringd);
     cluster.form(1).await;
     let before = cluster.statuses().await[0].node.generation;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("bound").port();
+    let _also_taken =
+        std::net::TcpListener::bind(("127.0.0.2", cluster.nodes[0].port)).expect("a port");
     for (arguments, why) in [
+        (
+            "\"$@\" --bind=127.0.0.2".to_owned(),
+            "cannot listen on port",
+        ),
         (
             format!("\"$@\" --redis-port={port}"),
             "cannot listen on port",
@@ -94,11 +100,13 @@ async fn a_clean_restart_stops_no_node_for_an_empty_directory_or_a_taken_port() 
             format!("#!/bin/bash\nexec '{ringd}' {arguments}\n"),
             &program,
         );
-        let ended = ringmaster(&endpoints(&cluster), &["restart", "--clean", "--yes"]).await;
-        assert!(
-            ended.code != Some(0) && ended.err.contains(why),
-            "{ended:?}"
-        );
+        for how in ["--clean", "node-1"] {
+            let ended = ringmaster(&endpoints(&cluster), &["restart", how, "--yes"]).await;
+            assert!(
+                ended.code != Some(0) && (ended.out.clone() + &ended.err).contains(why),
+                "{ended:?}"
+            );
+        }
         assert_eq!(cluster.statuses().await[0].node.generation, before);
     }
 }

@@ -169,6 +169,15 @@ async fn abandoned_writes_with_an_unread_body_are_dropped() {
 }
 
 #[tokio::test]
+async fn abandoned_writes_that_wait_for_a_start_are_dropped() {
+    let mut cluster = Cluster::empty();
+    cluster.set_env(PATIENT.0, PATIENT.1);
+    cluster.prepare(2);
+    cluster.run(0, &cluster.seed(1)).await;
+    assert_dropped(abandon_writes(&cluster).await).await;
+}
+
+#[tokio::test]
 async fn abandoned_writes_in_the_queue_of_an_inherited_listener_are_dropped() {
     let mut cluster = Cluster::empty();
     let program = cluster.install(&binaries().ringd);

@@ -39,7 +39,7 @@ pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
 pub const ADOPTS_LISTENERS: &str = "adopts the listeners of";
 /// And this, if it would start as a new node.
 pub const HAS_NO_IDENTITY: &str = "has an empty data directory";
-/// The ports of the node that asks for a check. Any other port in the settings has to be free.
+/// The IP address and ports of the node that asks for a check. Any other port in the settings has to be free.
 pub const OWN_PORTS: &str = "_RINGD_OWN_PORTS";
 /// Reading the settings takes milliseconds, but the machine may be busy.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
@@ -137,7 +137,10 @@ impl Program {
         command.arg(format!("--{CHECK}")).args(&self.args);
         command.env(HANDOVER, CHECK);
         let redis_port = config.redis_port.unwrap_or(config.port);
-        command.env(OWN_PORTS, format!("{} {redis_port}", config.port));
+        command.env(
+            OWN_PORTS,
+            format!("{} {} {redis_port}", config.bind, config.port),
+        );
         let (printed, complaint) = self.output(command).await?;
         let adopts = format!("{ADOPTS_LISTENERS} {}", std::process::id());
         let checked = Checked {

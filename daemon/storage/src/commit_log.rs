@@ -171,10 +171,6 @@ impl CommitLog {
         Arc::clone(&self.files)
     }
 
-    pub fn is_unlinked(&self) -> bool {
-        self.current.file.is_unlinked()
-    }
-
     /// Appends `ops` as one frame and syncs it. Returns the first LSN.
     pub fn commit(&mut self, ops: &[LogOp]) -> Result<u64, CommitError> {
         if self.current.segment.bytes >= self.segment_bytes {

@@ -378,14 +378,6 @@ impl Committer {
             Ok(first) => first,
             Err(failure) => return Err((Box::new(batch), failure)),
         };
-        // a sync succeeds on a deleted file; a directory that was only moved keeps the write
-        if !self.parts.dir.exists() && self.parts.log.is_unlinked() {
-            let why = format!(
-                "{} was deleted while the node ran",
-                self.parts.dir.display()
-            );
-            return Err((Box::new(batch), CommitFailure::Broken(why)));
-        }
         let (requests, queued) = (permits.len(), self.parts.line.newcomers());
         self.gather.synced(requests, queued, started.elapsed());
         let sealed = Arc::new(sealed);

@@ -86,7 +86,10 @@ pub async fn restart(
     OptionalBody(order): OptionalBody<RestartOrder>,
 ) -> Accepted {
     procedure::admit(&node, &headers)?;
-    starts_again(&node, &api).await?;
+    let checked = starts_again(&node, &api).await?;
+    if is_only_replica(&node) {
+        keeps_its_data(&node, checked)?;
+    }
     // a standby is allowed, because in a clean restart all nodes change their certificates together
     if let Some(why) = node.access.restart_would_cut_off() {
         return Err(conflict(&node, &format!("keeps running: {why}")));
@@ -156,7 +159,7 @@ pub async fn standby(
     // a quiesced node has passed the check, and its clients are waiting
     if node.lifecycle.get() != Lifecycle::Standby && !node.hold.is_active() {
         let checked = starts_again(&node, &api).await?;
-        if is_of_procedure {
+        if is_of_procedure || is_only_replica(&node) {
             keeps_its_data(&node, checked)?;
         }
     }
@@ -371,7 +374,12 @@ async fn starts_again(node: &Node, api: &Api) -> ApiResult<Checked> {
     })
 }
 
-/// If all nodes of a clean restart started empty, they would found another cluster.
+fn is_only_replica(node: &Node) -> bool {
+    let ring = node.topology.current();
+    ring.is_some_and(|ring| ring.members.len() == 1 || ring.replication_factor == 1)
+}
+
+/// For a node that may find no other replica to copy from. In a clean restart, all nodes may start empty.
 fn keeps_its_data(node: &Node, next: Checked) -> ApiResult<()> {
     if next.leaves_data_behind {
         let why = "keeps running: its new data_dir is empty; stop it and move its data there";

@@ -150,14 +150,15 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     // read in any case, so that the connection can be reused
     let body = whole(state, &parts, body).await?;
     let arrived = arrival();
-    if !only_reads(&parts) {
-        refuse_if_abandoned(node).await?;
-    }
+
     let deadline = arrived + node.config.limits.request_timeout;
     let _slot = node.admission.enter(body.len())?;
     let mut states = node.lifecycle.watch();
     let mut attempt = 0;
     loop {
+        if !only_reads(&parts) {
+            refuse_if_abandoned(node, attempt > 0).await?;
+        }
         states.mark_unchanged();
         // gossip has ended, so no further node can turn out to serve
         let is_last_attempt = node.stop.is_cancelled();

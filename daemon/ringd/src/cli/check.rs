@@ -5,7 +5,7 @@
 //! root, and warns if the directory's owner could not start it.
 
 use std::{
-    net::{TcpListener, UdpSocket},
+    net::{IpAddr, Ipv6Addr, TcpListener, UdpSocket},
     path::Path,
 };
 
@@ -61,8 +61,14 @@ fn check_new_ports(config: &Config) -> Result<(), Failure> {
     let Ok(own) = std::env::var(OWN_PORTS) else {
         return Ok(());
     };
+    let own_ip = own.split(' ').find_map(|word| word.parse::<IpAddr>().ok());
+    // a node on 127.0.0.1 also listens on ::1
+    let is_shared = |ip: IpAddr| ip.is_unspecified() || ip == Ipv6Addr::LOCALHOST;
+    let overlaps =
+        own_ip.is_none_or(|ip| ip == config.bind || is_shared(ip) || is_shared(config.bind));
+    let is_own = |port: &u16| overlaps && own.split(' ').any(|own| own == port.to_string());
     let ports = [config.port].into_iter().chain(config.redis_port);
-    for port in ports.filter(|port| !own.split(' ').any(|own| own == port.to_string())) {
+    for port in ports.filter(|port| !is_own(port)) {
         let failure = |error| Failure::Failed(format!("cannot listen on port {port}: {error}"));
         TcpListener::bind((config.bind, port)).map_err(failure)?;
         if port == config.port {

@@ -27,9 +27,6 @@ pub(crate) trait LogFile: Send {
     fn sync(&mut self) -> io::Result<()>;
     /// Truncates the file to `len` bytes, durably, to undo a failed append.
     fn cut(&mut self, len: u64) -> io::Result<()>;
-    fn is_unlinked(&self) -> bool {
-        false
-    }
 }
 
 /// Creates and opens segments.
@@ -59,6 +56,8 @@ impl FileDisk {
 
 struct Segment {
     file: File,
+    /// Some network file systems report no links for any file.
+    counts_links: bool,
     at: u64,
     /// The file is known to be allocated up to here.
     allocated: u64,
@@ -88,10 +87,6 @@ impl Segment {
 }
 
 impl LogFile for Segment {
-    fn is_unlinked(&self) -> bool {
-        self.file.metadata().is_ok_and(|file| file.nlink() == 0)
-    }
-
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let end = self.at + bytes.len() as u64;
         self.allocate(end)?;
@@ -107,7 +102,11 @@ impl LogFile for Segment {
         if broken("slow-sync") {
             std::thread::sleep(SLOW_SYNC);
         }
-        self.file.sync_data()
+        self.file.sync_data()?;
+        if self.counts_links && self.file.metadata()?.nlink() == 0 {
+            return Err(io::Error::other("it was deleted while the node ran"));
+        }
+        Ok(())
     }
 
     fn cut(&mut self, len: u64) -> io::Result<()> {
@@ -126,8 +125,10 @@ impl LogDisk for FileDisk {
         let mut options = OpenOptions::new();
         options.write(true).create(at == 0).truncate(false);
         let file = options.open(path)?;
+        let metadata = file.metadata()?;
         Ok(Box::new(Segment {
-            allocated: file.metadata()?.len(),
+            allocated: metadata.len(),
+            counts_links: metadata.nlink() > 0,
             file,
             at,
             step: self.step,

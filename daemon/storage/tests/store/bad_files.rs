@@ -287,13 +287,11 @@ async fn after_a_failed_read_the_next_start_scans_the_table() {
 }
 
 #[tokio::test]
-async fn a_deleted_store_acknowledges_no_write() {
+async fn a_deleted_log_acknowledges_no_write() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("store");
     let (store, _) = open(&path);
     fs::remove_file(only_segment(&path)).expect("removed");
-    // the removal of the rest would race with the store's threads
-    fs::rename(&path, dir.path().join("gone")).expect("moved");
     let written = store.merge(key("k"), record("a", 1, 1, 10)).await;
     assert!(
         matches!(written, Err(StorageError::Poisoned(_))),

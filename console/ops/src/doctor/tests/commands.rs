@@ -55,7 +55,8 @@ fn a_recovering_node_is_not_to_be_started() {
         fix[0],
         "node-2 runs and is recovering: do not start it again."
     );
-    assert!(fix[1].starts_with("$ ringd --node-id=node-3"), "{fix:?}");
+    assert_eq!(fix[1], "On the machine of node-3:");
+    assert!(fix[2].starts_with("$ ringd --node-id=node-3"), "{fix:?}");
 }
 
 /// Two processes must not use one data directory, or one id.

@@ -53,8 +53,8 @@ pub fn abandoned() -> ApiError {
 
 /// For an HTTP write that may have waited for a restart or a pause. Read its body first, which hides the end of the
 /// connection.
-pub async fn refuse_if_abandoned(node: &Node) -> ApiResult<()> {
-    let is_delayed = IS_DELAYED.try_with(Cell::take).unwrap_or(false);
+pub async fn refuse_if_abandoned(node: &Node, has_waited: bool) -> ApiResult<()> {
+    let is_delayed = IS_DELAYED.try_with(Cell::take).unwrap_or(false) || has_waited;
     if (is_delayed || node.was_paused(node.config.limits.request_timeout))
         && let Ok(client) = SENDING_HALF.try_get()
         && Box::pin(timeout(READ_AHEAD_TIME, client.closed()))
@@ -84,7 +84,7 @@ impl<'a> DataService<'a> {
     /// For an HTTP request that writes, after its body was read.
     pub async fn open_to_write(node: &'a Node) -> ApiResult<Self> {
         let service = Self::open(node)?;
-        refuse_if_abandoned(node).await?;
+        refuse_if_abandoned(node, false).await?;
         Ok(service)
     }
 
