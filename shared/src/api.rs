@@ -34,6 +34,8 @@ pub const HEADER_CONSOLE: &str = "sec-ringmaster-console";
 /// Request header with the ID of the node that forwards a client's request. A request that has it
 /// is never forwarded again.
 pub const HEADER_FORWARDED_BY: &str = "sec-ringmaster-forwarded-by";
+/// Request header of a client whose path has `%2F`. A proxy that decodes it may turn the key `/a` into `a`.
+pub const HEADER_ENCODED_SLASH: &str = "x-ring-encoded-slash";
 /// Response header with the ID of the node that executed a forwarded request.
 pub const HEADER_COORDINATOR: &str = "x-ring-coordinator";
 /// Response header with the number of siblings, if the key has several. A raw body contains only

@@ -33,7 +33,8 @@ async fn the_console_works_through_a_proxy_alone() {
     let config = format!(
         "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
          http {{ access_log off; upstream ring {{ server {node}; }} server {{ listen 80; proxy_http_version 1.1;
-         proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; {locations} }} }}"
+         proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; {locations}
+         location /plain/ {{ proxy_pass http://ring/; }} }} }}"
     );
     std::fs::write(dir.path().join("nginx.conf"), config).expect("written");
     let there = network.wrapper(proxy);
@@ -44,10 +45,11 @@ async fn the_console_works_through_a_proxy_alone() {
         .arg(dir.path());
     let _nginx = Program::start(&mut nginx, &dir.path().join("log"));
 
+    let address = network.address(proxy).to_string();
     let mut line = network.wrapper(workstation);
     line.extend([
         binaries().ringmaster.display().to_string(),
-        format!("--endpoint=http://{}/ring", network.address(proxy)),
+        format!("--endpoint=http://{address}/ring"),
     ]);
     let words: Vec<&str> = line[1..].iter().map(String::as_str).collect();
     let mut console = Terminal::spawn(line[0].as_ref(), &words, ROWS, COLUMNS);
@@ -58,6 +60,15 @@ async fn the_console_works_through_a_proxy_alone() {
     console.press_until(":get config/host\r", "the value", GENEROUS, |s| {
         s.contains("db-7")
     });
+    let mut decoded = process::command(&line[0]);
+    decoded
+        .args(&line[1..line.len() - 1])
+        .arg(format!("--endpoint=http://{address}/plain"));
+    let refused = decoded.args(["put", "/k", "1"]).output().expect("it runs");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("a proxy has decoded"),
+        "{refused:?}"
+    );
     console.press(":put config/port 5432\r");
     cluster.reads(2, "config%2Fport", &json!(5432)).await;
 

@@ -72,10 +72,11 @@ async fn a_bootstrap_node_without_data_founds_no_cluster() {
 }
 
 #[tokio::test]
-async fn a_restart_stops_no_node_for_an_empty_directory_or_a_taken_port() {
+async fn a_restart_stops_no_node_for_another_directory_or_a_taken_port() {
     let mut cluster = Cluster::empty();
     let program = cluster.install(&binaries().ringd);
-    cluster.form(1).await;
+    // only the first has no seed
+    cluster.form(2).await;
     let before = cluster.statuses().await[0].node.generation;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("bound").port();
@@ -91,7 +92,7 @@ async fn a_restart_stops_no_node_for_an_empty_directory_or_a_taken_port() {
             "cannot listen on port",
         ),
         (
-            "\"${@/--data-dir=*/--data-dir=$0.empty}\"".to_owned(),
+            "\"${@/--data-dir=*/--data-dir=$0.new}\"".to_owned(),
             "new data_dir is empty",
         ),
     ] {
@@ -109,4 +110,13 @@ async fn a_restart_stops_no_node_for_an_empty_directory_or_a_taken_port() {
         }
         assert_eq!(cluster.statuses().await[0].node.generation, before);
     }
+    let copy = std::path::PathBuf::from(format!("{}.new", program.display()));
+    std::fs::create_dir(&copy).expect("created");
+    std::fs::copy(
+        cluster.data_dir(0).join("identity.json"),
+        copy.join("identity.json"),
+    )
+    .expect("copied");
+    let ended = ringmaster(&endpoints(&cluster), &["restart", "--clean", "--yes"]).await;
+    assert!(ended.err.contains("lacks the latest writes"), "{ended:?}");
 }

@@ -8,7 +8,11 @@ use hyper::{
     body::Bytes,
     header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
 };
-use ringmaster_shared::{api::HEADER_CONSOLE, error::ErrorCode, key::KEY_MAX_BYTES};
+use ringmaster_shared::{
+    api::{HEADER_CONSOLE, HEADER_ENCODED_SLASH},
+    error::ErrorCode,
+    key::KEY_MAX_BYTES,
+};
 use tokio::time::timeout;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 
@@ -219,6 +223,14 @@ impl Transport {
             .method(&request.method)
             .uri(format!("{scheme}://{address}{}", request.path))
             .header(USER_AGENT, agent);
+        if request
+            .path
+            .split('?')
+            .take(1)
+            .any(|path| path.contains("%2F"))
+        {
+            built = built.header(HEADER_ENCODED_SLASH, "1");
+        }
         for (name, value) in &request.headers {
             let value = HeaderValue::from_str(value);
             let value = value.map_err(|_| {

@@ -9,7 +9,7 @@ use std::{
     ffi::{OsStr, OsString},
     fs::File,
     io::{self, Read},
-    os::unix::process::CommandExt,
+    os::unix::{fs::MetadataExt, process::CommandExt},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
@@ -37,8 +37,9 @@ pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
 /// It also prints this, and the PID of its parent. Earlier versions fail if they inherit their port, and a wrapper script
 /// that forks would keep the port open for good.
 pub const ADOPTS_LISTENERS: &str = "adopts the listeners of";
-/// And this, if it would start as a new node.
-pub const HAS_NO_IDENTITY: &str = "has an empty data directory";
+/// And this, with the result of [`directory_id`].
+pub const USES_DIRECTORY: &str = "uses the directory ";
+const EMPTY: &str = "without an identity";
 /// The IP address and ports of the node that asks for a check. Any other port in the settings has to be free.
 pub const OWN_PORTS: &str = "_RINGD_OWN_PORTS";
 /// Reading the settings takes milliseconds, but the machine may be busy.
@@ -61,8 +62,25 @@ pub struct Program {
 pub struct Checked {
     unblocks_signals: bool,
     adopts_listeners: bool,
-    /// `data_dir` was changed to an empty directory.
-    pub leaves_data_behind: bool,
+    pub directory: NextDirectory,
+}
+
+/// The `data_dir` of the next process, compared with that of this one.
+#[derive(Debug, Clone, Copy)]
+pub enum NextDirectory {
+    /// Also if it was moved, or if that is unknown.
+    Same,
+    /// Such as a copy, which lacks the latest writes.
+    Other,
+    Empty,
+}
+
+/// The same for all paths of one data directory.
+pub fn directory_id(dir: &Path) -> String {
+    let found = identity::format_of(dir).and(dir.metadata().ok());
+    found.map_or(EMPTY.to_owned(), |dir| {
+        format!("{}:{}", dir.dev(), dir.ino())
+    })
 }
 
 impl Program {
@@ -143,11 +161,18 @@ impl Program {
         );
         let (printed, complaint) = self.output(command).await?;
         let adopts = format!("{ADOPTS_LISTENERS} {}", std::process::id());
+        let own = directory_id(data_dir);
+        let next = printed
+            .lines()
+            .find_map(|line| line.strip_prefix(USES_DIRECTORY));
         let checked = Checked {
             unblocks_signals: printed.lines().any(|line| line == UNBLOCKS_SIGNALS),
             adopts_listeners: printed.lines().any(|line| line == adopts),
-            leaves_data_behind: printed.lines().any(|line| line == HAS_NO_IDENTITY)
-                && identity::format_of(data_dir).is_some(),
+            directory: match next.filter(|next| *next != own && own != EMPTY) {
+                None => NextDirectory::Same,
+                Some(EMPTY) => NextDirectory::Empty,
+                Some(_) => NextDirectory::Other,
+            },
         };
         match verdict(&printed, &complaint) {
             Verdict::Passes => Ok(checked),

@@ -541,7 +541,7 @@ pub enum ProblemCode {
     QuorumLost,
     MemberDead,
     MemberSuspected,
-    /// A ring member was stopped on purpose.
+    /// A ring member announced its shutdown.
     MemberStopped,
     MemberRecovering,
     MemberDraining,

@@ -261,7 +261,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
             };
             Finding::warning(Code::MemberStopped, title)
                 .explain(
-                    "It announced its shutdown, for a stop or a restart, and has not returned. Its \
+                    "It announced its shutdown, and has not returned; its log has the reason. Its \
                      partitions have one replica fewer; the writes that it misses are kept as \
                      hints.",
                 )
@@ -279,7 +279,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
         .filter_map(|(_, s)| s.storage.hints_owed.get(id))
         .sum();
     let state = match m.status {
-        MemberStatus::Stopped => "It was stopped on purpose.".to_owned(),
+        MemberStatus::Stopped => "It announced its shutdown.".to_owned(),
         _ => format!("It has been {status} for {age}."),
     };
     let brief = [

@@ -1,7 +1,8 @@
 //! Partitions that cannot be read or written because replicas are missing or take no writes.
 
 use ringmaster_shared::{
-    id::NodeId, member::MemberStatus, quorum::partition_counts, topology::Topology,
+    api::health::ProblemCode, id::NodeId, member::MemberStatus, quorum::partition_counts,
+    topology::Topology,
 };
 
 use super::{
@@ -89,8 +90,15 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
         .steps(fix)
         // only a restart of all nodes means to stop requests
         .caused_by(case.ring_members());
-    // the latest of them made the difference
-    Some(finding.since(members().map(|m| m.status_since).max()))
+    let mut problems = case
+        .cluster
+        .status
+        .iter()
+        .flat_map(|s| &s.value.cluster.problems);
+    let reported = problems.find(|p| p.known_code() == Some(ProblemCode::QuorumLost));
+    // the latest of them made the difference, unless its state has changed again
+    let changed = members().map(|m| m.status_since).max();
+    Some(finding.since(changed.into_iter().chain(reported.map(|p| p.since)).min()))
 }
 
 /// `None` unless starting nodes is all there is to do.

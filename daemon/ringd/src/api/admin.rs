@@ -32,7 +32,7 @@ use super::{
     query::NoQuery,
 };
 use crate::api::state::{Api, SharedApi};
-use crate::exec::Checked;
+use crate::exec::{Checked, NextDirectory};
 
 type Accepted = ApiResult<(StatusCode, Json<OrderResponse>)>;
 
@@ -87,9 +87,7 @@ pub async fn restart(
 ) -> Accepted {
     procedure::admit(&node, &headers)?;
     let checked = starts_again(&node, &api).await?;
-    if is_only_replica(&node) {
-        keeps_its_data(&node, checked)?;
-    }
+    keeps_its_data(&node, checked, false)?;
     // a standby is allowed, because in a clean restart all nodes change their certificates together
     if let Some(why) = node.access.restart_would_cut_off() {
         return Err(conflict(&node, &format!("keeps running: {why}")));
@@ -123,7 +121,7 @@ pub async fn quiesce(
             "holds requests only for a restart procedure that has its lease",
         ));
     }
-    keeps_its_data(&node, starts_again(&node, &api).await?)?;
+    keeps_its_data(&node, starts_again(&node, &api).await?, true)?;
     match node.control.facts().phase {
         ProcessPhase::Stopping => return Err(conflict(&node, STOPPING)),
         ProcessPhase::Standby => return Ok(done(&node, StatusCode::OK, "is in standby already")),
@@ -159,9 +157,7 @@ pub async fn standby(
     // a quiesced node has passed the check, and its clients are waiting
     if node.lifecycle.get() != Lifecycle::Standby && !node.hold.is_active() {
         let checked = starts_again(&node, &api).await?;
-        if is_of_procedure || is_only_replica(&node) {
-            keeps_its_data(&node, checked)?;
-        }
+        keeps_its_data(&node, checked, is_of_procedure)?;
     }
     let why = reason(order.reason.as_deref());
     let now = time::unix_ms();
@@ -374,18 +370,19 @@ async fn starts_again(node: &Node, api: &Api) -> ApiResult<Checked> {
     })
 }
 
-fn is_only_replica(node: &Node) -> bool {
+/// Refuses a new `data_dir` if the node could not re-replicate into it.
+fn keeps_its_data(node: &Node, next: Checked, do_all_restart: bool) -> ApiResult<()> {
     let ring = node.topology.current();
-    ring.is_some_and(|ring| ring.members.len() == 1 || ring.replication_factor == 1)
-}
-
-/// For a node that may find no other replica to copy from. In a clean restart, all nodes may start empty.
-fn keeps_its_data(node: &Node, next: Checked) -> ApiResult<()> {
-    if next.leaves_data_behind {
-        let why = "keeps running: its new data_dir is empty; stop it and move its data there";
-        return Err(conflict(node, why));
-    }
-    Ok(())
+    let has_no_source = do_all_restart
+        || ring.is_some_and(|ring| ring.members.len() == 1 || ring.replication_factor == 1);
+    let would_found = node.config.other_seeds().is_empty() && node.config.discovery.is_none();
+    let what = match next.directory {
+        NextDirectory::Empty if has_no_source || would_found => "is empty",
+        NextDirectory::Other if has_no_source => "lacks the latest writes",
+        _ => return Ok(()),
+    };
+    let why = format!("keeps running: its new data_dir {what}; stop it and move its data there");
+    Err(conflict(node, &why))
 }
 
 fn give(node: &Node, order: Order) -> ApiResult<()> {

@@ -34,7 +34,7 @@ use parking_lot::Mutex;
 use ringd_node::{admission::CALLER, restart::hold::Hold, status::metrics::Metrics};
 use ringd_rpc::{accept::PEER_PATH, tls::Accepted};
 use ringmaster_shared::{
-    api::{HEADER_REQUEST_ID, watch::WATCH_PATH},
+    api::{HEADER_ENCODED_SLASH, HEADER_REQUEST_ID, watch::WATCH_PATH},
     error::ErrorCode,
 };
 use tokio::{
@@ -334,7 +334,8 @@ impl Acceptor {
             *last_request.lock() = Some(Instant::now());
             let refusal = entrance
                 .refusal(&request)
-                .or_else(|| host_refusal(&request));
+                .or_else(|| host_refusal(&request))
+                .or_else(|| decoded_key_refusal(&request));
             let ends = entrance.ends_after(&request);
             let request = if has_tls {
                 entrance.mark(request, from)
@@ -445,6 +446,13 @@ fn host_refusal<B>(request: &hyper::Request<B>) -> Option<ApiError> {
     };
     let why = "a request has one Host header";
     (!is_valid).then(|| ApiError::bad_request(why))
+}
+
+fn decoded_key_refusal<B>(request: &hyper::Request<B>) -> Option<ApiError> {
+    let is_decoded = request.headers().contains_key(HEADER_ENCODED_SLASH)
+        && !request.uri().path().to_ascii_uppercase().contains("%2F");
+    let why = "a proxy has decoded the %2F in the key; see \"A path prefix\" in docs/operations/deploy.md";
+    is_decoded.then(|| ApiError::bad_request(why))
 }
 
 fn too_many_connections<B>(request: &hyper::Request<B>) -> Response {

@@ -11,7 +11,7 @@ use std::{
 
 use ringd_base::{
     failure::Failure,
-    identity::{self, IdentityStore, Owner},
+    identity::{IdentityStore, Owner},
     permissions::{self, Need},
 };
 use ringd_gossip::encryption;
@@ -25,7 +25,9 @@ use ringd_node::{
 use ringd_storage::{Store, free_bytes};
 
 use crate::{
-    exec::{ADOPTS_LISTENERS, CAN_START, HAS_NO_IDENTITY, OWN_PORTS, UNBLOCKS_SIGNALS},
+    exec::{
+        ADOPTS_LISTENERS, CAN_START, OWN_PORTS, UNBLOCKS_SIGNALS, USES_DIRECTORY, directory_id,
+    },
     signals::HANDOVER,
     user,
 };
@@ -49,9 +51,7 @@ pub fn check(config: &Config) -> Result<String, Failure> {
     if std::env::var_os(HANDOVER).is_some() {
         let parent = std::os::unix::process::parent_id();
         text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
-        if identity::format_of(dir).is_none() {
-            text.extend([HAS_NO_IDENTITY, "\n"]);
-        }
+        text.extend([USES_DIRECTORY, &directory_id(dir), "\n"]);
         check_new_ports(config)?;
     }
     Ok(text)

@@ -147,7 +147,7 @@ pub(super) fn risks(input: &PlanInput<'_>, change: &Change, next: &Topology) -> 
             .is_some_and(|m| m.status == MemberStatus::Stopped)
     {
         found.push(format!(
-            "{node} was stopped on purpose; once removed, it joins again only with --adopt or an empty \
+            "{node} announced its shutdown; once removed, it joins again only with --adopt or an empty \
              data directory"
         ));
     }

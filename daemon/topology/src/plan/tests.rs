@@ -318,7 +318,7 @@ fn risks_are_described() {
     five.members[0].load.hints = 7;
     five.members[1].load.bytes_on_disk = 1 << 34;
     let text = risks(&five, &remove("e"));
-    for part in ["e was stopped on purpose", "GB is copied"] {
+    for part in ["e announced its shutdown", "GB is copied"] {
         assert!(text.contains(part), "{part}: {text}");
     }
     assert!(

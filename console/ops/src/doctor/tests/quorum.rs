@@ -63,3 +63,18 @@ fn a_node_that_sees_only_itself_does_not_prove_an_outage() {
         "{found:?}"
     );
 }
+
+#[test]
+fn an_outage_keeps_its_start_when_a_missing_member_changes_its_state() {
+    let mut scene = fixture::two_dead();
+    let since = fixture::utc() - std::time::Duration::from_secs(3000);
+    let status = &mut scene.cluster.status.as_mut().expect("connected").value;
+    status.cluster.problems = vec![Problem {
+        code: "QUORUM_LOST".to_owned(),
+        severity: Severity::Error,
+        subject: None,
+        message: String::new(),
+        since,
+    }];
+    assert_eq!(findings(&scene)[0].since, Some(since));
+}

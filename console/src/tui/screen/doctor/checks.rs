@@ -32,7 +32,7 @@ fn labels(check: Check) -> [&'static str; 2] {
         Check::OneCluster => ["Nodes are one cluster", "Several clusters answer"],
         Check::ViewsAgree => ["Membership views agree", "Membership views differ"],
         Check::EpochsAgree => ["Ring epochs agree", "Ring epochs differ"],
-        Check::NoRingChange => ["The ring is settled", "The ring is changing"],
+        Check::NoRingChange => ["The ring is settled", "The ring is not settled"],
         Check::Quorum => ["Keys have a quorum", "Keys lack a quorum"],
         Check::AllReplicas => ["Keys have all copies", "Keys lack a copy"],
         Check::NoHintsOwed => ["Hints are delivered", "Hints are pending"],
