@@ -45,7 +45,7 @@ async fn the_console_works_through_a_proxy_alone() {
         .arg(dir.path());
     let _nginx = Program::start(&mut nginx, &dir.path().join("log"));
 
-    let address = network.address(proxy).to_string();
+    let address = network.address(proxy);
     let mut line = network.wrapper(workstation);
     line.extend([
         binaries().ringmaster.display().to_string(),

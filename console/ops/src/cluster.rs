@@ -331,7 +331,7 @@ impl Cluster {
     }
 
     /// Why the last request of this console to `id` failed.
-    pub(crate) fn error_of(&self, id: &NodeId) -> Option<&NodeError> {
+    pub fn error_of(&self, id: &NodeId) -> Option<&NodeError> {
         self.nodes.get(id)?.error.as_ref()
     }
 

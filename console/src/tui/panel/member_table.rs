@@ -136,7 +136,13 @@ pub fn serving(view: &View) -> String {
             .iter()
             .filter(|row| row.status.is_some() || row.owns_percent.is_some())
     };
-    let serving = listed().filter(|row| row.serves() && !view.cut_off().contains(&row.id));
+    // gossip may still hear a member that neither this console nor any request reaches
+    let is_unreached = |row: &MemberRow| {
+        view.cluster.error_of(&row.id).is_some()
+            && view.ring.members.iter().any(|m| m.id == row.id && !m.is_up)
+    };
+    let serving = listed()
+        .filter(|row| row.serves() && !view.cut_off().contains(&row.id) && !is_unreached(row));
     let up = listed().filter(|row| row.status == Some(MemberStatus::Alive));
     let (count, state) = match view.standing.level {
         Level::Unavailable => (up.count(), "up"),
