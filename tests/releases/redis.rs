@@ -131,6 +131,7 @@ async fn earlier_release_a_merge_moves_no_hash_or_database_that_the_target_canno
     cluster.install(&V0_4_0.programs().ringd);
     cluster.form(1).await;
     switch(&mut cluster, 0, binaries()).await;
+    cluster.install(&binaries().ringd);
     let new = cluster.add_other_cluster(1).await[0];
     let (from, into) = (cluster.nodes[new].address(), cluster.nodes[0].address());
     let merge = ["adopt", "--endpoints", &from, "--into", &into, "--yes"];
