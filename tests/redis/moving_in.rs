@@ -32,6 +32,15 @@ async fn source_with(sessions: usize, options: &[&str]) -> (RealRedis, Redis) {
     (source, redis)
 }
 
+/// Each member with the bits of its score.
+fn scored(reply: &[Resp]) -> Vec<(&Resp, u64)> {
+    let number = |score: &Resp| score.text().and_then(|text| text.parse::<f64>().ok());
+    reply
+        .chunks(2)
+        .map(|pair| (&pair[0], number(&pair[1]).expect("a score").to_bits()))
+        .collect()
+}
+
 async fn has_the_same(sessions: usize, source: &mut Redis, node: &mut Redis) {
     for n in 1..=sessions {
         let read = ["HGETALL KEY", "ZRANGE KEY 0 -1 WITHSCORES"]
@@ -50,6 +59,10 @@ async fn has_the_same(sessions: usize, source: &mut Redis, node: &mut Redis) {
             ) {
                 (Resp::Integer(a @ 1..), Resp::Integer(b)) => {
                     assert!(a.abs_diff(b) <= 1000, "{n}: {a}, {b}");
+                }
+                // Valkey prints the same score with fewer digits than Redis 7.0
+                (Resp::Array(expected), Resp::Array(seen)) if read.ends_with("WITHSCORES") => {
+                    assert_eq!(scored(&seen), scored(&expected), "{n}");
                 }
                 (expected, seen) => assert_eq!(seen, expected, "{n}"),
             }
