@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use ringd_base::list;
+use ringd_base::{list, plural::plural};
 use ringmaster_shared::{
     event::{Details, RingUpdate},
     id::NodeId,
     topology::{ChangeKind, RingMember, Step, Topology, Transition},
 };
+
+use super::transition;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochEvent {
@@ -56,7 +58,7 @@ pub fn describe_change(
         updated: Vec::new(),
         partitions: Some(moved),
     };
-    let rest = format!(", {} moved{took}", partitions(moved));
+    let rest = format!(", {} moved{took}", plural(moved, "partition"));
     Some(news(Details::RingChanged, update, &rest))
 }
 
@@ -66,14 +68,14 @@ fn started(before: &Topology, next: &Topology, change: &Transition) -> Option<Ep
     if change.step == Step::Dual || before.transition.is_some() && !restarted {
         return None;
     }
-    let moving = moving(next);
+    let moving = transition::moving(next).count();
     let update = RingUpdate {
         partitions: Some(moving),
         ..update_of(next, change, intent(change))
     };
     let rest = format!(
         ", {} are being handed over{}",
-        partitions(moving),
+        plural(moving, "partition"),
         if restarted {
             "; the change restarts because a member lost its data"
         } else {
@@ -225,24 +227,11 @@ fn difference(of: BTreeSet<NodeId>, without: &BTreeSet<NodeId>) -> Vec<NodeId> {
     of.into_iter().filter(|id| !without.contains(id)).collect()
 }
 
-fn moving(topology: &Topology) -> usize {
-    let all = 0..topology.partition_count();
-    all.filter(|p| topology.target_replicas(*p).is_some())
-        .count()
-}
-
 /// Partitions whose sets of replicas differ.
 fn moved_between(before: &Topology, next: &Topology) -> usize {
     let set = |t: &Topology, p| -> BTreeSet<NodeId> { t.replicas(p).into_iter().collect() };
     let all = 0..next.partition_count();
     all.filter(|p| set(before, *p) != set(next, *p)).count()
-}
-
-fn partitions(count: usize) -> String {
-    match count {
-        1 => "1 partition".into(),
-        n => format!("{n} partitions"),
-    }
 }
 
 fn sentence(ids: &[NodeId], one: &str, many: &str) -> String {
