@@ -28,7 +28,8 @@ pub enum RingChangeError {
 impl TopologyHandle {
     /// Commits `next` as the successor of `base`.
     pub async fn change(&self, base: &Topology, next: &Topology) -> Result<Epoch, RingChangeError> {
-        let proposing = self.proposer().ok_or(RingChangeError::NotRunning)?;
+        let proposing = self.inner.proposer.lock().clone();
+        let proposing = proposing.ok_or(RingChangeError::NotRunning)?;
         for _ in 0..TRIES {
             match proposing.decide(base, next).await {
                 BallotOutcome::Decided(decided) if *decided == *next => return Ok(next.epoch),
@@ -43,9 +44,7 @@ impl TopologyHandle {
                 }
                 BallotOutcome::Superseded(later) => {
                     let now = later.epoch;
-                    if let Err(why) = self.install(*later).await {
-                        tracing::warn!("refused the topology of epoch {now}: {why:#}");
-                    }
+                    self.install_or_warn(*later).await;
                     return Err(RingChangeError::Overtaken { now });
                 }
                 BallotOutcome::Unreachable(abstain) => {

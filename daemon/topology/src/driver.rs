@@ -86,6 +86,24 @@ pub(super) trait Environment: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Response, PeerError>> + Send;
 }
 
+/// Sends a request to each of `nodes`, and yields the answers as they arrive.
+fn ask_each<A: Environment>(
+    environment: &A,
+    nodes: Vec<NodeId>,
+    epoch: Epoch,
+    request: &Request,
+    timeout: Duration,
+) -> FuturesUnordered<impl Future<Output = (NodeId, Result<Response, PeerError>)> + use<A>> {
+    let ask = |id| {
+        let (environment, request) = (environment.clone(), request.clone());
+        async move {
+            let answer = environment.call(&id, epoch, request, timeout).await;
+            (id, answer)
+        }
+    };
+    nodes.into_iter().map(ask).collect()
+}
+
 #[derive(Clone)]
 pub(super) struct LiveCluster {
     pub gossip: GossipHandle,
@@ -336,14 +354,7 @@ impl<A: Environment> Driver<A> {
 
     /// Installs a committed topology and logs a refusal; returns whether it was newer.
     async fn install(&mut self, topology: Topology) -> bool {
-        let epoch = topology.epoch;
-        let newer = match self.handle.install(topology).await {
-            Ok(newer) => newer,
-            Err(why) => {
-                tracing::warn!("refused the topology of epoch {epoch}: {why:#}");
-                false
-            }
-        };
+        let newer = self.handle.install_or_warn(topology).await;
         self.report_topology();
         newer
     }
@@ -442,15 +453,12 @@ impl<A: Environment> Driver<A> {
             let known = before.and_then(|ring| ring.member(&m.id));
             m.id != self.me && known.is_some_and(|known| known.address != m.address)
         };
-        let ask = |m: &RingMember| {
-            let (environment, id) = (self.environment.clone(), m.id.clone());
-            async move {
-                let question = Request::TopologyProgress { epoch };
-                environment.call(&id, epoch, question, CALL_TIMEOUT).await
-            }
-        };
-        let asked: FuturesUnordered<_> = next.members.iter().filter(has_moved).map(ask).collect();
-        asked.all(|answer| std::future::ready(answer.is_ok())).await
+        let moved = next.members.iter().filter(has_moved);
+        let moved = moved.map(|m| m.id.clone()).collect();
+        let question = Request::TopologyProgress { epoch };
+        ask_each(&self.environment, moved, epoch, &question, CALL_TIMEOUT)
+            .all(|(_, answer)| std::future::ready(answer.is_ok()))
+            .await
     }
 
     /// The topology that ends an upgrade, if it is this node's turn to propose one.
@@ -510,20 +518,10 @@ impl<A: Environment> Driver<A> {
             let mine = Progress { settled, filled };
             self.progress.insert(self.me.clone(), mine);
         }
-        let environment = self.environment.clone();
         // includes members marked dead: gossip may be wrong
-        let mut asked: FuturesUnordered<_> = whom
-            .into_iter()
-            .filter(|id| *id != self.me)
-            .map(|id| {
-                let environment = environment.clone();
-                async move {
-                    let question = Request::TopologyProgress { epoch };
-                    let answer = environment.call(&id, epoch, question, POLL_TIMEOUT).await;
-                    (id, answer)
-                }
-            })
-            .collect();
+        let others = whom.into_iter().filter(|id| *id != self.me).collect();
+        let question = Request::TopologyProgress { epoch };
+        let mut asked = ask_each(&self.environment, others, epoch, &question, POLL_TIMEOUT);
         let mut decision = self.decide(topology, sightings);
         while matches!(decision, Decision::Await(_)) {
             let Some((id, answer)) = asked.next().await else {

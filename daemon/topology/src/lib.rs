@@ -109,7 +109,7 @@ struct ProposerGuard(TopologyHandle);
 
 impl Drop for ProposerGuard {
     fn drop(&mut self) {
-        self.0.set_proposer(None);
+        *self.0.inner.proposer.lock() = None;
     }
 }
 
@@ -291,7 +291,7 @@ impl TopologyHandle {
             environment: environment.clone(),
             stop: parts.stop.clone(),
         };
-        self.set_proposer(Some(proposing));
+        *self.inner.proposer.lock() = Some(proposing);
         let guard = ProposerGuard(self.clone());
         let driver = driver::Driver::new(self.clone(), environment, parts.stop);
         async move {
@@ -300,16 +300,17 @@ impl TopologyHandle {
         }
     }
 
-    fn set_proposer(&self, proposing: Option<Proposing<driver::LiveCluster>>) {
-        *self.inner.proposer.lock() = proposing;
-    }
-
-    fn proposer(&self) -> Option<Proposing<driver::LiveCluster>> {
-        self.inner.proposer.lock().clone()
-    }
-
     fn epoch(&self) -> Epoch {
         self.current().map_or(0, |t| t.epoch)
+    }
+
+    /// [`Self::install`] that logs a refusal; returns whether the topology was newer.
+    async fn install_or_warn(&self, topology: Topology) -> bool {
+        let epoch = topology.epoch;
+        self.install(topology).await.unwrap_or_else(|why| {
+            tracing::warn!("refused the topology of epoch {epoch}: {why:#}");
+            false
+        })
     }
 
     /// Like [`Self::adopt`], but does not wait for requests of earlier epochs.

@@ -14,7 +14,7 @@ use ringmaster_shared::{id::NodeId, topology::Topology};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{CALL_TIMEOUT, Environment};
+use super::{CALL_TIMEOUT, Environment, ask_each};
 use crate::{
     TopologyHandle,
     register::{Proposer, ProposerStep},
@@ -130,18 +130,9 @@ impl<A: Environment> Proposing<A> {
     ) -> ProposerStep {
         let me = self.me();
         let others = proposer.voters().iter().filter(|id| *id != me);
-        let mut asked: FuturesUnordered<_> = others
-            .map(|id| {
-                let (environment, id) = (self.environment.clone(), id.clone());
-                let request = Request::Register(request.clone());
-                async move {
-                    let answer = environment
-                        .call(&id, base.epoch, request, CALL_TIMEOUT)
-                        .await;
-                    (id, answer)
-                }
-            })
-            .collect();
+        let others = others.cloned().collect();
+        let (epoch, request) = (base.epoch, Request::Register(request.clone()));
+        let mut asked = ask_each(&self.environment, others, epoch, &request, CALL_TIMEOUT);
         while let Some((id, answer)) = asked.next().await {
             let step = match answer {
                 Ok(Response::Register(reply)) => proposer.on_reply(&id, reply),

@@ -21,13 +21,9 @@
 //!
 //! This runs beside the driver, so that waiting here does not delay ring changes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::atomic::Ordering,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::StreamExt;
 use ringd_base::backoff::Backoff;
 use ringd_rpc::frames::{RegisterReply, Request, Response};
 use ringmaster_shared::{
@@ -38,7 +34,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CALL_TIMEOUT, Environment,
+    CALL_TIMEOUT, Environment, ask_each,
     ballots::{BallotOutcome, Proposing},
 };
 use crate::{
@@ -131,14 +127,20 @@ impl<A: Environment> RecoveryTask<A> {
     async fn settle(&self, ring: &Topology) -> bool {
         let me = self.handle.inner.identity.node_id();
         let mut progress: BTreeMap<NodeId, Progress> = BTreeMap::new();
-        let mut asked = self.progress_of(ring, directories::neighbours(ring, me));
+        let epoch = ring.epoch;
+        let others = directories::neighbours(ring, me).into_iter().collect();
+        let question = Request::TopologyProgress { epoch };
+        let mut asked = ask_each(&self.environment, others, epoch, &question, CALL_TIMEOUT);
         while !directories::is_replacement_settled(ring, me, &progress) {
-            match asked.next().await {
-                Some((id, Some(known))) => {
-                    progress.insert(id, known);
-                }
-                Some((_, None)) => {}
-                None => return false,
+            let Some((id, answer)) = asked.next().await else {
+                return false;
+            };
+            if let Ok(Response::Progress {
+                settled_epoch: settled,
+                filled,
+            }) = answer
+            {
+                progress.insert(id, Progress { settled, filled });
             }
         }
         let settled = &self.handle.inner.replacement_settled;
@@ -146,36 +148,14 @@ impl<A: Environment> RecoveryTask<A> {
         true
     }
 
-    fn progress_of(
-        &self,
-        ring: &Topology,
-        whom: BTreeSet<NodeId>,
-    ) -> FuturesUnordered<impl Future<Output = (NodeId, Option<Progress>)> + use<A>> {
-        let epoch = ring.epoch;
-        let ask = |id: NodeId| {
-            let environment = self.environment.clone();
-            async move {
-                let question = Request::TopologyProgress { epoch };
-                let answer = environment.call(&id, epoch, question, CALL_TIMEOUT).await;
-                let progress = match answer {
-                    Ok(Response::Progress {
-                        settled_epoch: settled,
-                        filled,
-                    }) => Some(Progress { settled, filled }),
-                    _ => None,
-                };
-                (id, progress)
-            }
-        };
-        whom.into_iter().map(ask).collect()
-    }
-
     /// One round of requests; returns whether its result was found and stored.
     async fn ask(&self, ring: &Topology) -> bool {
         let (heard, undecided) = self.hear(ring).await;
         match heard {
             RecoveryProgress::Through(epoch) => return self.store(epoch).await,
-            RecoveryProgress::Later(later) => self.catch_up(later).await,
+            RecoveryProgress::Later(later) => {
+                self.handle.install_or_warn(later).await;
+            }
             RecoveryProgress::More if undecided => self.decide_next(ring).await,
             RecoveryProgress::More => {}
         }
@@ -186,19 +166,9 @@ impl<A: Environment> RecoveryTask<A> {
     async fn hear(&self, ring: &Topology) -> (RecoveryProgress, bool) {
         let me = self.handle.inner.identity.node_id().clone();
         let mut round = AcceptorRecovery::new(ring.clone(), me);
-        let mut asked: FuturesUnordered<_> = round
-            .whom()
-            .map(|id| {
-                let (environment, id) = (self.environment.clone(), id.clone());
-                let question = Request::Register(round.question());
-                async move {
-                    let answer = environment
-                        .call(&id, ring.epoch, question, CALL_TIMEOUT)
-                        .await;
-                    (id, answer)
-                }
-            })
-            .collect();
+        let others = round.whom().cloned().collect();
+        let (epoch, question) = (ring.epoch, Request::Register(round.question()));
+        let mut asked = ask_each(&self.environment, others, epoch, &question, CALL_TIMEOUT);
         while let Some((id, answer)) = asked.next().await {
             let reply = match answer {
                 Ok(Response::Register(reply)) => reply,
@@ -263,17 +233,12 @@ impl<A: Environment> RecoveryTask<A> {
                 "committed epoch {}, because this node lost its data directory or its store",
                 decided.epoch
             ),
-            BallotOutcome::Superseded(later) => self.catch_up(*later).await,
+            BallotOutcome::Superseded(later) => {
+                self.handle.install_or_warn(*later).await;
+            }
             outcome @ (BallotOutcome::Unreachable(_) | BallotOutcome::Contended) => {
                 tracing::debug!(?outcome, epoch = next.epoch, "new epoch not committed yet");
             }
-        }
-    }
-
-    async fn catch_up(&self, later: Topology) {
-        let epoch = later.epoch;
-        if let Err(why) = self.handle.install(later).await {
-            tracing::warn!("refused the topology of epoch {epoch}: {why:#}");
         }
     }
 }
