@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::Rng;
 use ringd_base::{
     failpoints::broken,
@@ -110,7 +110,7 @@ impl AntiEntropy {
 
     /// Starts a run now, and returns its number. `None` if one is running or queued.
     pub fn now(&self) -> Option<u64> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         (state.phase == Phase::Idle).then(|| {
             state.phase = Phase::Queued;
             self.wake.notify_one();
@@ -120,12 +120,8 @@ impl AntiEntropy {
 
     /// Schedules a run that starts with this member, which is known to be behind.
     pub fn soon(&self, member: &NodeId) {
-        self.lock().urgent.insert(member.clone());
+        self.state.lock().urgent.insert(member.clone());
         self.wake.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, AntiEntropyState> {
-        self.state.lock()
     }
 
     async fn run_forever(self, ctx: Arc<ReplicationContext>, mut record_repair: RecordRepair) {
@@ -147,7 +143,7 @@ impl AntiEntropy {
                     }
                 }
                 () = self.wake.notified() => {
-                    if self.lock().phase != Phase::Queued {
+                    if self.state.lock().phase != Phase::Queued {
                         next = next.min(Instant::now() + short_delay());
                         continue;
                     }
@@ -164,7 +160,7 @@ impl AntiEntropy {
                     let returned = returned(&answering, &now);
                     if !returned.is_empty() {
                         next = next.min(Instant::now() + short_delay());
-                        self.lock().urgent.extend(returned);
+                        self.state.lock().urgent.extend(returned);
                     }
                     answering = now;
                     continue;
@@ -184,7 +180,7 @@ impl AntiEntropy {
                 }
             }
             let urgent = {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 state.phase = Phase::Running;
                 std::mem::take(&mut state.urgent)
             };
@@ -192,7 +188,7 @@ impl AntiEntropy {
             let ended = run(&ctx, &urgent, &mut record_repair).await;
             {
                 // together, so that a new run can be requested as soon as this one is reported
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 self.jobs.finish(Job::AntiEntropy, ended.incomplete);
                 state.phase = Phase::Idle;
             }
@@ -208,7 +204,7 @@ impl AntiEntropy {
     fn may_skip(&self, ctx: &ReplicationContext, clean: Option<Clean>) -> bool {
         let epoch = ctx.replica.topology.current().map(|t| t.epoch);
         let changes = ctx.replica.store.digest_changes();
-        still_clean(clean, epoch, changes, Instant::now()) && self.lock().urgent.is_empty()
+        still_clean(clean, epoch, changes, Instant::now()) && self.state.lock().urgent.is_empty()
     }
 }
 
@@ -561,9 +557,9 @@ mod tests {
         };
         assert_eq!(handle.now(), Some(1));
         assert_eq!(handle.now(), None, "queued");
-        handle.lock().phase = Phase::Running;
+        handle.state.lock().phase = Phase::Running;
         assert_eq!(handle.now(), None, "running");
-        handle.lock().phase = Phase::Idle;
+        handle.state.lock().phase = Phase::Idle;
         assert!(handle.now().is_some());
     }
 }

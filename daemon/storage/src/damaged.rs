@@ -9,7 +9,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ringmaster_shared::key::Key;
 use tokio::sync::Notify;
 
@@ -30,7 +30,7 @@ pub(super) struct Damaged {
 impl Damaged {
     /// Whether it is new.
     pub fn note(&self, key: &Key, fingerprint: u64) -> bool {
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         if keys.len() >= MAX || keys.contains_key(key) {
             return false;
         }
@@ -57,7 +57,7 @@ impl Damaged {
         limit: usize,
         wanted: impl Fn(&Key) -> bool,
     ) -> Vec<Key> {
-        let mut keys: Vec<Key> = self.keys().keys().cloned().collect();
+        let mut keys: Vec<Key> = self.keys.lock().keys().cloned().collect();
         keys.retain(|key| after.is_none_or(|after| key > after) && wanted(key));
         keys.sort_unstable();
         keys.truncate(limit);
@@ -69,7 +69,7 @@ impl Damaged {
         if self.count.load(Ordering::Acquire) == 0 {
             return None;
         }
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         let was = keys.remove(key);
         self.count.store(keys.len(), Ordering::Release);
         was
@@ -80,15 +80,11 @@ impl Damaged {
     }
 
     pub fn is(&self, key: &Key, fingerprint: u64) -> bool {
-        self.count.load(Ordering::Acquire) > 0 && self.keys().get(key) == Some(&fingerprint)
+        self.count.load(Ordering::Acquire) > 0 && self.keys.lock().get(key) == Some(&fingerprint)
     }
 
     /// The fingerprint that other nodes see instead of this one.
     pub fn shown(fingerprint: u64) -> u64 {
         !fingerprint
-    }
-
-    fn keys(&self) -> MutexGuard<'_, HashMap<Key, u64>> {
-        self.keys.lock()
     }
 }

@@ -12,7 +12,7 @@ use std::{
     time::Instant,
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ringmaster_shared::{
     clock::Hlc,
     id::PartitionId,
@@ -51,46 +51,43 @@ pub(super) struct Proposals {
 }
 
 impl Proposals {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Entry>> {
-        self.open.lock()
-    }
-
     fn insert(&self, partition: PartitionId, key: &Key, ballot: WriteBallot) {
         let entry = Entry {
             partition,
             ballot,
             since: Instant::now(),
         };
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         open.insert(key.clone(), entry);
         self.len.store(open.len(), Ordering::Release);
     }
 
     fn remove(&self, key: &Key) {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         open.remove(key);
         self.len.store(open.len(), Ordering::Release);
     }
 
     fn clear(&self) {
-        self.lock().clear();
+        self.open.lock().clear();
         self.len.store(0, Ordering::Release);
     }
 
     pub fn is_open(&self, key: &Key) -> bool {
-        self.len.load(Ordering::Acquire) > 0 && self.lock().contains_key(key)
+        self.len.load(Ordering::Acquire) > 0 && self.open.lock().contains_key(key)
     }
 
     fn is_decided(&self, key: &Key, clock: &VersionVector) -> bool {
         self.len.load(Ordering::Acquire) > 0
             && self
+                .open
                 .lock()
                 .get(key)
                 .is_some_and(|open| open.ballot.is_decided_in(clock))
     }
 
     fn in_partition(&self, partition: PartitionId, through: &Key) -> Vec<Key> {
-        let open = self.lock();
+        let open = self.open.lock();
         let upto = open.range(..=through.clone());
         let there = upto.filter(|(_, entry)| entry.partition == partition);
         there.map(|(key, _)| key.clone()).collect()
@@ -101,7 +98,7 @@ impl Proposals {
         if self.len.load(Ordering::Acquire) == 0 {
             return None;
         }
-        let open = self.lock();
+        let open = self.open.lock();
         let there = open.iter().rev().find(|(_, e)| e.partition == partition);
         there.map(|(key, _)| key.clone())
     }
@@ -313,7 +310,7 @@ impl Store {
         if proposals.len.load(Ordering::Acquire) == 0 {
             return Vec::new();
         }
-        let open = proposals.lock();
+        let open = proposals.open.lock();
         let found = open
             .iter()
             .filter(|(key, entry)| wanted(entry.partition, key, entry.since))

@@ -114,13 +114,9 @@ impl Checkpointer {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, CheckpointState> {
-        self.state.lock()
-    }
-
     /// Requests a checkpoint, after one that may be running.
     pub fn ask(&self) {
-        self.state().asked = true;
+        self.state.lock().asked = true;
         self.wake.notify_all();
     }
 
@@ -128,7 +124,7 @@ impl Checkpointer {
     /// grown far beyond that.
     pub fn request_if_due(&self) {
         let bytes = self.files.bytes();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if std::mem::take(&mut state.asleep) {
             self.wake.notify_all();
         }
@@ -171,7 +167,7 @@ impl Checkpointer {
                 Ok(()) => {}
                 Err(CheckpointFailure::Full(why)) => {
                     tracing::warn!("checkpoint postponed: {why}");
-                    self.state().postpone();
+                    self.state.lock().postpone();
                 }
                 Err(CheckpointFailure::Broken(why) | CheckpointFailure::TableFull(why)) => {
                     self.core.poison(&why);
@@ -183,7 +179,7 @@ impl Checkpointer {
 
     /// Waits until a checkpoint is requested, or no writes have come for a while.
     fn next(&self) -> MutexGuard<'_, CheckpointState> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let (mut last, mut calm) = (self.applier.applied(), 0);
         loop {
             let nothing = |s: &mut CheckpointState| !s.ended && (s.running || !s.asked);
@@ -225,13 +221,13 @@ impl Checkpointer {
     }
 
     fn done(&self) {
-        self.state().running = false;
+        self.state.lock().running = false;
         self.wake.notify_all();
     }
 
     /// Stops the thread. Also called after it panicked.
     pub fn end(&self) {
-        self.state().ended = true;
+        self.state.lock().ended = true;
         self.wake.notify_all();
     }
 
@@ -240,7 +236,7 @@ impl Checkpointer {
         self.applier.settle();
         // the guard may request one at any moment, and two at once would write the same files
         let running = |s: &mut CheckpointState| !s.ended && s.running;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.wake.wait_while(&mut state, running);
         (state.asked, state.running) = (false, true);
         drop(state);
@@ -260,7 +256,7 @@ impl Checkpointer {
         let stopped = || CheckpointFailure::Broken(self.core.poison_error().to_string());
         let summary = summary.ok_or_else(stopped)?;
         let lsn = summary.lsn;
-        self.state().tried = Some(lsn);
+        self.state.lock().tried = Some(lsn);
         let table = self.core.table.checkpoint(lsn);
         table.map_err(|e| match e {
             TableError::Full(_) => CheckpointFailure::TableFull(self.table_failed(&e)),
@@ -291,7 +287,7 @@ impl Checkpointer {
             let dir = self.dir.display();
             tracing::warn!("cannot remove old log segments in {dir}: {e}");
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (state.left, state.lsn) = (self.files.bytes(), lsn);
         drop(state);
         self.core
@@ -363,7 +359,7 @@ mod tests {
         thread::scope(|scope| {
             scope.spawn(|| checkpointer.run());
             let asking = scope.spawn(|| {
-                while checkpointer.core.poisoned().is_none() && !checkpointer.state().ended {
+                while checkpointer.core.poisoned().is_none() && !checkpointer.state.lock().ended {
                     checkpointer.ask();
                     thread::yield_now();
                 }

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::{
@@ -139,7 +139,7 @@ impl Guard {
     /// [`Self::room`] that first releases the ballast if free space is less than its full size.
     pub fn make_room(&self) -> Room<'_> {
         let room = self.room();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let little = free_bytes_of_store(&self.dir).is_ok_and(|free| free < self.limits.reserve);
         if little && state.ballast > 0 {
             self.release(&mut state);
@@ -148,14 +148,10 @@ impl Guard {
         room
     }
 
-    fn state(&self) -> MutexGuard<'_, SpaceState> {
-        self.state.lock()
-    }
-
     /// Checks free space, updates mode and ballast, and returns what changed since the last check.
     /// Changes nothing if the file system cannot be queried.
     pub fn look(&self) -> Option<Change> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let free = free_bytes_of_store(&self.dir).ok()?;
         let usable = match &state.temporary {
             Some(file) => temporary::free_bytes_without(file, &self.dir).ok()?,
@@ -254,7 +250,7 @@ impl Guard {
     /// A write found the disk full: makes the store read-only, and releases the ballast for writes that
     /// must not fail.
     pub fn out_of_space(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.roomy.store(false, Ordering::Relaxed);
         self.takes_deletes.store(false, Ordering::Release);
         state.unreported |= state.mode == Mode::Writable;
@@ -264,7 +260,7 @@ impl Guard {
 
     /// The bytes by which the copy of a compaction may still grow.
     pub fn room_for_copy(&self) -> io::Result<u64> {
-        let left = self.limits.left_by_compaction(self.state().mode);
+        let left = self.limits.left_by_compaction(self.state.lock().mode);
         Ok(free_bytes(&self.dir.join("table"))?.saturating_sub(left))
     }
 
@@ -274,7 +270,7 @@ impl Guard {
 
     pub(super) fn set_temporary(&self, file: Option<File>) {
         // closed outside the lock
-        let _old = std::mem::replace(&mut self.state().temporary, file);
+        let _old = std::mem::replace(&mut self.state.lock().temporary, file);
     }
 
     /// Announces a write that must not fail.
@@ -332,7 +328,7 @@ impl Guard {
         if !self.is_read_only() {
             return None;
         }
-        let state = self.state();
+        let state = self.state.lock();
         if state.mode == Mode::Writable {
             return None;
         }
@@ -487,7 +483,7 @@ mod tests {
         assert_eq!(guard.look(), None);
         assert_eq!(allocated(&dir.path().join(NAME)), 3 * MIB);
         // a restart finds it
-        assert_eq!(Guard::new(dir.path(), limits).state().ballast, 3 * MIB);
+        assert_eq!(Guard::new(dir.path(), limits).state.lock().ballast, 3 * MIB);
     }
 
     #[test]
@@ -533,7 +529,7 @@ mod tests {
         let path = dir.path().join(NAME);
         let late = File::create(&path).expect("created");
         late.set_len(MIB).expect("extended");
-        guard.state().noise = MIB;
+        guard.state.lock().noise = MIB;
         guard.look();
         assert_eq!(allocated(&path), 0, "it is not written again");
         fs::remove_file(&path).expect("removed");
