@@ -6,6 +6,8 @@ use std::{fs, io, path::Path};
 
 use ringd_base::durable;
 
+use crate::commit_log::frame::u64_at;
+
 const NAME: &str = "checkpoint";
 const MAGIC: &[u8; 8] = b"RINGCKP\x01";
 const LEN: usize = 8 + 8 + 4;
@@ -39,10 +41,7 @@ pub(super) fn read(dir: &Path) -> Result<Option<u64>, CheckpointError> {
     if bytes.len() != LEN || field(0, 8) != MAGIC || field(LEN - 4, 4) != crc {
         return Err(CheckpointError::Damaged);
     }
-    let lsn: [u8; 8] = field(8, 8)
-        .try_into()
-        .map_err(|_| CheckpointError::Damaged)?;
-    Ok(Some(u64::from_le_bytes(lsn)))
+    u64_at(&bytes, 8).map(Some).ok_or(CheckpointError::Damaged)
 }
 
 #[cfg(test)]

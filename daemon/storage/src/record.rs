@@ -12,6 +12,8 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::commit_log::frame::{u32_at, u64_at};
+
 /// Format byte of a head; another one is refused.
 const FORMAT: u8 = 1;
 const PRESENT: u8 = 1;
@@ -220,16 +222,6 @@ fn checksum(key: &[u8], head: &[u8]) -> u32 {
     crc.update(&head[..CRC_AT]);
     crc.update(&head[CRC_AT + 4..]);
     crc.finalize()
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
-    let field = bytes.get(at..at + 8)?;
-    Some(u64::from_le_bytes(field.try_into().ok()?))
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    let field = bytes.get(at..at + 4)?;
-    Some(u32::from_le_bytes(field.try_into().ok()?))
 }
 
 /// Checks a head and reads its fixed part.
