@@ -85,8 +85,8 @@ impl LocalReplica {
     /// Serves a read of keys or of the clock without waiting; `None` for other requests.
     pub fn read_now(&self, epoch: Epoch, request: &Request) -> Option<Response> {
         let answer = match request {
-            Request::ReadVersion { key } => self.version(epoch, key),
-            Request::ReadRecord { key } => self.record(epoch, key),
+            Request::ReadVersion { key } => self.read_key(epoch, key, false),
+            Request::ReadRecord { key } => self.read_key(epoch, key, true),
             Request::ReadBatch { keys, whole } => self.read_batch(epoch, keys, *whole),
             Request::Clock => Ok(Response::Clock {
                 unix_ms: self.clock.wall_ms(),
@@ -96,18 +96,19 @@ impl LocalReplica {
         Some(answer.unwrap_or_else(|ReplicaRefusal(response)| *response))
     }
 
-    fn version(&self, epoch: Epoch, key: &Key) -> Result<Response, ReplicaRefusal> {
+    fn read_key(&self, epoch: Epoch, key: &Key, whole: bool) -> Result<Response, ReplicaRefusal> {
         self.must_replicate()?;
         let guard = self.guard_read(epoch, key)?;
-        let held = Held::Version(self.store.version(key)?);
+        let held = self.held(key, whole)?;
         Ok(self.respond(self.with_round(&guard.topology, key, held)))
     }
 
-    fn record(&self, epoch: Epoch, key: &Key) -> Result<Response, ReplicaRefusal> {
-        self.must_replicate()?;
-        let guard = self.guard_read(epoch, key)?;
-        let held = Held::Record(self.store.get(key)?);
-        Ok(self.respond(self.with_round(&guard.topology, key, held)))
+    fn held(&self, key: &Key, whole: bool) -> Result<Held, StorageError> {
+        Ok(if whole {
+            Held::Record(self.store.get(key)?)
+        } else {
+            Held::Version(self.store.version(key)?)
+        })
     }
 
     fn respond(&self, answer: KeyAnswer) -> Response {

@@ -44,7 +44,8 @@ impl LocalReplica {
         whole: bool,
     ) -> Result<Response, ReplicaRefusal> {
         self.answer_each(epoch, keys, |guard, key| {
-            Ok(self.with_round(&guard.topology, key, self.held(guard, key, whole)?))
+            self.must_hold(guard, guard.topology.partition_of(key))?;
+            Ok(self.with_round(&guard.topology, key, self.held(key, whole)?))
         })
     }
 
@@ -105,15 +106,6 @@ impl LocalReplica {
     ) -> Result<KeyGuard, ReplicaRefusal> {
         self.must_hold(guard, guard.topology.partition_of(key))?;
         self.promises.try_lock(key).ok_or_else(|| outbid(ballot))
-    }
-
-    fn held(&self, guard: &EpochGuard, key: &Key, whole: bool) -> Result<Held, ReplicaRefusal> {
-        self.must_hold(guard, guard.topology.partition_of(key))?;
-        Ok(if whole {
-            Held::Record(self.store.get(key)?)
-        } else {
-            Held::Version(self.store.version(key)?)
-        })
     }
 
     pub(super) async fn write_batch(

@@ -52,15 +52,11 @@ impl LocalReplica {
         self.promise(key, ballot, Vote::Promise)?;
         // first: it is removed only after the record that decides it is stored
         let proposal = self.store.proposal(key)?;
-        let held = if whole {
-            match self.store.get(key)? {
-                None if guard.topology.accepts_anchors => Held::Nothing {
-                    gc_watermark: self.store.gc_watermark(guard.topology.partition_of(key)),
-                },
-                record => Held::Record(record),
-            }
-        } else {
-            Held::Version(self.store.version(key)?)
+        let held = match self.held(key, whole)? {
+            Held::Record(None) if guard.topology.accepts_anchors => Held::Nothing {
+                gc_watermark: self.store.gc_watermark(guard.topology.partition_of(key)),
+            },
+            held => held,
         };
         Ok(KeyAnswer::Promised { held, proposal })
     }
