@@ -11,7 +11,7 @@ use ringd_base::identity::IdentityStore;
 use ringmaster_shared::version::Actor;
 use tokio::time::Instant;
 
-use crate::coordinator::protocol::unresolved::UnresolvedDots;
+use crate::coordinator::{ReplicationError, protocol::unresolved::UnresolvedDots};
 
 /// Burst of actor changes, and the time after which one more is allowed.
 const CHANGES_MAX: u32 = 32;
@@ -50,15 +50,6 @@ impl Changes {
     }
 }
 
-/// Why a write must not take a dot.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ActorChangeError {
-    /// The actor was changed too often recently.
-    TooOften,
-    /// The new actor could not be saved.
-    Storage(String),
-}
-
 impl UnresolvedWrites {
     pub fn of_this_node(identity: &IdentityStore) -> Self {
         Self {
@@ -75,7 +66,7 @@ impl UnresolvedWrites {
         &self,
         identity: &IdentityStore,
         is_needed: impl Fn(&Actor, &UnresolvedDots) -> bool,
-    ) -> Result<(), ActorChangeError> {
+    ) -> Result<(), ReplicationError> {
         if !is_needed(&identity.actor(), &self.dots()) {
             return Ok(());
         }
@@ -85,7 +76,7 @@ impl UnresolvedWrites {
             return Ok(());
         }
         if !budget.take(Instant::now()) {
-            return Err(ActorChangeError::TooOften);
+            return Err(ReplicationError::TooManyUnknownOutcomes);
         }
         let identity = identity.clone();
         let renewing = tokio::task::spawn_blocking(move || {
@@ -95,8 +86,8 @@ impl UnresolvedWrites {
             renewed
         });
         match renewing.await {
-            Ok(renewed) => renewed.map_err(|error| ActorChangeError::Storage(format!("{error:#}"))),
-            Err(error) => Err(ActorChangeError::Storage(error.to_string())),
+            Ok(renewed) => renewed.map_err(|error| ReplicationError::Storage(format!("{error:#}"))),
+            Err(error) => Err(ReplicationError::Storage(error.to_string())),
         }
     }
 
@@ -147,18 +138,17 @@ mod tests {
                     dots.is_at_risk(actor, &key("k"), |_| true)
                 })
                 .await;
-            let wanted = if n < CHANGES_MAX {
-                Ok(())
-            } else {
-                Err(ActorChangeError::TooOften)
-            };
-            assert_eq!(spared, wanted, "{n}");
+            match spared {
+                Ok(()) => assert!(n < CHANGES_MAX),
+                Err(ReplicationError::TooManyUnknownOutcomes) => assert_eq!(n, CHANGES_MAX),
+                Err(other) => panic!("{n}: {other}"),
+            }
         }
         let other = unresolved
             .change_actor_if(&identity, |actor, dots| {
                 dots.is_at_risk(actor, &key("other"), |_| true)
             })
             .await;
-        assert_eq!(other, Ok(()), "a key without unresolved writes");
+        other.expect("a key without unresolved writes");
     }
 }

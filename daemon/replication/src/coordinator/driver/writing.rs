@@ -22,7 +22,6 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{
     Driver, TAIL,
-    actor_changes::ActorChangeError,
     cluster_time::for_deadlines,
     multiplexer::{Input, Source},
 };
@@ -541,10 +540,7 @@ impl Driver {
             else {
                 return Err(self.error(at, operation.on_deadline()));
             };
-            protected.map_err(|why| match why {
-                ActorChangeError::TooOften => ReplicationError::TooManyUnknownOutcomes,
-                ActorChangeError::Storage(why) => ReplicationError::Storage(why),
-            })?;
+            protected?;
         }
         // the local promise for another key may be ahead in the queue for the identity file
         let version = self
