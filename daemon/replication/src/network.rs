@@ -49,13 +49,9 @@ impl Future for Call {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match self.get_mut() {
-            Self::Sent(pending, timeout) => match Pin::new(&mut *pending).poll(cx) {
-                Poll::Pending => Poll::Pending,
-                Poll::Ready(Ok(response)) => Poll::Ready(Ok(response)),
-                Poll::Ready(Err(why)) => {
-                    Poll::Ready(Err(peers::fault(why, pending.address(), *timeout)))
-                }
-            },
+            Self::Sent(pending, timeout) => Pin::new(&mut *pending)
+                .poll(cx)
+                .map_err(|why| peers::fault(why, pending.address(), *timeout)),
             Self::Boxed(future) => future.as_mut().poll(cx),
         }
     }

@@ -3,11 +3,7 @@
 //! A page merges those of a read quorum, so it has every write that was acknowledged before the request. Records
 //! written or deleted during the request may be in their old or new state.
 
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use ringd_rpc::{
     expect_response,
@@ -121,16 +117,10 @@ fn merge(parts: Vec<Part>) -> RecordPage {
         if after.as_ref().is_some_and(|after| key > *after) {
             continue;
         }
-        match merged.entry(key) {
-            Entry::Vacant(place) => {
-                place.insert(record);
-            }
-            Entry::Occupied(mut other) => {
-                if *other.get() != record {
-                    let both = other.get().merge(&record);
-                    other.insert(both);
-                }
-            }
+        match merged.get_mut(&key) {
+            Some(other) if *other == record => {}
+            Some(other) => *other = other.merge(&record),
+            None => drop(merged.insert(key, record)),
         }
     }
     let present = |record: &Record| record.presence().has_value();

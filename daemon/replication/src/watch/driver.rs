@@ -7,7 +7,7 @@ use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use ringd_rpc::{
-    UnexpectedResponse,
+    expect_response,
     frames::{Request, Response},
     peers::Class,
 };
@@ -218,10 +218,10 @@ impl Shared {
                     request,
                     timeout,
                 );
-                let result = asking.await.and_then(|response| match response {
-                    Response::Changes { cursor, changed } => Ok(Changes { cursor, changed }),
-                    _ => Err(UnexpectedResponse.into()),
-                });
+                let result = expect_response!(
+                    asking.await,
+                    Response::Changes { cursor, changed } => Changes { cursor, changed }
+                );
                 self.input(|state| state.machine.poll_ended(&ticket, result));
             }
             Action::Scan {
@@ -244,10 +244,8 @@ impl Shared {
                     request,
                     SCAN_TIMEOUT,
                 );
-                let result = asking.await.and_then(|response| match response {
-                    Response::Versions { versions } => Ok(versions),
-                    _ => Err(UnexpectedResponse.into()),
-                });
+                let result =
+                    expect_response!(asking.await, Response::Versions { versions } => versions);
                 self.input(|state| state.machine.scan_ended(&ticket, result));
             }
             // boxed: its state would enlarge the future of every poll
