@@ -307,7 +307,7 @@ impl Coordinator {
             tombstones_wait_for,
             tombstones_waiting,
             is_collector_behind: self.tombstones.is_behind(),
-            traffic: self.inner.ctx.client.meter.read(),
+            traffic: *self.inner.ctx.client.meter.lock(),
             refill_blocked: stuck.map(|stuck| stuck.sentence(self.inner.ctx.me())),
             copying: self.scans.progress(),
         }

@@ -35,8 +35,9 @@ use tokio::time::Instant;
 use self::marks::Marks;
 use super::{
     context::ReplicationContext,
+    coordinator::protocol::messages::FailureKind,
     replica::{fits_frame, weight},
-    traffic::Traffic,
+    replica_client::AskError,
 };
 
 /// Hints per read from the store, at most.
@@ -83,23 +84,6 @@ struct Stopped {
     why: String,
     /// The next replay starts after this key; `None`: at the first hint.
     after: Option<Key>,
-}
-
-struct SendError {
-    /// The target's store failed, perhaps on a single damaged record.
-    store_failed: bool,
-    read_only: bool,
-    why: String,
-}
-
-impl From<String> for SendError {
-    fn from(why: String) -> Self {
-        Self {
-            store_failed: false,
-            read_only: false,
-            why,
-        }
-    }
 }
 
 /// When to retry a target that failed.
@@ -423,9 +407,6 @@ impl Hints {
 
     /// Drops records that exceed the message size: they would block all hints after them.
     async fn drop_large(&self, target: &NodeId, large: &[(Key, Record)]) -> Result<(), String> {
-        if large.is_empty() {
-            return Ok(());
-        }
         for (key, record) in large {
             self.ctx.report_too_large(key, record);
         }
@@ -460,25 +441,25 @@ impl Hints {
                 *sent += part.len();
                 return Ok(());
             }
-            Err(error) if error.read_only => {
-                (refused.read_only, refused.why) = (true, Some(error.why));
+            Err(error) if error.is_read_only() => {
+                (refused.read_only, refused.why) = (true, Some(error.why()));
                 return self.send_deletes(target, part, sent).await;
             }
-            Err(error) if error.store_failed => {}
-            Err(error) => return Err(error.why),
+            Err(error) if error.is_storage_error() => {}
+            Err(error) => return Err(error.why()),
         }
         for one in part {
             match self.send(target, std::slice::from_ref(one)).await {
                 Ok(()) => *sent += 1,
-                Err(error) if error.store_failed => {
+                Err(error) if error.is_storage_error() => {
                     refused.count += 1;
                     if refused.count >= REFUSED_MAX {
                         refused.last = Some(one.0.clone());
-                        return Err(error.why);
+                        return Err(error.why());
                     }
-                    refused.why = Some(error.why);
+                    refused.why = Some(error.why());
                 }
-                Err(error) => return Err(error.why),
+                Err(error) => return Err(error.why()),
             }
         }
         Ok(())
@@ -494,30 +475,24 @@ impl Hints {
         let deletes = part.iter().filter(|(_, record)| record.is_deleted());
         let deletes: Vec<_> = deletes.cloned().collect();
         if !deletes.is_empty() {
-            self.send(target, &deletes).await.map_err(|e| e.why)?;
+            self.send(target, &deletes).await?;
             *sent += deletes.len();
         }
         Ok(())
     }
 
-    async fn send(&self, target: &NodeId, part: &[(Key, Record)]) -> Result<(), SendError> {
+    async fn send(&self, target: &NodeId, part: &[(Key, Record)]) -> Result<(), AskError> {
         let request = Request::Merge {
             entries: part.to_vec(),
             issued: Hlc::default(), // each record counts as issued at its oldest sibling
         };
-        let mut traffic = Traffic::default();
         let ask = self
             .ctx
             .client
-            .ask_for_repair(target, 0, request, CALL_TIMEOUT, &mut traffic);
-        match expect_response!(ask.await, Response::Merged { .. } => ()) {
-            Ok(()) => self.delete(target, part).await.map_err(SendError::from),
-            Err(error) => Err(SendError {
-                store_failed: error.is_storage_error(),
-                read_only: error.is_read_only(),
-                why: error.why(),
-            }),
-        }
+            .ask_for_repair(target, 0, request, CALL_TIMEOUT);
+        expect_response!(ask.await, Response::Merged { .. } => ())?;
+        let deleted = self.delete(target, part).await;
+        deleted.map_err(|why| AskError::failed(FailureKind::Unknown, why))
     }
 
     async fn delete(&self, target: &NodeId, part: &[(Key, Record)]) -> Result<(), String> {

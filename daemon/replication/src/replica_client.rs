@@ -29,7 +29,7 @@ use crate::{
     coordinator::protocol::messages::{FailureKind, ReplicaFailure},
     network::{Call, Network},
     replica::LocalReplica,
-    traffic::{RepairTraffic, Traffic, wire_bytes},
+    traffic::{Traffic, wire_bytes},
 };
 
 pub use self::batches::KeyResponses;
@@ -45,7 +45,7 @@ pub struct ReplicaClient {
     local: LocalReplica,
     pub network: Arc<dyn Network>,
     /// The traffic of repair.
-    pub meter: RepairTraffic,
+    pub meter: Mutex<Traffic>,
     /// Replicas that reported that their disk is nearly full, and when.
     read_only: Mutex<HashMap<NodeId, Instant>>,
 }
@@ -62,7 +62,7 @@ pub enum AskError {
 }
 
 impl AskError {
-    fn failed(kind: FailureKind, why: impl Into<String>) -> Self {
+    pub fn failed(kind: FailureKind, why: impl Into<String>) -> Self {
         Self::Failed(ReplicaFailure {
             kind,
             why: why.into(),
@@ -104,7 +104,7 @@ impl ReplicaClient {
         Self {
             local,
             network,
-            meter: RepairTraffic::default(),
+            meter: Mutex::default(),
             read_only: Mutex::default(),
         }
     }
@@ -116,20 +116,13 @@ impl ReplicaClient {
         epoch: Epoch,
         request: Request,
         timeout: Duration,
-        traffic: &mut Traffic,
     ) -> Result<Response, AskError> {
-        let mut moved = Traffic {
-            sent: wire_bytes(&request),
-            received: 0,
-        };
+        let sent = wire_bytes(&request);
         let deadline = Instant::now() + timeout;
         let answer = self.ask(to, Class::Bulk, epoch, request, deadline).await;
-        if let Ok(response) = &answer {
-            moved.received = wire_bytes(response);
-        }
         if to != &self.local.node_id {
-            self.meter.add(moved);
-            *traffic += moved;
+            let received = answer.as_ref().map_or(0, wire_bytes);
+            self.meter.lock().add(sent, received);
         }
         answer
     }
@@ -205,10 +198,6 @@ impl ReplicaClient {
                 Ok(Response::EpochAhead { .. }) if tries < TRIES => {
                     let left = deadline.saturating_duration_since(Instant::now());
                     self.push_topology(to, left).await;
-                }
-                Ok(Response::EpochAhead { epoch: theirs }) => {
-                    let why = format!("is still at the earlier epoch {theirs}");
-                    return Err(AskError::failed(kind_after(may_have_arrived), why));
                 }
                 Ok(response) => {
                     let sorted = self.classify(response);

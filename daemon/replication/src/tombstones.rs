@@ -29,7 +29,7 @@ use ringd_rpc::{
     UnexpectedResponse, expect_response,
     frames::{Request, Response},
 };
-use ringd_storage::{StorageError, TombstonePage};
+use ringd_storage::{FingerprintPage, StorageError};
 use ringmaster_shared::{
     clock::Hlc,
     event::{EventCode, Severity},
@@ -45,7 +45,7 @@ use self::{
     rules::{Answer, BlockedPeriod, CheckResult, Keys, evaluate},
     schedule::Schedule,
 };
-use super::{anti_entropy::AntiEntropy, context::ReplicationContext, traffic::Traffic};
+use super::{anti_entropy::AntiEntropy, context::ReplicationContext};
 
 /// Maximum time between runs; a short grace period shortens it.
 const TICK_MAX: Duration = Duration::from_secs(5);
@@ -103,10 +103,6 @@ impl Collector {
             runs.late = Some(Instant::now());
         }
     }
-
-    fn set_waiting(&self, waiting: (Vec<NodeId>, u64)) {
-        *self.waiting.lock() = waiting;
-    }
 }
 
 /// Starts the worker; it ends with the stop token.
@@ -121,18 +117,12 @@ pub fn start(ctx: &Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
         spell: BlockedPeriod::default(),
         nudged: None,
         reported: 0,
-        without_acks: skips_checks(),
+        without_acks: broken("gc-without-acks"),
         repair,
         ctx: ctx.clone(),
     };
     ctx.spawn_job(Job::TombstoneGc, async move { worker.run_forever().await });
     collector
-}
-
-/// `gc-without-acks` in `RINGD_BREAK` (debug builds) drops old tombstones without any check, to show
-/// that the tests detect resurrected keys.
-fn skips_checks() -> bool {
-    broken("gc-without-acks")
 }
 
 struct Worker {
@@ -144,6 +134,8 @@ struct Worker {
     nudged: Option<Instant>,
     /// The partition up to which the progress of this run is reported.
     reported: PartitionId,
+    /// `gc-without-acks` in `RINGD_BREAK` (debug builds) drops old tombstones without any check, to show
+    /// that the tests detect resurrected keys.
     without_acks: bool,
 }
 
@@ -265,7 +257,7 @@ impl Worker {
         }
     }
 
-    async fn scan(&self, partition: PartitionId, pass: &Pass) -> Option<TombstonePage> {
+    async fn scan(&self, partition: PartitionId, pass: &Pass) -> Option<FingerprintPage> {
         let store = self.ctx.replica.store.clone();
         let (after, until) = pass.position();
         let limits = (ROWS_A_PAGE, KEYS_A_PAGE);
@@ -332,14 +324,10 @@ impl Worker {
                 gc_watermark: page.watermark,
             };
             async move {
-                let mut traffic = Traffic::default();
-                let asked = self.ctx.client.ask_for_repair(
-                    id,
-                    topology.epoch,
-                    request,
-                    timeout,
-                    &mut traffic,
-                );
+                let asked = self
+                    .ctx
+                    .client
+                    .ask_for_repair(id, topology.epoch, request, timeout);
                 let dropped = expect_response!(asked.await, Response::Done => ());
                 if let Err(error) = &dropped {
                     let why = error.why();
@@ -371,7 +359,7 @@ impl Worker {
                 .events
                 .emit(code, Severity::Warning, subject, what, details);
         }
-        self.shown.set_waiting((members, count));
+        *self.shown.waiting.lock() = (members, count);
     }
 }
 
@@ -421,10 +409,7 @@ async fn ask(
         partition,
         keys: keys.clone(),
     };
-    let mut traffic = Traffic::default();
-    let asked = ctx
-        .client
-        .ask_for_repair(member, epoch, request, timeout, &mut traffic);
+    let asked = ctx.client.ask_for_repair(member, epoch, request, timeout);
     let why = match asked.await {
         Ok(Response::Tombstones {
             states,

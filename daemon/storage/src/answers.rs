@@ -84,22 +84,13 @@ pub struct Merged {
     pub changed: usize,
     /// Refused, because they were issued at or before the tombstone GC watermark of their partition.
     pub stale: usize,
-    /// The highest watermark that refused an entry; 0 if none did.
-    pub watermark: Hlc,
 }
 
-/// Tombstones in a range of a partition: keys and fingerprints.
+/// Keys and fingerprints of some tombstones of a partition, or of some hints for one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TombstonePage {
+pub struct FingerprintPage {
     pub found: Vec<(Key, u64)>,
     /// Continue after this key; `None` at the end.
-    pub next: Option<Key>,
-}
-
-/// Hints in a range of those for one node: keys and fingerprints.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HintPage {
-    pub found: Vec<(Key, u64)>,
     pub next: Option<Key>,
 }
 

@@ -24,7 +24,6 @@ pub(super) mod request;
 
 use std::{
     collections::{HashMap, VecDeque},
-    ops::Bound,
     path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Instant,
@@ -433,12 +432,10 @@ impl Committer {
             return Ok(());
         };
         self.settle();
-        let prefix = partition.to_be_bytes();
-        let from = Bound::Included(prefix.to_vec());
         let mut last = None;
         let mut rows = 0;
         let records = &self.parts.core.table.records;
-        for row in records.range(from, &prefix).take(DROP_STEP) {
+        for row in records.rows(&partition.to_be_bytes(), None).take(DROP_STEP) {
             last = Some(row.map_err(|e| self.table_failed(&e))?.key);
             rows += 1;
         }

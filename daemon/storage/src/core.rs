@@ -10,7 +10,6 @@ mod size;
 mod sync_times;
 
 use std::{
-    ops::Bound,
     path::PathBuf,
     sync::{
         OnceLock,
@@ -85,7 +84,7 @@ pub(super) struct Core {
     poison: OnceLock<String>,
     /// A read of the table has failed, so no summary may be written.
     unreadable: AtomicBool,
-    damaged: Damaged,
+    pub damaged: Damaged,
     /// The failed read has been reported.
     reported_unreadable: AtomicBool,
     size: SizeCache,
@@ -181,10 +180,6 @@ impl Core {
         }
     }
 
-    pub fn damaged(&self) -> &Damaged {
-        &self.damaged
-    }
-
     /// Whether `incoming` may replace the key's record, which cannot be read.
     ///
     /// It may if it is the same record, by the fingerprint in the head. It also may if the record is
@@ -246,9 +241,7 @@ impl Core {
             LogOp::Replace { key, record, old } => self.replace(key, record, *old, lsn)?,
             LogOp::Propose { key, proposal } => self.apply_proposal(key, proposal, lsn)?,
             LogOp::Drop { partition, through } => {
-                let prefix = partition.to_be_bytes();
-                let first = Bound::Included(prefix.to_vec());
-                for row in self.table.records.range(first, &prefix) {
+                for row in self.table.records.rows(&partition.to_be_bytes(), None) {
                     let item = row?.key;
                     if key_part(item.as_ref()) > through.as_str().as_bytes() {
                         break;

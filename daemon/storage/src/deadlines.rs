@@ -6,7 +6,7 @@
 //! **Invariant.** Each record with a deadline before `missing_from` is in the window. A write changes the table
 //! first, and then the window.
 
-use std::{collections::BTreeSet, ops::Bound};
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use ringmaster_shared::{id::PartitionId, key::Key};
@@ -144,9 +144,7 @@ impl Core {
     }
 
     fn fill_window(&self, partition: PartitionId) -> Result<(), TableError> {
-        let prefix = partition.to_be_bytes();
-        let from = Bound::Included(prefix.to_vec());
-        for row in self.table.records.range(from, &prefix) {
+        for row in self.table.records.rows(&partition.to_be_bytes(), None) {
             let row = row?;
             if let Some(deadline) = row.meta.deadline {
                 let (_, key) = split_item_key(row.key.as_ref())?;

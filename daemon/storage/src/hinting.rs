@@ -4,16 +4,12 @@
 use std::collections::BTreeMap;
 
 use ringmaster_shared::{
-    clock::Hlc,
     id::{NodeId, PartitionId},
     key::Key,
     version::{Record, RecordVersion},
 };
 
-use super::{
-    HintPage, PendingHintPage, StorageError, Store, committer::request::Request, hints, scan,
-    weight,
-};
+use super::{StorageError, Store, committer::request::Request, hints, weight};
 
 impl Store {
     /// Stores a hint, durably. `false`: it is over budget or the store is read-only, so the hint was
@@ -56,17 +52,6 @@ impl Store {
     /// Number of pending hints by target.
     pub fn pending_hints(&self) -> BTreeMap<NodeId, u64> {
         self.inner.core.hint_totals.counts()
-    }
-
-    /// Hints for `target` after a key, in key order: at most `limit`, and fewer if they are large.
-    /// Damaged ones are listed separately.
-    pub fn hints_after(
-        &self,
-        target: &NodeId,
-        after: Option<&Key>,
-        limit: usize,
-    ) -> Result<PendingHintPage, StorageError> {
-        self.read(scan::hints_for(self.core()?, target, after, limit))
     }
 
     /// The version in the head of a hint, whose body may be damaged.
@@ -116,23 +101,6 @@ impl Store {
             reply,
         })
         .await
-    }
-
-    /// Hints for `target` older than `before`, after a key; scans `rows` hints.
-    pub fn hints_before(
-        &self,
-        target: &NodeId,
-        after: Option<&Key>,
-        before: Hlc,
-        rows: usize,
-    ) -> Result<HintPage, StorageError> {
-        let core = self.core()?;
-        self.read(scan::hints_before(core, target, after, before, rows))
-    }
-
-    /// Whether a hint for the key is pending, for any node.
-    pub fn is_hinted(&self, key: &Key) -> Result<bool, StorageError> {
-        self.read(scan::is_hinted(self.core()?, key))
     }
 
     /// Partitions that must be compared with a member, because hints for it were dropped.

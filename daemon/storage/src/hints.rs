@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 use ringmaster_shared::{id::NodeId, key::Key};
 use serde::{Deserialize, Serialize};
 
+use crate::table::TableError;
+
 /// `target 0x00 key`; a node id holds no zero byte.
 pub(super) fn item_key(target: &NodeId, key: &Key) -> Vec<u8> {
     let mut bytes = item_prefix(target);
@@ -23,11 +25,11 @@ pub(super) fn item_prefix(target: &NodeId) -> Vec<u8> {
     bytes
 }
 
-pub(super) fn split_item_key(bytes: &[u8]) -> Option<(NodeId, Key)> {
-    let zero = bytes.iter().position(|b| *b == 0)?;
-    let target = std::str::from_utf8(&bytes[..zero]).ok()?;
-    let key = std::str::from_utf8(&bytes[zero + 1..]).ok()?;
-    Some((NodeId::new(target).ok()?, Key::new(key).ok()?))
+pub(super) fn split_item_key(bytes: &[u8]) -> Result<(NodeId, Key), TableError> {
+    let parts = str::from_utf8(bytes).ok().and_then(|s| s.split_once('\0'));
+    parts
+        .and_then(|(target, key)| NodeId::new(target).ok().zip(Key::new(key).ok()))
+        .ok_or_else(|| TableError::Damaged("the key of a stored hint is invalid".to_owned()))
 }
 
 /// Part of the store summary: a change of it needs a new summary format.
@@ -109,8 +111,8 @@ mod tests {
         let target = NodeId::new("node-1").expect("valid");
         let key = Key::new("a\0b/ü").expect("valid");
         let name = item_key(&target, &key);
-        assert_eq!(split_item_key(&name), Some((target.clone(), key)));
-        assert_eq!(split_item_key(b"no zero"), None);
+        assert_eq!(split_item_key(&name), Ok((target.clone(), key)));
+        assert!(split_item_key(b"no zero").is_err());
         let longer = NodeId::new("node-10").expect("valid");
         assert!(!item_prefix(&longer).starts_with(&item_prefix(&target)));
     }

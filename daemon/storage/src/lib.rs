@@ -1,5 +1,5 @@
-//! The interface of a node's durable key-value engine. Reads are in [`reading`], hints in [`hinting`],
-//! conditional writes in [`proposals`].
+//! The interface of a node's durable key-value engine. Reads are in [`reading`] and [`scan`], hints in
+//! [`hinting`], conditional writes in [`proposals`].
 //!
 //! A commit log is the source of truth ([`commit_log`]); it feeds a table in sled ([`table`]). One
 //! thread commits ([`committer`]), another applies synced batches to the table. Readers go straight to
@@ -87,8 +87,8 @@ use self::{
 };
 
 pub use self::answers::{
-    HintPage, MergeResult, Merged, PendingHintPage, RecoveryReport, ScanPage, StorageError,
-    StoreStats, TombstonePage,
+    FingerprintPage, MergeResult, Merged, PendingHintPage, RecoveryReport, ScanPage, StorageError,
+    StoreStats,
 };
 pub use self::change_buffer::{ChangeCursor, Changes};
 pub use self::deadlines::Deadline;
@@ -356,10 +356,7 @@ impl Store {
         for result in self.merge_from(Origin::Repair, entries, issued).await {
             match result {
                 Ok(changed) => all.changed += usize::from(changed),
-                Err(StorageError::Stale { watermark }) => {
-                    all.stale += 1;
-                    all.watermark = all.watermark.max(watermark);
-                }
+                Err(StorageError::Stale { .. }) => all.stale += 1,
                 // an error of the whole store matters more
                 Err(error @ StorageError::Read { .. }) => drop(unreadable.get_or_insert(error)),
                 Err(error) => return Err(error),

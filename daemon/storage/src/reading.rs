@@ -1,18 +1,13 @@
 //! Reads of records, pages and digests. They run on the caller's thread, straight on the table, and see
 //! only synced data.
 
-use std::collections::BTreeSet;
-
 use ringmaster_shared::{
-    clock::Hlc,
     id::PartitionId,
     key::Key,
     version::{Record, RecordVersion, Value},
 };
 
-use super::{
-    BRANCHES, ScanPage, StorageError, Store, TombstonePage, damaged, scan, table::TableError,
-};
+use super::{BRANCHES, ScanPage, StorageError, Store, damaged, table::TableError};
 
 /// After a scan has met damage, it searches at most this many bytes of valid records for more. Missing
 /// bodies cost next to nothing.
@@ -38,43 +33,6 @@ impl Store {
         self.inner.core.tombstones_in(partition)
     }
 
-    /// Tombstones of a partition with timestamps up to `until`, after a key: scans `rows` records and
-    /// returns at most `limit`.
-    pub fn tombstones(
-        &self,
-        partition: PartitionId,
-        after: Option<&Key>,
-        until: Hlc,
-        (rows, limit): (usize, usize),
-    ) -> Result<TombstonePage, StorageError> {
-        let core = self.core()?;
-        self.read(scan::tombstones(
-            core,
-            partition,
-            after,
-            until,
-            (rows, limit),
-        ))
-    }
-
-    /// The first `limit` keys of a prefix in these partitions, with their fingerprints, tombstones included. `after` is
-    /// a key of the first partition.
-    pub fn versions(
-        &self,
-        partitions: &[PartitionId],
-        prefix: &str,
-        after: Option<&Key>,
-        limit: usize,
-    ) -> Result<Vec<(Key, u64)>, StorageError> {
-        self.read(scan::versions(
-            self.core()?,
-            partitions,
-            prefix,
-            after,
-            limit,
-        ))
-    }
-
     /// Records a failed read that the caller is about to report; `true` the first time. After any failed
     /// read the next start scans the whole table, even after a clean close.
     pub fn scan_at_next_start(&self) -> bool {
@@ -83,12 +41,12 @@ impl Store {
 
     /// Number of known damaged records, to be repaired from replicas.
     pub fn damaged(&self) -> usize {
-        self.inner.core.damaged().len()
+        self.inner.core.damaged.len()
     }
 
     /// Number of records found damaged since the start, including repaired ones.
     pub fn damage_seen(&self) -> usize {
-        self.inner.core.damaged().seen()
+        self.inner.core.damaged.seen()
     }
 
     /// The first `limit` damaged keys after `after`, in order, that are `wanted`.
@@ -98,12 +56,12 @@ impl Store {
         limit: usize,
         wanted: impl Fn(&Key) -> bool,
     ) -> Vec<Key> {
-        self.inner.core.damaged().first(after, limit, wanted)
+        self.inner.core.damaged.first(after, limit, wanted)
     }
 
     /// Waits until a record is found damaged; supports one waiter.
     pub async fn damage_found(&self) {
-        self.inner.core.damaged().found().await;
+        self.inner.core.damaged.found().await;
     }
 
     /// The fingerprint of the stored record.
@@ -171,17 +129,6 @@ impl Store {
         }
     }
 
-    /// [`Self::scan_partition`] that returns valid records and lists damaged ones separately.
-    pub fn scan_sound(
-        &self,
-        partition: PartitionId,
-        after: Option<&Key>,
-        max_bytes: usize,
-    ) -> Result<ScanPage, StorageError> {
-        let core = self.core()?;
-        self.read(scan::scan_partition(core, partition, after, max_bytes))
-    }
-
     /// [`Self::list`] without the deadlines.
     #[cfg(test)]
     pub fn list_keys(
@@ -193,18 +140,6 @@ impl Store {
     ) -> Result<Vec<Key>, StorageError> {
         let listed = self.list(partitions, prefix, after, limit)?;
         Ok(listed.into_iter().map(|(key, _)| key).collect())
-    }
-
-    /// Keys with a value and its deadline, in byte order, that start with `prefix` and come after `after`.
-    pub fn list(
-        &self,
-        partitions: &[PartitionId],
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<(Key, Option<u64>)>, StorageError> {
-        let core = self.core()?;
-        self.read(scan::list_keys(core, partitions, prefix, after, limit))
     }
 
     /// Order-independent digest of a partition; 0 when empty.
@@ -226,14 +161,5 @@ impl Store {
     pub fn digest_leaves(&self, partition: PartitionId, branch: u16) -> [u64; BRANCHES] {
         let digests = &self.inner.core.digests;
         digests.leaves(partition, usize::from(branch))
-    }
-
-    /// Keys of these leaves and the fingerprints of their records, in key order.
-    pub fn leaves_versions(
-        &self,
-        partition: PartitionId,
-        leaves: &BTreeSet<u16>,
-    ) -> Result<Vec<(Key, u64)>, StorageError> {
-        self.read(scan::leaves_versions(self.core()?, partition, leaves))
     }
 }

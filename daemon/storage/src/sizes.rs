@@ -50,19 +50,23 @@ impl Core {
             is_large: is_large(&meta),
         }))
     }
+}
 
-    fn visit_sizes(
+impl Store {
+    /// Visits the keys of a partition with this prefix, in byte order. Returns the rows read, tombstones included.
+    pub fn visit_sizes(
         &self,
         partition: PartitionId,
         prefix: &str,
         mut visit: impl FnMut(SizedKey) -> Visit,
-    ) -> Result<usize, TableError> {
+    ) -> Result<usize, StorageError> {
+        let core = self.core()?;
         let prefix = item_key(partition, prefix.as_bytes());
         let (mut from, mut rows) = (Some(prefix.clone()), 0);
         while let Some(first) = from.take() {
-            for row in self.table.records.range(Bound::Included(first), &prefix) {
+            for row in core.table.records.range(Bound::Included(first), &prefix) {
                 rows += 1;
-                let Some(sized) = self.sized(row?)? else {
+                let Some(sized) = self.read(row.and_then(|row| core.sized(row)))? else {
                     continue;
                 };
                 let key = sized.key.clone();
@@ -77,41 +81,22 @@ impl Core {
         Ok(rows)
     }
 
-    fn large_keys(
-        &self,
-        partition: PartitionId,
-        prefix: &str,
-    ) -> Result<Option<Vec<SizedKey>>, TableError> {
-        let Some(keys) = self.rare_keys.large(partition) else {
-            return Ok(None);
-        };
-        let mut found = Vec::new();
-        for key in keys.iter().filter(|key| key.as_str().starts_with(prefix)) {
-            if let Some(row) = self.row(key)?.filter(|row| is_large(&row.meta)) {
-                found.extend(self.sized(row)?);
-            }
-        }
-        Ok(Some(found))
-    }
-}
-
-impl Store {
-    /// Visits the keys of a partition with this prefix, in byte order. Returns the rows read, tombstones included.
-    pub fn visit_sizes(
-        &self,
-        partition: PartitionId,
-        prefix: &str,
-        visit: impl FnMut(SizedKey) -> Visit,
-    ) -> Result<usize, StorageError> {
-        self.read(self.core()?.visit_sizes(partition, prefix, visit))
-    }
-
     /// The large keys of a partition with this prefix, without a scan. `None` if they are too many for that.
     pub fn large_keys(
         &self,
         partition: PartitionId,
         prefix: &str,
     ) -> Result<Option<Vec<SizedKey>>, StorageError> {
-        self.read(self.core()?.large_keys(partition, prefix))
+        let core = self.core()?;
+        let Some(keys) = core.rare_keys.large(partition) else {
+            return Ok(None);
+        };
+        let mut found = Vec::new();
+        for key in keys.iter().filter(|key| key.as_str().starts_with(prefix)) {
+            if let Some(row) = self.read(core.row(key))?.filter(|row| is_large(&row.meta)) {
+                found.extend(self.read(core.sized(row))?);
+            }
+        }
+        Ok(Some(found))
     }
 }

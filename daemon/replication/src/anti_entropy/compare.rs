@@ -25,8 +25,11 @@ use ringmaster_shared::{
 use tokio::time::Instant;
 
 use crate::{
-    context::ReplicationContext, hints::split_into_messages, replica::fits_frame,
-    replica_client::AskError, traffic::Traffic,
+    context::ReplicationContext,
+    hints::split_into_messages,
+    replica::fits_frame,
+    replica_client::AskError,
+    traffic::{Traffic, wire_bytes},
 };
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -269,13 +272,12 @@ impl<'a> Comparison<'a> {
     }
 
     async fn ask(&mut self, request: Request) -> Result<Response, AskError> {
-        let traffic = &mut self.tally.traffic;
-        let (peer, epoch) = (self.peer, self.epoch);
-        let asked = self
-            .ctx
-            .client
-            .ask_for_repair(peer, epoch, request, CALL_TIMEOUT, traffic);
-        asked.await
+        let (client, sent) = (&self.ctx.client, wire_bytes(&request));
+        let asked = client.ask_for_repair(self.peer, self.epoch, request, CALL_TIMEOUT);
+        let answer = asked.await;
+        let received = answer.as_ref().map_or(0, wire_bytes);
+        self.tally.traffic.add(sent, received);
+        answer
     }
 }
 
@@ -288,9 +290,6 @@ pub(super) async fn equal_on_all_replicas(
     partitions: &[PartitionId],
 ) -> Result<Vec<PartitionId>, String> {
     let mut same: BTreeSet<PartitionId> = partitions.iter().copied().collect();
-    let request = Request::DigestRoots {
-        partitions: partitions.to_vec(),
-    };
     let mut others: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
     for partition in partitions {
         for id in topology.all_replicas(*partition) {
@@ -299,13 +298,10 @@ pub(super) async fn equal_on_all_replicas(
             }
         }
     }
-    let theirs = roots_of(ctx, topology.epoch, target, request).await?;
+    let theirs = roots_of(ctx, topology.epoch, target, partitions.to_vec()).await?;
     let theirs: BTreeMap<PartitionId, u64> = partitions.iter().copied().zip(theirs).collect();
     for (other, partitions) in others {
-        let request = Request::DigestRoots {
-            partitions: partitions.clone(),
-        };
-        let roots = roots_of(ctx, topology.epoch, &other, request).await?;
+        let roots = roots_of(ctx, topology.epoch, &other, partitions.clone()).await?;
         if roots.len() != partitions.len() {
             return Err(UnexpectedResponse.into());
         }
@@ -322,12 +318,12 @@ async fn roots_of(
     ctx: &ReplicationContext,
     epoch: Epoch,
     node: &NodeId,
-    request: Request,
+    partitions: Vec<PartitionId>,
 ) -> Result<Vec<u64>, AskError> {
-    let mut traffic = Traffic::default();
+    let request = Request::DigestRoots { partitions };
     let asked = ctx
         .client
-        .ask_for_repair(node, epoch, request, CALL_TIMEOUT, &mut traffic);
+        .ask_for_repair(node, epoch, request, CALL_TIMEOUT);
     expect_response!(asked.await, Response::Roots { roots } => roots)
 }
 

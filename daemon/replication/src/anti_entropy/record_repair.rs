@@ -22,10 +22,7 @@ use ringd_rpc::{
 use ringd_storage::StorageError;
 use ringmaster_shared::{id::NodeId, key::Key, topology::Topology, version::Record};
 
-use crate::{
-    context::{ReplicationContext, UnrepairedRecords},
-    traffic::Traffic,
-};
+use crate::context::{ReplicationContext, UnrepairedRecords};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Records per run.
@@ -181,10 +178,9 @@ async fn fetch(
     let request = Request::FetchRecords {
         keys: vec![key.clone()],
     };
-    let mut traffic = Traffic::default();
-    let asked =
-        ctx.client
-            .ask_for_repair(from, topology.epoch, request, CALL_TIMEOUT, &mut traffic);
+    let asked = ctx
+        .client
+        .ask_for_repair(from, topology.epoch, request, CALL_TIMEOUT);
     let entries = expect_response!(asked.await, Response::Records { entries } => entries)?;
     let mut records = entries.into_iter().filter(|(k, _)| k == key);
     let record = records.next().map(|(_, record)| record);

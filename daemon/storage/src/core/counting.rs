@@ -169,9 +169,7 @@ impl Core {
         let mut bodies = HashSet::new();
         for row in self.table.hints.range(Bound::Unbounded, &[]) {
             let row = row?;
-            let (target, _) = hints::split_item_key(row.key.as_ref()).ok_or_else(|| {
-                TableError::Damaged("the key of a stored hint is invalid".to_owned())
-            })?;
+            let (target, _) = hints::split_item_key(row.key.as_ref())?;
             self.hint_totals
                 .change(&target, None, Some(row.meta.stored_len));
             bodies.extend(row.meta.body.map(|b| b.lsn));

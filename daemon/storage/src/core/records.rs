@@ -1,9 +1,6 @@
 //! Lookups and writes of single records: through the filter of their partition, and the memtable.
 
-use std::{
-    ops::Bound,
-    sync::atomic::{AtomicU16, Ordering},
-};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use ringmaster_shared::{
     id::PartitionId,
@@ -161,9 +158,7 @@ impl Core {
         partition: PartitionId,
         go_on: impl Fn() -> bool,
     ) -> Result<(), TableError> {
-        let prefix = partition.to_be_bytes();
-        let from = Bound::Included(prefix.to_vec());
-        for row in self.table.records.range(from, &prefix) {
+        for row in self.table.records.rows(&partition.to_be_bytes(), None) {
             if !go_on() {
                 return Ok(());
             }

@@ -12,7 +12,10 @@ use std::{
 };
 
 use ringd_base::large::LARGE_BYTES;
-use ringmaster_shared::version::{Record, RecordVersion};
+use ringmaster_shared::{
+    key::Key,
+    version::{Record, RecordVersion},
+};
 use rustix::io::Errno;
 use sled::IVec;
 
@@ -364,6 +367,19 @@ impl RecordTree {
                 let key = IVecKey(key);
                 Ok(Row { key, meta, head })
             })
+    }
+
+    /// The heads of a partition, or of the hints for a node: their item keys are `prefix` and a key.
+    pub fn rows<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: Option<&Key>,
+    ) -> impl Iterator<Item = Result<Row, TableError>> + use<'a> {
+        let from = match after {
+            Some(key) => Bound::Excluded([prefix, key.as_str().as_bytes()].concat()),
+            None => Bound::Included(prefix.to_vec()),
+        };
+        self.range(from, prefix)
     }
 
     /// Removes orphaned bodies, left by a kill during [`Self::put`]. `is_live` tells whether a head refers

@@ -29,7 +29,6 @@ async fn refuses(store: &Store, k: &Key) {
     let refused = Merged {
         changed: 0,
         stale: 1,
-        watermark: Hlc(30),
     };
     assert_eq!(hint, Ok(refused));
 }

@@ -88,7 +88,6 @@ async fn a_read_only_store_acknowledges_what_it_has_without_a_log_write() {
     let late = store.merge_many_issued(vec![(key("new"), value(1))], Hlc(400));
     let stale = Merged {
         stale: 1,
-        watermark,
         ..Merged::default()
     };
     assert_eq!(late.await, Ok(stale));

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     coordinator::{
         Inner,
-        protocol::messages::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
+        protocol::messages::{FailureKind, ReplicaRequest, ReplicaResponse},
     },
     replica_client::{AskError, KeyResponses},
 };
@@ -115,17 +115,13 @@ impl Inner {
 
     /// Converts a response of `to` for the state machines.
     fn interpret(&self, to: &NodeId, response: Response) -> Result<ReplicaResponse, AskError> {
-        let failed = |kind, why: &str| {
-            let why = why.to_owned();
-            AskError::Failed(ReplicaFailure { kind, why })
-        };
         let response = ReplicaResponse::from_wire(response).ok_or(UnexpectedResponse)?;
         if let ReplicaResponse::Outbid(promised) = &response {
             // also for this node's own promise: a ballot above it would be refused everywhere
             if self.ctx.replica.is_round_too_far_ahead(promised.round) {
                 let why = "has promised a ballot more than a year in the future";
                 // a repeated request may have been accepted before
-                return Err(failed(FailureKind::Unknown, why));
+                return Err(AskError::failed(FailureKind::Unknown, why));
             }
             if promised.ends_round() {
                 self.ended_round.fetch_max(promised.round, Relaxed);
@@ -136,7 +132,7 @@ impl Inner {
             .is_some_and(|hlc| self.ctx.is_too_far_ahead(to, hlc))
         {
             let why = "holds a version stamped more than a year in the future";
-            return Err(failed(FailureKind::NotDone, why));
+            return Err(AskError::failed(FailureKind::NotDone, why));
         }
         let promised = response.promised_round();
         if promised > 0 && self.ctx.replica.is_round_too_far_ahead(promised) {
