@@ -292,24 +292,19 @@ impl IdentityStore {
     /// Stores a committed topology. The same write drops acceptor state for earlier epochs, which
     /// cannot decide anything.
     pub fn save_topology(&self, topology: &Topology) -> Result<(), IdentityError> {
-        let mut refused = None;
-        self.update(|state| refused = install_topology(state, topology))?;
-        refused.map_or(Ok(()), Err)
+        self.update(|state| install_topology(state, topology))?
     }
 
     /// Stores a topology that assigns this node data which it never received. The same write marks
     /// its data and its acceptor state as lost.
     pub fn save_topology_of_lost_data(&self, topology: &Topology) -> Result<(), IdentityError> {
-        let mut refused = None;
         self.update_as_new_actor(|state| {
-            refused = install_topology(state, topology);
-            if refused.is_none() {
-                state.needs_refill = true;
-                state.filled_epoch = 0;
-                state.abstain_through = EVERY_EPOCH;
-            }
-        })?;
-        refused.map_or(Ok(()), Err)
+            install_topology(state, topology)?;
+            state.needs_refill = true;
+            state.filled_epoch = 0;
+            state.abstain_through = EVERY_EPOCH;
+            Ok(())
+        })?
     }
 
     /// `Some` if this node was a member and the current topology does not contain it.
@@ -363,16 +358,11 @@ impl IdentityStore {
     /// Clears the remembered members and returns how many there were. If the write fails, they are
     /// kept, the error is logged, and the result is 0.
     pub fn clear_remembered(&self) -> usize {
-        let mut count = 0;
-        let written = self.update(|state| {
-            count = state.remembered.len();
-            state.remembered.clear();
-        });
-        if let Err(why) = written {
+        let cleared = self.update(|state| std::mem::take(&mut state.remembered).len());
+        cleared.unwrap_or_else(|why| {
             tracing::error!("cannot clear the remembered members: {why}");
-            return 0;
-        }
-        count
+            0
+        })
     }
 
     /// Records that the data was lost (empty data directory of a known member, or quarantine). The
@@ -396,18 +386,17 @@ impl IdentityStore {
     /// Records that the data assigned at `epoch` was recovered. Returns `false`, and changes nothing,
     /// if the node is at another epoch: a later topology may have marked more data as lost.
     pub fn mark_recovered(&self, epoch: u64) -> Result<bool, IdentityError> {
-        let mut current = false;
         self.update(|state| {
             let ring = state.topology.as_ref().filter(|t| t.epoch == epoch);
-            current = ring.is_some();
+            let current = ring.is_some();
             state.needs_refill &= !current;
             // partitions gained in this ring change were recovered with the rest and need no bootstrap
             let change = ring.and_then(|ring| ring.transition.as_ref());
             if change.is_some_and(|change| change.step == Step::Dual) {
                 state.filled_epoch = state.filled_epoch.max(epoch.saturating_sub(1));
             }
-        })?;
-        Ok(current)
+            current
+        })
     }
 
     pub fn needs_refill(&self) -> bool {
@@ -529,17 +518,17 @@ impl IdentityStore {
     }
 
     /// Changes the state on disk, then in memory; neither if the write fails.
-    fn update(&self, change: impl FnOnce(&mut Persisted)) -> Result<(), IdentityError> {
+    fn update<T>(&self, change: impl FnOnce(&mut Persisted) -> T) -> Result<T, IdentityError> {
         durable::check_thread();
         let _writing = self.inner.writing.lock();
         let now = self.state().clone();
         let mut next = now.clone();
-        change(&mut next);
+        let result = change(&mut next);
         if next != now {
             self.inner.file.write(&next)?;
             *self.state() = next;
         }
-        Ok(())
+        Ok(result)
     }
 }
 
@@ -560,12 +549,12 @@ fn choose_remembered(mut members: Vec<RememberedMember>, own: &NodeId) -> Vec<Re
 }
 
 /// Moves to this topology, or returns why it cannot.
-fn install_topology(state: &mut Persisted, topology: &Topology) -> Option<IdentityError> {
+fn install_topology(state: &mut Persisted, topology: &Topology) -> Result<(), IdentityError> {
     if state.cluster_id.as_ref() == Some(&topology.cluster_id) && topology.is_well_formed() {
         state.go_by(topology);
-        return None;
+        return Ok(());
     }
-    Some(IdentityError::NotOurTopology {
+    Err(IdentityError::NotOurTopology {
         ours: state.cluster_id.clone(),
         theirs: topology.cluster_id.clone(),
         epoch: topology.epoch,

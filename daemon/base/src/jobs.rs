@@ -217,19 +217,13 @@ impl Jobs {
 
     /// Why the job's last run was incomplete.
     pub fn error(&self, job: Job) -> Option<String> {
-        self.0
-            .state
-            .lock()
-            .progress
-            .get(&job)?
-            .status(job.unit(), Instant::now())
-            .error
+        self.0.state.lock().progress.get(&job)?.error.clone()
     }
 
     /// The runs of this job that have ended.
     pub fn runs(&self, job: Job) -> u64 {
         let state = self.0.state.lock();
-        state.progress.get(&job).map_or(0, Progress::runs)
+        state.progress.get(&job).map_or(0, |p| p.runs)
     }
 
     pub fn status(&self) -> BackgroundStatus {

@@ -56,17 +56,13 @@ impl IdentityStore {
 
     /// Schedules a merge for the next start. Refused once the node has left its cluster: that is final.
     pub fn schedule_merge(&self, seeds: Vec<String>) -> Result<(), IdentityError> {
-        let mut merging = false;
         self.update(|state| match &state.adopting {
             None | Some(ClusterMerge::Ordered { .. }) => {
                 state.adopting = Some(ClusterMerge::Ordered { seeds });
+                Ok(())
             }
-            Some(_) => merging = true,
-        })?;
-        if merging {
-            return Err(IdentityError::AlreadyMerging);
-        }
-        Ok(())
+            Some(_) => Err(IdentityError::AlreadyMerging),
+        })?
     }
 
     /// Cancels a merge that has not begun.

@@ -38,11 +38,10 @@ impl IdentityStore {
     /// issuing dots.
     pub fn renew_actor(&self) -> Result<(), IdentityError> {
         let _leasing = self.inner.leasing.lock();
-        let mut epoch = 0;
-        self.update(|state| {
-            epoch = unix_ms().max(state.actor_epoch.saturating_add(1));
-            state.actor_epoch = epoch;
+        let epoch = self.update(|state| {
+            state.actor_epoch = unix_ms().max(state.actor_epoch.saturating_add(1));
             state.dots_leased_to = DOT_LEASE;
+            state.actor_epoch
         })?;
         self.dots().reset_for(epoch);
         Ok(())
@@ -98,23 +97,24 @@ impl IdentityStore {
     }
 
     /// [`Self::update`] that also switches to a new actor.
-    pub(super) fn update_as_new_actor(
+    pub(super) fn update_as_new_actor<T>(
         &self,
-        change: impl FnOnce(&mut Persisted),
-    ) -> Result<(), IdentityError> {
+        change: impl FnOnce(&mut Persisted) -> T,
+    ) -> Result<T, IdentityError> {
         let _leasing = self.inner.leasing.lock();
         // the old actor issues no further dot
         self.dots().leased_to = 0;
         let mut epoch = self.actor().epoch;
-        self.update(|state| {
-            change(state);
+        let result = self.update(|state| {
+            let result = change(state);
             if !broken("reuse-actor") {
                 epoch = unix_ms().max(state.actor_epoch.max(epoch).saturating_add(1));
             }
             state.actor_epoch = epoch;
             state.dots_leased_to = DOT_LEASE;
+            result
         })?;
         self.dots().reset_for(epoch);
-        Ok(())
+        Ok(result)
     }
 }

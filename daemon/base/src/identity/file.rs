@@ -14,8 +14,8 @@ use ringmaster_shared::{
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
     topology::{ChangeKind, Topology, Transition},
 };
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
+use serde::{Deserialize, Serialize, Serializer, ser};
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::{
     AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, Move, REMEMBERED_MAX,
@@ -120,9 +120,10 @@ pub(super) struct Persisted {
     /// The founding claim that this node supports while it belongs to no cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founding: Option<FoundingClaim>,
-    #[serde(with = "one_line")]
+    // `deserialize_with` makes a missing field an error
+    #[serde(serialize_with = "one_line", deserialize_with = "Option::deserialize")]
     pub topology: Option<Topology>,
-    #[serde(with = "one_line")]
+    #[serde(serialize_with = "one_line", deserialize_with = "Option::deserialize")]
     pub acceptor: Option<AcceptorState>,
 }
 
@@ -220,11 +221,15 @@ impl Persisted {
         })
     }
 
+    /// The committed one, and the accepted one.
+    fn topologies(&self) -> impl Iterator<Item = &Topology> {
+        let accepted = self.acceptor.as_ref().and_then(|a| a.accepted.as_ref());
+        self.topology.iter().chain(accepted.map(|(_, t)| t))
+    }
+
     /// Why the fields are inconsistent, if they are.
     fn contradiction(&self) -> Option<String> {
-        let accepted = self.acceptor.as_ref().and_then(|a| a.accepted.as_ref());
-        let topologies = self.topology.iter().chain(accepted.map(|(_, t)| t));
-        for t in topologies {
+        for t in self.topologies() {
             if !t.is_well_formed() {
                 return Some(format!("its topology of epoch {} is malformed", t.epoch));
             }
@@ -349,13 +354,7 @@ impl IdentityFile {
 
 fn encode(persisted: &Persisted) -> Result<String, serde_json::Error> {
     let body = serde_json::to_string_pretty(persisted)?;
-    let topologies = || {
-        let accepted = persisted
-            .acceptor
-            .iter()
-            .filter_map(|a| a.accepted.as_ref());
-        persisted.topology.iter().chain(accepted.map(|(_, t)| t))
-    };
+    let topologies = || persisted.topologies();
     let envelope = Envelope {
         format: if persisted.may_hold_format_6 || topologies().any(|t| t.accepts_format_6) {
             FORMAT_LATEST
@@ -381,21 +380,7 @@ fn checksum(body: &str) -> String {
 }
 
 /// Tables on one line: thousands of lines of one number each would make the file unreadable.
-mod one_line {
-    use serde::{Deserializer, Serialize, Serializer, de::DeserializeOwned, ser};
-    use serde_json::value::to_raw_value;
-
-    pub(super) fn serialize<T: Serialize, S: Serializer>(
-        value: &T,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        let raw = to_raw_value(value).map_err(ser::Error::custom)?;
-        raw.serialize(serializer)
-    }
-
-    pub(super) fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<T, D::Error> {
-        T::deserialize(deserializer)
-    }
+fn one_line<S: Serializer>(value: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+    let raw = to_raw_value(value).map_err(ser::Error::custom)?;
+    raw.serialize(serializer)
 }

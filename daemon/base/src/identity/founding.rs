@@ -26,14 +26,12 @@ impl IdentityStore {
     /// Supports `claim` unless the node supports another one or belongs to a cluster. Returns the
     /// claim in force afterwards.
     pub fn support(&self, claim: FoundingClaim) -> Result<Option<FoundingClaim>, IdentityError> {
-        let mut in_force = None;
         self.update(|state| {
             if state.cluster_id.is_none() && state.founding.is_none() {
                 state.founding = Some(claim);
             }
-            in_force.clone_from(&state.founding);
-        })?;
-        Ok(in_force)
+            state.founding.clone()
+        })
     }
 
     /// Ends the support of `claim`; another claim stays.

@@ -11,9 +11,9 @@ const RATE_PERIOD: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     run: Option<Run>,
-    runs: u64,
+    pub runs: u64,
     /// Why the last run was incomplete.
-    error: Option<String>,
+    pub error: Option<String>,
 }
 
 #[derive(Debug)]
@@ -44,10 +44,6 @@ impl Progress {
             self.runs += 1;
             self.error = error;
         }
-    }
-
-    pub fn runs(&self) -> u64 {
-        self.runs
     }
 
     pub fn run_age(&self, now: Instant) -> Duration {
