@@ -96,16 +96,12 @@ pub fn decode<F: Frame>(body: &[u8]) -> Result<F, CodecError> {
     }
 }
 
-fn lengths() -> LengthDelimitedCodec {
+/// Yields frame bodies. A length over the limit is an error before the body is read.
+pub fn reader<R: AsyncRead>(io: R) -> FramedRead<R, LengthDelimitedCodec> {
     LengthDelimitedCodec::builder()
         .length_field_type::<u32>()
         .max_frame_length(FRAME_BYTES_MAX)
-        .new_codec()
-}
-
-/// Yields frame bodies. A length over the limit is an error before the body is read.
-pub fn reader<R: AsyncRead>(io: R) -> FramedRead<R, LengthDelimitedCodec> {
-    FramedRead::new(io, lengths())
+        .new_read(io)
 }
 
 #[cfg(test)]

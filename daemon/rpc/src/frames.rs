@@ -41,23 +41,15 @@ pub const FRAME_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Name and version of this protocol in the HTTP upgrade.
 pub const PROTOCOL: &str = "ringmaster-peer/1";
 
+/// The sender borrows its request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct RequestFrame {
+pub struct RequestFrame<R = Request> {
     pub id: u64,
     /// 0 where the epoch does not matter.
     pub epoch: Epoch,
     /// The sender's timeout in milliseconds.
     pub deadline_ms: u32,
-    pub request: Request,
-}
-
-/// A [`RequestFrame`] that borrows its request; same encoding.
-#[derive(Debug, Serialize)]
-pub struct BorrowedRequestFrame<'a> {
-    pub id: u64,
-    pub epoch: Epoch,
-    pub deadline_ms: u32,
-    pub request: &'a Request,
+    pub request: R,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -430,17 +430,12 @@ impl Peers {
             each,
         );
         let connected = tokio::time::timeout(timeout, connecting).await;
-        if let Ok(opened) = &connected {
-            self.note_set_back(opened.as_ref().err());
-        }
-        match connected {
-            Ok(connection) => Ok(Visit {
-                peers: self.clone(),
-                connection: connection?,
-                address: address.to_owned(),
-            }),
-            Err(_) => Err(fault(Fault::Timeout, address, timeout)),
-        }
+        let opened = connected.map_err(|_| fault(Fault::Timeout, address, timeout))?;
+        self.note_set_back(opened.as_ref().err());
+        Ok(Visit {
+            peers: self.clone(),
+            connection: opened?,
+        })
     }
 
     fn address_of(&self, node: &NodeId) -> Result<String, PeerError> {
@@ -488,8 +483,7 @@ impl Peers {
 
     fn slot(&self, node: &NodeId, class: Class) -> Arc<Slot> {
         let mut slots = self.inner.slots.lock();
-        let slot = slots.entry((node.clone(), class));
-        Arc::clone(slot.or_insert_with(|| Arc::new(Slot::new())))
+        Arc::clone(slots.entry((node.clone(), class)).or_default())
     }
 }
 
@@ -497,7 +491,6 @@ impl Peers {
 pub struct Visit {
     peers: Peers,
     connection: Connection,
-    address: String,
 }
 
 impl Visit {
@@ -514,7 +507,7 @@ impl Visit {
         let deadline = Instant::now() + timeout;
         let ask = (0, request, timeout);
         let answer = self.peers.exchange(&self.connection, ask, deadline).await;
-        answer.map_err(|f| fault(f, &self.address, timeout))
+        answer.map_err(|f| fault(f, self.connection.address(), timeout))
     }
 }
 

@@ -1,7 +1,7 @@
 //! TLS on the port of a node, for clients and between nodes.
 //!
 //! - A connection whose client names [`NODE_PROTOCOL`] is one between nodes. Both sides need a certificate
-//!   that the other side's [`NodeVerifier`](ringmaster_pki::NodeVerifier) accepts.
+//!   that the other side's [`NodeVerifier`] accepts.
 //! - Other clients show no certificate.
 //! - New certificates apply to new connections. A node whose CA was removed is disconnected.
 
@@ -19,7 +19,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use ringmaster_pki::node_name;
+use ringmaster_pki::{NodeVerifier, node_name};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -101,6 +101,12 @@ impl Admitted {
             revoked: CancellationToken::new(),
         }
     }
+
+    fn revoke_unless_accepted(&self, verifier: &NodeVerifier) {
+        if verifier.check(&self.certificate, UnixTime::now()).is_err() {
+            self.revoked.cancel();
+        }
+    }
 }
 
 impl std::fmt::Debug for Tls {
@@ -134,12 +140,7 @@ impl Tls {
         let verifier = &self.certificates().verifier;
         self.0.plain.lock().clear();
         for admitted in self.0.admitted.lock().iter().filter_map(Weak::upgrade) {
-            if verifier
-                .check(&admitted.certificate, UnixTime::now())
-                .is_err()
-            {
-                admitted.revoked.cancel();
-            }
+            admitted.revoke_unless_accepted(verifier);
         }
     }
 
@@ -178,13 +179,7 @@ impl Tls {
         all.push(Arc::downgrade(&admitted));
         drop(all);
         // its CA may have been removed during the handshake
-        let verifier = &self.certificates().verifier;
-        if verifier
-            .check(&admitted.certificate, UnixTime::now())
-            .is_err()
-        {
-            admitted.revoked.cancel();
-        }
+        admitted.revoke_unless_accepted(&self.certificates().verifier);
         Ok(Accepted::Node(Box::new(stream), admitted))
     }
 

@@ -48,10 +48,7 @@ impl WrittenMarks {
             return true; // 0.1.0
         };
         let mut marks = self.0.lock();
-        let Some(known) = marks.get_mut(node) else {
-            marks.insert(node.clone(), written);
-            return true;
-        };
+        let known = marks.entry(node.clone()).or_insert(written);
         if known.store != written.store {
             *known = written;
             return true;

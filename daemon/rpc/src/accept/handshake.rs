@@ -8,7 +8,7 @@ use axum::{
 };
 use hyper::{
     Method, StatusCode,
-    header::{CONNECTION, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, UPGRADE},
+    header::{CONNECTION, HeaderMap, HeaderValue, RETRY_AFTER, UPGRADE},
 };
 use ringmaster_shared::{
     api::{HEADER_REQUEST_ID, health::ProcessInfo},
@@ -259,9 +259,6 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 /// Whether a comma-separated header contains `token`, ignoring case.
 fn has_token(headers: &HeaderMap, name: &str, token: &str) -> bool {
-    let Ok(name) = HeaderName::try_from(name) else {
-        return false;
-    };
     let values = headers.get_all(name);
     let values = values.iter().filter_map(|value| value.to_str().ok());
     values

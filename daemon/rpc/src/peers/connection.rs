@@ -17,7 +17,7 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ringmaster_shared::id::Epoch;
 use rustc_hash::FxHashMap;
 use tokio::{
@@ -30,10 +30,10 @@ use tokio_util::{
     task::AbortOnDropHandle,
 };
 
-use super::{PeerLimits, RemotePeer};
+use super::{PeerLimits, RemotePeer, millis};
 use crate::{
     codec::{self, CodecError},
-    frames::{BorrowedRequestFrame, Request, Response, ResponseFrame},
+    frames::{Request, RequestFrame, Response, ResponseFrame},
     outbox::{self, Outbox, PushError},
 };
 
@@ -141,7 +141,7 @@ impl Connection {
     }
 
     pub fn is_open(&self) -> bool {
-        self.shared.waiters().open
+        self.shared.waiters.lock().open
     }
 
     /// Returns when the connection has ended.
@@ -151,13 +151,13 @@ impl Connection {
 
     /// For how long requests have waited without any response.
     pub fn unanswered_for(&self) -> Duration {
-        let since = self.shared.waiters().unanswered_since;
+        let since = self.shared.waiters.lock().unanswered_since;
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Whether the connection closed, other than idle, without a single response.
     pub fn never_answered(&self) -> bool {
-        let waiters = self.shared.waiters();
+        let waiters = self.shared.waiters.lock();
         !waiters.open && !waiters.answered
     }
 
@@ -189,7 +189,7 @@ impl Connection {
             id: Some(id),
             answer,
         };
-        let frame = BorrowedRequestFrame {
+        let frame = RequestFrame {
             id,
             epoch,
             deadline_ms,
@@ -233,7 +233,7 @@ impl Future for Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.connection.shared.remove_waiter(id);
+            self.connection.shared.waiters.lock().by_id.remove(&id);
         }
     }
 }
@@ -252,14 +252,10 @@ enum Health {
 }
 
 impl Shared {
-    fn waiters(&self) -> MutexGuard<'_, Waiters> {
-        self.waiters.lock()
-    }
-
     fn wait_for(&self, id: u64) -> Result<oneshot::Receiver<Response>, Fault> {
         let (sender, receiver) = oneshot::channel();
         let now = Instant::now();
-        let mut waiters = self.waiters();
+        let mut waiters = self.waiters.lock();
         if !waiters.open {
             return Err(Fault::Closed);
         }
@@ -275,13 +271,9 @@ impl Shared {
         Ok(receiver)
     }
 
-    fn remove_waiter(&self, id: u64) {
-        self.waiters().by_id.remove(&id);
-    }
-
     fn deliver(&self, frame: ResponseFrame) {
         let waiter = {
-            let mut waiters = self.waiters();
+            let mut waiters = self.waiters.lock();
             let waiter = waiters.by_id.remove(&frame.id);
             waiters.answered = true;
             waiters.unanswered_since = (!waiters.by_id.is_empty()).then(Instant::now);
@@ -295,7 +287,7 @@ impl Shared {
 
     fn shut_down(&self) {
         let waiters = {
-            let mut waiters = self.waiters();
+            let mut waiters = self.waiters.lock();
             waiters.open = false;
             std::mem::take(&mut waiters.by_id)
         };
@@ -308,7 +300,7 @@ impl Shared {
     fn health(&self, now: Instant) -> Health {
         let last_active =
             self.opened + Duration::from_millis(self.active_ms.load(Ordering::Relaxed));
-        let mut waiters = self.waiters();
+        let mut waiters = self.waiters.lock();
         if waiters
             .unanswered_since
             .is_some_and(|since| since <= last_active)
@@ -408,10 +400,10 @@ async fn check_health(shared: &Shared) {
 }
 
 fn send_keep_alive(shared: &Shared) {
-    let ping = BorrowedRequestFrame {
+    let ping = RequestFrame {
         id: PING_ID,
         epoch: 0,
-        deadline_ms: u32::try_from(shared.limits.silence.as_millis()).unwrap_or(u32::MAX),
+        deadline_ms: millis(shared.limits.silence),
         request: &Request::Ping,
     };
     // a full outbox means that the peer does not read; the health check will notice

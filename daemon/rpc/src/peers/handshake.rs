@@ -13,7 +13,7 @@ use hyper::{
     Method, Request, Response, StatusCode,
     body::Incoming,
     client::conn::http1,
-    header::{CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue, UPGRADE},
+    header::{CONNECTION, HOST, HeaderMap, HeaderValue, UPGRADE},
     upgrade::Upgraded,
 };
 use hyper_util::rt::TokioIo;
@@ -220,34 +220,25 @@ async fn introduce(
         .send_request(request)
         .await
         .map_err(|e| handshake_error(address, &e))?;
-    let peer = check_response(address, hello, response.status(), response.headers());
-    match peer {
+    match check_response(address, hello, response.status(), response.headers()) {
         Ok(peer) => {
             let upgraded = hyper::upgrade::on(response)
                 .await
                 .map_err(|e| handshake_error(address, &e))?;
             Ok((TokioIo::new(upgraded), peer))
         }
-        Err(PeerError::Protocol { address, why }) => {
-            let why = match error_message(response).await {
-                Some(message) => format!("{why}: {message}"),
-                None => why,
-            };
-            Err(PeerError::Protocol { address, why })
+        Err(mut error) => {
+            if let PeerError::Protocol { why, .. } = &mut error {
+                if let Some(message) = error_message(response).await {
+                    *why = format!("{why}: {message}");
+                }
+            } else if let PeerError::Unreachable { why, .. } = &mut error
+                && let Some(message) = error_message(response).await
+            {
+                *why = message;
+            }
+            Err(error)
         }
-        Err(PeerError::Unreachable {
-            address,
-            cause,
-            why,
-        }) => {
-            let why = error_message(response).await.unwrap_or(why);
-            Err(PeerError::Unreachable {
-                address,
-                cause,
-                why,
-            })
-        }
-        Err(error) => Err(error),
     }
 }
 
@@ -390,7 +381,7 @@ pub(crate) fn add_process_header(headers: &mut HeaderMap, process: &ProcessInfo)
     if text.len() <= PROCESS_BYTES_MAX
         && let Ok(value) = HeaderValue::from_bytes(&text)
     {
-        headers.insert(HeaderName::from_static(HEADER_PROCESS), value);
+        headers.insert(HEADER_PROCESS, value);
     }
 }
 
@@ -412,23 +403,23 @@ pub(crate) fn add_state_headers(
     if let Some(written) = written {
         insert_id(headers, HEADER_WRITTEN, &written.to_string());
     }
-    headers.insert(HeaderName::from_static(HEADER_TIME), unix_ms().into());
-    headers.insert(HeaderName::from_static(HEADER_ECHO), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_FIGURES), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_BATCHES), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_GROUPS), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_COMMITS), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_USAGE), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_WATCHES), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_DEADLINES), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_ANCHORS), 1.into());
-    headers.insert(HeaderName::from_static(HEADER_FORMAT_6), 1.into());
+    headers.insert(HEADER_TIME, unix_ms().into());
+    headers.insert(HEADER_ECHO, 1.into());
+    headers.insert(HEADER_FIGURES, 1.into());
+    headers.insert(HEADER_BATCHES, 1.into());
+    headers.insert(HEADER_GROUPS, 1.into());
+    headers.insert(HEADER_COMMITS, 1.into());
+    headers.insert(HEADER_USAGE, 1.into());
+    headers.insert(HEADER_WATCHES, 1.into());
+    headers.insert(HEADER_DEADLINES, 1.into());
+    headers.insert(HEADER_ANCHORS, 1.into());
+    headers.insert(HEADER_FORMAT_6, 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {
     // always valid: IDs consist of letters, digits and a few signs
     if let Ok(value) = HeaderValue::from_str(id) {
-        headers.insert(HeaderName::from_static(name), value);
+        headers.insert(name, value);
     }
 }
 

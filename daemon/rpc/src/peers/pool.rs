@@ -13,11 +13,14 @@ use super::{PeerError, connection::Connection};
 
 type ConnectOutcome = Result<Connection, PeerError>;
 
+#[derive(Default)]
 pub struct Slot {
     state: Mutex<SlotState>,
 }
 
+#[derive(Default)]
 enum SlotState {
+    #[default]
     Empty,
     Connecting {
         address: String,
@@ -32,12 +35,6 @@ enum SlotState {
 }
 
 impl Slot {
-    pub fn new() -> Self {
-        Self {
-            state: Mutex::new(SlotState::Empty),
-        }
-    }
-
     /// Returns the open connection to `address`, or opens one with `connect`. After a failure,
     /// further calls get the same error for `backoff`. The attempt continues if the caller is
     /// cancelled.
