@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ringmaster_shared::{
     clock::Now,
     key::Key,
@@ -67,11 +66,7 @@ impl Nonce {
     /// The reply to `TIME`. The clock has milliseconds, and limiters use the microseconds to tell hits apart.
     pub fn time(self, now: u64) -> Reply {
         let parts = [now / 1000, now % 1000 * 1000 + self.0 % 1000];
-        Reply::Array(
-            parts
-                .map(|part| Reply::Bulk(Bytes::from(part.to_string())))
-                .into(),
-        )
+        Reply::array(parts.map(|part| Reply::text(part.to_string())))
     }
 }
 

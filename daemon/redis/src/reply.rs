@@ -50,6 +50,10 @@ impl Reply {
         Self::Bulk(text.into().into())
     }
 
+    pub fn array(items: impl IntoIterator<Item = Self>) -> Self {
+        Self::Array(items.into_iter().collect())
+    }
+
     pub fn count(count: impl Into<usize>) -> Self {
         Self::Integer((count.into() as u64).cast_signed())
     }

@@ -154,7 +154,7 @@ impl Scripts {
             ("LOAD", [source]) => Ok(Reply::text(self.load(source)?.digest.as_str())),
             ("EXISTS", [_, ..]) => {
                 let exists = |digest: &Bytes| Reply::count(self.find(digest).is_some());
-                Ok(Reply::Array(arguments.iter().map(exists).collect()))
+                Ok(Reply::array(arguments.iter().map(exists)))
             }
             (known @ ("LOAD" | "EXISTS"), _) => Err(Error::arity(&format!("script|{known}"))),
             _ => Err(unknown(Some("SCRIPT"), subcommand)),

@@ -97,24 +97,14 @@ impl HashCommand {
             Self::Get(field) => return Ok(value(position(field))),
             Self::GetEach(fields) => {
                 let found = positions(&pairs, fields.iter());
-                return Ok(Reply::Array(
-                    fields.iter().map(|f| value(found[&f[..]])).collect(),
-                ));
+                return Ok(Reply::array(fields.iter().map(|f| value(found[&f[..]]))));
             }
             Self::GetAll => {
                 let words = pairs.iter().flat_map(|(field, value)| [field, value]);
                 return Ok(Reply::Map(words.map(|word| bulk(word)).collect()));
             }
-            Self::Fields => {
-                return Ok(Reply::Array(
-                    pairs.iter().map(|pair| bulk(pair.0)).collect(),
-                ));
-            }
-            Self::Values => {
-                return Ok(Reply::Array(
-                    pairs.iter().map(|pair| bulk(pair.1)).collect(),
-                ));
-            }
+            Self::Fields => return Ok(Reply::array(pairs.iter().map(|pair| bulk(pair.0)))),
+            Self::Values => return Ok(Reply::array(pairs.iter().map(|pair| bulk(pair.1)))),
             Self::Length => return Ok(Reply::count(pairs.len())),
             Self::Exists(field) => return Ok(Reply::count(position(field).is_some())),
             Self::Set { words, replies_ok } => {

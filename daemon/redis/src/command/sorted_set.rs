@@ -165,7 +165,7 @@ impl Listing {
             let both = |(member, score)| [bulk(member), Reply::Double(score_of(score))];
             Reply::Pairs(found.flat_map(both).collect())
         } else {
-            Reply::Array(found.map(|(member, _)| bulk(member)).collect())
+            Reply::array(found.map(|(member, _)| bulk(member)))
         }
     }
 }
