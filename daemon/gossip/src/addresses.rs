@@ -6,7 +6,7 @@
 
 use std::{
     collections::HashMap,
-    net::{IpAddr, SocketAddr, SocketAddrV6},
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -159,15 +159,8 @@ fn choose(found: &[SocketAddr], v6: bool) -> Option<SocketAddr> {
 /// The address in the form that a socket of that family needs; `None` if it cannot reach it.
 fn fit(address: SocketAddr, v6: bool) -> Option<SocketAddr> {
     match (address.ip(), v6) {
-        (IpAddr::V4(ip), true) => Some(SocketAddr::V6(SocketAddrV6::new(
-            ip.to_ipv6_mapped(),
-            address.port(),
-            0,
-            0,
-        ))),
-        (IpAddr::V6(ip), false) => ip
-            .to_ipv4_mapped()
-            .map(|ip| SocketAddr::new(IpAddr::V4(ip), address.port())),
+        (IpAddr::V4(ip), true) => Some((ip.to_ipv6_mapped(), address.port()).into()),
+        (IpAddr::V6(ip), false) => Some((ip.to_ipv4_mapped()?, address.port()).into()),
         _ => Some(address),
     }
 }

@@ -109,11 +109,8 @@ fn is_short_text(text: &str) -> bool {
 
 /// Truncates the texts of this node's own state to the limits, as other nodes would reject it.
 pub fn clip(mut state: MemberState) -> MemberState {
-    for (text, max) in [
-        (&mut state.zone, TEXT_BYTES_MAX),
-        (&mut state.version, TEXT_BYTES_MAX),
-    ] {
-        let mut end = max.min(text.len());
+    for text in [&mut state.zone, &mut state.version] {
+        let mut end = TEXT_BYTES_MAX.min(text.len());
         while !text.is_char_boundary(end) {
             end -= 1;
         }

@@ -109,17 +109,6 @@ struct Turn {
     place: u64,
 }
 
-impl Turn {
-    /// A turn that is not queued yet.
-    fn of(slot: Slot, stamp: u32) -> Self {
-        Self {
-            slot,
-            stamp,
-            place: 0,
-        }
-    }
-}
-
 impl Dissemination {
     /// Queues `claim`, replacing the one about the same member.
     pub fn enqueue(&mut self, claim: Claim) {
@@ -147,7 +136,7 @@ impl Dissemination {
             vital,
         });
         self.common += usize::from(!vital);
-        self.line_up(0, vital, Turn::of(slot, stamp));
+        self.line_up(0, vital, slot, stamp);
         self.sweep();
     }
 
@@ -228,12 +217,12 @@ impl Dissemination {
                     budget -= entry.bytes;
                     turns.remove(at);
                     chosen.push(entry.claim.clone());
-                    moved_on.push(turn);
+                    moved_on.push(turn.slot);
                 }
             }
         }
-        for turn in moved_on {
-            self.move_on(turn, limit);
+        for slot in moved_on {
+            self.move_on(slot, limit);
         }
         chosen
     }
@@ -248,31 +237,32 @@ impl Dissemination {
             // this invalidates its turn in the old level
             entry.stamp = stamp;
             self.stale += 1;
-            self.move_on(Turn::of(slot, stamp), limit);
+            self.move_on(slot, limit);
             self.sweep();
         }
     }
 
     /// Moves an entry whose turn was taken to the next level, or removes it at the limit.
-    fn move_on(&mut self, turn: Turn, limit: u32) {
-        let Some(entry) = self.entries.at_mut(turn.slot) else {
+    fn move_on(&mut self, slot: Slot, limit: u32) {
+        let Some(entry) = self.entries.at_mut(slot) else {
             return;
         };
         entry.transmissions += 1;
-        let (sent, vital) = (entry.transmissions, entry.vital);
+        let (sent, vital, stamp) = (entry.transmissions, entry.vital, entry.stamp);
         if sent >= limit {
             let id = entry.claim.state.id.clone();
             self.forget(&id);
         } else {
-            self.line_up(sent as usize, vital, turn);
+            self.line_up(sent as usize, vital, slot, stamp);
         }
     }
 
-    fn line_up(&mut self, level: usize, vital: bool, mut turn: Turn) {
+    fn line_up(&mut self, level: usize, vital: bool, slot: Slot, stamp: u32) {
         if self.levels.len() <= level {
             self.levels.resize_with(level + 1, Level::default);
         }
-        turn.place = self.next_place;
+        let place = self.next_place;
+        let turn = Turn { slot, stamp, place };
         self.next_place += 1;
         self.levels[level].of(vital).push(turn);
     }

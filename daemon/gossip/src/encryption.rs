@@ -48,20 +48,20 @@ const STAMP_BYTES_MAX: usize = 20;
 /// Maximum number of bytes that encryption adds to a packet.
 pub const OVERHEAD_BYTES: usize = ENCRYPTION_BYTES + STAMP_BYTES_MAX;
 
-/// What an encrypted message is for. It cannot be decrypted for another purpose.
+/// What an encrypted message is for. It cannot be decrypted for another purpose. The numbers are part of the wire format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    Packet,
+    Packet = 1,
     /// A request of a push/pull exchange.
-    Ask,
+    Ask = 2,
     /// The response to one, bound to the request's nonce.
-    Answer,
+    Answer = 3,
     /// Proof in a join request that the node holds a key.
-    Join,
+    Join = 4,
     /// The response to a join request, bound to the proof.
-    Welcome,
+    Welcome = 5,
     /// An operator's change of the keyring.
-    Order,
+    Order = 6,
 }
 
 /// Whether encryption is enforced. Off only while keys are being rolled out.
@@ -362,14 +362,7 @@ impl EncryptionState {
 /// The associated data of a message; each part has its length as prefix.
 fn associated(purpose: Purpose, aad: &[&[u8]]) -> Vec<u8> {
     let mut bytes = b"ringmaster gossip 1".to_vec();
-    bytes.push(match purpose {
-        Purpose::Packet => 1,
-        Purpose::Ask => 2,
-        Purpose::Answer => 3,
-        Purpose::Join => 4,
-        Purpose::Welcome => 5,
-        Purpose::Order => 6,
-    });
+    bytes.push(purpose as u8);
     for part in aad {
         bytes.extend_from_slice(&(part.len() as u32).to_le_bytes());
         bytes.extend_from_slice(part);

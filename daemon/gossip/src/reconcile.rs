@@ -138,23 +138,6 @@ pub fn sum_of_list(salt: u64, list: &[Arc<MemberState>]) -> u64 {
     whole(&sums(salt, 1, list.iter()))
 }
 
-/// The states of one list, by bucket.
-struct Buckets {
-    sums: Vec<u64>,
-    states: Vec<Vec<Arc<MemberState>>>,
-}
-
-impl Buckets {
-    fn of(salt: u64, count: usize, list: Vec<Arc<MemberState>>) -> Self {
-        let sums = sums(salt, count, list.iter());
-        let mut states = vec![Vec::new(); count];
-        for state in list {
-            states[bucket_of(salt, &state.id, count)].push(state);
-        }
-        Self { sums, states }
-    }
-}
-
 /// Compares a summary with this node's list. `None` if the summary is invalid.
 pub fn compare(theirs: &Summary, list: Vec<Arc<MemberState>>) -> Option<PushPullResponse> {
     let count = theirs.buckets.len();
@@ -176,18 +159,22 @@ pub fn compare(theirs: &Summary, list: Vec<Arc<MemberState>>) -> Option<PushPull
     if theirs.from == 0 && bucket_count(list.len()) > count * BUCKETS_AT_ONCE {
         return Some(unequal);
     }
-    let mut ours = Buckets::of(theirs.salt, count, list);
-    if theirs.from == 0 && ours.sums == theirs.buckets {
+    let ours = sums(theirs.salt, count, list.iter());
+    if theirs.from == 0 && ours == theirs.buckets {
         return Some(PushPullResponse::Equal);
+    }
+    let mut by_bucket = vec![Vec::new(); count];
+    for state in list {
+        by_bucket[bucket_of(theirs.salt, &state.id, count)].push(state);
     }
     let mut buckets = Vec::new();
     let mut states = Vec::new();
     let mut more_from = None;
     for at in usize::from(theirs.from)..count {
-        if ours.sums[at] == theirs.buckets[at] {
+        if ours[at] == theirs.buckets[at] {
             continue;
         }
-        let bucket = std::mem::take(&mut ours.states[at]);
+        let bucket = std::mem::take(&mut by_bucket[at]);
         if !buckets.is_empty() && states.len() + bucket.len() > STATES_MAX {
             more_from = Some(at as u16);
             break;

@@ -115,7 +115,7 @@ fn describe(event: &MembershipEvent, cluster: &ClusterId) -> Line {
             EventCode::MemberDead,
             Error,
             Some(id),
-            dead_text(id, accusers, *silent_ms),
+            format!("{id}: {}", no_answer(accusers, *silent_ms)),
             json!({"no_answer_to": accusers, "silent_ms": silent_ms}),
         ),
         MembershipEvent::Returned { id, was, after_ms } => line(
@@ -324,10 +324,6 @@ fn suspected_text(id: &NodeId, by: &NodeId, wait_ms: u64, least_ms: u64) -> Stri
             "{id} is suspected: no answer to {by}; it will be marked dead in {wait} unless it responds"
         )
     }
-}
-
-fn dead_text(id: &NodeId, accusers: &[NodeId], silent_ms: u64) -> String {
-    format!("{id}: {}", no_answer(accusers, silent_ms))
 }
 
 /// Why a member is suspected or marked dead; `None` for other statuses.

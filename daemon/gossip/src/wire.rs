@@ -5,12 +5,12 @@
 //! socket and no clock: the time is passed in, and nonces come from the keyring.
 
 use ringmaster_shared::id::{ClusterId, Generation, NodeId};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
 use super::{
     claim,
     codec::{self, Packet},
-    encryption::{self, Decrypted, Encryption, Nonce, Purpose},
+    encryption::{self, Decrypted, Encryption, Nonce, Purpose, joining::accepts_plaintext},
     envelope::{
         self, ENVELOPE_BYTES, Envelope, HEADER_BYTES, VersionHello, VersionRange, Versions,
     },
@@ -136,11 +136,7 @@ impl MessageCodec {
 
     /// `unix_ms` is this node's clock, for checking generations.
     pub fn read(&mut self, unix_ms: u64, bytes: &[u8]) -> Result<Datagram, PacketRefusal> {
-        if bytes.len() > self.datagram_bytes_max {
-            let text = format!("longer than {} bytes", self.datagram_bytes_max);
-            return Err(PacketRefusal::new(Rejected::Oversized, text));
-        }
-        let envelope = open(bytes)?;
+        let envelope = open(bytes, self.datagram_bytes_max)?;
         if envelope.is_hello() {
             return self.read_card(&envelope);
         }
@@ -167,11 +163,7 @@ impl MessageCodec {
         let card = card.filter(|_| !envelope.sealed);
         let card = card.ok_or_else(|| PacketRefusal::new(Rejected::Damaged, "a damaged hello"))?;
         // hellos are not authenticated, so their versions are not used where encryption is enforced
-        let trusted = !self
-            .encryption
-            .as_ref()
-            .is_some_and(|s| s.verify().incoming);
-        if trusted {
+        if accepts_plaintext(self.encryption.as_ref()) {
             self.versions.learn(&card.id, envelope.supported);
         }
         Ok(Datagram::Card(card, envelope.supported))
@@ -270,19 +262,12 @@ impl MessageCodec {
     }
 
     fn open_call<'a>(&self, bytes: &'a [u8]) -> Result<Envelope<'a>, PacketRefusal> {
-        if bytes.len() > MESSAGE_BYTES_MAX {
-            let text = format!("longer than {MESSAGE_BYTES_MAX} bytes");
-            return Err(PacketRefusal::new(Rejected::Oversized, text));
-        }
-        let envelope = open(bytes)?;
+        let envelope = open(bytes, MESSAGE_BYTES_MAX)?;
         self.check_version(&envelope)?;
         Ok(envelope)
     }
 
-    fn message<T: DeserializeOwned + Serialize>(
-        &self,
-        content: &[u8],
-    ) -> Result<Message<T>, PacketRefusal> {
+    fn message<T: DeserializeOwned>(&self, content: &[u8]) -> Result<Message<T>, PacketRefusal> {
         let read = postcard::take_from_bytes::<Message<T>>(content);
         let damaged = |text: String| PacketRefusal::new(Rejected::Damaged, text);
         let (message, rest) = read.map_err(|error| damaged(format!("unreadable: {error}")))?;
@@ -390,7 +375,11 @@ impl MessageCodec {
     }
 }
 
-fn open(bytes: &[u8]) -> Result<Envelope<'_>, PacketRefusal> {
+fn open(bytes: &[u8], bytes_max: usize) -> Result<Envelope<'_>, PacketRefusal> {
+    if bytes.len() > bytes_max {
+        let text = format!("longer than {bytes_max} bytes");
+        return Err(PacketRefusal::new(Rejected::Oversized, text));
+    }
     envelope::open(bytes).map_err(|error| PacketRefusal::new(Rejected::Damaged, error.to_string()))
 }
 

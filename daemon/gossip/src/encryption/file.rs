@@ -140,7 +140,9 @@ impl KeyringStore {
             file: self.dir.join(SAVED_NAME),
             why: permissions::explained(&self.dir, why),
         };
-        self.replace(&self.text(ring)).map_err(failed)
+        let text = self.text(ring);
+        durable::replace_secret(&self.dir, SAVED_NAME, SAVED_TEMP_NAME, text.as_bytes())
+            .map_err(failed)
     }
 
     fn text(&self, ring: &Keyring) -> Zeroizing<String> {
@@ -157,10 +159,6 @@ impl KeyringStore {
             text.push('\n');
         }
         text
-    }
-
-    fn replace(&self, text: &str) -> io::Result<()> {
-        durable::replace_secret(&self.dir, SAVED_NAME, SAVED_TEMP_NAME, text.as_bytes())
     }
 }
 

@@ -46,7 +46,7 @@ impl Proof {
     }
 }
 
-/// Whether a plaintext welcome is acceptable.
+/// Whether a plaintext message, such as a welcome, is acceptable.
 pub fn accepts_plaintext(encryption: Option<&Encryption>) -> bool {
     !encryption.is_some_and(|s| s.verify().incoming)
 }

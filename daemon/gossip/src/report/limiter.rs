@@ -53,10 +53,9 @@ impl Limiter {
 
     /// The suppressed events of minutes that are over.
     pub fn take_due(&mut self, now_ms: u64) -> Vec<Held> {
-        let over = |w: &&mut Window| now_ms >= w.from_ms + WINDOW_MS;
         let mut due: Vec<Held> = Vec::new();
         for (code, window) in &mut self.windows {
-            if let Some(window) = Some(window).filter(over) {
+            if now_ms >= window.from_ms + WINDOW_MS {
                 if window.suppressed > 0 {
                     due.push(Held {
                         code: *code,
