@@ -10,11 +10,12 @@ mod watches;
 
 use std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::Histogram;
 use ringd_base::events::Events;
 use ringd_rpc::{frames::MemberState, peers::PeerError};
 use ringmaster_shared::{
-    api::membership::{GossipQueues, GossipStatus, Rumor},
+    api::membership::{GossipQueues, GossipStatus, GossipTraffic, Rumor},
     id::{ClusterId, Generation, NodeId},
     member::{Lifecycle, Load, MemberStatus, RingStamp},
 };
@@ -33,15 +34,12 @@ use super::{
     claim::Now,
     codec::Body,
     encryption::warnings::WarningLimiter,
-    exchange::{Exchange, Reply},
+    exchange::{Exchange, Reply, Served},
     report::Reporter,
     stats::{self, GossipStats},
-    traffic::Traffic,
     wire::MessageCodec,
 };
 use crate::swim::{Core, MembershipEvent, Output};
-
-pub use self::exchanges::Served;
 
 /// Length of the command queue.
 pub const COMMANDS_MAX: usize = 256;
@@ -105,6 +103,7 @@ pub struct Published {
     pub report: watch::Sender<Arc<Report>>,
     /// The last seed or member address at which a node of another cluster answered.
     pub foreign: watch::Sender<Option<String>>,
+    pub traffic: Mutex<GossipTraffic>,
 }
 
 pub struct Report {
@@ -139,7 +138,6 @@ pub struct Driver<E> {
     pub exchange: E,
     pub events: Events,
     pub published: Arc<Published>,
-    pub traffic: Arc<Traffic>,
     pub local: watch::Receiver<LocalState>,
     pub commands: mpsc::Receiver<Command>,
     pub stop: CancellationToken,
@@ -406,12 +404,6 @@ impl<E: Exchange> Driver<E> {
         }
     }
 
-    /// The states of all known members.
-    fn states(&self) -> Vec<MemberState> {
-        let known = self.core.states();
-        known.into_iter().map(Arc::unwrap_or_clone).collect()
-    }
-
     // ---- commands ---------------------------------------------------------------------------
 
     fn execute(&mut self, state: &mut LoopState<E>, command: Command) {
@@ -430,7 +422,8 @@ impl<E: Exchange> Driver<E> {
                 let from = member.id.clone();
                 self.core.merge(now, &from, vec![Arc::new(member)]);
                 self.publish_change(state);
-                let _ = reply.send(self.states());
+                let known = self.core.states().into_iter();
+                let _ = reply.send(known.map(Arc::unwrap_or_clone).collect());
             }
             Command::Contact { address, reply } => {
                 self.start_exchange(state, address, Some(reply));
@@ -519,7 +512,7 @@ impl<E: Exchange> Driver<E> {
     /// Reports changes of this node's health and events that were held back.
     fn report_health(&self, state: &mut LoopState<E>) {
         let now = self.clock.now();
-        let view = self.core.health(now);
+        let view = self.core.health();
         if let Some(news) = state.stats.health(now.ms, view.score) {
             state.reporter.health(now.ms, news, &view);
         }

@@ -12,7 +12,10 @@ use std::{
 use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::Histogram;
 use ringd_base::events::Events;
-use ringd_rpc::{frames::MemberState, peers::PeerError};
+use ringd_rpc::{
+    frames::MemberState,
+    peers::{LocalPeer, PeerError, Peers},
+};
 use ringmaster_shared::{
     event::EventCode,
     id::{ClusterId, NodeId},
@@ -21,11 +24,11 @@ use ringmaster_shared::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    EngineParts, GossipConfig, GossipHandle, GossipNotice, Members, Served,
+    GossipConfig, GossipHandle, GossipNotice, GossipParts, Members,
     codec::{self, Body, Packet, RejectReason},
     encryption::Encryption,
     envelope::VersionRange,
-    exchange::{Exchange, ExchangeRefused, Reply},
+    exchange::{Exchange, Reply},
     testing::{Engine, GENEROUS, cluster, id, member, quick},
 };
 
@@ -80,16 +83,23 @@ impl Exchange for FakeTcp {
     ) -> Result<Reply<()>, PeerError> {
         let (by, handle) = self.at(address)?;
         let caller = self.caller.clone().unwrap_or_else(|| id("unknown"));
-        let reply = match handle.exchange(&caller, message).await {
-            Served::Answer(reply) => Ok(reply),
-            Served::Refused { code, reason } => Err(ExchangeRefused { code, reason }),
-        };
+        let reply = handle.exchange(&caller, message).await;
         Ok(Reply {
             by,
             visit: (),
             message: reply,
         })
     }
+}
+
+/// [`FakeTcp`] takes their place.
+fn unused_peers() -> Peers {
+    Peers::new(LocalPeer {
+        node_id: id("unused"),
+        generation: 1,
+        directory: None,
+        tls: None,
+    })
 }
 
 fn engine_on(
@@ -100,7 +110,7 @@ fn engine_on(
     generation: u64,
     contacts: &[String],
 ) -> Engine {
-    engine_with(wire, socket, (host, name, generation), contacts, |_| ())
+    engine_with(wire, socket, (host, name, generation), contacts, |_, _| ())
 }
 
 fn engine_with(
@@ -108,7 +118,7 @@ fn engine_with(
     socket: UdpSocket,
     (host, name, generation): (&str, &str, u64),
     contacts: &[String],
-    change: impl FnOnce(&mut EngineParts<FakeTcp>),
+    change: impl FnOnce(&mut GossipParts, &mut VersionRange),
 ) -> Engine {
     engine_knowing(
         wire,
@@ -126,13 +136,13 @@ fn engine_knowing(
     (host, name, generation): (&str, &str, u64),
     contacts: &[String],
     known: Vec<MemberState>,
-    change: impl FnOnce(&mut EngineParts<FakeTcp>),
+    change: impl FnOnce(&mut GossipParts, &mut VersionRange),
 ) -> Engine {
     let port = socket.local_addr().expect("bound").port();
     let address = format!("{host}:{port}");
     let events = Events::new(id(name));
     let stop = CancellationToken::new();
-    let mut parts = EngineParts {
+    let mut parts = GossipParts {
         config: quick(),
         cluster_id: cluster(),
         local: MemberState {
@@ -144,17 +154,18 @@ fn engine_knowing(
         seeds: contacts.to_vec(),
         remembered: Vec::new(),
         round_trips: Histogram::new([1.0]),
-        exchange: FakeTcp {
-            caller: Some(id(name)),
-            ..wire.clone()
-        },
+        peers: unused_peers(),
         events: events.clone(),
         encryption: None,
-        supported: VersionRange::OURS,
         stop: stop.clone(),
     };
-    change(&mut parts);
-    let handle = GossipHandle::start_engine(parts, known);
+    let mut supported = VersionRange::OURS;
+    change(&mut parts, &mut supported);
+    let tcp = FakeTcp {
+        caller: Some(id(name)),
+        ..wire.clone()
+    };
+    let handle = GossipHandle::start_engine(parts, tcp, supported, known);
     wire.register(&address, id(name), handle.clone());
     Engine {
         handle,
@@ -400,7 +411,7 @@ async fn a_refused_connection_from_another_cluster_is_counted_and_reported() {
 async fn config_info_has_readable_durations() {
     let wire = FakeTcp::default();
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    let mut parts = EngineParts {
+    let mut parts = GossipParts {
         config: GossipConfig::default(),
         cluster_id: cluster(),
         local: member("a"),
@@ -408,14 +419,13 @@ async fn config_info_has_readable_durations() {
         seeds: vec![],
         remembered: Vec::new(),
         round_trips: Histogram::new([1.0]),
-        exchange: wire,
+        peers: unused_peers(),
         events: Events::new(id("a")),
         encryption: None,
-        supported: VersionRange::OURS,
         stop: CancellationToken::new(),
     };
     parts.local.zone = "z".repeat(300);
-    let handle = GossipHandle::start_engine(parts, vec![member("b")]);
+    let handle = GossipHandle::start_engine(parts, wire, VersionRange::OURS, vec![member("b")]);
     assert_eq!(handle.members().len(), 2, "merged before the start returns");
     let config = handle.config_info();
     assert_eq!(config.gossip_interval, "200ms");

@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 
 use ringd_rpc::{
     frames::{RefusalCode, Request, Response},
-    peers::{PeerError, Peers, Visit},
+    peers::{Fault, PeerError, Peers, Visit, fault},
 };
 use ringmaster_shared::id::{ClusterId, NodeId};
 use tokio::time::Instant;
@@ -51,14 +51,13 @@ pub struct Reply<V> {
     pub by: NodeId,
     /// The connection for the next message.
     pub visit: V,
-    pub message: Result<Vec<u8>, ExchangeRefused>,
+    pub message: Served,
 }
 
-/// The receiver refused the message.
-#[derive(Debug)]
-pub struct ExchangeRefused {
-    pub code: RefusalCode,
-    pub reason: String,
+/// The response to a request of an exchange.
+pub enum Served {
+    Answer(Vec<u8>),
+    Refused { code: RefusalCode, reason: String },
 }
 
 /// Calls over real connections. Checks the peer's `cluster` in case the peer did not.
@@ -72,13 +71,9 @@ impl OverPeers {
     async fn visit(&self, address: &str, timeout: Duration) -> Result<Visit, PeerError> {
         let connecting = self.peers.visit(address, timeout);
         // `visit` observes the timeout, but name resolution may hang
-        let late = || PeerError::Timeout {
-            address: address.to_owned(),
-            waited_ms: timeout.as_millis() as u64,
-        };
         let limit = timeout + Duration::from_secs(1);
         let visit = tokio::time::timeout(limit, connecting).await;
-        let visit = visit.map_err(|_| late())??;
+        let visit = visit.map_err(|_| fault(Fault::Timeout, address, timeout))??;
         match &visit.peer().cluster_id {
             Some(theirs) if *theirs != self.cluster => Err(PeerError::WrongCluster {
                 address: address.to_owned(),
@@ -133,17 +128,13 @@ impl Exchange for OverPeers {
             None => self.visit(address, timeout).await?,
         };
         let left = deadline - Instant::now();
-        let reply = match visit.call(&Request::Gossip { message }, left).await? {
-            Response::Gossip { message } => Ok(message),
-            Response::Refused { code, reason } => Err(ExchangeRefused { code, reason }),
+        let message = match visit.call(&Request::Gossip { message }, left).await? {
+            Response::Gossip { message } => Served::Answer(message),
+            Response::Refused { code, reason } => Served::Refused { code, reason },
             other => return Err(unexpected(address, &other)),
         };
         let by = visit.peer().node_id.clone();
-        Ok(Reply {
-            by,
-            visit,
-            message: reply,
-        })
+        Ok(Reply { by, visit, message })
     }
 }
 

@@ -29,7 +29,6 @@ mod rejected;
 mod report;
 mod stats;
 mod swim;
-mod traffic;
 mod types;
 pub mod view_diff;
 mod wire;
@@ -50,6 +49,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::Histogram;
 use rand::{SeedableRng, rngs::SmallRng};
 use ringd_base::events::Events;
@@ -74,18 +74,14 @@ use self::{
     encryption::Encryption,
     envelope::{ENVELOPE_BYTES, VersionRange},
     exchange::{Exchange, OverPeers},
-    traffic::Traffic,
     wire::MessageCodec,
 };
 use crate::swim::Core;
 
 pub use self::{
     config::{GossipConfig, Lifeguard},
-    driver::Served,
-    types::{
-        Evidence, GossipNotice, HealthReason, HealthSign, HealthView, MemberView, Members,
-        SuspicionView,
-    },
+    exchange::Served,
+    types::{Evidence, GossipNotice, HealthReason, HealthSign, HealthView, MemberView, Members},
 };
 pub use ringd_rpc::frames::MemberState;
 
@@ -135,26 +131,9 @@ struct Shared {
     local: watch::Sender<LocalState>,
     commands: mpsc::Sender<Command>,
     published: Arc<Published>,
-    traffic: Arc<Traffic>,
     /// Limits concurrent push/pull requests.
     serving: Semaphore,
-    engine: std::sync::Mutex<Option<JoinHandle<()>>>,
-}
-
-/// [`GossipParts`], with TCP behind a trait.
-struct EngineParts<E> {
-    config: GossipConfig,
-    cluster_id: ClusterId,
-    local: MemberState,
-    socket: std::net::UdpSocket,
-    seeds: Vec<String>,
-    remembered: Vec<String>,
-    exchange: E,
-    events: Events,
-    round_trips: Histogram,
-    encryption: Option<Encryption>,
-    supported: VersionRange,
-    stop: CancellationToken,
+    engine: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl GossipHandle {
@@ -162,27 +141,18 @@ impl GossipHandle {
     /// tokio runtime.
     pub fn start(parts: GossipParts, members: Vec<MemberState>) -> Self {
         let exchange = OverPeers {
-            peers: parts.peers,
+            peers: parts.peers.clone(),
             cluster: parts.cluster_id.clone(),
         };
-        let engine = EngineParts {
-            config: parts.config,
-            cluster_id: parts.cluster_id,
-            local: parts.local,
-            socket: parts.socket,
-            seeds: parts.seeds,
-            remembered: parts.remembered,
-            exchange,
-            events: parts.events,
-            round_trips: parts.round_trips,
-            encryption: parts.encryption,
-            supported: VersionRange::OURS,
-            stop: parts.stop,
-        };
-        Self::start_engine(engine, members)
+        Self::start_engine(parts, exchange, VersionRange::OURS, members)
     }
 
-    fn start_engine<E: Exchange>(parts: EngineParts<E>, members: Vec<MemberState>) -> Self {
+    fn start_engine(
+        parts: GossipParts,
+        exchange: impl Exchange,
+        supported: VersionRange,
+        members: Vec<MemberState>,
+    ) -> Self {
         let clock = Clock::start(parts.local.generation);
         let now = clock.now();
         let (node, generation) = (parts.local.id.clone(), parts.local.generation);
@@ -194,7 +164,7 @@ impl GossipHandle {
         let wire = MessageCodec::new(
             parts.local.id.clone(),
             parts.cluster_id.clone(),
-            parts.supported,
+            supported,
             parts.encryption.clone(),
             parts.config.packet_bytes_max,
         );
@@ -223,8 +193,8 @@ impl GossipHandle {
             notices: watch::Sender::new(None),
             report: watch::Sender::new(Arc::new(report)),
             foreign: watch::Sender::new(None),
+            traffic: Mutex::default(),
         });
-        let traffic = Arc::new(Traffic::default());
         let engine = match async_socket(parts.socket) {
             Ok(socket) => {
                 let driver = Driver {
@@ -233,10 +203,9 @@ impl GossipHandle {
                     clock,
                     cluster: parts.cluster_id,
                     socket,
-                    exchange: parts.exchange,
+                    exchange,
                     events: parts.events,
                     published: Arc::clone(&published),
-                    traffic: Arc::clone(&traffic),
                     local: local_seen,
                     commands: commands_taken,
                     stop: parts.stop,
@@ -259,7 +228,6 @@ impl GossipHandle {
             local,
             commands,
             published,
-            traffic,
             serving: Semaphore::new(SERVING_MAX),
             engine: engine.into(),
         };
@@ -270,7 +238,7 @@ impl GossipHandle {
 
     /// Ends when the engine does, and panics if it has. For one caller.
     pub fn supervise(&self) -> impl Future<Output = ()> + use<> {
-        let engine = self.shared.engine.lock().ok().and_then(|mut e| e.take());
+        let engine = self.shared.engine.lock().take();
         async move {
             if let Some(engine) = engine
                 && let Err(Ok(panic)) = engine.await.map_err(JoinError::try_into_panic)
@@ -370,7 +338,7 @@ impl GossipHandle {
 
     /// Network traffic since the start.
     pub fn traffic(&self) -> GossipTraffic {
-        self.shared.traffic.read()
+        *self.shared.published.traffic.lock()
     }
 
     /// All members but those that left.

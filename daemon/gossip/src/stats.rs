@@ -82,13 +82,7 @@ impl GossipStats {
                 ..Slot::default()
             });
         }
-        while self
-            .slots
-            .front()
-            .is_some_and(|s| s.number + SLOTS <= number)
-        {
-            self.slots.pop_front();
-        }
+        self.slots.retain(|s| s.number + SLOTS > number);
         let last = self.slots.len() - 1;
         &mut self.slots[last]
     }
@@ -136,7 +130,7 @@ impl GossipStats {
         };
         for end in ended {
             *match end {
-                Answered::Itself { .. } => &mut figures.direct,
+                Answered::Itself => &mut figures.direct,
                 Answered::ThroughOthers => &mut figures.by_others,
                 Answered::OverTcp => &mut figures.by_tcp,
                 Answered::Never => &mut figures.unanswered,
@@ -219,9 +213,9 @@ mod tests {
     #[test]
     fn probes_are_counted_by_outcome() {
         let ended = [
-            Answered::Itself { round_trip_ms: 1 },
+            Answered::Itself,
             Answered::Never,
-            Answered::Itself { round_trip_ms: 9 },
+            Answered::Itself,
             Answered::OverTcp,
             Answered::ThroughOthers,
         ];

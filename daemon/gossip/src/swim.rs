@@ -54,7 +54,7 @@ use super::{
     claim::{self, Claim, Now},
     codec::{Brief, Packet},
     dissemination::{Dissemination, transmit_limit},
-    members::MemberList,
+    members::{Member, MemberList},
     node_map::Slot,
     rejected::Rejections,
 };
@@ -438,7 +438,7 @@ impl Core {
         }
         self.due.probe = self.due.probe.saturating_add(late_ms);
         self.members.extend_suspicions(late_ms);
-        self.health.worsen(now, HealthSign::Stalled, 1);
+        self.health.worsen(HealthSign::Stalled, 1);
     }
 
     fn reap(&mut self, now: Now) {
@@ -468,6 +468,13 @@ impl Core {
         let reachable = self.members.reachable_count() + 1;
         let others = self.members.able_to_confirm(id);
         Suspicion::begin(&self.config, reachable, others, now)
+    }
+
+    /// Up to `k` random reachable members, with their addresses.
+    fn pick_members(&mut self, k: usize, fits: impl Fn(&Member) -> bool) -> Vec<(NodeId, String)> {
+        let picked = self.members.pick_reachable(&mut self.rng, k, fits);
+        let with_address = |m: &Member| (m.state.id.clone(), m.state.address.clone());
+        picked.into_iter().map(with_address).collect()
     }
 
     fn transmit_limit(&self) -> u32 {

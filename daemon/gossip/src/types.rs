@@ -41,25 +41,6 @@ pub struct Evidence {
     pub only_relayed: bool,
 }
 
-/// A running suspicion on this node's list.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SuspicionView {
-    pub about: NodeId,
-    /// Nodes that got no answer from it, in the order this node learned of them, at most eight.
-    /// Empty when the suspicion came with a push/pull list that does not name them.
-    pub accusers: Vec<NodeId>,
-    /// Milliseconds since it began on this node.
-    pub since_ms: u64,
-    /// Milliseconds until the member is marked dead unless it responds. Less when other nodes
-    /// confirm the suspicion, or too few are left to do so.
-    pub ends_in_ms: u64,
-    /// Confirmations that shortened the timeout.
-    pub confirmations: u32,
-    /// Confirmations that bring it down to the shortest timeout. Equals `confirmations` when it
-    /// does not wait for more, and is 0 if it never did.
-    pub wanted: u32,
-}
-
 /// A sign that the fault may lie with this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HealthSign {
@@ -90,7 +71,6 @@ pub struct HealthReason {
     pub sign: HealthSign,
     /// How often; for missed answers, the number of answers missed.
     pub times: u64,
-    pub last_ms_ago: u64,
 }
 
 /// What gossip asks of the node, beyond the member list.

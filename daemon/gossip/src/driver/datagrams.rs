@@ -29,7 +29,6 @@ impl<E: Exchange> Driver<E> {
             match self.socket.try_recv_from(buffer) {
                 Ok((length, source)) => {
                     state.receive_errors = 0;
-                    self.traffic.received(length);
                     self.take_datagram(state, source, &buffer[..length]);
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
@@ -51,6 +50,10 @@ impl<E: Exchange> Driver<E> {
     }
 
     fn take_datagram(&mut self, state: &mut LoopState<E>, source: SocketAddr, bytes: &[u8]) {
+        let mut traffic = self.published.traffic.lock();
+        traffic.udp_received_bytes += bytes.len() as u64;
+        traffic.udp_received_packets += 1;
+        drop(traffic);
         let now = self.clock.now();
         match self.wire.read(now.unix_ms, bytes) {
             Ok(Datagram::Packet(packet)) => {
@@ -83,17 +86,17 @@ impl<E: Exchange> Driver<E> {
         what: impl FnOnce() -> String,
     ) {
         self.core.count_rejected(refusal.why);
-        match refusal.why {
-            Rejected::Plaintext | Rejected::Undecryptable => {
+        match (refusal.why, refusal.supported) {
+            (Rejected::Plaintext | Rejected::Undecryptable, _) => {
                 let text = format!("gossip from {whom} was refused: it is {}", refusal.text);
                 self.complain_of_keys(state, whom, text);
             }
             // nodes of version 1 send no hello with their ID
-            Rejected::Version if refusal.supported.is_some_and(|theirs| theirs.highest < 2) => {
-                self.warn_of_version(state, whom, refusal.supported);
+            (Rejected::Version, Some(theirs)) if theirs.highest < 2 => {
+                self.warn_of_version(state, whom, theirs);
             }
             // networks duplicate packets; an attack shows in the counter
-            Rejected::Replayed => tracing::debug!("{}: {}", what(), refusal.text),
+            (Rejected::Replayed, _) => tracing::debug!("{}: {}", what(), refusal.text),
             _ => self.log(state, || format!("{}: {}", what(), refusal.text)),
         }
     }
@@ -104,13 +107,7 @@ impl<E: Exchange> Driver<E> {
         }
     }
 
-    fn warn_of_version(
-        &mut self,
-        state: &mut LoopState<E>,
-        whom: &str,
-        theirs: Option<VersionRange>,
-    ) {
-        let Some(theirs) = theirs else { return };
+    fn warn_of_version(&mut self, state: &mut LoopState<E>, whom: &str, theirs: VersionRange) {
         if state.complaints.due(whom, self.clock.now().ms) {
             let ours = self.wire.supported();
             let text = format!(
@@ -133,7 +130,7 @@ impl<E: Exchange> Driver<E> {
         if self.wire.supported().common(theirs).is_none() {
             self.core.count_rejected(Rejected::Version);
             let whom = format!("{} at {source}", card.id);
-            self.warn_of_version(state, &whom, Some(theirs));
+            self.warn_of_version(state, &whom, theirs);
         }
     }
 
@@ -167,7 +164,11 @@ impl<E: Exchange> Driver<E> {
     pub(super) fn send_bytes(&self, to: SocketAddr, bytes: &[u8]) {
         // a full buffer or an unreachable network loses the packet, which the protocol tolerates
         match self.socket.try_send_to(bytes, to) {
-            Ok(_) => self.traffic.sent(bytes.len()),
+            Ok(_) => {
+                let mut traffic = self.published.traffic.lock();
+                traffic.udp_sent_bytes += bytes.len() as u64;
+                traffic.udp_sent_packets += 1;
+            }
             Err(error) => tracing::trace!(%to, %error, "packet not sent"),
         }
     }

@@ -8,7 +8,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{Done, Driver, LoopState};
 use crate::{
-    exchange::{Exchange, ExchangeRefused, Reply},
+    exchange::{Exchange, Reply, Served},
     reconcile::{Message, Next, PushPull, PushPullRequest},
     rejected::Rejected,
     wire::{Receiver, ResponseBinding},
@@ -23,12 +23,6 @@ const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The caller that waits for an exchange.
 type Waiting = oneshot::Sender<Result<NodeId, PeerError>>;
-
-/// The response to a request of an exchange.
-pub enum Served {
-    Answer(Vec<u8>),
-    Refused { code: RefusalCode, reason: String },
-}
 
 /// An exchange that this node started.
 pub(super) struct OutgoingExchange {
@@ -130,25 +124,17 @@ impl<E: Exchange> Driver<E> {
         mut conversation: OutgoingExchange,
         said: Result<Reply<E::Visit>, PeerError>,
     ) {
-        let result = match said {
-            Ok(Reply {
-                by,
-                visit,
-                message: reply,
-            }) => {
-                // counted only here, as nothing is sent if the node cannot be reached
-                self.traffic.exchange_sent(conversation.asked_bytes);
-                match self.take_reply(state, &mut conversation, &by, reply) {
-                    Ok(Some(message)) => {
-                        return self.say(state, conversation, Some(visit), message);
-                    }
-                    Ok(None) => Ok(by),
-                    Err(error) => Err(error),
-                }
-            }
-            Err(error) => Err(error),
+        let Reply { by, visit, message } = match said {
+            Ok(reply) => reply,
+            Err(error) => return self.end(state, conversation, Err(error)),
         };
-        self.end(state, conversation, result);
+        // counted only here, as nothing is sent if the node cannot be reached
+        self.published.traffic.lock().exchange_bytes_sent += conversation.asked_bytes as u64;
+        match self.take_reply(state, &mut conversation, &by, message) {
+            Ok(Some(next)) => self.say(state, conversation, Some(visit), next),
+            Ok(None) => self.end(state, conversation, Ok(by)),
+            Err(error) => self.end(state, conversation, Err(error)),
+        }
     }
 
     fn end(
@@ -167,18 +153,14 @@ impl<E: Exchange> Driver<E> {
         if announces {
             state.leave_acks.ended(result.as_ref().err());
         }
+        let now = self.clock.now();
         match &result {
-            Ok(by) => {
-                let now = self.clock.now();
-                self.core.contact_answered(now, &address, by);
-            }
+            Ok(by) => self.core.contact_answered(now, &address, by),
             Err(error) => {
                 if let PeerError::WrongCluster { theirs, .. } = error {
-                    let now = self.clock.now();
                     self.core.contact_is_foreign(now, &address, theirs);
                     self.published.foreign.send_replace(Some(address.clone()));
                 }
-                let now = self.clock.now();
                 self.core.contact_failed(now, &address, &error.to_string());
                 tracing::debug!(%error, "exchange failed");
             }
@@ -196,22 +178,25 @@ impl<E: Exchange> Driver<E> {
         state: &mut LoopState<E>,
         conversation: &mut OutgoingExchange,
         by: &NodeId,
-        reply: Result<Vec<u8>, ExchangeRefused>,
+        reply: Served,
     ) -> Result<Option<Vec<u8>>, PeerError> {
         let address = &conversation.address;
         let failed = |why: String| PeerError::Protocol {
             address: address.clone(),
             why,
         };
-        let reply = reply.map_err(|ExchangeRefused { code, reason }| {
-            self.core.count_rejected(Rejected::Refused);
-            if code == RefusalCode::Keys {
-                let text = format!("{by} at {address} refuses gossip from this node: {reason}");
-                self.complain_of_keys(state, address, text);
+        let reply = match reply {
+            Served::Answer(reply) => reply,
+            Served::Refused { code, reason } => {
+                self.core.count_rejected(Rejected::Refused);
+                if code == RefusalCode::Keys {
+                    let text = format!("{by} at {address} refuses gossip from this node: {reason}");
+                    self.complain_of_keys(state, address, text);
+                }
+                return Err(failed(reason));
             }
-            failed(reason)
-        })?;
-        self.traffic.exchange_received(reply.len());
+        };
+        self.published.traffic.lock().exchange_bytes_received += reply.len() as u64;
         let answer = match self.wire.read_answer(&conversation.binding, &reply) {
             Ok(answer) if answer.from.id == *by => answer,
             Ok(answer) => {
@@ -241,7 +226,9 @@ impl<E: Exchange> Driver<E> {
                 None => Ok(None),
             },
             Next::Done { equal } => {
-                self.traffic.exchanged(equal);
+                let mut traffic = self.published.traffic.lock();
+                traffic.exchanges_equal += u64::from(equal);
+                traffic.exchanges_differing += u64::from(!equal);
                 Ok(None)
             }
             Next::InvalidResponse => {
@@ -258,7 +245,7 @@ impl<E: Exchange> Driver<E> {
         from: &NodeId,
         message: &[u8],
     ) -> Served {
-        self.traffic.exchange_received(message.len());
+        self.published.traffic.lock().exchange_bytes_received += message.len() as u64;
         let refused = |code, reason: String| Served::Refused { code, reason };
         let now = self.clock.now();
         let asked = match self.wire.read_ask(now.unix_ms, message) {
@@ -297,7 +284,7 @@ impl<E: Exchange> Driver<E> {
         };
         match self.wire.answer(&asked.binding, &answer) {
             Some(bytes) => {
-                self.traffic.exchange_sent(bytes.len());
+                self.published.traffic.lock().exchange_bytes_sent += bytes.len() as u64;
                 Served::Answer(bytes)
             }
             None => refused(RefusalCode::BadRequest, "cannot encode the reply".into()),

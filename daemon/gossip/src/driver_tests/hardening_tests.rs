@@ -14,14 +14,14 @@ fn with(
     wire: &FakeTcp,
     name: &str,
     contacts: &[String],
-    change: impl FnOnce(&mut EngineParts<FakeTcp>),
+    change: impl FnOnce(&mut GossipParts, &mut VersionRange),
 ) -> Engine {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     engine_with(wire, socket, ("localhost", name, 1), contacts, change)
 }
 
 fn keyed(wire: &FakeTcp, name: &str, keys: &[u8], contacts: &[String]) -> Engine {
-    with(wire, name, contacts, |parts| {
+    with(wire, name, contacts, |parts, _| {
         parts.encryption = Some(Encryption::for_tests(keys, ON, 1));
     })
 }
@@ -107,8 +107,8 @@ async fn a_key_mismatch_is_reported_on_both_sides() {
 async fn a_missing_common_version_is_reported_on_both_sides() {
     let wire = FakeTcp::default();
     let speaking = |lowest, highest, name: &str, contacts: &[String]| {
-        with(&wire, name, contacts, |parts| {
-            parts.supported = VersionRange { lowest, highest };
+        with(&wire, name, contacts, |_, supported| {
+            *supported = VersionRange { lowest, highest };
         })
     };
     let a = speaking(2, 3, "a", &[]);
@@ -184,7 +184,7 @@ const NOISE_WAITING: usize = 64 * 1024;
 async fn a_flood_does_not_hold_up_the_probes() {
     let wire = FakeTcp::default();
     let with_defaults = |name: &str, contacts: &[String]| {
-        with(&wire, name, contacts, |parts| {
+        with(&wire, name, contacts, |parts, _| {
             parts.encryption = Some(Encryption::for_tests(&[1], ON, 1));
             parts.config = GossipConfig::default();
         })
@@ -263,9 +263,16 @@ async fn a_flood_of_requests_over_tcp_does_not_hold_up_the_packets() {
         ..member(&format!("n{n}"))
     });
     let known = known.chain([member("b")]).collect();
-    let a = engine_knowing(&wire, socket, ("localhost", "a", 1), &[], known, |parts| {
-        parts.config = GossipConfig::default();
-    });
+    let a = engine_knowing(
+        &wire,
+        socket,
+        ("localhost", "a", 1),
+        &[],
+        known,
+        |parts, _| {
+            parts.config = GossipConfig::default();
+        },
+    );
     let over = CancellationToken::new();
     let flood: Vec<_> = (0..32)
         .map(|_| {

@@ -7,20 +7,14 @@
 //!
 //! Invariants: the score stays below `awareness_max`, and it can always fall again.
 
-use super::super::{GossipConfig, HealthReason, HealthSign, HealthView, claim::Now};
-
-/// How often a sign was seen since this node was last healthy.
-#[derive(Debug, Clone, Copy, Default)]
-struct Tally {
-    times: u64,
-    last_ms: u64,
-}
+use super::super::{GossipConfig, HealthReason, HealthSign, HealthView};
 
 #[derive(Debug)]
 pub struct Awareness {
     score: u32,
     score_max: u32,
-    tallies: [Tally; HealthSign::ALL.len()],
+    /// How often each sign was seen since this node was last healthy.
+    tallies: [u64; HealthSign::ALL.len()],
 }
 
 impl Awareness {
@@ -38,14 +32,12 @@ impl Awareness {
     }
 
     /// Adds `points` for a sign that this node is unhealthy.
-    pub fn worsen(&mut self, now: Now, sign: HealthSign, points: u32) {
+    pub fn worsen(&mut self, sign: HealthSign, points: u32) {
         if points == 0 || self.score_max == 0 {
             return;
         }
         self.score = self.score.saturating_add(points).min(self.score_max);
-        let tally = &mut self.tallies[sign as usize];
-        tally.times += u64::from(points);
-        tally.last_ms = now.ms;
+        self.tallies[sign as usize] += u64::from(points);
     }
 
     /// Removes a point: a probe was answered, or no member is left whose silence could mean
@@ -70,14 +62,10 @@ impl Awareness {
         base_ms.saturating_mul(u64::from(self.score.min(few)) + 1)
     }
 
-    pub fn view(&self, now: Now) -> HealthView {
+    pub fn view(&self) -> HealthView {
         let reason = |sign: HealthSign| {
-            let tally = self.tallies[sign as usize];
-            (tally.times > 0).then(|| HealthReason {
-                sign,
-                times: tally.times,
-                last_ms_ago: now.ms.saturating_sub(tally.last_ms),
-            })
+            let times = self.tallies[sign as usize];
+            (times > 0).then_some(HealthReason { sign, times })
         };
         let mut reasons: Vec<HealthReason> =
             HealthSign::ALL.into_iter().filter_map(reason).collect();
@@ -97,10 +85,6 @@ mod tests {
     use super::super::super::Lifeguard;
     use super::*;
 
-    fn at(ms: u64) -> Now {
-        Now { ms, unix_ms: ms }
-    }
-
     fn of_levels(awareness_max: u32) -> Awareness {
         Awareness::new(&GossipConfig {
             awareness_max,
@@ -111,7 +95,7 @@ mod tests {
     #[test]
     fn a_probe_takes_fewer_intervals_in_a_small_cluster() {
         let mut health = of_levels(8);
-        health.worsen(at(1), HealthSign::MissedAcks, 30);
+        health.worsen(HealthSign::MissedAcks, 30);
         for (others, intervals) in [(0, 1), (1, 1), (2, 2), (4, 4), (8, 8), (9_999, 8)] {
             assert_eq!(
                 health.stretch(1000, others),
@@ -125,9 +109,9 @@ mod tests {
     fn a_probe_takes_up_to_eight_intervals() {
         let mut health = of_levels(8);
         assert_eq!(health.stretch(1000, 100), 1000);
-        health.worsen(at(1), HealthSign::MissedAcks, 3);
+        health.worsen(HealthSign::MissedAcks, 3);
         assert_eq!((health.score(), health.stretch(1000, 100)), (3, 4000));
-        health.worsen(at(2), HealthSign::MissedAcks, 30);
+        health.worsen(HealthSign::MissedAcks, 30);
         assert_eq!((health.score(), health.stretch(1000, 100)), (7, 8000));
         health.improve();
         assert_eq!(health.stretch(1000, 100), 7000);
@@ -136,30 +120,26 @@ mod tests {
     #[test]
     fn reasons_are_kept_until_the_node_is_healthy() {
         let mut health = of_levels(8);
-        health.worsen(at(10), HealthSign::Stalled, 1);
-        health.worsen(at(20), HealthSign::MissedAcks, 2);
-        health.worsen(at(30), HealthSign::MissedAcks, 0);
-        let reason = |sign, times, last_ms_ago| HealthReason {
-            sign,
-            times,
-            last_ms_ago,
-        };
+        health.worsen(HealthSign::Stalled, 1);
+        health.worsen(HealthSign::MissedAcks, 2);
+        health.worsen(HealthSign::MissedAcks, 0);
+        let reason = |sign, times| HealthReason { sign, times };
         let expected = HealthView {
             score: 3,
             score_max: 7,
             reasons: vec![
-                reason(HealthSign::MissedAcks, 2, 80),
-                reason(HealthSign::Stalled, 1, 90),
+                reason(HealthSign::MissedAcks, 2),
+                reason(HealthSign::Stalled, 1),
             ],
         };
-        assert_eq!(health.view(at(100)), expected);
+        assert_eq!(health.view(), expected);
         for _ in 0..3 {
             health.improve();
         }
-        assert_eq!(health.view(at(100)).reasons, vec![]);
-        health.worsen(at(200), HealthSign::RefutedSuspicion, 1);
-        let reasons = health.view(at(200)).reasons;
-        assert_eq!(reasons, [reason(HealthSign::RefutedSuspicion, 1, 0)]);
+        assert_eq!(health.view().reasons, vec![]);
+        health.worsen(HealthSign::RefutedSuspicion, 1);
+        let reasons = health.view().reasons;
+        assert_eq!(reasons, [reason(HealthSign::RefutedSuspicion, 1)]);
     }
 
     #[test]
@@ -172,9 +152,9 @@ mod tests {
             ..GossipConfig::default()
         };
         for mut health in [Awareness::new(&off), of_levels(1), of_levels(0)] {
-            health.worsen(at(1), HealthSign::Stalled, 5);
+            health.worsen(HealthSign::Stalled, 5);
             assert_eq!((health.score(), health.stretch(7, 100)), (0, 7));
-            assert_eq!(health.view(at(2)).reasons, vec![]);
+            assert_eq!(health.view().reasons, vec![]);
         }
     }
 
@@ -187,17 +167,17 @@ mod tests {
             signs in prop::collection::vec((0..4usize, any::<u32>()), 0..60),
         ) {
             let mut health = of_levels(levels);
-            for (ms, (sign, points)) in (0u64..).zip(signs) {
+            for (sign, points) in signs {
                 let before = health.score();
                 if let Some(sign) = HealthSign::ALL.get(sign) {
-                    health.worsen(at(ms), *sign, points);
+                    health.worsen(*sign, points);
                     prop_assert!(health.score() >= before);
                 } else {
                     health.improve();
                     prop_assert_eq!(health.score(), before.saturating_sub(1));
                 }
                 prop_assert!(health.score() < levels.max(1));
-                let view = health.view(at(ms));
+                let view = health.view();
                 prop_assert_eq!(view.reasons.is_empty(), view.score == 0);
                 prop_assert_eq!(health.stretch(10, 100), 10 * (u64::from(view.score) + 1));
             }

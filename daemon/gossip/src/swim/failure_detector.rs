@@ -259,14 +259,9 @@ impl Core {
             return probe.asked([]);
         };
         let address = member.state.address.clone();
-        let helpers: Vec<(NodeId, String)> = self
-            .members
-            .pick_reachable(&mut self.rng, self.config.indirect_probes, |m| {
-                m.state.id != *target && !m.udp_blocked() && !closed.contains(&m.state.id)
-            })
-            .into_iter()
-            .map(|m| (m.state.id.clone(), m.state.address.clone()))
-            .collect();
+        let helpers = self.pick_members(self.config.indirect_probes, |m| {
+            m.state.id != *target && !m.udp_blocked() && !closed.contains(&m.state.id)
+        });
         for (helper, address) in &helpers {
             // the claim carries the target's address as this node knows it
             let first = self.claim_about(target);
@@ -305,7 +300,7 @@ impl Core {
             End::Refused => self.log.note(now, Answered::Never),
             End::Unanswered { missing } => {
                 self.log.note(now, Answered::Never);
-                self.health.worsen(now, HealthSign::MissedAcks, missing);
+                self.health.worsen(HealthSign::MissedAcks, missing);
             }
         }
         let target = &probe.target;
@@ -347,8 +342,8 @@ impl Core {
 
     /// An ack for a probe of this node, or for a ping on behalf of another.
     pub(super) fn acknowledged(&mut self, now: Now, seq: u32, from: &NodeId) {
-        if let Some(round_trip_ms) = self.end_answered(now, |p| p.seq == seq && p.target == *from) {
-            self.log.note(now, Answered::Itself { round_trip_ms });
+        if self.end_answered(|p| p.seq == seq && p.target == *from) {
+            self.log.note(now, Answered::Itself);
             self.note_relayed(from, false);
             self.found_udp(now, from);
         } else if let Some(relay) = self.relays.answered(now.ms, seq, from) {
@@ -370,7 +365,7 @@ impl Core {
         target: &NodeId,
     ) {
         let asked = |p: &Probe| p.seq == seq && p.target == *target && p.has_helper(by);
-        if self.end_answered(now, asked).is_some() {
+        if self.end_answered(asked) {
             self.log.note(now, Answered::ThroughOthers);
             self.note_relayed(target, true);
             if let Some(member) = self.members.get_mut(target) {
@@ -387,13 +382,14 @@ impl Core {
         }
     }
 
-    /// Ends the probe that was answered, if there is one, and returns how long it took. The answer
-    /// shows that this node receives packets.
-    fn end_answered(&mut self, now: Now, which: impl Fn(&Probe) -> bool) -> Option<u64> {
-        let at = self.probes.iter().position(which)?;
-        let probe = self.probes.swap_remove(at);
+    /// Ends the probe that was answered; false if there is none. The answer shows that this node receives packets.
+    fn end_answered(&mut self, which: impl Fn(&Probe) -> bool) -> bool {
+        let Some(at) = self.probes.iter().position(which) else {
+            return false;
+        };
+        self.probes.swap_remove(at);
         self.health.improve();
-        Some(now.ms.saturating_sub(probe.started_ms))
+        true
     }
 
     /// A helper responded, but got no answer from the target.

@@ -36,13 +36,7 @@ impl Core {
         // if it may not rise, its final status still beats any other at the same freshness
         self.raise_freshness();
         self.revision += 1;
-        let witnesses: Vec<String> = self
-            .members
-            .pick_reachable(&mut self.rng, 2, |_| true)
-            .into_iter()
-            .map(|m| m.state.address.clone())
-            .collect();
-        for address in witnesses {
+        for (_, address) in self.pick_members(2, |_| true) {
             self.out.push(Output::Exchange { address });
         }
         self.phase = Phase::Leaving {
@@ -54,11 +48,7 @@ impl Core {
 
     /// Marks a dead or stopped member as left.
     pub fn mark_left(&mut self, now: Now, id: &NodeId) {
-        let down = self.members.get(id).filter(|m| {
-            let status = m.state.status;
-            matches!(status, MemberStatus::Dead | MemberStatus::Stopped)
-        });
-        let Some(member) = down else {
+        let Some(member) = self.members.get(id).filter(|m| m.is_gone()) else {
             return;
         };
         let state = MemberState {
@@ -81,12 +71,7 @@ impl Core {
         if now.ms < next_ms {
             return;
         }
-        let receivers: Vec<(NodeId, String)> = self
-            .members
-            .pick_reachable(&mut self.rng, LEAVE_FANOUT_MAX, |_| true)
-            .into_iter()
-            .map(|m| (m.state.id.clone(), m.state.address.clone()))
-            .collect();
+        let receivers = self.pick_members(LEAVE_FANOUT_MAX, |_| true);
         let done = rounds_left <= 1 || receivers.is_empty();
         for (id, address) in receivers {
             let packet = self.packet(id, Body::Gossip, None);

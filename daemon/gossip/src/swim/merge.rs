@@ -319,7 +319,7 @@ impl Core {
             self.spread_self();
             if accused {
                 if matches!(theirs.status, MemberStatus::Suspected | MemberStatus::Dead) {
-                    self.health.worsen(now, HealthSign::RefutedSuspicion, 1);
+                    self.health.worsen(HealthSign::RefutedSuspicion, 1);
                 }
                 self.happened(MembershipEvent::SelfRefuted {
                     by: claim.from.clone(),

@@ -178,15 +178,8 @@ impl Core {
             return;
         }
         self.next_reject_answer_ms = now.ms + REJECT_ANSWER_MS;
-        let packet = Packet {
-            cluster: self.cluster.clone(),
-            to,
-            from: Brief::of(&self.local),
-            intro: None,
-            ask: false,
-            body: Body::Reject { reason },
-            claims: Vec::new(),
-        };
+        let mut packet = self.answer_packet(to, Body::Reject { reason }, None);
+        packet.intro = None;
         self.send(Dest::Source(source), packet);
     }
 
@@ -252,16 +245,8 @@ impl Core {
 
     /// One gossip round: rumors to a few random members; nothing if there are none.
     pub(super) fn gossip(&mut self) {
-        let targets: Vec<(NodeId, String)> = self
-            .members
-            // members without UDP get the news over TCP; these transmissions would be wasted
-            .pick_reachable(&mut self.rng, self.config.gossip_fanout, |m| {
-                !m.udp_blocked()
-            })
-            .into_iter()
-            .map(|m| (m.state.id.clone(), m.state.address.clone()))
-            .collect();
-        for (id, address) in targets {
+        // members without UDP get the news over TCP; these transmissions would be wasted
+        for (id, address) in self.pick_members(self.config.gossip_fanout, |m| !m.udp_blocked()) {
             if self.rumors.is_empty() {
                 return;
             }

@@ -11,9 +11,7 @@ const KEPT_MAX: usize = 512;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answered {
     /// By the member itself; later than the probe timeout if indirect probes had started.
-    Itself {
-        round_trip_ms: u64,
-    },
+    Itself,
     /// Only through other nodes.
     ThroughOthers,
     /// Only over TCP.
@@ -50,12 +48,15 @@ mod tests {
     fn only_the_latest_are_kept() {
         let mut log = ProbeLog::default();
         for ms in 0..2 * KEPT_MAX as u64 {
-            let end = Answered::Itself { round_trip_ms: ms };
+            let end = if ms == 1023 {
+                Answered::Never
+            } else {
+                Answered::Itself
+            };
             log.note(Now { ms, unix_ms: ms }, end);
         }
         assert_eq!(log.since(0).count(), KEPT_MAX);
         let last: Vec<Answered> = log.since(1022).collect();
-        let took = |round_trip_ms| Answered::Itself { round_trip_ms };
-        assert_eq!(last, [took(1022), took(1023)]);
+        assert_eq!(last, [Answered::Itself, Answered::Never]);
     }
 }

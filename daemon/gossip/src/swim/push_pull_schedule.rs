@@ -107,14 +107,10 @@ impl Core {
     /// as transmissions of its rumor.
     pub(super) fn announce_self(&mut self) {
         self.announcement = Announcement::Done;
-        let greeted = self
-            .members
-            .pick_reachable(&mut self.rng, GREETED_MAX, |m| !m.udp_blocked());
-        let greeted: Vec<_> = greeted.iter().map(|m| Arc::clone(&m.state)).collect();
-        for member in greeted {
-            let mut packet = self.answer_packet(member.id.clone(), Body::Gossip, None);
+        for (id, address) in self.pick_members(GREETED_MAX, |m| !m.udp_blocked()) {
+            let mut packet = self.answer_packet(id, Body::Gossip, None);
             packet.intro = Some(Arc::clone(&self.local));
-            self.send(Dest::Address(member.address.clone()), packet);
+            self.send(Dest::Address(address), packet);
         }
     }
 

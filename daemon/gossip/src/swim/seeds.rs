@@ -13,7 +13,7 @@ const REPORT_AFTER_MS: u64 = 60_000;
 /// Seeds that are watched and listed.
 const SEEDS_MAX: usize = 64;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Seed {
     address: String,
     /// The node that answered there last; it may advertise another address.
@@ -40,11 +40,8 @@ impl Seeds {
             if address != own_address && !known && seeds.len() < SEEDS_MAX {
                 seeds.push(Seed {
                     address: address.clone(),
-                    answered_by: None,
-                    tried_ms: None,
-                    error: None,
                     silent_since_ms: Some(now.ms),
-                    reported: false,
+                    ..Seed::default()
                 });
             }
         }

@@ -15,9 +15,9 @@ mod without_udp;
 mod world;
 
 use rand::SeedableRng;
+use ringmaster_shared::api::membership::SuspicionInfo;
 
 use super::super::{
-    SuspicionView,
     codec::{self, Body, RejectReason},
     rejected::Rejected,
     testing::{cluster, id, member},

@@ -47,7 +47,7 @@ pub enum Finding {
 }
 
 /// A member that only TCP reaches.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Signs {
     since_ms: u64,
     probes: u32,
@@ -95,12 +95,7 @@ impl Udp {
     ) -> Vec<Finding> {
         let signs = self.members.entry(id.clone()).or_insert(Signs {
             since_ms: began_ms,
-            probes: 0,
-            lost: 0,
-            reported: false,
-            caught_up: None,
-            exchanging: None,
-            answered: None,
+            ..Signs::default()
         });
         signs.probes = signs.probes.saturating_add(1);
         signs.lost = signs.lost.saturating_add(lost);

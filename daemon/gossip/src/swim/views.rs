@@ -13,7 +13,7 @@ use ringmaster_shared::{
 
 use super::{Core, probe_log::ProbeLog};
 use crate::{
-    Evidence, HealthView, MemberView, SuspicionView,
+    Evidence, HealthView, MemberView,
     claim::{self, Now},
     members::Member,
     report,
@@ -104,12 +104,12 @@ impl Core {
     }
 
     /// The running suspicions, the earliest timeout first.
-    pub fn suspicions(&self, now: Now) -> Vec<SuspicionView> {
+    pub fn suspicions(&self, now: Now) -> Vec<SuspicionInfo> {
         let view = |m: &Member| {
-            m.suspicion().map(|s| SuspicionView {
+            m.suspicion().map(|s| SuspicionInfo {
                 about: m.state.id.clone(),
                 accusers: m.accusers().to_vec(),
-                since_ms: now.ms.saturating_sub(s.since_ms()),
+                since: self.wall_time(s.since_ms()),
                 ends_in_ms: s.ends_ms().saturating_sub(now.ms),
                 confirmations: s.confirmations(),
                 wanted: s.wanted(),
@@ -120,16 +120,8 @@ impl Core {
 
     /// Adds to [`Self::status`] what `/gossip/status` returns beyond the counts.
     pub fn complete_status(&self, now: Now, status: &mut GossipStatus) {
-        let info = |s: SuspicionView| SuspicionInfo {
-            about: s.about,
-            accusers: s.accusers,
-            since: self.wall_time(now.ms.saturating_sub(s.since_ms)),
-            ends_in_ms: s.ends_in_ms,
-            confirmations: s.confirmations,
-            wanted: s.wanted,
-        };
         let suspicions = self.suspicions(now).into_iter();
-        status.suspicions = suspicions.take(LISTED_MAX).map(info).collect();
+        status.suspicions = suspicions.take(LISTED_MAX).collect();
         status.seeds = self.seed_infos();
         let blocked = self.members.iter();
         let blocked = blocked.filter(|m| m.udp_blocked() || m.lacks_direct_udp());
@@ -141,15 +133,15 @@ impl Core {
         status.udp_blocked.sort_unstable();
         let own_since_ms = self.udp.own_blocked_since_ms();
         status.own_udp_blocked_since = own_since_ms.map(|ms| self.wall_time(ms));
-        status.health_reasons = report::health_reasons(&self.health.view(now));
+        status.health_reasons = report::health_reasons(&self.health.view());
         status.queues.rumors = self.rumors.len();
         (status.queues.probes, status.queues.relays) = self.probes_under_way();
         status.counts.suspicions_confirmed = self.confirmations();
     }
 
     /// This node's local health, with the reasons for its score.
-    pub fn health(&self, now: Now) -> HealthView {
-        self.health.view(now)
+    pub fn health(&self) -> HealthView {
+        self.health.view()
     }
 
     pub fn address_of(&self, id: &NodeId) -> Option<&str> {
@@ -177,20 +169,14 @@ impl Core {
 }
 
 fn doubts(member: &Member) -> Evidence {
-    if !matches!(
-        member.state.status,
-        MemberStatus::Suspected | MemberStatus::Dead
-    ) {
-        return Evidence {
-            udp_blocked: member.udp_blocked(),
-            only_relayed: member.is_only_relayed(),
-            ..Evidence::default()
-        };
-    }
-    Evidence {
-        accusers: member.accusers().to_vec(),
-        silent_ms: member.status_since_ms.saturating_sub(member.last_seen_ms()),
+    let mut evidence = Evidence {
         udp_blocked: member.udp_blocked(),
         only_relayed: member.is_only_relayed(),
+        ..Evidence::default()
+    };
+    if let MemberStatus::Suspected | MemberStatus::Dead = member.state.status {
+        evidence.accusers = member.accusers().to_vec();
+        evidence.silent_ms = member.status_since_ms.saturating_sub(member.last_seen_ms());
     }
+    evidence
 }

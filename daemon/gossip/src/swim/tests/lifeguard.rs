@@ -32,7 +32,7 @@ fn accuse(core: &mut Core, now: u64, by: &str, about: &str) {
     gossip(core, now, by, vec![suspected(about)]);
 }
 
-fn view_of(core: &Core, now: u64, name: &str) -> Option<SuspicionView> {
+fn view_of(core: &Core, now: u64, name: &str) -> Option<SuspicionInfo> {
     let mut all = core.suspicions(at(now)).into_iter();
     all.find(|v| v.about.as_str() == name)
 }
@@ -88,9 +88,9 @@ fn missing_nacks_count_against_this_node_and_nacks_against_the_target() {
         (vec!["stranger"], 3),
     ] {
         let mut core = among(&["b", "c", "d", "e"]);
-        let now = one_probe(&mut core, &["b"], |by| nacking.contains(&by));
+        one_probe(&mut core, &["b"], |by| nacking.contains(&by));
         assert_eq!(core.status(0).health_score, score, "{nacking:?}");
-        let missed = core.health(at(now)).reasons;
+        let missed = core.health().reasons;
         assert_eq!(missed.first().map_or(0, |r| r.times), u64::from(score));
     }
 }
@@ -176,12 +176,7 @@ fn refutations_and_stalls_lower_the_health_and_a_forced_leave_does_not() {
         (2, 1)
     );
     core.tick(at(30_000));
-    let signs: Vec<HealthSign> = core
-        .health(at(30_000))
-        .reasons
-        .iter()
-        .map(|r| r.sign)
-        .collect();
+    let signs: Vec<HealthSign> = core.health().reasons.iter().map(|r| r.sign).collect();
     assert_eq!(signs, [HealthSign::RefutedSuspicion, HealthSign::Stalled]);
     assert_eq!(core.status(0).health_score, 2);
 }
@@ -218,10 +213,10 @@ fn a_helper_nacks_in_time_and_once() {
 fn each_confirmation_shortens_the_suspicion_and_is_spread() {
     let mut core = among(&["b", "c", "d", "e", "f"]);
     accuse(&mut core, 1000, "c", "b");
-    let expected = |accusers: &[&str], ends_in_ms, confirmations| SuspicionView {
+    let expected = |accusers: &[&str], ends_in_ms, confirmations| SuspicionInfo {
         about: id("b"),
         accusers: accusers.iter().map(|a| id(a)).collect(),
-        since_ms: 500,
+        since: ringd_base::time::timestamp_of_ms(at(1000).unix_ms),
         ends_in_ms,
         confirmations,
         wanted: 2,
@@ -415,7 +410,7 @@ fn a_late_confirmation_is_no_stall() {
     assert_eq!(status_of(&core, "b"), Some(MemberStatus::Dead));
     assert_eq!(core.status(0).health_score, score);
     assert!(core.due.probe <= due + 1000, "its probes go on");
-    let signs = core.health(at(20_000)).reasons;
+    let signs = core.health().reasons;
     assert!(signs.iter().all(|r| r.sign != HealthSign::Stalled));
 }
 
@@ -425,7 +420,7 @@ fn a_late_confirmation_is_no_stall() {
 fn tcp_can_answer_until_the_probe_ends() {
     for (score, within) in [(0, 500 + 1_000), (7, 7_500 + 1_000)] {
         let mut core = among(&["b", "c", "d", "e", "f", "g", "h", "i", "j"]);
-        core.health.worsen(at(0), HealthSign::MissedAcks, score);
+        core.health.worsen(HealthSign::MissedAcks, score);
         let outputs = run_until(&mut core, 3_000);
         let asked = outputs.iter().find_map(|(_, output)| match output {
             Output::TcpProbe { within_ms, .. } => Some(*within_ms),
