@@ -3,43 +3,45 @@
 //! The message ends with the code, in the log and status of the joining node as well as on the member that
 //! refuses it. The table of the runbook is made from this list.
 
-use std::{
-    fmt,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use ringd_base::{failure::Failure, plural::plural};
 use ringd_rpc::accept::handshake::too_old;
 use ringmaster_shared::{id::NodeId, version::RecordFormat};
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JoinRefusal {
     /// The node that was asked has no cluster itself.
+    #[error("this node has not joined a cluster yet [NO_CLUSTER]")]
     NoCluster,
     /// Both would acknowledge writes as the same replica.
-    IdInUse {
-        id: NodeId,
-        address: String,
-    },
+    #[error(
+        "{id} is considered alive at {address}; if its process has ended, it is marked dead within \
+         seconds and this node is admitted; if it runs, choose another --node-id and an empty --data-dir [ID_IN_USE]"
+    )]
+    IdInUse { id: NodeId, address: String },
     /// It does not answer the members, and may be dead.
-    Suspected {
-        id: NodeId,
-        address: String,
-    },
+    #[error(
+        "{id} at {address} is suspected; this node is admitted once that process is marked dead [SUSPECTED]"
+    )]
+    Suspected { id: NodeId, address: String },
     /// The node that was asked has just started, and does not know which members run.
-    NotFoundYet {
-        id: NodeId,
-    },
+    #[error(
+        "this node has just started and has yet to find out whether the member {id} runs [NOT_FOUND_YET]"
+    )]
+    NotFoundYet { id: NodeId },
     /// It was stopped a moment ago, probably to restart.
-    MayReturn {
-        id: NodeId,
-        address: String,
-    },
+    #[error(
+        "{id} was stopped at {address} within the last minute and may be restarting; another data \
+         directory takes its place only after that [MAY_RETURN]"
+    )]
+    MayReturn { id: NodeId, address: String },
     /// The joining node has the ID of the member that it asks, or of another new node.
-    SameId {
-        id: NodeId,
-        address: String,
-    },
+    #[error("{id} is the ID of this node; the node at {address} needs another --node-id [SAME_ID]")]
+    SameId { id: NodeId, address: String },
+    #[error(
+        "{by} cannot reach {id} at {address} over {how} ({why}); check --advertise of {id} [UNREACHABLE]"
+    )]
     Unreachable {
         by: NodeId,
         id: NodeId,
@@ -48,43 +50,63 @@ pub enum JoinRefusal {
         why: String,
     },
     /// Another node answers at the advertised address.
+    #[error(
+        "{address}, the advertised address of {id}, belongs to {found}; check --advertise of {id} [WRONG_ADDRESS]"
+    )]
     WrongAddress {
         id: NodeId,
         address: String,
         found: NodeId,
     },
-    ClockAhead {
-        id: NodeId,
-        days: u64,
-    },
+    #[error(
+        "the generation of {id} comes from a clock {} ahead of this node's, which no member \
+         accepts: correct the clocks; if {id} was started once with a wrong clock, start it with an \
+         empty --data-dir, and keep the old directory until the other members have re-replicated its \
+         data [CLOCK_AHEAD]",
+        plural(.days, "day")
+    )]
+    ClockAhead { id: NodeId, days: u64 },
     /// What it states of itself has an invalid form.
-    InvalidState {
-        id: NodeId,
-    },
+    #[error(
+        "invalid member state of {id}: the address must be HOST:PORT, and the other texts short [INVALID_STATE]"
+    )]
+    InvalidState { id: NodeId },
     /// The cluster has a format that the version of the node cannot decode.
-    TooOld {
-        id: NodeId,
-        format: RecordFormat,
-    },
+    #[error("{} [TOO_OLD]", too_old(.id, *.format))]
+    TooOld { id: NodeId, format: RecordFormat },
     /// The reason from gossip encryption.
+    #[error("{0} [GOSSIP_KEYS]")]
     Keys(String),
     /// A proof that an earlier process of the node made.
+    #[error(
+        "{id} at {address} sent a proof of an earlier process than the latest known here, which \
+         started {} later: if the clock of that node was ahead then, start it with \
+         another --node-id, or with another seed [EARLIER_PROCESS]",
+        plural(.minutes, "minute")
+    )]
     EarlierProcess {
         id: NodeId,
         address: String,
         minutes: u64,
     },
     /// Behind this address there is only the joining node itself.
-    OnlyItself {
-        address: String,
-    },
+    #[error(
+        "{address}: this node itself answers there. If that is a load balancer, found the cluster \
+         with exactly one node without seeds [ONLY_ITSELF]"
+    )]
+    OnlyItself { address: String },
     /// No seed list names the joining node, so it founds no cluster.
+    #[error(
+        "another node to found the cluster, because no seed list names this one. If the seed is a load \
+         balancer, found the cluster with exactly one node without seeds [NOT_NAMED]"
+    )]
     NotNamed,
     /// The node that was about to found the cluster does not answer.
-    FounderGone {
-        founder: NodeId,
-        why: String,
-    },
+    #[error(
+        "{founder} to come back ({why}): it was about to found the cluster. If it is gone for good, \
+         remove the data directory of this node, which holds no data yet [FOUNDER_GONE]"
+    )]
+    FounderGone { founder: NodeId, why: String },
 }
 
 /// A node that died is suspected within this time, and then marked dead. If it is still considered alive,
@@ -119,25 +141,11 @@ impl JoinRefusal {
         reason.ends_with("[ID_IN_USE]")
     }
 
-    pub fn code(&self) -> &'static str {
-        match self {
-            Self::NoCluster => "NO_CLUSTER",
-            Self::IdInUse { .. } => "ID_IN_USE",
-            Self::Suspected { .. } => "SUSPECTED",
-            Self::NotFoundYet { .. } => "NOT_FOUND_YET",
-            Self::MayReturn { .. } => "MAY_RETURN",
-            Self::SameId { .. } => "SAME_ID",
-            Self::Unreachable { .. } => "UNREACHABLE",
-            Self::WrongAddress { .. } => "WRONG_ADDRESS",
-            Self::ClockAhead { .. } => "CLOCK_AHEAD",
-            Self::InvalidState { .. } => "INVALID_STATE",
-            Self::TooOld { .. } => "TOO_OLD",
-            Self::Keys(_) => "GOSSIP_KEYS",
-            Self::EarlierProcess { .. } => "EARLIER_PROCESS",
-            Self::OnlyItself { .. } => "ONLY_ITSELF",
-            Self::NotNamed => "NOT_NAMED",
-            Self::FounderGone { .. } => "FOUNDER_GONE",
-        }
+    #[cfg(test)]
+    fn code(&self) -> String {
+        let text = self.to_string();
+        let (_, code) = text.rsplit_once(" [").expect("a code");
+        code.trim_end_matches(']').to_owned()
     }
 
     /// What the operator does about it, for the runbook.
@@ -179,91 +187,6 @@ impl JoinRefusal {
                 "start that node; if it is gone for good, empty the data directory of this one"
             }
         }
-    }
-}
-
-impl fmt::Display for JoinRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoCluster => write!(f, "this node has not joined a cluster yet"),
-            Self::IdInUse { id, address } => write!(
-                f,
-                "{id} is considered alive at {address}; if its process has ended, it is marked dead within \
-                 seconds and this node is admitted; if it runs, choose another --node-id and an empty --data-dir"
-            ),
-            Self::Suspected { id, address } => write!(
-                f,
-                "{id} at {address} is suspected; this node is admitted once that process is marked dead"
-            ),
-            Self::NotFoundYet { id } => write!(
-                f,
-                "this node has just started and has yet to find out whether the member {id} runs"
-            ),
-            Self::MayReturn { id, address } => write!(
-                f,
-                "{id} was stopped at {address} within the last minute and may be restarting; another data \
-                 directory takes its place only after that"
-            ),
-            Self::SameId { id, address } => write!(
-                f,
-                "{id} is the ID of this node; the node at {address} needs another --node-id"
-            ),
-            Self::Unreachable {
-                by,
-                id,
-                address,
-                how,
-                why,
-            } => write!(
-                f,
-                "{by} cannot reach {id} at {address} over {how} ({why}); check --advertise of {id}"
-            ),
-            Self::WrongAddress { id, address, found } => write!(
-                f,
-                "{address}, the advertised address of {id}, belongs to {found}; check --advertise of {id}"
-            ),
-            Self::ClockAhead { id, days } => write!(
-                f,
-                "the generation of {id} comes from a clock {} ahead of this node's, which no member \
-                 accepts: correct the clocks; if {id} was started once with a wrong clock, start it with an \
-                 empty --data-dir, and keep the old directory until the other members have re-replicated its \
-                 data",
-                plural(days, "day")
-            ),
-            Self::InvalidState { id } => write!(
-                f,
-                "invalid member state of {id}: the address must be HOST:PORT, and the other texts short"
-            ),
-            Self::TooOld { id, format } => f.write_str(&too_old(id, *format)),
-            Self::Keys(why) => f.write_str(why),
-            Self::EarlierProcess {
-                id,
-                address,
-                minutes,
-            } => write!(
-                f,
-                "{id} at {address} sent a proof of an earlier process than the latest known here, which \
-                 started {} later: if the clock of that node was ahead then, start it with \
-                 another --node-id, or with another seed",
-                plural(minutes, "minute")
-            ),
-            Self::OnlyItself { address } => write!(
-                f,
-                "{address}: this node itself answers there. If that is a load balancer, found the cluster \
-                 with exactly one node without seeds"
-            ),
-            Self::NotNamed => write!(
-                f,
-                "another node to found the cluster, because no seed list names this one. If the seed is a load \
-                 balancer, found the cluster with exactly one node without seeds"
-            ),
-            Self::FounderGone { founder, why } => write!(
-                f,
-                "{founder} to come back ({why}): it was about to found the cluster. If it is gone for good, \
-                 remove the data directory of this node, which holds no data yet"
-            ),
-        }?;
-        write!(f, " [{}]", self.code())
     }
 }
 
@@ -346,7 +269,7 @@ mod tests {
     #[test]
     fn each_reason_has_a_code_of_its_own() {
         let all = all();
-        let codes: BTreeSet<&str> = all.iter().map(JoinRefusal::code).collect();
+        let codes: BTreeSet<String> = all.iter().map(JoinRefusal::code).collect();
         assert_eq!(codes.len(), all.len());
         for refusal in all {
             let text = refusal.to_string();
