@@ -13,8 +13,7 @@ pub const STORE_DIR: &str = "store";
 
 pub(crate) async fn mark_data_lost(node: &Node, why: &str) -> Result<(), Failure> {
     let message = format!("{why}; its data is copied back from the other replicas");
-    node.events
-        .warn(EventCode::StorageRecovered, Some(&node.facts.id), message);
+    node.warn(EventCode::StorageRecovered, message);
     on_disk(node, IdentityStore::mark_data_lost).await
 }
 
@@ -24,17 +23,22 @@ pub(crate) async fn on_disk<T: Send + 'static, E: Display + Send + 'static>(
     change: impl FnOnce(&IdentityStore) -> Result<T, E> + Send + 'static,
 ) -> Result<T, Failure> {
     let identity = node.identity.clone();
-    tokio::task::spawn_blocking(move || change(&identity))
-        .await
-        .map_err(|e| Failure::Failed(format!("writing the identity failed: {e}")))?
-        .map_err(|e| Failure::Failed(format!("{e:#}")))
+    let written = blocking("writing the identity", move || change(&identity)).await?;
+    written.map_err(|e| Failure::Failed(format!("{e:#}")))
 }
 
 /// Moves an outdated store out of the way, and returns its new path.
 pub(crate) async fn set_store_aside(node: &Node) -> Result<PathBuf, Failure> {
     let store = node.config.data_dir.join(STORE_DIR);
-    let moved = tokio::task::spawn_blocking(move || Store::set_aside(&store)).await;
-    moved
-        .map_err(|e| Failure::Failed(format!("setting the store aside failed: {e}")))?
-        .map_err(|e| Failure::Failed(format!("cannot set the outdated store aside: {e}")))
+    let moved = blocking("setting the store aside", move || Store::set_aside(&store)).await?;
+    moved.map_err(|e| Failure::Failed(format!("cannot set the outdated store aside: {e}")))
+}
+
+/// Runs `work` on a blocking thread. Fails only if that thread does.
+pub(crate) async fn blocking<T: Send + 'static>(
+    what: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|e| Failure::Failed(format!("{what} failed: {e}")))
 }

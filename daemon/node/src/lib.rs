@@ -13,6 +13,8 @@ pub mod config;
 pub mod container;
 pub mod data_dir;
 pub mod discovery;
+mod distinct;
+mod events;
 mod file_version;
 #[cfg(test)]
 mod fixtures;

@@ -2,26 +2,17 @@
 
 use ringd_base::failure::Failure;
 
-use super::layers::Given;
+use super::layers::{Given, checked_parts};
 
 /// All names in the order given, each once, in lower case.
 pub fn collect(given: &[Given]) -> Result<Vec<String>, Failure> {
-    let mut hosts: Vec<String> = Vec::new();
-    for given in given {
-        for part in given.parts() {
-            let host = check(part).map_err(|why| given.refuse(part, why))?;
-            if !hosts.contains(&host) {
-                hosts.push(host);
-            }
-        }
-    }
-    Ok(hosts)
+    checked_parts(given, check)
 }
 
-fn check(text: &str) -> Result<String, &'static str> {
+fn check(text: &str) -> Result<String, String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if text.is_empty() || text.len() > 253 || !text.chars().all(is_name) {
-        return Err("a host name without scheme and port is needed, e.g. ring.example.net");
+        return Err("a host name without scheme and port is needed, e.g. ring.example.net".into());
     }
     Ok(text.to_ascii_lowercase())
 }

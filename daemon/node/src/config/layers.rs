@@ -9,6 +9,7 @@ use std::{
 use ringd_base::failure::Failure;
 
 use super::{environment::Environment, file::ConfigFile, path, settings};
+use crate::distinct::distinct;
 
 /// The source of a text, for messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,14 +40,14 @@ pub struct Given {
 
 impl Given {
     /// The parts of a list that is separated by commas. A last comma may end it.
-    pub fn parts(&self) -> impl Iterator<Item = &str> {
+    fn parts(&self) -> impl Iterator<Item = &str> {
         let list = self.text.trim();
         let ended = list.strip_suffix(',').filter(|rest| !rest.is_empty());
         ended.unwrap_or(list).split(',').map(str::trim)
     }
 
     /// Why one of the parts cannot be used.
-    pub fn refuse(&self, part: &str, why: &str) -> Failure {
+    fn refuse(&self, part: &str, why: &str) -> Failure {
         let separator = |c: char| c == ';' || c.is_whitespace();
         let why = if part.is_empty() {
             "a list has nothing between two commas"
@@ -57,6 +58,20 @@ impl Given {
         };
         Failure::Usage(format!("{}: {part:?}: {why}", self.origin))
     }
+}
+
+/// The parts of all these lists as `check` returns them, in the order given and each once.
+pub fn checked_parts(
+    lists: &[Given],
+    check: fn(&str) -> Result<String, String>,
+) -> Result<Vec<String>, Failure> {
+    let mut parts = Vec::new();
+    for list in lists {
+        for part in list.parts() {
+            parts.push(check(part).map_err(|why| list.refuse(part, &why))?);
+        }
+    }
+    Ok(distinct(parts))
 }
 
 /// Texts by setting key, as they came from one source.
@@ -132,17 +147,10 @@ impl Layers {
 
     /// The texts for `keys` from the strongest source that has any of them.
     pub fn all(&self, keys: &[&str]) -> Vec<Given> {
-        self.sources
-            .iter()
-            .find(|layer| keys.iter().any(|k| layer.contains_key(*k)))
-            .map(|layer| {
-                keys.iter()
-                    .filter_map(|k| layer.get(*k))
-                    .flatten()
-                    .cloned()
-                    .collect()
-            })
-            .unwrap_or_default()
+        let has_any = |layer: &&Layer| keys.iter().any(|key| layer.contains_key(*key));
+        let strongest = self.sources.iter().find(has_any);
+        let lists = keys.iter().filter_map(|key| strongest?.get(*key));
+        lists.flatten().cloned().collect()
     }
 
     /// The strongest text for `key`, or its default, checked by `parse`.

@@ -4,22 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use ringd_base::{address::check_address, failure::Failure};
 
-use super::layers::Given;
+use super::layers::{Given, checked_parts};
 
 /// Seeds that a node accepts at most.
 const SEEDS_MAX: usize = 64;
 
 /// All seeds in the order given, each once.
 pub fn collect(given: &[Given]) -> Result<Vec<String>, Failure> {
-    let mut seeds: Vec<String> = Vec::new();
-    for given in given {
-        for part in given.parts() {
-            let seed = check_address(part).map_err(|why| given.refuse(part, &why))?;
-            if !seeds.contains(&seed) {
-                seeds.push(seed);
-            }
-        }
-    }
+    let seeds = checked_parts(given, check_address)?;
     if seeds.len() > SEEDS_MAX {
         return Err(Failure::Usage(format!(
             "{} seeds are too many; {SEEDS_MAX} are enough for any cluster",

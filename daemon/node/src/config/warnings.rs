@@ -24,15 +24,9 @@ pub fn all(config: &Config) -> &[String] {
 }
 
 /// The sizes that were set to more than this machine has.
-fn sizes(
-    Config {
-        storage,
-        limits,
-        data_dir,
-        ..
-    }: &Config,
-) -> Vec<String> {
-    let dir = std::path::absolute(data_dir).unwrap_or_default();
+fn sizes(config: &Config) -> Vec<String> {
+    let (storage, limits) = (&config.storage, &config.limits);
+    let dir = std::path::absolute(&config.data_dir).unwrap_or_default();
     let file_system = dir
         .ancestors()
         .find_map(|dir| rustix::fs::statvfs(dir).ok());
@@ -75,11 +69,8 @@ fn sizes(
 }
 
 /// Whether the advertised name has no address of the family on which the node listens.
-fn address_family(
-    Config {
-        advertise, bind, ..
-    }: &Config,
-) -> Option<String> {
+fn address_family(config: &Config) -> Option<String> {
+    let (advertise, bind) = (&config.advertise, config.bind);
     let (name, (found, answer)) = (advertise.clone(), mpsc::channel());
     thread::Builder::new()
         .spawn(move || drop(found.send(name.to_socket_addrs())))

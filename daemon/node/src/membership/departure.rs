@@ -4,9 +4,9 @@
 //! was removed or replaced while it was down. Before it exits it sends the new ring to the members. Its
 //! data directory does not start as a member again: the start exits with 2 or waits, so that no supervisor repeats it.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::future::join_all;
 use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
 use ringmaster_shared::{event::EventCode, id::NodeId, member::HAS_LEFT, topology::Topology};
@@ -66,7 +66,7 @@ pub(crate) async fn wait<T>(node: &Node, departure: &Departure) -> T {
     let why = format!("{}; {rejoin}", sentence(id, departure));
     let waits = format!("an operator: {why}");
     node.control.update(|facts| facts.waiting_for = Some(waits));
-    node.events.warn(EventCode::MemberLeft, Some(id), why);
+    node.warn(EventCode::MemberLeft, why);
     std::future::pending().await
 }
 
@@ -103,15 +103,14 @@ async fn end(node: &Node, departure: &Departure) {
     let reason = sentence(id, departure);
     let order = if departure.as_asked {
         let why = reason.clone();
-        node.events.info(EventCode::MemberLeft, Some(id), reason);
+        node.info(EventCode::MemberLeft, reason);
         if node.config.wait_after_leave {
             node.control.update(|facts| facts.lingers = true);
             tokio::time::sleep(LINGER).await;
         }
         Order::Stop { why }
     } else {
-        node.events
-            .error(EventCode::MemberLeft, Some(id), reason.clone());
+        node.error(EventCode::MemberLeft, reason.clone());
         Order::Fail(Failure::Failed(format!(
             "{reason}; an operator removed or replaced it while it was down; {REJOIN}"
         )))
@@ -121,25 +120,15 @@ async fn end(node: &Node, departure: &Departure) {
 
 /// Sends the ring to all reachable members, in case this node is among the first to have it.
 async fn push_ring(running: &Running, ring: &Topology) {
-    let reachable: BTreeSet<NodeId> = running
-        .gossip
-        .members()
-        .iter()
-        .filter(|m| m.state.status.is_reachable() && ring.contains(&m.state.id))
-        .map(|m| m.state.id.clone())
-        .collect();
-    let calls: FuturesUnordered<_> = reachable
-        .iter()
-        .map(|id| {
-            let push = Request::PushTopology {
-                topology: ring.clone(),
-            };
-            running
-                .peers
-                .call(id, Class::Control, ring.epoch, push, PUSH_TIMEOUT)
-        })
-        .collect();
-    calls.for_each(|_| std::future::ready(())).await;
+    let (members, peers) = (running.gossip.members(), &running.peers);
+    let states = members.iter().map(|m| &m.state);
+    let reachable = states.filter(|m| m.status.is_reachable() && ring.contains(&m.id));
+    let calls = reachable.map(|m| {
+        let topology = ring.clone();
+        let push = Request::PushTopology { topology };
+        peers.call(&m.id, Class::Control, ring.epoch, push, PUSH_TIMEOUT)
+    });
+    join_all(calls).await;
 }
 
 #[cfg(test)]

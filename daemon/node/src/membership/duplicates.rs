@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::future::join_all;
 use ringd_base::{
     failure::Failure,
     identity::{IdentityStore, Successor},
@@ -71,9 +71,7 @@ pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
         node.facts.id,
         moved.display()
     );
-    let id = Some(&node.facts.id);
-    node.events
-        .warn(EventCode::StorageRecovered, id, why.clone());
+    node.warn(EventCode::StorageRecovered, why.clone());
     Ok(Started::Again { why })
 }
 
@@ -104,13 +102,9 @@ pub async fn introduce(node: &Node, peers: &Peers) {
         return;
     };
     let voters = ring.voters().into_iter().filter(|id| *id != node.facts.id);
-    let told: FuturesUnordered<_> = voters
-        .map(|id| async move {
-            // tried again with the next write
-            let _ = timeout(ANSWER_TIME, peers.introduce(&id)).await;
-        })
-        .collect();
-    told.collect::<()>().await;
+    // a failed introduction is repeated with the next write
+    let introduce = |id| async move { timeout(ANSWER_TIME, peers.introduce(&id)).await };
+    join_all(voters.map(introduce)).await;
 }
 
 /// Whether the ring lists `id` at this address.
@@ -164,8 +158,7 @@ pub(crate) fn watch_directory(node: SharedNode, running: Arc<Running>) -> impl F
             Order::Restart { why, adopt: None }
         } else {
             let failure = outdated(&node.facts.id, &successor);
-            let (code, id) = (EventCode::DuplicateNodeId, Some(&node.facts.id));
-            node.events.error(code, id, failure.to_string());
+            node.error(EventCode::DuplicateNodeId, failure.to_string());
             Order::Fail(failure)
         };
         node.order(order).await;
@@ -234,9 +227,7 @@ async fn stop(node: &SharedNode, address: &str, generation: Generation) {
         "another ringd at {address} runs as {} (generation {generation}), and the cluster knows that one; two nodes may not share an id, so this one stops",
         node.facts.id
     );
-    let id = Some(&node.facts.id);
-    node.events
-        .error(EventCode::DuplicateNodeId, id, message.clone());
+    node.error(EventCode::DuplicateNodeId, message.clone());
     node.order(Order::Fail(Failure::Usage(message))).await;
 }
 

@@ -12,7 +12,7 @@ use ringd_gossip::claim;
 use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
     event::EventCode,
-    id::{ClusterId, Generation},
+    id::Generation,
     key::PARTITION_COUNT_DEFAULT,
     topology::{RingMember, Topology},
     version::RecordFormat,
@@ -114,8 +114,7 @@ pub async fn found(
         "founded cluster {cluster_id} in {}: {why}",
         node.config.data_dir.display()
     );
-    node.events
-        .info(EventCode::ClusterFounded, Some(&node.facts.id), message);
+    node.info(EventCode::ClusterFounded, message);
     Ok(Vec::new())
 }
 
@@ -137,16 +136,11 @@ pub async fn join(
             }
         }
     };
-    let Welcome {
-        seed,
-        cluster_id,
-        topology,
-        members,
-    } = welcome;
-    if let Some(earlier) = generation_to_exceed(&node.member_state(), &members, unix_ms()) {
-        return restart_with_higher_generation(node, earlier, cluster_id, &topology, &members)
-            .await;
+    if let Some(earlier) = generation_to_exceed(&node.member_state(), &welcome.members, unix_ms()) {
+        return restart_with_higher_generation(node, earlier, welcome).await;
     }
+    let remembered = to_remember(&welcome, node);
+    let (cluster_id, topology) = (welcome.cluster_id, welcome.topology);
     if topology.contains(&node.facts.id) {
         let why = format!(
             "{} is already a member of the ring, but {} has none of its data",
@@ -157,7 +151,6 @@ pub async fn join(
         // the acceptor state was lost with the data directory; the other voters are asked for it
         on_disk(node, IdentityStore::mark_acceptor_state_lost).await?;
     }
-    let remembered = to_remember(&members, &topology, node);
     let id = cluster_id.clone();
     // in the same write, unless the node must prepare before it uses the ring
     let ring = (!topology.contains(&node.facts.id)).then(|| topology.clone());
@@ -167,10 +160,9 @@ pub async fn join(
     .await?;
     opened.peers.set_cluster(cluster_id.clone());
     apply_ring(node, topology).await?;
-    let message = format!("joined cluster {cluster_id} through {seed}");
-    node.events
-        .info(EventCode::ClusterJoined, Some(&node.facts.id), message);
-    Ok(Entered::With(members))
+    let message = format!("joined cluster {cluster_id} through {}", welcome.seed);
+    node.info(EventCode::ClusterJoined, message);
+    Ok(Entered::With(welcome.members))
 }
 
 /// The generation of an earlier process of this node that the members know, if it is higher than this one.
@@ -194,9 +186,7 @@ fn generation_to_exceed(
 async fn restart_with_higher_generation(
     node: &SharedNode,
     earlier: Generation,
-    cluster_id: ClusterId,
-    topology: &Topology,
-    members: &[MemberState],
+    welcome: Welcome,
 ) -> Result<Entered, Failure> {
     let why = format!(
         "the members know an earlier process of {} with a generation {} s ahead of this one, and {} has no record of it. Its clock was ahead then, so this node restarts with a higher generation",
@@ -204,13 +194,12 @@ async fn restart_with_higher_generation(
         earlier.saturating_sub(node.facts.generation).div_ceil(1000),
         node.config.data_dir.display()
     );
-    node.events
-        .warn(EventCode::ClockSkew, Some(&node.facts.id), why.clone());
-    let remembered = to_remember(members, topology, node);
+    node.warn(EventCode::ClockSkew, why.clone());
+    let remembered = to_remember(&welcome, node);
     on_disk(node, move |identity| {
         identity.start_above(earlier)?;
         // the next process joins, even if a start order named the seeds of this one
-        identity.enter_cluster(cluster_id, remembered, None)
+        identity.enter_cluster(welcome.cluster_id, remembered, None)
     })
     .await?;
     Ok(Entered::Again { why })
@@ -243,17 +232,13 @@ pub(super) async fn apply_ring(node: &SharedNode, topology: Topology) -> Result<
         .map_err(|e| Failure::Failed(format!("cannot apply the ring: {e:#}")))
 }
 
-fn to_remember(
-    members: &[MemberState],
-    topology: &Topology,
-    node: &SharedNode,
-) -> Vec<RememberedMember> {
-    let others = members.iter().filter(|m| m.id != node.facts.id);
+fn to_remember(welcome: &Welcome, node: &SharedNode) -> Vec<RememberedMember> {
+    let others = welcome.members.iter().filter(|m| m.id != node.facts.id);
     let mut remembered: Vec<_> = others
         .map(|m| RememberedMember::new(m.id.clone(), m.address.clone()))
         .collect();
     if remembered.is_empty() {
-        remembered.extend(ring_members(topology, node));
+        remembered.extend(ring_members(&welcome.topology, node));
     }
     remembered
 }

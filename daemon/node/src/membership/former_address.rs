@@ -42,8 +42,7 @@ fn report(node: &SharedNode, address: String) {
         let message = format!(
             "another ringd serves as {id} at {address}, with a copy of this data directory; see `ringmaster doctor`"
         );
-        node.events
-            .error(EventCode::DuplicateNodeId, Some(id), message);
+        node.error(EventCode::DuplicateNodeId, message);
     }
     *node.duplicate.0.lock() = Some((address, Instant::now()));
 }
@@ -64,18 +63,10 @@ pub(crate) async fn record(
 pub(crate) async fn watch(node: SharedNode) {
     while !node.identity.moves().is_empty() {
         // until the ring has the new address, this process may be the copy
-        if duplicates::is_at_home(
-            node.topology.current().as_deref(),
-            &node.facts.id,
-            &node.facts.address,
-        ) {
-            join_all(
-                node.identity
-                    .moves()
-                    .into_iter()
-                    .map(|left| visit(&node, left)),
-            )
-            .await;
+        let ring = node.topology.current();
+        if duplicates::is_at_home(ring.as_deref(), &node.facts.id, &node.facts.address) {
+            let moves = node.identity.moves().into_iter();
+            join_all(moves.map(|left| visit(&node, left))).await;
         }
         sleep(VISIT_EVERY).await;
     }
@@ -125,11 +116,7 @@ pub(crate) async fn respond(
         return Response::NotReady { reason };
     }
     let failure = duplicates::copied(&node, &address);
-    node.events.error(
-        EventCode::DuplicateNodeId,
-        Some(&node.facts.id),
-        failure.to_string(),
-    );
+    node.error(EventCode::DuplicateNodeId, failure.to_string());
     if let Err(why) = on_disk(&node, move |identity| identity.set_moved_to(address)).await {
         tracing::warn!("cannot record where this node has moved: {why}");
     }

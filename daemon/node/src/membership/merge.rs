@@ -34,7 +34,7 @@ use self::{
 };
 use crate::{
     SharedNode,
-    data_dir::{STORE_DIR, on_disk},
+    data_dir::{STORE_DIR, blocking, on_disk},
     membership::seeds::{BACKOFF, WaitReporter},
     restart::{orders::Order, shutdown_cause::Started},
     start,
@@ -51,7 +51,13 @@ pub async fn ask_about_merge(
     ordered: bool,
 ) -> Result<Option<Started>, Failure> {
     let trigger = if ordered {
-        log_resumed(node, seeds);
+        // the request is from before the restart, which may be long ago
+        let seeds = seeds.join(", ");
+        tracing::info!(
+            "resuming the requested merge into the cluster of {seeds}; asking which one it is"
+        );
+        let waits = format!("a seed to say which cluster to merge into: {seeds}");
+        node.control.update(|facts| facts.waiting_for = Some(waits));
         Trigger::Order
     } else {
         Trigger::Flag
@@ -62,24 +68,6 @@ pub async fn ask_about_merge(
         start::isolated_store(node).await?;
         outcome = ask_seeds(node, seeds, patience, trigger).await;
     }
-    act_on(node, outcome, trigger).await
-}
-
-/// Logs a request from before the restart, which may be long ago.
-fn log_resumed(node: &SharedNode, seeds: &[String]) {
-    let seeds = seeds.join(", ");
-    tracing::info!(
-        "resuming the requested merge into the cluster of {seeds}; asking which one it is"
-    );
-    let waits = format!("a seed to say which cluster to merge into: {seeds}");
-    node.control.update(|facts| facts.waiting_for = Some(waits));
-}
-
-async fn act_on(
-    node: &SharedNode,
-    outcome: Outcome,
-    trigger: Trigger,
-) -> Result<Option<Started>, Failure> {
     match (outcome, trigger) {
         (Outcome::Go { route, .. }, _) => return leave_cluster(node, route).await.map(Some),
         (Outcome::Nothing(why), Trigger::Flag) => {
@@ -117,8 +105,7 @@ pub async fn arrived(node: &SharedNode) -> Result<(), Failure> {
             "{} has left cluster {} for {}, which has all its data",
             node.facts.id, route.from, route.into
         );
-        node.events
-            .info(EventCode::ClusterAdopted, Some(&node.facts.id), message);
+        node.info(EventCode::ClusterAdopted, message);
     }
     Ok(())
 }
@@ -164,8 +151,7 @@ pub async fn cancel_request(node: &SharedNode) {
         let message = format!(
             "cannot cancel the requested merge: {failure}; the next start will carry it out"
         );
-        node.events
-            .error(EventCode::SeedRefused, Some(&node.facts.id), message);
+        node.error(EventCode::SeedRefused, message);
     }
 }
 
@@ -198,8 +184,7 @@ pub fn log_pending_request(node: &SharedNode) {
 pub fn report_cancelled(node: &SharedNode, why: &str) {
     let message =
         format!("the requested merge was cancelled, and this node stays in its own cluster: {why}");
-    node.events
-        .error(EventCode::SeedRefused, Some(&node.facts.id), message);
+    node.error(EventCode::SeedRefused, message);
 }
 
 /// The order for a node that runs with `--adopt` and finds that a seed belongs to another cluster.
@@ -321,14 +306,11 @@ fn verdict(node: &SharedNode, seen: &Seen) -> Verdict {
             "this node belongs to no cluster yet: there is nothing to merge".into(),
         );
     };
-    let partition_count = on_the_way.map_or_else(
-        || {
-            topology
-                .as_ref()
-                .map_or(PARTITION_COUNT_DEFAULT, |t| t.partition_count())
-        },
-        |route| route.partition_count,
-    );
+    let partition_count = match (on_the_way, &topology) {
+        (Some(route), _) => route.partition_count,
+        (None, Some(topology)) => topology.partition_count(),
+        (None, None) => PARTITION_COUNT_DEFAULT,
+    };
     let us = Us {
         id: &node.facts.id,
         address: &node.facts.address,
@@ -354,25 +336,21 @@ async fn leave_cluster(node: &SharedNode, route: MergeRoute) -> Result<Started, 
         )
     };
     on_disk(node, move |identity| identity.leave_cluster(route)).await?;
-    node.events
-        .warn(EventCode::ClusterAdopted, Some(&node.facts.id), message);
+    node.warn(EventCode::ClusterAdopted, message);
     let why = "it left its old cluster".to_owned();
     Ok(Started::Again { why })
 }
 
 pub async fn wipe(node: &SharedNode, route: &MergeRoute) -> Result<(), Failure> {
     let dir = node.config.data_dir.join(STORE_DIR);
-    let shown = dir.display().to_string();
-    let wiped = tokio::task::spawn_blocking(move || Store::wipe(&dir)).await;
-    wiped
-        .map_err(|e| Failure::Failed(format!("wiping {shown} failed: {e}")))?
-        .map_err(|e| {
-            Failure::Failed(format!(
-                "cannot wipe {shown}: {e}; all its data is in cluster {}, so it can be deleted by hand",
-                route.into
-            ))
-        })?;
-    tracing::info!("wiped {shown}: all its data is in cluster {}", route.into);
+    let (shown, into) = (dir.display().to_string(), &route.into);
+    let wiped = blocking(&format!("wiping {shown}"), move || Store::wipe(&dir)).await?;
+    wiped.map_err(|e| {
+        Failure::Failed(format!(
+            "cannot wipe {shown}: {e}; all its data is in cluster {into}, so it can be deleted by hand"
+        ))
+    })?;
+    tracing::info!("wiped {shown}: all its data is in cluster {into}");
     // member ids are learned on joining; the route has the addresses
     let remembered: Vec<RememberedMember> = Vec::new();
     on_disk(node, move |identity| identity.mark_wiped(remembered)).await

@@ -22,10 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: Vec<String>) {
     let node = &node;
-    let warn = |message| {
-        node.events
-            .warn(EventCode::SeedRefused, Some(&node.facts.id), message);
-    };
+    let warn = |message| node.warn(EventCode::SeedRefused, message);
     let mut silent_attempts = 0;
     while !seeds.is_empty() {
         let foreign = match join_through(node, &running.peers, &seeds, WaitMode::Serves).await {
@@ -104,9 +101,7 @@ fn known(
 }
 
 async fn refuse(node: &SharedNode, failure: Failure) {
-    let id = Some(&node.facts.id);
-    node.events
-        .error(EventCode::SeedRefused, id, failure.to_string());
+    node.error(EventCode::SeedRefused, failure.to_string());
     node.order(Order::Fail(failure)).await;
 }
 

@@ -207,6 +207,14 @@ fn decrypt(
 }
 
 fn parse_answer(seed: &str, answer: Result<Response, PeerError>) -> Result<Welcome, NotAdmitted> {
+    let foreign = |theirs, why| {
+        NotAdmitted::Never(Foreign {
+            seed: seed.to_owned(),
+            theirs,
+            why,
+            others_are_silent: false,
+        })
+    };
     match answer {
         Ok(Response::Welcome {
             cluster_id,
@@ -221,12 +229,7 @@ fn parse_answer(seed: &str, answer: Result<Response, PeerError>) -> Result<Welco
         Ok(Response::Refused {
             code: RefusalCode::WrongCluster,
             reason,
-        }) => Err(NotAdmitted::Never(Foreign {
-            seed: seed.to_owned(),
-            theirs: None,
-            why: format!("{seed}: {reason}"),
-            others_are_silent: false,
-        })),
+        }) => Err(foreign(None, format!("{seed}: {reason}"))),
         Ok(Response::NotReady { reason } | Response::Refused { reason, .. }) => {
             let why = format!("{seed}: {reason}");
             Err(if JoinRefusal::is_id_in_use(&reason) {
@@ -237,12 +240,7 @@ fn parse_answer(seed: &str, answer: Result<Response, PeerError>) -> Result<Welco
         }
         Ok(_) => Err(NotAdmitted::Later(format!("{seed}: unexpected answer"))),
         Err(ref error @ PeerError::WrongCluster { ref theirs, .. }) => {
-            Err(NotAdmitted::Never(Foreign {
-                seed: seed.to_owned(),
-                theirs: ClusterId::new(theirs).ok(),
-                why: error.to_string(),
-                others_are_silent: false,
-            }))
+            Err(foreign(ClusterId::new(theirs).ok(), error.to_string()))
         }
         Err(error) => Err(NotAdmitted::Later(error.to_string())),
     }
@@ -272,8 +270,7 @@ impl WaitReporter {
             tracing::info!("still waiting for {waits}");
         } else {
             let message = format!("waiting for {waits}");
-            node.events
-                .info(EventCode::WaitingForSeed, Some(&node.facts.id), message);
+            node.info(EventCode::WaitingForSeed, message);
         }
         self.last = Some((waits, std::time::Instant::now()));
     }

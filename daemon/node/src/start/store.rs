@@ -12,7 +12,7 @@ use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
 use super::cache_size;
 use crate::{
     SharedNode,
-    data_dir::{STORE_DIR, mark_data_lost, on_disk, set_store_aside},
+    data_dir::{STORE_DIR, blocking, mark_data_lost, on_disk, set_store_aside},
 };
 
 /// Of the current ring or, during a merge, of the old cluster whose records are still stored.
@@ -45,8 +45,7 @@ async fn set_outdated_store_aside(node: &SharedNode) -> Result<(), Failure> {
         node.facts.id,
         moved.display()
     );
-    node.events
-        .warn(EventCode::StorageRecovered, Some(&node.facts.id), message);
+    node.warn(EventCode::StorageRecovered, message);
     Ok(())
 }
 
@@ -65,14 +64,11 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         jobs: node.jobs.clone(),
     };
     let dir = config.dir.clone();
-    let opened = tokio::task::spawn_blocking(move || Store::open(config)).await;
-    let (store, report) = opened
-        .map_err(|e| Failure::Failed(format!("opening the store failed: {e}")))?
-        .map_err(|e| Failure::Failed(e.to_string()))?;
+    let opened = blocking("opening the store", move || Store::open(config)).await?;
+    let (store, report) = opened.map_err(|e| Failure::Failed(e.to_string()))?;
     for aside in &report.set_aside {
         let message = format!("set aside unusable data: {aside}");
-        node.events
-            .warn(EventCode::StorageRecovered, Some(&node.facts.id), message);
+        node.warn(EventCode::StorageRecovered, message);
     }
     if report.replayed > 0 || report.torn_bytes > 0 {
         let message = format!(
@@ -80,8 +76,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
             plural(report.replayed, "record"),
             plural(report.torn_bytes, "byte")
         );
-        node.events
-            .info(EventCode::StorageRecovered, Some(&node.facts.id), message);
+        node.info(EventCode::StorageRecovered, message);
     }
     attach(node, &store, HybridClock::default());
     if report.lost_data {

@@ -155,8 +155,7 @@ impl Poller {
                 "the clock of {} is wrong: {how}. Correct it; the node then serves again",
                 node.facts.id
             );
-            let id = Some(&node.facts.id);
-            node.events.error(EventCode::ClockSkew, id, message);
+            node.error(EventCode::ClockSkew, message);
         }
         node.control.update(|facts| facts.wrong_clock = wrong);
     }
@@ -173,11 +172,7 @@ impl Poller {
         self.node.control.update(|facts| {
             facts.broken = Some(message.clone());
         });
-        self.node.events.error(
-            EventCode::StoragePoisoned,
-            Some(&self.node.facts.id),
-            message.clone(),
-        );
+        self.node.error(EventCode::StoragePoisoned, message.clone());
         let failure = Failure::Failed(message);
         // a full queue holds orders that end this node as well
         let _ = self.node.orders.try_send(Order::Fail(failure));
@@ -203,7 +198,6 @@ impl Poller {
 
     /// Reports when the disk is too full for writes, and when it has space again.
     fn report_disk_space(&mut self, store: &Store) {
-        let (events, id) = (&self.node.events, Some(&self.node.facts.id));
         // read first, so that a change between the two lines is reported the next time
         let times = store.times_read_only();
         let read_only = store.read_only();
@@ -214,12 +208,12 @@ impl Poller {
                     "this node did not accept writes for a moment: the disk was nearly full".into()
                 }
             };
-            events.error(EventCode::DiskNearlyFull, id, message);
+            self.node.error(EventCode::DiskNearlyFull, message);
             self.full_disk_reported = true;
         }
         if read_only.is_none() && std::mem::take(&mut self.full_disk_reported) {
             let message = "the disk has space again; writes are accepted".to_owned();
-            events.info(EventCode::DiskWritable, id, message);
+            self.node.info(EventCode::DiskWritable, message);
         }
     }
 }

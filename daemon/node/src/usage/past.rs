@@ -83,8 +83,7 @@ fn end_period(node: &Node) {
     let report = load::rates(std::slice::from_ref(&period), now_s, everything, 1);
     if node.recorder.past.lock().add(period, report.total) {
         let message = describe_burst(&report, now_s - PERIOD_S / 2);
-        node.events
-            .info(EventCode::LoadBurst, Some(&node.facts.id), message);
+        node.info(EventCode::LoadBurst, message);
     }
 }
 

@@ -18,6 +18,8 @@ use ringmaster_shared::{
     topology::Topology,
 };
 
+use crate::distinct::distinct;
+
 /// The node that would merge.
 #[derive(Debug, Clone)]
 pub struct Us<'a> {
@@ -114,19 +116,11 @@ fn is_member(us: &Us, theirs: &Topology) -> bool {
 /// The seed that answered, then the other members, reachable ones first.
 fn through(seen: &Seen, me: &NodeId) -> Vec<String> {
     let reachable = seen.members.iter().filter(|m| m.status.is_reachable());
-    let mut all = vec![seen.seed.clone()];
-    let others = reachable.filter(|m| m.id != *me).map(|m| &m.address).chain(
-        seen.topology
-            .members
-            .iter()
-            .filter(|m| m.id != *me)
-            .map(|m| &m.address),
-    );
-    for address in others {
-        if !all.contains(address) {
-            all.push(address.clone());
-        }
-    }
+    let gossiped = reachable.map(|m| (&m.id, &m.address));
+    let listed = seen.topology.members.iter().map(|m| (&m.id, &m.address));
+    let others = gossiped.chain(listed).filter(|(id, _)| *id != me);
+    let others = others.map(|(_, address)| address);
+    let mut all = distinct([&seen.seed].into_iter().chain(others).cloned());
     all.truncate(THROUGH_MAX);
     all
 }

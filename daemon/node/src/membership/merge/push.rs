@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     SharedNode,
-    data_dir::on_disk,
+    data_dir::{blocking, on_disk},
     membership::seeds::{BACKOFF, WaitReporter},
 };
 
@@ -64,7 +64,7 @@ pub async fn everything(
             })
             .await?;
             for (key, _) in page.damaged {
-                damaged.record(store, key);
+                damaged.note(store.version(&key).ok().flatten(), key);
             }
             pusher.push(node, page.entries).await;
             match page.next {
@@ -80,8 +80,7 @@ pub async fn everything(
         plural(thousands(pusher.pushed()), "record"),
         route.into
     );
-    node.events
-        .info(EventCode::ClusterAdopted, Some(&node.facts.id), message);
+    node.info(EventCode::ClusterAdopted, message);
     Ok(pusher.addresses())
 }
 
@@ -105,7 +104,7 @@ async fn push_hints(
             }
             after = page.last;
             for (key, _) in page.damaged {
-                damaged.hint(store, &target, key);
+                damaged.note(store.hint_version(&target, &key).ok().flatten(), key);
             }
             let batch = page.found;
             let done = batch.iter().map(|(k, r)| (k.clone(), r.fingerprint()));
@@ -123,15 +122,13 @@ async fn read<T: Send + 'static>(
     look: impl FnOnce(&Store) -> Result<T, StorageError> + Send + 'static,
 ) -> Result<T, Failure> {
     let store = store.clone();
-    let found = tokio::task::spawn_blocking(move || look(&store)).await;
-    found
-        .map_err(|e| Failure::Failed(format!("reading the store failed: {e}")))?
-        .map_err(|e| Failure::Failed(e.to_string()))
+    let found = blocking("reading the store", move || look(&store)).await?;
+    found.map_err(|e| Failure::Failed(e.to_string()))
 }
 
 /// A member of the cluster to push into: that of the route or, when the operator names other seeds with
 /// `--adopt`, theirs.
-async fn find(node: &SharedNode, mut route: MergeRoute) -> Result<(MergeRoute, Seen), Failure> {
+async fn find(node: &SharedNode, route: MergeRoute) -> Result<(MergeRoute, Seen), Failure> {
     let reader = ClusterReader::new(node);
     let mut addresses = Vec::new();
     if node.config.adopt {
@@ -161,8 +158,7 @@ async fn find(node: &SharedNode, mut route: MergeRoute) -> Result<(MergeRoute, S
                     );
                     let durable = other.clone();
                     on_disk(node, move |identity| identity.change_merge_target(durable)).await?;
-                    route = other;
-                    return Ok((route, seen));
+                    return Ok((other, seen));
                 }
                 Verdict::Wait(why) | Verdict::Refuse(why) if node.config.adopt => reasons.push(why),
                 _ => reasons.push(format!(

@@ -15,9 +15,7 @@ use ringd_rpc::{
     frames::{Request, Response},
     peers::Class,
 };
-use ringd_storage::Store;
 use ringmaster_shared::{
-    id::NodeId,
     key::Key,
     topology::Access,
     version::{RecordVersion, VersionVector},
@@ -43,17 +41,7 @@ pub(super) struct Damaged {
 }
 
 impl Damaged {
-    pub fn record(&mut self, store: &Store, key: Key) {
-        let version = store.version(&key);
-        self.note(key, version.ok().flatten());
-    }
-
-    pub fn hint(&mut self, store: &Store, target: &NodeId, key: Key) {
-        let version = store.hint_version(target, &key);
-        self.note(key, version.ok().flatten());
-    }
-
-    fn note(&mut self, key: Key, version: Option<RecordVersion>) {
+    pub fn note(&mut self, version: Option<RecordVersion>, key: Key) {
         if self.found.len() < MAX {
             self.found.push((key, version.map(|v| v.clock)));
         } else {
@@ -178,7 +166,7 @@ mod tests {
         identity::{IdentityStore, MergeRoute},
         lifecycle::facts::ProcessPhase,
     };
-    use ringmaster_shared::version::Actor;
+    use ringmaster_shared::{id::NodeId, version::Actor};
 
     use super::*;
     use crate::{

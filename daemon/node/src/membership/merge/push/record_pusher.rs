@@ -34,6 +34,7 @@ use tokio::{
 
 use crate::{
     SharedNode,
+    distinct::distinct,
     membership::{
         merge::{cluster_reader::ClusterReader, plan::Seen},
         seeds::BACKOFF,
@@ -339,17 +340,11 @@ impl RecordPusher {
     pub(super) fn addresses(&self) -> Vec<String> {
         let topology = self.topology();
         let members = topology.members.iter().filter(|m| m.id != self.me);
-        let mut all: Vec<String> = Vec::new();
         let known = members.map(|m| {
             let gossiped = self.book.address_of(&m.id);
             gossiped.unwrap_or_else(|| m.address.clone())
         });
-        for address in known.chain(self.route.through.iter().cloned()) {
-            if !all.contains(&address) {
-                all.push(address);
-            }
-        }
-        all
+        distinct(known.chain(self.route.through.iter().cloned()))
     }
 
     pub(super) fn pushed(&self) -> u64 {
