@@ -111,39 +111,35 @@ impl Limits {
         &self,
         client: Client<'_>,
         keys: &[&str],
-        Kind {
-            may_keep_lock,
-            only_prefixes,
-        }: Kind,
+        kind: Kind,
         now: Timestamp,
     ) -> Result<(), Box<Limit>> {
         let mut all = self.all.lock();
-        let applies = |Limit {
-                           selector, until, ..
-                       }: &Limit| {
+        let applies = |limit: &Limit| {
+            let (selector, prefix) = (&limit.selector, limit.selector.prefix.as_ref());
             let has_prefix = |prefix: &String| keys.iter().any(|key| key.starts_with(prefix));
-            now < *until
+            now < limit.until
                 && selector.matches_client(client.token, client.address, client.agent)
-                && selector.prefix.as_ref().map_or(!only_prefixes, has_prefix)
+                && prefix.map_or(!kind.only_prefixes, has_prefix)
         };
         let mut states: Vec<_> = all
             .values_mut()
             .filter(|s| applies(&s.entry.limit))
             .collect();
         for state in &mut states {
-            if !state.admits(may_keep_lock, now) {
+            if !state.admits(kind.may_keep_lock, now) {
                 return Err(Box::new(state.entry.limit.clone()));
             }
         }
         for state in states {
             state.requests.used += 1.0;
-            state.of_locks.used += f64::from(u8::from(may_keep_lock));
+            state.of_locks.used += f64::from(u8::from(kind.may_keep_lock));
         }
         Ok(())
     }
 
-    /// Sets or removes a limit, or says why it cannot.
-    fn change(
+    /// Sets or removes a limit on this node. [`exchange::once`] spreads it.
+    pub fn change(
         &self,
         order: LimitOrder,
         set_by: Option<String>,
@@ -155,17 +151,14 @@ impl Limits {
             seconds,
         } = order;
         let in_force = self.in_force(now);
-        match (
-            in_force.iter().any(|limit| limit.selector == selector),
-            seconds,
-        ) {
-            (false, 0) => return Err("no reachable node has such a limit".to_owned()),
-            (false, _) if in_force.len() >= LIMITS_MAX => {
-                return Err(format!(
-                    "{LIMITS_MAX} limits are in force; remove one first"
-                ));
-            }
-            _ => {}
+        let is_new = in_force.iter().all(|limit| limit.selector != selector);
+        if is_new && seconds == 0 {
+            return Err("no reachable node has such a limit".to_owned());
+        }
+        if is_new && in_force.len() >= LIMITS_MAX {
+            return Err(format!(
+                "{LIMITS_MAX} limits are in force; remove one first"
+            ));
         }
         let until = now + SignedDuration::from_secs(seconds.cast_signed());
         let earlier = self.all.lock().get(&selector).map(|s| s.entry.clone());

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use jiff::Timestamp;
 use ringd_rpc::{
     frames::{Request, Response},
     peers::{Class, PeerError},
@@ -15,7 +14,7 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{Scope, limits, load::ClientFilter, locks, size_sample, top};
+use super::{Scope, limits, locks, size_sample, top};
 use crate::{Node, SharedNode, stage::Running, survey};
 
 /// A member does not begin a report that it could not start within this time.
@@ -25,18 +24,9 @@ const TURN_WAIT: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Question {
-    Top {
-        scope: Scope,
-        clients: ClientFilter,
-        rows: usize,
-    },
-    /// A question of its own, because earlier releases would ignore a further field.
-    PastTop {
-        scope: Scope,
-        clients: ClientFilter,
-        rows: usize,
-        at: Timestamp,
-    },
+    Top(top::Selection),
+    /// A question of its own, because earlier releases would ignore its field `at`.
+    PastTop(top::Selection),
     Limits(Vec<limits::Entry>),
     LoadScript(Vec<u8>),
     /// The digests of the loaded scripts.
@@ -119,7 +109,7 @@ async fn ask_one(
         Err(PeerError::Unsupported { .. }) => Err(Absence::TooOld),
         // how 0.4.0 answers a question that it does not know
         Ok(Response::NotReady { .. })
-            if matches!(question, Question::PastTop { .. } | Question::Limits(_)) =>
+            if matches!(question, Question::PastTop(_) | Question::Limits(_)) =>
         {
             Err(Absence::TooOld)
         }
@@ -161,7 +151,7 @@ async fn report(node: SharedNode, question: Question) -> Option<String> {
             return serde_json::to_string(&()).ok();
         }
         Question::Scripts => return serde_json::to_string(&node.redis.scripts.digests()).ok(),
-        Question::Top { .. } | Question::PastTop { .. } => top,
+        Question::Top(_) | Question::PastTop(_) => top,
         Question::Sizes { .. } => sizes,
         Question::Locks { .. } => locks,
     };
@@ -179,17 +169,8 @@ fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Opti
     // a node that has lost its data would report too little
     let running = || node.running().filter(|_| !node.identity.needs_refill());
     let json = match question {
-        Question::Top {
-            scope,
-            clients,
-            rows,
-        } => serde_json::to_string(&top::of_member(&node.recorder, scope, clients, *rows)),
-        Question::PastTop {
-            scope,
-            clients,
-            rows,
-            at,
-        } => serde_json::to_string(&top::of_past(node, (scope, clients), *rows, *at)),
+        Question::Top(asked) => serde_json::to_string(&top::of_member(&node.recorder, asked)),
+        Question::PastTop(asked) => serde_json::to_string(&top::of_past(node, asked, asked.at?)),
         Question::Limits(_) | Question::LoadScript(_) | Question::Scripts => return None,
         Question::Sizes {
             scope,

@@ -8,6 +8,7 @@ use ringmaster_shared::api::top::{
     Absence, ClientId, ClientLoad, KeyLoad, Load, LoggedRequest, PrefixLoad, TopResponse,
     WINDOW_SECONDS, WatchKind, Watchers,
 };
+use serde::{Deserialize, Serialize};
 
 pub use super::load::ClientFilter;
 use super::{
@@ -18,28 +19,23 @@ use crate::{Node, SharedNode, stage::Running};
 
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
-pub async fn of_cluster(
-    node: &SharedNode,
-    running: &Running,
-    (scope, clients): (Scope, ClientFilter),
-    rows: usize,
-    at: Option<Timestamp>,
-) -> TopResponse {
-    let limits = scope.limits(&node.recorder);
+/// What a report is about. Part of the protocol between nodes.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Selection {
+    pub scope: Scope,
+    pub clients: ClientFilter,
+    pub rows: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<Timestamp>,
+}
+
+pub async fn of_cluster(node: &SharedNode, running: &Running, mut asked: Selection) -> TopResponse {
+    let (limits, rows) = (asked.scope.limits(&node.recorder), asked.rows);
     // a row near the end of the sum may be further down on each member
-    let asked = 2 * rows;
-    let question = match at {
-        Some(at) => Question::PastTop {
-            scope,
-            clients,
-            rows: asked,
-            at,
-        },
-        None => Question::Top {
-            scope,
-            clients,
-            rows: asked,
-        },
+    asked.rows *= 2;
+    let question = match asked.at {
+        Some(_) => Question::PastTop(asked),
+        None => Question::Top(asked),
     };
     let answers = members::ask_all(node, running, &question, ANSWER_TIME).await;
     let mut report = merged(answers.reports.into_values(), rows);
@@ -47,12 +43,7 @@ pub async fn of_cluster(
     TopResponse { limits, ..report }
 }
 
-pub(super) fn of_past(
-    node: &Node,
-    (scope, clients): (&Scope, &ClientFilter),
-    rows: usize,
-    at: Timestamp,
-) -> TopResponse {
+pub(super) fn of_past(node: &Node, asked: &Selection, at: Timestamp) -> TopResponse {
     let period = node.recorder.past.lock().at(at.as_second().cast_unsigned());
     if at < node.facts.start_time {
         let missing = [(node.facts.id.clone(), Absence::Restarted)].into();
@@ -61,7 +52,7 @@ pub(super) fn of_past(
             ..TopResponse::default()
         };
     }
-    let mut report = of_member(&node.recorder, scope, clients, rows);
+    let mut report = of_member(&node.recorder, asked);
     let Some(period) = period else {
         return report;
     };
@@ -74,7 +65,7 @@ pub(super) fn of_past(
     report
         .requests
         .retain(|request| within.contains(&request.at.as_second().cast_unsigned()));
-    let mut rates = load::rates(&[period], end_s, (scope, clients), rows);
+    let mut rates = load::rates(&[period], end_s, (&asked.scope, &asked.clients), asked.rows);
     for row in &mut rates.clients {
         row.history.fill(row.load.requests);
     }
@@ -84,12 +75,8 @@ pub(super) fn of_past(
     }
 }
 
-pub(super) fn of_member(
-    recorder: &Recorder,
-    scope: &Scope,
-    clients: &ClientFilter,
-    rows: usize,
-) -> TopResponse {
+pub(super) fn of_member(recorder: &Recorder, asked: &Selection) -> TopResponse {
+    let (scope, clients, rows) = (&asked.scope, &asked.clients, asked.rows);
     let now_s = unix_ms() / 1000;
     let seconds = recorder.sample.lock().window(now_s);
     let mut report = load::rates(&seconds, now_s, (scope, clients), rows);

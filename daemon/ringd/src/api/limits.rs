@@ -90,13 +90,9 @@ pub async fn change_limit(
 }
 
 fn check(order: &LimitOrder) -> ApiResult<()> {
-    let Selector {
-        token,
-        agent,
-        prefix,
-        ..
-    } = &order.selector;
-    let mut names = [token, agent, prefix].into_iter().flatten();
+    let selector = &order.selector;
+    let names = [&selector.token, &selector.agent, &selector.prefix];
+    let mut names = names.into_iter().flatten();
     let why = if order.selector == Selector::default() {
         "selector: name a token, an address, an agent or a prefix".to_owned()
     } else if names.any(|name| name.len() > KEY_MAX_BYTES) {
@@ -151,7 +147,8 @@ fn surprises(node: &SharedNode, order: &LimitOrder) -> Vec<String> {
 
 fn apply(node: &SharedNode, order: LimitOrder) -> ApiResult<()> {
     let is_removal = order.seconds == 0;
-    let limit = exchange::change(node, order, login::token_name());
+    let limits = &node.recorder.limits;
+    let limit = limits.change(order, login::token_name(), limits.now());
     let limit = limit.map_err(ApiError::conflict)?;
     let what = limit.selector.describe(false);
     let summary = if is_removal {

@@ -40,18 +40,16 @@ const READ_TIME: Duration = Duration::from_secs(2);
 /// A page of locks ends after the value that exceeds this.
 const PAGE_BYTES: usize = 1 << 20;
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct SizesQuery {
-    #[serde(default)]
     prefix: String,
     limit: Option<usize>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct LocksQuery {
-    #[serde(default)]
     prefix: String,
     after: Option<String>,
     limit: Option<usize>,
@@ -109,10 +107,14 @@ pub async fn top(
             "query string: at: the nodes keep only the last hour",
         ));
     }
-    let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
+    let asked = usage::top::Selection {
+        scope: scope(query.prefix, permit.as_deref())?,
+        clients,
+        rows: rows(query.limit)?,
+        at: query.at,
+    };
     let (running, _slot) = (running(&node)?, slot(&api)?);
-    let report = usage::top::of_cluster(&node, &running, (scope, clients), rows, query.at);
-    Ok(Json(report.await))
+    Ok(Json(usage::top::of_cluster(&node, &running, asked).await))
 }
 
 /// The keys and bytes of each folder, from a sample.

@@ -2,13 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use ringmaster_shared::{
-    api::{
-        limits::{Limit, LimitOrder},
-        top::Absence,
-    },
-    id::NodeId,
-};
+use ringmaster_shared::{api::top::Absence, id::NodeId};
 
 use super::Entry;
 use crate::{
@@ -66,15 +60,4 @@ async fn set_time(node: &SharedNode) {
         .running()
         .map_or(own, |running| running.coordinator.time_to_show());
     node.recorder.limits.set_time(agreed);
-}
-
-/// Sets or removes a limit on this node. [`once`] spreads it.
-pub fn change(
-    node: &SharedNode,
-    order: LimitOrder,
-    set_by: Option<String>,
-) -> Result<Limit, String> {
-    node.recorder
-        .limits
-        .change(order, set_by, node.recorder.limits.now())
 }
