@@ -15,7 +15,7 @@ use ringd_gossip::{
 };
 use ringd_rpc::{
     frames::{Fingerprint, KeyringState, RefusalCode, Request, Response},
-    peers::{Class, Peers},
+    peers::Class,
 };
 use ringmaster_shared::{
     api::keys::{KeyOperation, KeyOutcome, KeyringInfo, NodeKeyOutcome, NodeKeys},
@@ -77,13 +77,10 @@ impl MemberKeyring {
 
 fn info(state: &KeyringState) -> KeyringInfo {
     let mut keys: Vec<String> = state.keys.iter().map(ToString::to_string).collect();
+    let primary = keys.first().cloned().unwrap_or_default();
     keys.sort_unstable();
     KeyringInfo {
-        primary: state
-            .keys
-            .first()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        primary,
         keys,
         verify_incoming: state.verify_incoming,
         verify_outgoing: state.verify_outgoing,
@@ -243,36 +240,43 @@ async fn apply_everywhere(
     keyrings: Vec<MemberKeyring>,
     change: &KeyringChange,
 ) -> Vec<NodeKeyOutcome> {
-    let outcome = |node_id, outcome, message| NodeKeyOutcome {
-        node_id,
-        outcome,
-        message,
-    };
     let me = &node.facts.id;
     // read before the change: commands are encrypted with a key that the other node has
     let ours = encryption.fingerprints();
     let own = match apply(encryption, &node.events, me, change.clone()).await {
-        Ok(true) => outcome(me.clone(), KeyOutcome::Done, None),
-        Ok(false) => outcome(me.clone(), KeyOutcome::Already, None),
-        Err(why) => return vec![outcome(me.clone(), KeyOutcome::Refused, Some(why))],
+        Ok(changed) => outcome(me, Ok(changed)),
+        Err(why) => return vec![outcome(me, Err((KeyOutcome::Refused, why)))],
     };
     let others = keyrings.into_iter().filter(|h| h.node != *me);
     let ours = &ours;
     let mut outcomes = survey::all(others.collect(), |member| async move {
-        let id = member.node.clone();
-        let (what, message) = match member.state {
-            Err(Missing::Down(why) | Missing::NoAnswer(why)) => {
-                (KeyOutcome::Unreachable, Some(why))
-            }
-            Err(Missing::NoKeyring(why)) => (KeyOutcome::Refused, Some(why)),
-            Ok(state) => send_change(node, encryption, &id, &state, ours, change).await,
+        let result = match member.state {
+            Err(Missing::Down(why) | Missing::NoAnswer(why)) => Err((KeyOutcome::Unreachable, why)),
+            Err(Missing::NoKeyring(why)) => Err((KeyOutcome::Refused, why)),
+            Ok(state) => send_change(node, encryption, &member.node, &state, ours, change).await,
         };
-        outcome(id, what, message)
+        outcome(&member.node, result)
     })
     .await;
     outcomes.push(own);
     outcomes.sort_by(|a, b| a.node_id.cmp(&b.node_id));
     outcomes
+}
+
+/// Whether a member's keyring has changed, or how and why the change failed.
+type Applied = Result<bool, (KeyOutcome, String)>;
+
+fn outcome(member: &NodeId, result: Applied) -> NodeKeyOutcome {
+    let (outcome, message) = match result {
+        Ok(true) => (KeyOutcome::Done, None),
+        Ok(false) => (KeyOutcome::Already, None),
+        Err((outcome, why)) => (outcome, Some(why)),
+    };
+    NodeKeyOutcome {
+        node_id: member.clone(),
+        outcome,
+        message,
+    }
 }
 
 async fn send_change(
@@ -282,16 +286,13 @@ async fn send_change(
     theirs: &KeyringState,
     ours: &[Fingerprint],
     change: &KeyringChange,
-) -> (KeyOutcome, Option<String>) {
+) -> Applied {
     let (Some(running), Some(cluster)) = (node.running(), node.identity.cluster_id()) else {
-        return (
-            KeyOutcome::Unreachable,
-            Some("this node is not running".into()),
-        );
+        return Err((KeyOutcome::Unreachable, "this node is not running".into()));
     };
     let Some(common) = ours.iter().find(|key| theirs.keys.contains(key)) else {
         let why = "holds none of this node's keys: give it the right gossip.keyring_file";
-        return (KeyOutcome::Refused, Some(why.into()));
+        return Err((KeyOutcome::Refused, why.into()));
     };
     let command = Command {
         session: theirs.session,
@@ -299,12 +300,16 @@ async fn send_change(
     };
     let about = associated_data(cluster.as_str(), &node.facts.id, id);
     let Some(encrypted) = encrypt(encryption, &about, *common, &command) else {
-        return (
-            KeyOutcome::Refused,
-            Some("cannot encode the command".into()),
-        );
+        return Err((KeyOutcome::Refused, "cannot encode the command".into()));
     };
-    send(&running.peers, id, encrypted).await
+    let (peers, request) = (&running.peers, Request::ChangeKeys { encrypted });
+    let call = peers.call(id, Class::Control, 0, request, ANSWER_TIME);
+    match call.await {
+        Ok(Response::KeysChanged { changed }) => Ok(changed),
+        Ok(Response::Refused { reason, .. }) => Err((KeyOutcome::Refused, reason)),
+        Ok(_) => Err((KeyOutcome::Refused, "unexpected answer".into())),
+        Err(error) => Err((KeyOutcome::Unreachable, error.to_string())),
+    }
 }
 
 /// Encrypts the command with that key. It may contain a key, so it is encoded into a fixed buffer that
@@ -328,20 +333,6 @@ fn associated_data<'a>(cluster: &'a str, from: &'a NodeId, to: &'a NodeId) -> [&
         from.as_str().as_bytes(),
         to.as_str().as_bytes(),
     ]
-}
-
-async fn send(peers: &Peers, id: &NodeId, encrypted: Vec<u8>) -> (KeyOutcome, Option<String>) {
-    let request = Request::ChangeKeys { encrypted };
-    match peers
-        .call(id, Class::Control, 0, request, ANSWER_TIME)
-        .await
-    {
-        Ok(Response::KeysChanged { changed: true }) => (KeyOutcome::Done, None),
-        Ok(Response::KeysChanged { changed: false }) => (KeyOutcome::Already, None),
-        Ok(Response::Refused { reason, .. }) => (KeyOutcome::Refused, Some(reason)),
-        Ok(_) => (KeyOutcome::Refused, Some("unexpected answer".into())),
-        Err(error) => (KeyOutcome::Unreachable, Some(error.to_string())),
-    }
 }
 
 /// Carries out a key change that `from` sent to this node.

@@ -96,10 +96,7 @@ impl Handler for Dispatch {
             Request::FetchTopology => Response::Topology {
                 topology: node.replica.topology.current().map(|t| (*t).clone()),
             },
-            Request::PushTopology { topology } => {
-                let ours = node.replica.identity.cluster_id();
-                Box::pin(node.adopt(ours.as_ref(), topology)).await
-            }
+            Request::PushTopology { topology } => Box::pin(node.adopt(topology)).await,
             Request::TopologyProgress { epoch } => node.progress(epoch),
             Request::Register(request) => {
                 Response::Register(Box::pin(node.replica.topology.register(request)).await)
@@ -206,11 +203,7 @@ impl PeerServer {
     /// ended, the response contains its member state, so that a node with the key can continue with
     /// a higher generation. Admits nothing.
     fn answer_earlier_process(&self, member: &MemberState, heard_of: Generation) -> Response {
-        let (Some(cluster_id), Some(topology), Some(gossip)) = (
-            self.replica.identity.cluster_id(),
-            self.replica.topology.current(),
-            self.gossip(),
-        ) else {
+        let Some((cluster_id, topology, gossip)) = self.cluster() else {
             return not_ready();
         };
         let members = gossip.members();
@@ -237,6 +230,12 @@ impl PeerServer {
         }
     }
 
+    /// `None` until this node belongs to a cluster.
+    fn cluster(&self) -> Option<(ClusterId, Arc<Topology>, GossipHandle)> {
+        let id = self.replica.identity.cluster_id()?;
+        Some((id, self.replica.topology.current()?, self.gossip()?))
+    }
+
     /// Refuses a join request, and reports that here at a limited rate.
     fn refuse_join(&self, member: &MemberState, reason: String) -> Response {
         let encryption = self.encryption.as_ref();
@@ -254,11 +253,7 @@ impl PeerServer {
         if let Some(refusal) = duplicate_id(&self.replica.node_id, generation, &member) {
             return refusal;
         }
-        let (Some(cluster_id), Some(topology), Some(gossip)) = (
-            self.replica.identity.cluster_id(),
-            self.replica.topology.current(),
-            self.gossip(),
-        ) else {
+        let Some((cluster_id, topology, gossip)) = self.cluster() else {
             return not_ready();
         };
         let listed = topology.directories.get(&member.id);
@@ -345,8 +340,8 @@ impl PeerServer {
         }
     }
 
-    async fn adopt(&self, ours: Option<&ClusterId>, topology: Topology) -> Response {
-        if ours != Some(&topology.cluster_id) {
+    async fn adopt(&self, topology: Topology) -> Response {
+        if self.replica.identity.cluster_id().as_ref() != Some(&topology.cluster_id) {
             let reason = format!("the topology belongs to cluster {}", topology.cluster_id);
             return refused(RefusalCode::WrongCluster, reason);
         }
@@ -389,25 +384,20 @@ fn refusal(
         matches!(request, Request::Ping | Request::Formation(_)) || lists_all_members(request);
     // the caller would take the answer for a sign of life of the old process with this ID
     let is_ping_of_member = caller.cluster.is_some() && matches!(request, Request::Ping);
-    match (ours, &caller.cluster) {
-        (Some(ours), Some(theirs)) if ours != theirs => Some(refused(
-            RefusalCode::WrongCluster,
-            format!("this node belongs to cluster {ours}, not {theirs}"),
-        )),
-        (Some(_), Some(_)) => None,
-        _ if is_open_to_all && !is_ping_of_member => None,
-        (Some(ours), None) => Some(refused(
-            RefusalCode::WrongCluster,
-            format!(
-                "this node belongs to cluster {ours}, {} to none",
-                caller.node_id
-            ),
-        )),
-        (None, _) => Some(refused(
-            RefusalCode::NotServing,
-            JoinRefusal::NoCluster.to_string(),
-        )),
-    }
+    let reason = match (ours, &caller.cluster) {
+        (Some(ours), Some(theirs)) if ours == theirs => return None,
+        (Some(ours), Some(theirs)) => format!("this node belongs to cluster {ours}, not {theirs}"),
+        _ if is_open_to_all && !is_ping_of_member => return None,
+        (Some(ours), None) => format!(
+            "this node belongs to cluster {ours}, {} to none",
+            caller.node_id
+        ),
+        (None, _) => {
+            let reason = JoinRefusal::NoCluster.to_string();
+            return Some(refused(RefusalCode::NotServing, reason));
+        }
+    };
+    Some(refused(RefusalCode::WrongCluster, reason))
 }
 
 /// Refuses another process with this node's ID. The same process, reached through its own seed

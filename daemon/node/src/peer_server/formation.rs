@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ringd_base::identity::FoundingClaim;
 use ringd_gossip::encryption::joining::{self, JoinCheck};
 use ringd_rpc::frames::{
     ADDRESSES_MAX, FormationRequest, FormationResponse, RefusalCode, Response, Signed, Standing,
@@ -36,49 +37,46 @@ impl FormationParts {
 
 impl PeerServer {
     pub(super) async fn formation(&self, request: FormationRequest) -> Response {
-        let from = match &request {
-            FormationRequest::Support { from, .. } | FormationRequest::Merge { from, .. } => {
-                Some(from)
-            }
-            FormationRequest::Standing | FormationRequest::Heard { .. } => None,
-        };
-        if let Some(Err(reason)) = from.map(|from| self.check_proof(from)) {
+        if let FormationRequest::Support { from, .. } | FormationRequest::Merge { from, .. } =
+            &request
+            && let Err(reason) = self.check_proof(from)
+        {
             let code = RefusalCode::Keys;
             return Response::Refused { code, reason };
         }
-        let response = match request {
-            FormationRequest::Standing => FormationResponse::Standing(Box::new(self.standing())),
-            FormationRequest::Support { claim, .. } => {
-                let identity = self.replica.identity.clone();
-                let asked = claim.clone();
-                let written = tokio::task::spawn_blocking(move || identity.support(asked)).await;
-                match written {
-                    Ok(Ok(Some(in_force))) if in_force == claim => FormationResponse::Agreed,
-                    Ok(Ok(Some(other))) => declined(format!(
-                        "{} supports the founding claim of {} at {}",
-                        self.replica.node_id, other.founder, other.address
-                    )),
-                    Ok(Ok(None)) => {
-                        declined(format!("{} belongs to a cluster", self.replica.node_id))
-                    }
-                    Ok(Err(error)) => {
-                        declined(format!("cannot write the identity file: {error:#}"))
-                    }
-                    Err(error) => declined(error.to_string()),
-                }
+        let agreed = match request {
+            FormationRequest::Standing => {
+                let standing = Box::new(self.standing());
+                return Response::Formation(FormationResponse::Standing(standing));
             }
+            FormationRequest::Support { claim, .. } => self.support(claim).await,
             FormationRequest::Merge { seeds, from } => self.merge(seeds, &from),
             // gossip reads the port already, and detects blocked UDP itself
-            FormationRequest::Heard { .. } if self.gossip().is_some() => FormationResponse::Agreed,
+            FormationRequest::Heard { .. } if self.gossip().is_some() => Ok(()),
             FormationRequest::Heard { number } => {
-                if self.formation.arrived.wait_for(number).await {
-                    FormationResponse::Agreed
-                } else {
-                    declined("no datagram arrived".into())
-                }
+                let arrived = self.formation.arrived.wait_for(number).await;
+                arrived.then_some(()).ok_or("no datagram arrived".into())
             }
         };
-        Response::Formation(response)
+        Response::Formation(match agreed {
+            Ok(()) => FormationResponse::Agreed,
+            Err(reason) => FormationResponse::Declined { reason },
+        })
+    }
+
+    async fn support(&self, claim: FoundingClaim) -> Result<(), String> {
+        let id = &self.replica.node_id;
+        let (identity, asked) = (self.replica.identity.clone(), claim.clone());
+        let written = tokio::task::spawn_blocking(move || identity.support(asked)).await;
+        match written.map_err(|error| error.to_string())? {
+            Ok(Some(in_force)) if in_force == claim => Ok(()),
+            Ok(Some(other)) => Err(format!(
+                "{id} supports the founding claim of {} at {}",
+                other.founder, other.address
+            )),
+            Ok(None) => Err(format!("{id} belongs to a cluster")),
+            Err(error) => Err(format!("cannot write the identity file: {error:#}")),
+        }
     }
 
     pub fn standing(&self) -> Standing {
@@ -122,17 +120,15 @@ impl PeerServer {
         }
     }
 
-    fn merge(&self, mut seeds: Vec<String>, from: &Signed) -> FormationResponse {
+    fn merge(&self, mut seeds: Vec<String>, from: &Signed) -> Result<(), String> {
+        let id = &self.replica.node_id;
         seeds.retain(|seed| ringd_base::address::is_address(seed));
         seeds.truncate(MERGE_SEEDS_MAX);
         if !self.is_vacant() {
-            return declined(format!(
-                "{} holds data or has other members",
-                self.replica.node_id
-            ));
+            return Err(format!("{id} holds data or has other members"));
         }
         if seeds.is_empty() {
-            return declined("no valid seed address".into());
+            return Err("no valid seed address".into());
         }
         let order = Order::Restart {
             why: format!(
@@ -141,16 +137,7 @@ impl PeerServer {
             ),
             adopt: Some(seeds),
         };
-        match self.formation.orders.try_send(order) {
-            Ok(()) => FormationResponse::Agreed,
-            Err(_) => declined(format!(
-                "{} is busy with another order",
-                self.replica.node_id
-            )),
-        }
+        let sent = self.formation.orders.try_send(order);
+        sent.map_err(|_| format!("{id} is busy with another order"))
     }
-}
-
-fn declined(reason: String) -> FormationResponse {
-    FormationResponse::Declined { reason }
 }
