@@ -182,30 +182,24 @@ impl Access {
             return snapshot;
         };
         let certificates = tls.certificates();
-        let of_login = self
-            .login
-            .as_ref()
-            .and_then(|login| login.file.not_loaded());
-        let of_tls = self.certificates.as_ref().and_then(Watched::not_loaded);
-        snapshot.not_loaded = of_tls.into_iter().chain(of_login).collect();
+        snapshot.not_loaded =
+            Vec::from_iter(self.certificates.as_ref().and_then(Watched::not_loaded));
         snapshot.status = AccessStatus {
             tls: true,
             login: self.has_login(),
             enforced: tls.is_enforced(),
             certificate_expires: Some(certificates.chain.expires()),
             chain: expiry::of_chain(&certificates.chain),
-            expiring_tokens: match &self.login {
-                Some(login) => login.tokens.load().expiring(Timestamp::now()),
-                None => Vec::new(),
-            },
             plain_nodes: tls.plain_nodes(),
-            token: None,
-            rights: None,
-            insufficient: match &self.login {
-                Some(login) if !tls.is_enforced() => login.refusals.list(),
-                _ => Vec::new(),
-            },
+            ..AccessStatus::default()
         };
+        if let Some(login) = &self.login {
+            snapshot.not_loaded.extend(login.file.not_loaded());
+            snapshot.status.expiring_tokens = login.tokens.load().expiring(Timestamp::now());
+            if !tls.is_enforced() {
+                snapshot.status.insufficient = login.refusals.list();
+            }
+        }
         snapshot
     }
 

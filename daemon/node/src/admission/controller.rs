@@ -149,7 +149,7 @@ enum Verdict {
     VeryLate,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct ControllerState {
     limit: usize,
     minimum: usize,
@@ -254,14 +254,11 @@ impl Controller {
                 minimum,
                 maximum,
                 step,
-                in_use: 0,
-                in_batches: 0,
-                peak: 0,
                 samples: Vec::with_capacity(SAMPLES_MAX),
                 medians: VecDeque::with_capacity(MEDIANS_KEPT),
                 slowed,
                 late,
-                travel: Duration::ZERO,
+                ..ControllerState::default()
             }
         };
         let ms = Duration::from_millis;
@@ -318,17 +315,12 @@ impl Controller {
                 limit: self.maximum,
             });
         }
-        if self.lane(cost.lane).fits(cost) {
-            return Ok(());
+        let lane = self.lane(cost.lane);
+        match cost.lane {
+            _ if lane.fits(cost) => Ok(()),
+            Lane::Small => Err(AdmissionRefusal::Small { limit: lane.limit }),
+            Lane::Large => Err(AdmissionRefusal::Large { limit: lane.limit }),
         }
-        Err(match cost.lane {
-            Lane::Small => AdmissionRefusal::Small {
-                limit: self.small.limit,
-            },
-            Lane::Large => AdmissionRefusal::Large {
-                limit: self.large.limit,
-            },
-        })
     }
 
     pub fn enter(&mut self, cost: Cost) -> Result<(), AdmissionRefusal> {

@@ -7,7 +7,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use hyper::{Method, header::HeaderValue};
+use hyper::{
+    Method,
+    header::{AUTHORIZATION, HeaderValue},
+};
 use parking_lot::Mutex;
 use ringd_base::failure::Failure;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -15,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::{
     Candidate, FOUND_MAX, FOUNDING_KEY, Founding, Problem, Registration, TTL, Variables,
-    http::{Call, Client, HttpResponse, authorization, printable, secret},
+    http::{Call, Client, HttpResponse, printable, secret},
     switch,
     tls::{self, Tls},
 };
@@ -183,9 +186,8 @@ impl Etcd {
 
     pub async fn deregister(&self, lease: Option<EtcdLease>) -> Result<(), Problem> {
         let Some(lease) = lease else { return Ok(()) };
-        self.ask("lease/revoke", &json!({"ID": lease}))
-            .await
-            .map(|_| ())
+        self.ask("lease/revoke", &json!({"ID": lease})).await?;
+        Ok(())
     }
 
     pub async fn record_founding(&self, founding: &Founding) -> Result<Founding, Problem> {
@@ -272,7 +274,7 @@ impl Etcd {
             let call = Call {
                 method: Method::POST,
                 path: &format!("/v3/{path}"),
-                credentials: token.clone().map(authorization),
+                credentials: token.clone().map(|token| (AUTHORIZATION, token)),
                 body: body.to_string(),
             };
             match self.http.send(&self.endpoints[index], call).await {

@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::{
     HeaderMap, Method, Request, StatusCode,
     client::conn::http1,
-    header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue},
+    header::{CONTENT_TYPE, HOST, HeaderName, HeaderValue},
     rt::{Read, Write},
 };
 use hyper_util::rt::TokioIo;
@@ -54,13 +54,9 @@ impl Client {
 
     /// Returns responses of any status.
     pub async fn send(&self, address: &str, call: Call<'_>) -> Result<HttpResponse, Problem> {
-        match timeout(DEADLINE, self.exchange(address, call)).await {
-            Ok(answer) => answer,
-            Err(_) => Err(unreachable(
-                address,
-                &format!("no answer within {} s", DEADLINE.as_secs()),
-            )),
-        }
+        let answer = timeout(DEADLINE, self.exchange(address, call)).await;
+        let seconds = DEADLINE.as_secs();
+        answer.map_err(|_| unreachable(address, &format!("no answer within {seconds} s")))?
     }
 
     async fn exchange(&self, address: &str, call: Call<'_>) -> Result<HttpResponse, Problem> {
@@ -151,10 +147,6 @@ pub fn secret(text: &str) -> Option<HeaderValue> {
     let mut value = HeaderValue::from_str(text).ok()?;
     value.set_sensitive(true);
     Some(value)
-}
-
-pub fn authorization(token: HeaderValue) -> (HeaderName, HeaderValue) {
-    (AUTHORIZATION, token)
 }
 
 /// One line with control and invisible characters escaped, truncated.

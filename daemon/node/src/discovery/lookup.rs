@@ -67,15 +67,11 @@ impl Lookup {
         *since = since.filter(|_| any).or_else(|| any.then(Instant::now));
     }
 
-    fn listed(&self) -> Option<Instant> {
-        *self.listed.lock()
-    }
-
     /// What a node waits for before it may found a cluster. A DNS name that lists no node, not even
     /// this one, is misspelled or not ready, or its server fails: others may be there, unseen.
     pub fn waits_for(&self, alone: bool) -> Option<String> {
         let service = &self.discovery.service;
-        if self.listed().is_none() {
+        if self.listed.lock().is_none() {
             Some(format!("{service} to list a node"))
         } else if alone && !self.has_waited() {
             Some(format!("{service} to list other nodes"))
@@ -85,14 +81,14 @@ impl Lookup {
     }
 
     fn has_waited(&self) -> bool {
-        let listed = self.listed();
+        let listed = *self.listed.lock();
         listed.is_some_and(|at| at.elapsed() >= ALONE_AFTER)
     }
 
     /// What is recorded already.
     pub async fn decided(&self, own: Option<&FoundingClaim>) -> Result<Decision, DiscoveryError> {
         let recorded = self.discovery.founding().await?;
-        Ok(recorded.map_or(Decision::Open, |recorded| self.decision(&recorded, own)))
+        Ok(self.decision(recorded, own))
     }
 
     /// Records this claim unless another founding is recorded. The record has no end, so a node that
@@ -103,16 +99,17 @@ impl Lookup {
             founder: own.founder.clone(),
         };
         let recorded = self.discovery.record_founding(&ours).await?;
-        Ok(recorded.map_or(Decision::Open, |recorded| {
-            self.decision(&recorded, Some(own))
-        }))
+        Ok(self.decision(recorded, Some(own)))
     }
 
-    fn decision(&self, recorded: &Founding, own: Option<&FoundingClaim>) -> Decision {
-        if own.is_some_and(|own| own.cluster_id == recorded.cluster_id) {
-            return Decision::Founds;
+    fn decision(&self, recorded: Option<Founding>, own: Option<&FoundingClaim>) -> Decision {
+        match (recorded, own) {
+            (None, _) => Decision::Open,
+            (Some(recorded), Some(own)) if recorded.cluster_id == own.cluster_id => {
+                Decision::Founds
+            }
+            (Some(recorded), _) => Decision::Wait(self.wait_message(&recorded)),
         }
-        Decision::Wait(self.wait_message(recorded))
     }
 
     pub(crate) fn wait_message(&self, recorded: &Founding) -> String {

@@ -222,26 +222,16 @@ fn of_epoch(input: &HealthInput, member: &MemberView) -> Option<Finding> {
     if id == input.node_id || theirs.epoch == 0 || !member.state.status.is_reachable() {
         return None;
     }
-    let same_epoch = theirs.epoch == mine.epoch;
-    if same_epoch && theirs.digest == input.topology_digest {
-        return None;
-    }
-    let (severity, message) = if same_epoch {
-        (
-            Severity::Error,
-            format!(
-                "{id} has a different topology than this node for the same epoch {}",
-                mine.epoch
-            ),
-        )
+    let (own, other) = (mine.epoch, theirs.epoch);
+    let (severity, message) = if other != own {
+        let message = format!("{id} is at ring epoch {other}, this node at {own}");
+        (Severity::Warning, message)
+    } else if theirs.digest != input.topology_digest {
+        let message =
+            format!("{id} has a different topology than this node for the same epoch {own}");
+        (Severity::Error, message)
     } else {
-        (
-            Severity::Warning,
-            format!(
-                "{id} is at ring epoch {}, this node at {}",
-                theirs.epoch, mine.epoch
-            ),
-        )
+        return None;
     };
     Some(Finding {
         after_ms: 5_000,

@@ -38,10 +38,7 @@ use crate::{
     Build,
     access::AccessSnapshot,
     status::{
-        health::{
-            HealthInput, QuorumSummary, available, findings,
-            history::{HealthHistory, KnownRing},
-        },
+        health::{HealthInput, QuorumSummary, available, findings, history::HealthHistory},
         paths::FailedPath,
     },
 };
@@ -228,33 +225,6 @@ pub fn build(facts: &NodeFacts, look: &NodeSnapshot, history: &mut HealthHistory
         })
         .unwrap_or_default();
     let members_response = members_response(facts, look, &members);
-    let status = status(
-        facts,
-        look,
-        ring.as_ref(),
-        &members,
-        &members_response,
-        &quorum,
-        history,
-    );
-    Views {
-        status,
-        members: members_response,
-        ring: ring.map(|r| r.response).unwrap_or_default(),
-        quorum,
-        aged: false,
-    }
-}
-
-fn status(
-    facts: &NodeFacts,
-    look: &NodeSnapshot,
-    ring: Option<&KnownRing>,
-    members: &[MemberView],
-    members_response: &MembersResponse,
-    quorum: &QuorumSummary,
-    history: &mut HealthHistory,
-) -> StatusResponse {
     let counts = quorum.counts;
     let others = members.iter().filter(|m| m.state.id != facts.id);
     let missed = others.filter_map(|m| unreached(m, look.failed_paths.get(&m.state.id)));
@@ -265,19 +235,20 @@ fn status(
         node_id: &facts.id,
         look,
         store,
-        topology_digest: ring.map_or(0, |r| r.digest),
-        members,
-        quorum,
+        topology_digest: stamp.digest,
+        members: &members,
+        quorum: &quorum,
     });
-    StatusResponse {
-        node: node_status(facts, look, quorum),
+    let ring = ring.map(|r| r.response).unwrap_or_default();
+    let status = StatusResponse {
+        node: node_status(facts, look, &quorum),
         storage: storage_status(store),
-        replication: replication(facts, look, members_response, counts),
+        replication: replication(facts, look, &members_response, counts),
         cluster: ClusterStatus {
             cluster_id: members_response.cluster_id.clone(),
             health: counts.health(),
-            ring_epoch: ring.map_or(0, |r| r.topology.epoch),
-            ring_digest: ring.map_or_else(String::new, |r| r.response.digest.clone()),
+            ring_epoch: stamp.epoch,
+            ring_digest: ring.digest.clone(),
             membership_digest: members_response.membership_digest.clone(),
             problems: history.problems(found, look.now_ms()),
         },
@@ -291,6 +262,13 @@ fn status(
         redis_queues: look.redis_queues.clone(),
         limits: look.limits,
         timestamp: look.now.as_second(),
+    };
+    Views {
+        status,
+        members: members_response,
+        ring,
+        quorum,
+        aged: false,
     }
 }
 

@@ -62,29 +62,24 @@ pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
             .paths
             .lock()
             .take_due(&others, &failing_requests, Instant::now());
+        let (node, running) = (&node, &running);
         for (id, generation) in due {
-            let (node, running) = (&node, &running);
-            probes.push(
-                async move {
-                    probe(node, running, &id, generation).await;
-                    node.paths.lock().finished(&id, generation);
-                }
-                .left_future(),
-            );
+            let probing = async move {
+                probe(node, running, &id, generation).await;
+                node.paths.lock().finished(&id, generation);
+            };
+            probes.push(probing.left_future());
         }
         if let Some(id) = node.paths.lock().take_absent(Instant::now()) {
-            let (node, running) = (&node, &running);
-            probes.push(
-                async move {
-                    let result = running.peers.probe(&id).await;
-                    node.paths
-                        .lock()
-                        .record_absent(&id, result, Timestamp::now());
-                }
-                .right_future(),
-            );
+            let probing = async move {
+                let result = running.peers.probe(&id).await;
+                node.paths
+                    .lock()
+                    .record_absent(&id, result, Timestamp::now());
+            };
+            probes.push(probing.right_future());
         }
-        processes::remember(&node, &running).await;
+        processes::remember(node, running).await;
     }
 }
 
