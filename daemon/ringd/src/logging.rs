@@ -13,6 +13,7 @@ use std::{
     env,
     io::{self, IsTerminal, Write},
     panic::{self, PanicHookInfo},
+    sync::LazyLock,
     thread,
     time::Duration,
 };
@@ -41,9 +42,9 @@ const LAST_LINES: Duration = Duration::from_secs(1);
 const NO_THREAD: &str = "Resource temporarily unavailable";
 
 /// Static, because there is one standard output.
-static QUEUE: LogQueue = LogQueue::new();
+static QUEUE: LazyLock<LogQueue> = LazyLock::new(LogQueue::default);
 /// Static, because there is one log.
-static LATEST: LatestLines = LatestLines::new();
+static LATEST: LazyLock<LatestLines> = LazyLock::new(LatestLines::default);
 
 /// Libraries are logged only from warnings up.
 fn filter(log: &LogConfig) -> Targets {
@@ -87,21 +88,17 @@ impl Drop for LogGuard {
 pub fn start(log: &LogConfig) -> Result<LogGuard, Failure> {
     let registry = tracing_subscriber::registry()
         .with(filter(log))
-        .with(&LATEST);
-    if log.json {
-        let layer = tracing_subscriber::fmt::layer().json().flatten_event(true);
-        let _ = registry.with(layer.with_writer(|| QueuedLine)).try_init();
+        .with(&*LATEST);
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| QueuedLine);
+    let _ = if log.json {
+        registry.with(lines.json().flatten_event(true)).try_init()
     } else if io::stdout().is_terminal() {
-        let layer = tracing_subscriber::fmt::layer()
-            .with_ansi(takes_colours())
-            .event_format(terminal::ForTerminal);
-        let _ = registry.with(layer.with_writer(|| QueuedLine)).try_init();
+        let lines = lines.event_format(terminal::ForTerminal);
+        registry.with(lines.with_ansi(takes_colours())).try_init()
     } else {
-        let layer = tracing_subscriber::fmt::layer()
-            .event_format(journal::WithPriority::new(text_format()))
-            .with_ansi(false);
-        let _ = registry.with(layer.with_writer(|| QueuedLine)).try_init();
-    }
+        let lines = lines.event_format(journal::WithPriority::new(text_format()));
+        registry.with(lines.with_ansi(false)).try_init()
+    };
     panic::set_hook(Box::new(log_panic));
     let write = || QUEUE.write_to(io::stdout(), warn_of_gap);
     let started = thread::Builder::new().name("log".to_owned()).spawn(write);

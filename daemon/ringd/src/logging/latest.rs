@@ -25,8 +25,10 @@ const CUT: char = '…';
 /// Most lines are shorter.
 const LINE_BYTES_USUAL: usize = 256;
 
+#[derive(Default)]
 pub struct LatestLines(Mutex<Kept>);
 
+#[derive(Default)]
 struct Kept {
     lines: VecDeque<Arc<LogLine>>,
     /// Of all texts.
@@ -36,14 +38,6 @@ struct Kept {
 }
 
 impl LatestLines {
-    pub const fn new() -> Self {
-        Self(Mutex::new(Kept {
-            lines: VecDeque::new(),
-            bytes: 0,
-            last: 0,
-        }))
-    }
-
     fn push(&self, level: LogLevel, mut text: String) {
         if text.len() > LINE_BYTES_MAX {
             let mut end = LINE_BYTES_MAX - CUT.len_utf8();
@@ -89,9 +83,7 @@ impl LatestLines {
 
     /// The next line has number 1 again.
     pub fn clear(&self) {
-        let mut kept = self.0.lock();
-        (kept.bytes, kept.last) = (0, 0);
-        kept.lines.clear();
+        *self.0.lock() = Kept::default();
     }
 }
 
@@ -124,7 +116,7 @@ mod tests {
     use super::*;
 
     fn lines(texts: impl IntoIterator<Item = String>) -> LatestLines {
-        let latest = LatestLines::new();
+        let latest = LatestLines::default();
         for text in texts {
             latest.push(LogLevel::Info, text);
         }
@@ -188,7 +180,7 @@ mod tests {
 
     #[test]
     fn the_text_is_what_the_log_has_after_the_level() {
-        let latest: &'static LatestLines = Box::leak(Box::new(LatestLines::new()));
+        let latest: &'static LatestLines = Box::leak(Box::default());
         let log = TextLog::default();
         let writer = log.clone();
         let as_text = tracing_subscriber::fmt::layer()

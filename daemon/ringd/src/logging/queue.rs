@@ -14,6 +14,7 @@ use parking_lot::{Condvar, Mutex};
 /// Thousands of lines: more than a node logs while a person scrolls through a terminal.
 const BYTES_MAX: usize = 1 << 20;
 
+#[derive(Default)]
 pub struct LogQueue {
     state: Mutex<QueueState>,
     queued: Condvar,
@@ -22,6 +23,7 @@ pub struct LogQueue {
     dropped: AtomicU64,
 }
 
+#[derive(Default)]
 struct QueueState {
     waiting: Batch,
     /// A batch was taken out and is being written.
@@ -29,6 +31,7 @@ struct QueueState {
 }
 
 /// Lines that are written together.
+#[derive(Default)]
 struct Batch {
     bytes: Vec<u8>,
     lines: u64,
@@ -37,32 +40,12 @@ struct Batch {
 }
 
 impl Batch {
-    const fn new() -> Self {
-        Self {
-            bytes: Vec::new(),
-            lines: 0,
-            dropped: 0,
-        }
-    }
-
     fn is_empty(&self) -> bool {
         self.lines == 0 && self.dropped == 0
     }
 }
 
 impl LogQueue {
-    pub const fn new() -> Self {
-        Self {
-            state: Mutex::new(QueueState {
-                waiting: Batch::new(),
-                writing: false,
-            }),
-            queued: Condvar::new(),
-            written: Condvar::new(),
-            dropped: AtomicU64::new(0),
-        }
-    }
-
     pub fn push(&self, line: &[u8]) {
         let mut state = self.state.lock();
         let batch = &mut state.waiting;
@@ -117,7 +100,7 @@ impl LogQueue {
         let mut state = self.state.lock();
         self.queued.wait_while(&mut state, nothing);
         state.writing = true;
-        std::mem::replace(&mut state.waiting, Batch::new())
+        std::mem::take(&mut state.waiting)
     }
 }
 
@@ -160,7 +143,7 @@ mod tests {
     }
 
     fn start(output: impl Write + Send + 'static) -> &'static LogQueue {
-        let queue: &LogQueue = Box::leak(Box::new(LogQueue::new()));
+        let queue: &LogQueue = Box::leak(Box::default());
         let warn = |missing: u64| queue.push(format!("{missing} missing\n").as_bytes());
         thread::spawn(move || queue.write_to(output, warn));
         queue
