@@ -100,9 +100,20 @@ pub enum Successor {
     InStandby,
 }
 
-/// A running server.
+/// A running server. Each connection has a clone.
+#[derive(Clone)]
 pub struct Server {
-    acceptor: Acceptor,
+    backends: Arc<Backends>,
+    places: Arc<ConnectionSlots>,
+    header_timeout: Duration,
+    metrics: Arc<Metrics>,
+    successor: Arc<OnceLock<Successor>>,
+    winding_down: CancellationToken,
+    /// The connections that [`Server::wind_down`] waits for.
+    in_use: TaskTracker,
+    refused_nodes: Arc<RefusedNodes>,
+    connections: TaskTracker,
+    stop: CancellationToken,
 }
 
 impl Server {
@@ -114,7 +125,7 @@ impl Server {
         hold: Arc<Hold>,
     ) -> Self {
         let stop = CancellationToken::new();
-        let acceptor = Acceptor {
+        let server = Self {
             backends: Arc::new(Backends {
                 current: tokio::sync::watch::Sender::new(None),
                 hold,
@@ -132,19 +143,19 @@ impl Server {
             stop,
         };
         for listener in listeners {
-            let accepting = acceptor.clone().accept(listener, Acceptor::serve);
-            acceptor.connections.spawn(accepting);
+            let accepting = server.clone().accept(listener, Self::serve);
+            server.connections.spawn(accepting);
         }
-        Self { acceptor }
+        server
     }
 
     pub fn attach(&self, backend: Backend) {
-        self.acceptor.backends.current.send_replace(Some(backend));
+        self.backends.current.send_replace(Some(backend));
     }
 
     /// All requests wait for the next backend.
     pub fn detach(&self) {
-        let old = self.acceptor.backends.current.send_replace(None);
+        let old = self.backends.current.send_replace(None);
         if let Some(redis) = old.and_then(|old| old.redis) {
             redis.detached.cancel();
         }
@@ -152,50 +163,30 @@ impl Server {
 
     /// Closes the connections that still use the detached backend.
     pub fn disconnect_stragglers(&self) {
-        self.acceptor.backends.stragglers.notify_waiters();
+        self.backends.stragglers.notify_waiters();
     }
 
     /// From now on, each response ends its connection.
     pub fn expect(&self, successor: Successor) {
-        self.acceptor.successor.get_or_init(|| successor);
+        self.successor.get_or_init(|| successor);
     }
 
     /// Waits until the present connections have ended or fallen silent. Otherwise [`Self::close`] waits for that, while
     /// new connections queue.
     pub async fn wind_down(&self) {
-        self.acceptor.winding_down.cancel();
-        self.acceptor.in_use.close();
-        self.acceptor.in_use.wait().await;
+        self.winding_down.cancel();
+        self.in_use.close();
+        self.in_use.wait().await;
     }
 
     /// Lets requests in flight end, then closes all connections; waits no longer than `most`.
     pub async fn close(&self, most: Duration) {
-        let Acceptor {
-            connections, stop, ..
-        } = &self.acceptor;
-        stop.cancel();
-        connections.close();
+        self.stop.cancel();
+        self.connections.close();
         // the rest is aborted when the runtime ends
-        let _ = tokio::time::timeout(most, connections.wait()).await;
+        let _ = tokio::time::timeout(most, self.connections.wait()).await;
     }
-}
 
-#[derive(Clone)]
-struct Acceptor {
-    backends: Arc<Backends>,
-    places: Arc<ConnectionSlots>,
-    header_timeout: Duration,
-    metrics: Arc<Metrics>,
-    successor: Arc<OnceLock<Successor>>,
-    winding_down: CancellationToken,
-    /// The connections that [`Server::wind_down`] waits for.
-    in_use: TaskTracker,
-    refused_nodes: Arc<RefusedNodes>,
-    connections: TaskTracker,
-    stop: CancellationToken,
-}
-
-impl Acceptor {
     async fn accept<F: Future<Output = ()> + Send + 'static>(
         self,
         listener: TcpListener,

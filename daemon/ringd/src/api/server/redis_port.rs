@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
-use super::{Acceptor, Backend, ConnectionSlot, Server, Stalling, WRITE_STALL};
+use super::{Backend, ConnectionSlot, Server, Stalling, WRITE_STALL};
 use crate::{
     api::{
         client_connection::ClientConnection,
@@ -29,7 +29,7 @@ const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
 impl Server {
     pub fn serve_redis(&self, listeners: Vec<TcpListener>, node: &Node) {
-        let backends = self.acceptor.backends.clone();
+        let backends = self.backends.clone();
         let memory_bytes = |backend: &Backend| backend.redis.as_ref()?.node().memory_bytes();
         let identity = Identity {
             node_id: node.facts.id.to_string(),
@@ -38,16 +38,11 @@ impl Server {
         };
         let (value_bytes, scripts) = (node.config.limits.value_bytes, node.redis.scripts.clone());
         let port = Arc::new(Port::new(identity, value_bytes, scripts, rand::random()));
-        let acceptor = self.acceptor.clone();
-        let stop = acceptor.stop.clone();
-        let following = acceptor.follow_lifecycle(listeners, port);
-        self.acceptor
-            .connections
-            .spawn(stop.run_until_cancelled_owned(following));
+        let following = self.clone().follow_lifecycle(listeners, port);
+        let following = self.stop.clone().run_until_cancelled_owned(following);
+        self.connections.spawn(following);
     }
-}
 
-impl Acceptor {
     /// Returns when the port should be open, or closed.
     async fn until_open_is(&self, wanted: bool) {
         let (hold, mut backends) = (&self.backends.hold, self.backends.current.subscribe());
@@ -73,8 +68,8 @@ impl Acceptor {
         let addresses: Vec<_> = listeners.iter().flat_map(TcpListener::local_addr).collect();
         loop {
             let closing = self.stop.child_token();
-            let serve = |acceptor: Self, stream, from, slot| {
-                acceptor.serve_redis(stream, from, slot, Arc::clone(&port), closing.clone())
+            let serve = |server: Self, stream, from, slot| {
+                server.serve_redis_client(stream, from, slot, Arc::clone(&port), closing.clone())
             };
             let accepting = listeners
                 .into_iter()
@@ -92,7 +87,7 @@ impl Acceptor {
         }
     }
 
-    async fn serve_redis(
+    async fn serve_redis_client(
         self,
         stream: TcpStream,
         from: SocketAddr,
