@@ -156,7 +156,7 @@ fn membership_and_ring() -> OpenApiRouter<ApiState> {
         .routes(routes!(membership::gossip_status))
         .routes(routes!(membership::rumors))
         .routes(routes!(membership::join))
-        .routes(routes!(membership::leave))
+        .routes(routes!(ring::leave))
         .routes(routes!(observations::observations))
         .routes(routes!(keys::list, keys::change))
         .routes(routes!(ring::ring))

@@ -54,12 +54,11 @@ impl<Share> AsRef<[u8]> for Counted<Share> {
     }
 }
 
-fn counted(parts: Parts, bytes: Bytes, share: impl Send + 'static) -> Response {
-    let counted = Bytes::from_owner(Counted {
+fn counted(bytes: Bytes, share: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(Counted {
         bytes,
         _share: share,
-    });
-    Response::from_parts(parts, Body::from(counted))
+    })
 }
 
 /// The response to a write, which repeats its keys or its value. It keeps `share`, that of the request's body.
@@ -67,7 +66,7 @@ fn counted(parts: Parts, bytes: Bytes, share: impl Send + 'static) -> Response {
 /// It needs no room of its own: a 429 would tell the client that a stored write was not stored.
 pub async fn answer_write(response: Response, share: impl Send + 'static) -> ApiResult<Response> {
     let (parts, bytes) = whole(response).await?;
-    Ok(counted(parts, bytes, share))
+    Ok(Response::from_parts(parts, counted(bytes, share).into()))
 }
 
 fn is_uncounted(response: &Response) -> bool {
@@ -84,10 +83,7 @@ async fn whole(response: Response) -> ApiResult<(Parts, Bytes)> {
 impl BufferedBody {
     /// The body; its share is released with the last slice of it.
     pub fn into_bytes(self) -> Bytes {
-        Bytes::from_owner(Counted {
-            bytes: self.bytes,
-            _share: self.share,
-        })
+        counted(self.bytes, self.share)
     }
 
     /// Passes the share on to a response that repeats the body.
@@ -202,7 +198,7 @@ impl BodyBudget {
         let share = self.take(share).ok_or_else(|| {
             busy("the memory for responses is full of those that clients have not read")
         })?;
-        Ok(counted(parts, bytes, share))
+        Ok(Response::from_parts(parts, counted(bytes, share).into()))
     }
 
     /// The body of an operator's command; empty means `T::default()`.
@@ -376,22 +372,14 @@ pub async fn refuse_unread(request: axum::extract::Request, refusal: ApiError) -
 }
 
 /// After a refusal the connection can be reused only if the body was read to its end.
-async fn refused(body: Body, length: u64, refusal: ApiError) -> ApiError {
-    if discard(body, length).await {
-        refusal
-    } else {
-        refusal.close()
+async fn refused(mut body: Body, length: u64, refusal: ApiError) -> ApiError {
+    if length <= DISCARD_MAX {
+        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+        if tokio::time::timeout(DISCARD_TIME, discard).await.is_ok() && body.is_end_stream() {
+            return refusal;
+        }
     }
-}
-
-/// Reads the rest of a body; returns whether it reached the end.
-async fn discard(mut body: Body, length: u64) -> bool {
-    if length > DISCARD_MAX {
-        return false;
-    }
-    let all = async { while let Some(Ok(_)) = body.frame().await {} };
-    let ended = tokio::time::timeout(DISCARD_TIME, all).await;
-    ended.is_ok() && body.is_end_stream()
+    refusal.close()
 }
 
 #[cfg(test)]

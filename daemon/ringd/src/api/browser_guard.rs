@@ -18,7 +18,7 @@ use axum::{
     extract::Request,
     http::{HeaderMap, HeaderName, HeaderValue, Uri, header, uri::Authority},
 };
-use ringd_node::config::Config;
+use ringd_node::{config::Config, container::host_name};
 use ringd_rpc::frames::PROTOCOL;
 use ringmaster_shared::{
     api::{HEADER_CONSOLE, HEADER_FORWARDED_BY},
@@ -50,13 +50,9 @@ struct Refused {
 
 impl BrowserGuard {
     pub fn new(config: &Config) -> Self {
-        let machine = rustix::system::uname();
-        let machine = machine.nodename().to_string_lossy().into_owned();
+        let own = [&config.advertise, &host_name()].map(|name| host_of(name).to_owned());
         Self {
-            own: vec![
-                host_of(&config.advertise).to_owned(),
-                host_of(&machine).to_owned(),
-            ],
+            own: own.into(),
             configured: config.allowed_hosts.clone(),
         }
     }

@@ -18,7 +18,7 @@ use axum::{
     Json,
     body::Body,
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, Uri, header, request::Parts},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use jiff::Timestamp;
@@ -59,32 +59,28 @@ fn put_body_max(value_bytes: usize) -> usize {
     value_bytes.div_ceil(3) * 4 + ENVELOPE_BYTES
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Level {
-    #[serde(default)]
     consistency: Consistency,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ReadOptions {
-    #[serde(default)]
     consistency: Consistency,
-    #[serde(default, deserialize_with = "time::optional_seconds_field")]
+    #[serde(deserialize_with = "time::optional_seconds_field")]
     wait: Option<f64>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct WriteOptions {
-    #[serde(default)]
     consistency: Consistency,
-    #[serde(default, deserialize_with = "time::optional_seconds_field")]
+    #[serde(deserialize_with = "time::optional_seconds_field")]
     ttl: Option<f64>,
-    #[serde(default, deserialize_with = "time::optional_timestamp_field")]
+    #[serde(deserialize_with = "time::optional_timestamp_field")]
     expires_at: Option<Timestamp>,
-    #[serde(default)]
     keep_ttl: bool,
 }
 
@@ -163,7 +159,8 @@ fn read_answer(
         return Err(another_version(&token));
     }
     if conditions::is_known(headers, &token, form)? {
-        let answer = conditions::not_modified(&token, siblings, form);
+        let answer = StatusCode::NOT_MODIFIED.into_response();
+        let answer = conditions::mark_read(answer, &token, siblings, form);
         return Ok(TimeLeft::in_headers(service.time_left(head), answer));
     }
     let answer = if let Some(bytes) = raw {

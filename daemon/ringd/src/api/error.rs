@@ -4,7 +4,6 @@
 use std::{fmt::Display, sync::Arc};
 
 use axum::{
-    body::Body,
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
@@ -204,13 +203,14 @@ impl ApiError {
         serde_json::from_str(self.text(request_id).get()).expect("the one format")
     }
 
+    fn status(&self) -> StatusCode {
+        StatusCode::from_u16(self.0.code.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+
     pub fn render(self, request_id: &str) -> Response {
         let body = self.text(request_id);
+        let mut response = (self.status(), axum::Json(body)).into_response();
         let inner = *self.0;
-        let status = StatusCode::from_u16(inner.code.http_status())
-            .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let mut response = axum::Json(body).into_response();
-        *response.status_mut() = status;
         let headers = response.headers_mut();
         if let Some(seconds) = inner.retry_after_s {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
@@ -262,11 +262,7 @@ pub fn not_in(node: &Node, state: &LifecycleState) -> ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = StatusCode::from_u16(self.0.code.http_status())
-            .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        response.extensions_mut().insert(self);
-        response
+        (self.status(), axum::Extension(self)).into_response()
     }
 }
 

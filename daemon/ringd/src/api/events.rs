@@ -10,10 +10,9 @@ use super::{
     query::{Query, page_size},
 };
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Page {
-    #[serde(default)]
     since: u64,
     limit: Option<usize>,
 }

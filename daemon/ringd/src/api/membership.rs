@@ -1,14 +1,11 @@
 //! `/gossip/*`.
 
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{Json, extract::State};
 use ringd_node::SharedNode;
 use ringmaster_shared::{
-    api::{
-        membership::{
-            GossipStatus, GossipStatusResponse, JoinRequest, JoinResponse, MembersResponse,
-            RumorsResponse,
-        },
-        ring::PlanResponse,
+    api::membership::{
+        GossipStatus, GossipStatusResponse, JoinRequest, JoinResponse, MembersResponse,
+        RumorsResponse,
     },
     event::AdminCommand,
 };
@@ -86,15 +83,4 @@ pub async fn join(
         node_id: found,
         total_members: gossip.members().len(),
     }))
-}
-
-/// Hands over all data of this node, removes it from the ring for good, and stops it.
-#[utoipa::path(post, path = "/gossip/leave", tag = "membership", security(("token" = ["operate"])),
-    responses((status = 202, body = PlanResponse), (status = 409, description = "The plan has obstacles, or the ring changed"),
-              (status = 503, description = "Too few voters answer, or the node is not in the ring")))]
-pub async fn leave(
-    State(node): State<SharedNode>,
-    _: NoQuery,
-) -> ApiResult<(StatusCode, Json<PlanResponse>)> {
-    super::ring::leave_now(&node).await
 }

@@ -32,13 +32,7 @@ use assemble::{ObserverAnswer, Shown, Survey, choose};
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wanted {
-    only: Option<Only>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Only {
-    Trouble,
+    only: Option<Shown>,
 }
 
 /// How the members see each other. Also asks those that are marked dead.
@@ -51,12 +45,8 @@ pub async fn observations(
     State(api): State<SharedApi>,
     Query(wanted): Query<Wanted>,
 ) -> Response {
-    let shown = match wanted.only {
-        Some(Only::Trouble) => Shown::Trouble,
-        None => Shown::All,
-    };
     let survey = api.observations.recent(ask_all(&node)).await;
-    Json(survey.response(shown)).into_response()
+    Json(survey.response(wanted.only.unwrap_or(Shown::All))).into_response()
 }
 
 async fn ask_all(node: &Node) -> Survey {

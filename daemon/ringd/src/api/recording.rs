@@ -88,32 +88,16 @@ pub fn note_delay(
 
 /// The client of a request that a handler has.
 pub fn client_of(request: &Parts) -> ClientId {
-    let token = request.extensions.get::<Permit>().and_then(Permit::token);
-    client_in(&request.headers, token.map(Arc::as_ref)).id()
+    client_in(&request.headers, request.extensions.get()).id()
 }
 
-fn client_in<'a>(headers: &'a HeaderMap, token: Option<&'a Token>) -> Client<'a> {
+pub fn client_in<'a>(headers: &'a HeaderMap, permit: Option<&'a Permit>) -> Client<'a> {
+    let token = permit.and_then(Permit::token);
     Client {
         token: token.map_or("", |token| &token.name),
         address: address(headers),
         agent: agent(headers.get(header::USER_AGENT)),
     }
-}
-
-/// Counts a batch against the limits of prefixes, once its keys are known.
-pub fn admit_batch<'k>(
-    recorder: &Recorder,
-    (headers, permit): (&HeaderMap, Option<&Permit>),
-    keys: impl Iterator<Item = &'k String>,
-    operation: Operation,
-) -> ApiResult<()> {
-    let token = permit.and_then(Permit::token).map(Arc::as_ref);
-    let keys = (operation.is_write(), keys.map(String::as_str));
-    let kind = Kind {
-        may_keep_lock: operation == Operation::BatchRenew,
-        only_prefixes: true,
-    };
-    limits::admit(recorder, permit, client_in(headers, token), keys, kind)
 }
 
 /// Names the client in the headers of a request that this node forwards.

@@ -134,9 +134,15 @@ pub async fn apply(
     Ok((StatusCode::ACCEPTED, Json(response)))
 }
 
-/// Plans and applies the leave of this node, which hands over all its data first.
-pub async fn leave_now(node: &SharedNode) -> ApiResult<(StatusCode, Json<PlanResponse>)> {
-    let snapshot = RingSnapshot::of(node).await?;
+/// Hands over all data of this node, removes it from the ring for good, and stops it.
+#[utoipa::path(post, path = "/gossip/leave", tag = "membership", security(("token" = ["operate"])),
+    responses((status = 202, body = PlanResponse), (status = 409, description = "The plan has obstacles, or the ring changed"),
+              (status = 503, description = "Too few voters answer, or the node is not in the ring")))]
+pub async fn leave(
+    State(node): State<SharedNode>,
+    _: Query<NoParameters>,
+) -> ApiResult<(StatusCode, Json<PlanResponse>)> {
+    let snapshot = RingSnapshot::of(&node).await?;
     let change = ringmaster_shared::api::ring::Change::Leave {
         node: node.facts.id.clone(),
     };
@@ -144,7 +150,7 @@ pub async fn leave_now(node: &SharedNode) -> ApiResult<(StatusCode, Json<PlanRes
     let obstacles = plan.response.obstacles.clone();
     match &plan.next {
         Some(next) if obstacles.is_empty() => {
-            begin(node, &snapshot.topology, &plan, next).await?;
+            begin(&node, &snapshot.topology, &plan, next).await?;
             Ok((StatusCode::ACCEPTED, Json(plan.response)))
         }
         _ => Err(refusal(PlanError::Obstacles(obstacles))),

@@ -11,7 +11,7 @@ use axum::{
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use ringd_base::time::unix_ms;
-use ringd_node::{Node, SharedNode, access::tokens::Need};
+use ringd_node::{Node, SharedNode, access::tokens::Need, usage::limits::Kind};
 use ringd_replication::coordinator::{
     Condition, ReadOutcome, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, batch_parts, value_of,
 };
@@ -48,9 +48,10 @@ use super::{
 use crate::api::{
     body::{self, outline},
     error::{ApiError, ApiResult, unwritable},
+    limits,
     login::{self, Permit},
     query::{NoParameters, Query},
-    recording::BatchKeys,
+    recording::{BatchKeys, client_in},
     state::SharedApi,
 };
 
@@ -92,7 +93,6 @@ struct Entry<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
     raw: Option<ValueType>,
-    #[serde(default)]
     context: Option<String>,
     #[serde(default, deserialize_with = "time::optional_seconds_field")]
     ttl: Option<f64>,
@@ -100,12 +100,10 @@ struct Entry<'a> {
     expires_at: Option<Timestamp>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct PutParameters {
-    #[serde(default)]
     consistency: Consistency,
-    #[serde(default)]
     if_absent: bool,
 }
 
@@ -138,9 +136,7 @@ struct Change<'a> {
 /// One batch in progress.
 struct Batch<'a> {
     service: DataService<'a>,
-    node: &'a Node,
     level: Consistency,
-    request_id: &'a str,
     headers: &'a HeaderMap,
     permit: Option<&'a Permit>,
 }
@@ -161,7 +157,6 @@ pub async fn get(
     let service = DataService::open(&node)?;
     let batch = Batch::new(service, level.consistency, &headers, permit.as_deref());
     let wanted: BatchGetRequest = body::parse(&headers, &held.bytes)?;
-    bounded(wanted.keys.len())?;
     batch.admit(wanted.keys.iter(), Operation::BatchGet)?;
     let together = batch.read_together(&wanted.keys).await;
     let reads = wanted.keys.into_iter().zip(together);
@@ -258,11 +253,8 @@ pub async fn renew(
     let batch = Batch::new(service, Consistency::Quorum, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchRenewRequest = body::parse(&headers, &held.bytes)?;
-    bounded(wanted.entries.len())?;
-    batch.admit(
-        wanted.entries.iter().map(|entry| &entry.key),
-        Operation::BatchRenew,
-    )?;
+    let keys = wanted.entries.iter().map(|entry| &entry.key);
+    batch.admit(keys, Operation::BatchRenew)?;
     let results = stream::iter(wanted.entries)
         .map(|entry| batch.renew(entry))
         .buffered(SINGLES_AT_ONCE)
@@ -308,33 +300,34 @@ impl<'a> Batch<'a> {
         headers: &'a HeaderMap,
         permit: Option<&'a Permit>,
     ) -> Self {
-        let request_id = headers.get(HEADER_REQUEST_ID);
         Self {
-            node: service.node(),
             service,
             level,
             headers,
             permit,
-            request_id: request_id.and_then(|v| v.to_str().ok()).unwrap_or_default(),
         }
     }
 
+    /// Refuses too many keys, and counts the batch against the limits of their prefixes.
     fn admit<'k>(
         &self,
-        keys: impl Iterator<Item = &'k String>,
+        keys: impl ExactSizeIterator<Item = &'k String>,
         operation: Operation,
     ) -> ApiResult<()> {
-        let request = (self.headers, self.permit);
-        crate::api::recording::admit_batch(&self.node.recorder, request, keys, operation)
+        bounded(keys.len())?;
+        let client = client_in(self.headers, self.permit);
+        let keys = (operation.is_write(), keys.map(String::as_str));
+        let kind = Kind {
+            may_keep_lock: operation == Operation::BatchRenew,
+            only_prefixes: true,
+        };
+        let recorder = &self.service.node().recorder;
+        limits::admit(recorder, self.permit, client, keys, kind)
     }
 
     /// For each text: its key and what was read, unless the key has to be read alone.
     async fn read_together(&self, texts: &[String]) -> Vec<ApiResult<Read>> {
-        let allowed = |text: &String| {
-            let key = key::parse(text)?;
-            login::check(self.permit, Need::Read(text))?;
-            Ok(key)
-        };
+        let allowed = |text: &String| self.allowed(text, Need::Read(text));
         let checked: Vec<ApiResult<Key>> = texts.iter().map(allowed).collect();
         let keys: Vec<Key> = checked.iter().flatten().cloned().collect();
         let outcomes = self.service.read_batch(&keys, self.level).await;
@@ -370,11 +363,8 @@ impl<'a> Batch<'a> {
         changes: Vec<Change<'_>>,
         condition: Condition,
     ) -> ApiResult<Response> {
-        bounded(changes.len())?;
-        self.admit(
-            changes.iter().map(|change| &change.key),
-            Operation::BatchPut,
-        )?;
+        let keys = changes.iter().map(|change| &change.key);
+        self.admit(keys, Operation::BatchPut)?;
         let request = |change| self.request(change, &condition);
         let requests = changes.iter().map(request).collect();
         let answers = self.write_all(requests).await;
@@ -383,17 +373,18 @@ impl<'a> Batch<'a> {
         Ok(whole(results.collect()))
     }
 
-    fn writable(&self, text: &str) -> ApiResult<Key> {
+    fn allowed(&self, text: &str, need: Need<'_>) -> ApiResult<Key> {
         let key = key::parse(text)?;
-        login::check(self.permit, Need::Write(text))?;
+        login::check(self.permit, need)?;
         Ok(key)
     }
 
     async fn renew(&self, entry: BatchRenew) -> KeyResult {
         let answer = async {
-            let (key, ttl) = (self.writable(&entry.key)?, parse_ttl(entry.ttl)?);
+            let key = self.allowed(&entry.key, Need::Write(&entry.key))?;
+            let ttl = parse_ttl(entry.ttl)?;
             // a late renewal undoes nothing, so each has its own timeout
-            let service = DataService::open_since(self.node, Instant::now())?;
+            let service = DataService::open_since(self.service.node(), Instant::now())?;
             shown(&Box::pin(renewed(&service, key, Condition::Present, ttl)).await?)
         };
         let answer = answer.await;
@@ -401,8 +392,8 @@ impl<'a> Batch<'a> {
     }
 
     fn request(&self, change: &Change<'_>, condition: &Condition) -> ApiResult<WriteRequest> {
-        let key = self.writable(&change.key)?;
-        let max_bytes = self.node.config.limits.value_bytes;
+        let key = self.allowed(&change.key, Need::Write(&change.key))?;
+        let max_bytes = self.service.node().config.limits.value_bytes;
         let value = change
             .value
             .map(|value| value::kept(value, change.value_type, max_bytes))
@@ -469,19 +460,15 @@ impl<'a> Batch<'a> {
 
     fn result(&self, key: String, answer: Answer) -> KeyResult {
         let error = answer.as_ref().err().map(ApiError::code);
-        let (status, answer) = match answer {
-            Ok(answer) => (200, answer),
-            Err(error) => {
-                self.node
-                    .metrics
-                    .rates
-                    .record_error(unix_ms(), error.code());
-                (error.code().http_status(), error.text(self.request_id))
-            }
-        };
+        let answer = answer.unwrap_or_else(|error| {
+            let rates = &self.service.node().metrics.rates;
+            rates.record_error(unix_ms(), error.code());
+            let request_id = self.headers.get(HEADER_REQUEST_ID);
+            error.text(request_id.and_then(|v| v.to_str().ok()).unwrap_or_default())
+        });
         KeyResult {
             key,
-            status,
+            status: error.map_or(200, ErrorCode::http_status),
             answer,
             error,
         }

@@ -1,8 +1,8 @@
 //! Contexts and conditions in headers: `X-Ring-Context`, `ETag`, `If-Match`, `If-None-Match`.
 
 use axum::{
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
+    http::{HeaderMap, HeaderName, HeaderValue, header},
+    response::Response,
 };
 use ringd_replication::coordinator::Condition;
 use ringmaster_shared::{api::HEADER_SIBLINGS, key::Key, version::VersionVector};
@@ -198,12 +198,6 @@ pub fn mark_read(answer: Response, token: &str, siblings: usize, form: Form) -> 
         }
     }
     answer
-}
-
-/// The response to a client that has this version.
-pub fn not_modified(token: &str, siblings: usize, form: Form) -> Response {
-    let answer = StatusCode::NOT_MODIFIED.into_response();
-    mark_read(answer, token, siblings, form)
 }
 
 #[cfg(test)]

@@ -167,11 +167,9 @@ impl TimeLeft {
 
     /// For answers without a JSON body.
     pub fn in_headers(left: Option<Self>, mut answer: Response) -> Response {
-        let texts = left.map(|left| [left.ttl.to_string(), format!("{:.3}", left.expires_at)]);
-        for (name, text) in [TTL, EXPIRES_AT]
-            .into_iter()
-            .zip(texts.into_iter().flatten())
-        {
+        let Some(left) = left else { return answer };
+        let expires_at = format!("{:.3}", left.expires_at);
+        for (name, text) in [(TTL, left.ttl.to_string()), (EXPIRES_AT, expires_at)] {
             if let Ok(text) = HeaderValue::try_from(text) {
                 answer.headers_mut().insert(name, text);
             }

@@ -18,20 +18,15 @@ use crate::api::{
 /// Ends a cursor that stands behind a folder. No UTF-8 contains it, so a node without folders refuses such a cursor.
 const BEHIND_FOLDER: u8 = 0xFF;
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 struct Page {
-    #[serde(default)]
     prefix: String,
     limit: Option<usize>,
     cursor: Option<String>,
-    #[serde(default)]
     counts: bool,
-    #[serde(default)]
     sizes: bool,
-    #[serde(default)]
     partial: bool,
-    #[serde(default)]
     stale: bool,
 }
 

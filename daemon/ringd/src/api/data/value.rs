@@ -57,7 +57,6 @@ struct PutBody<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
     raw: Option<ValueType>,
-    #[serde(default)]
     context: Option<String>,
     #[serde(default, deserialize_with = "time::optional_seconds_field")]
     ttl: Option<f64>,

@@ -38,14 +38,13 @@ use crate::api::{
     state::SharedApi,
 };
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Options {
     key: Option<String>,
     prefix: Option<String>,
     values: Option<bool>,
     initial: Option<bool>,
-    #[serde(default)]
     once: bool,
 }
 

@@ -102,21 +102,16 @@ pub async fn send(target: &Target, mut request: Request<Full<Bytes>>, patience: 
     {
         return Hop::DidNothing(error.to_string());
     }
-    let connected = match timeout(CONNECT, connect(target)).await {
+    let mut connected = match timeout(CONNECT, connect(target)).await {
         Ok(Ok(connected)) => connected,
         Ok(Err(why)) => return Hop::DidNothing(why),
         Err(_) => return Hop::DidNothing("it does not accept the connection".to_owned()),
     };
-    let Connected {
-        mut sender,
-        is_encrypted,
-        _driver,
-    } = connected;
-    if !is_encrypted {
+    if !connected.is_encrypted {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
     let exchange = async {
-        let answer = sender.send_request(request).await?;
+        let answer = connected.sender.send_request(request).await?;
         let (head, body) = answer.into_parts();
         let body = Limited::new(body, ANSWER_MAX).collect().await?.to_bytes();
         Ok::<_, axum::BoxError>((head, body))

@@ -15,6 +15,7 @@ use ringmaster_shared::{
     id::NodeId,
     member::MemberStatus,
 };
+use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Dead members that are queried nevertheless: with a one-way network failure they may be alive.
@@ -25,8 +26,10 @@ const ALL_SHOWN_MAX: usize = 256;
 const TROUBLE_SHOWN_MAX: usize = 256;
 
 /// Which members the response shows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Shown {
+    #[serde(skip)]
     All,
     Trouble,
 }
@@ -128,14 +131,13 @@ impl Survey {
     }
 
     pub fn response(&self, shown: Shown) -> ObservationsResponse {
+        let known: BTreeMap<_, _> = self.views.iter().map(|v| (&v.state.id, v)).collect();
         let all = shown == Shown::All && self.views.len() <= ALL_SHOWN_MAX;
         let subjects = if all {
             self.all_members()
         } else {
-            self.troubled()
+            self.troubled(&known)
         };
-        let known: BTreeMap<&NodeId, &MemberView> =
-            self.views.iter().map(|v| (&v.state.id, v)).collect();
         let observers: Vec<Observer> = self
             .answers
             .iter()
@@ -159,13 +161,8 @@ impl Survey {
 
     /// Members that some member does not consider alive, or that did not answer. If there are too many,
     /// the disputed ones come first.
-    fn troubled(&self) -> BTreeSet<NodeId> {
+    fn troubled(&self, known: &BTreeMap<&NodeId, &MemberView>) -> BTreeSet<NodeId> {
         let mut found: BTreeMap<&NodeId, usize> = BTreeMap::new();
-        let statuses: BTreeMap<&NodeId, MemberStatus> = self
-            .views
-            .iter()
-            .map(|v| (&v.state.id, v.state.status))
-            .collect();
         for view in self.views.iter().filter(|v| is_trouble(v)) {
             found.insert(&view.state.id, 0);
         }
@@ -175,7 +172,7 @@ impl Survey {
                 continue;
             };
             for (id, sight) in &told.sights {
-                let disputed = statuses.get(id) != Some(&sight.status);
+                let disputed = known.get(id).is_none_or(|v| v.state.status != sight.status);
                 if disputed || sight.is_trouble() {
                     *found.entry(id).or_default() += usize::from(disputed);
                 }

@@ -61,16 +61,13 @@ impl Drop for Window {
 
 impl Window {
     pub fn new(name: &'static str, job: Job) -> Self {
+        let first = Following {
+            name,
+            job,
+            length: 0,
+        };
         Self {
-            commands: [(
-                Following {
-                    name,
-                    job,
-                    length: 0,
-                },
-                State::Waiting,
-            )]
-            .into(),
+            commands: [(first, State::Waiting)].into(),
             answered: 0,
             first_since: Instant::now(),
             runs: JoinSet::new(),

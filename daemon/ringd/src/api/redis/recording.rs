@@ -62,16 +62,12 @@ pub fn record_reply(
         };
         let access = usage::Access::of(command.operation, None, true, 0, 0);
         node.recorder.count(unix_ms() / 1000, client, [access]);
-        log(
-            node,
-            lacks,
-            LoggedRequest {
-                status: code.http_status(),
-                error: Some(code),
-                ..command.logged(node, client, took)
-            },
-            name,
-        );
+        let request = LoggedRequest {
+            status: code.http_status(),
+            error: Some(code),
+            ..command.logged(node, client, took)
+        };
+        log(node, lacks, request, name);
     }
 }
 
