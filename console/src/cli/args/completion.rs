@@ -54,43 +54,31 @@ pub fn script(shell: Shell) -> std::io::Result<Vec<u8>> {
 }
 
 fn with_values(command: Command) -> Command {
-    let command = command.mut_args(with_completer);
-    let verbs = command.get_subcommands();
-    let verbs: Vec<String> = verbs.map(|verb| verb.get_name().to_owned()).collect();
-    verbs.into_iter().fold(command, |command, verb| {
-        command.mut_subcommand(verb, with_values)
-    })
+    command
+        .mut_args(with_completer)
+        .mut_subcommands(with_values)
 }
 
 fn with_completer(arg: Arg) -> Arg {
     let name = arg.get_value_names().and_then(|names| names.first());
     let name = name.map(clap::builder::Str::as_str);
-    let values: fn() -> Vec<String> = match (arg.get_id().as_str(), name) {
-        ("cluster", _) => || named_clusters().into_keys().collect(),
-        ("color", _) => || {
+    let values: fn(&str) -> Vec<String> = match (arg.get_id().as_str(), name) {
+        ("cluster", _) => |_| named_clusters().into_keys().collect(),
+        ("color", _) => |_| {
             ["auto", "never", "16", "256", "true"]
                 .map(str::to_owned)
                 .into()
         },
-        (_, Some("NODE" | "DEAD" | "WITH")) => node_ids,
-        (_, Some("KEY" | "PREFIX")) => {
-            return arg.add(ArgValueCompleter::new(|typed: &OsStr| {
-                candidates(keys(&typed.to_string_lossy()), typed)
-            }));
-        }
+        (_, Some("NODE" | "DEAD" | "WITH")) => |_| node_ids(),
+        (_, Some("KEY" | "PREFIX")) => keys,
         _ => return arg,
     };
     arg.add(ArgValueCompleter::new(move |typed: &OsStr| {
-        candidates(values(), typed)
+        let typed = typed.to_string_lossy();
+        let mut values = values(&typed);
+        values.retain(|value| value.starts_with(&*typed));
+        values.into_iter().map(CompletionCandidate::new).collect()
     }))
-}
-
-fn candidates(values: Vec<String>, typed: &OsStr) -> Vec<CompletionCandidate> {
-    let typed = typed.to_string_lossy();
-    let fits = values
-        .into_iter()
-        .filter(|value| value.starts_with(&*typed));
-    fits.map(CompletionCandidate::new).collect()
 }
 
 fn node_ids() -> Vec<String> {
