@@ -20,7 +20,7 @@ mod token;
 mod top;
 mod values;
 
-use std::{ffi::OsString, path::PathBuf};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{
     ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand,
@@ -29,6 +29,7 @@ use clap::{
 };
 use clap_complete::Shell;
 use ringmaster_ops::data::archive::redis::credentials_in;
+use ringmaster_shared::time;
 
 pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};
 pub use bundle::{BundleArgs, OpenArgs};
@@ -46,7 +47,7 @@ pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
 pub use token::TokenVerb;
 pub use top::{DuArgs, TopArgs};
-pub use values::{OutputArgs, Timeout, ttl};
+pub use values::{OutputArgs, ttl};
 
 /// Operator's console of a ringd cluster.
 ///
@@ -67,8 +68,7 @@ pub use values::{OutputArgs, Timeout, ttl};
         2  invalid command line\n  \
         3  no endpoint answered, nothing was done\n  \
         4  refused: a precondition does not hold, nothing was done\n  \
-        130  interrupted",
-    args_conflicts_with_subcommands = false
+        130  interrupted"
 )]
 pub struct Cli {
     #[command(flatten)]
@@ -395,8 +395,8 @@ pub struct WaitArgs {
     #[arg(long)]
     pub quorum: bool,
     /// How long to wait; then exit 1, or 3 if no endpoint answered
-    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(READY_SECONDS))]
-    pub timeout: Timeout,
+    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = "60s")]
+    pub timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -430,9 +430,6 @@ pub struct JobsArgs {
     #[command(flatten)]
     pub output: OutputArgs,
 }
-
-/// Default timeout of `wait`, seconds.
-const READY_SECONDS: u64 = 60;
 
 #[derive(Debug, Clone, Args)]
 pub struct DemoArgs {

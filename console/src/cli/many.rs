@@ -22,10 +22,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    cli::{
-        error::Result,
-        table::{Align, Table},
-    },
+    cli::{error::Result, table::Table},
     exit::{self, Exit},
     output::{Output, notice, report},
     source,
@@ -195,25 +192,19 @@ fn show(
     good: impl Fn(&BatchResult) -> String,
 ) -> Result<Exit> {
     let answer = &gathered.answer;
-    let mut table = Table::new(&[
-        ("KEY", Align::Left),
-        ("STATUS", Align::Right),
-        ("", Align::Left),
-    ]);
-    for result in &answer.results {
-        let text = match result.status {
+    let table = Table::of(&answer.results)
+        .left("KEY", |result| &result.key)
+        .right("STATUS", |result| match result.status {
+            NO_ANSWER => "-".to_owned(),
+            status => status.to_string(),
+        })
+        .left("", |result| match result.status {
             200..=299 => good(result),
             _ => match &result.answer.to_value()["error"] {
                 Value::String(error) => error.clone(),
                 _ => "no reason given".to_owned(),
             },
-        };
-        let status = match result.status {
-            NO_ANSWER => "-".to_owned(),
-            status => status.to_string(),
-        };
-        table.row([result.key.clone(), status, text]);
-    }
+        });
     output.print(answer, table.lines())?;
     if let Some(error) = &gathered.cut {
         report!("{error}");

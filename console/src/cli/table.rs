@@ -1,57 +1,52 @@
 //! Plain text tables with aligned columns.
 
+use std::{fmt::Display, iter};
+
 use ringmaster_ops::format::{left, printable, right, width};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Align {
-    Left,
-    Right,
+/// Each column is a heading, and a function that returns the cell of a row.
+pub struct Table<'a, T> {
+    rows: &'a [T],
+    lines: Vec<String>,
 }
 
-pub struct Table {
-    columns: Vec<(&'static str, Align)>,
-    rows: Vec<Vec<String>>,
-}
+impl<'a, T> Table<'a, T> {
+    pub fn of(rows: &'a [T]) -> Self {
+        let lines = vec![String::new(); rows.len() + 1];
+        Self { rows, lines }
+    }
 
-impl Table {
-    pub fn new(columns: &[(&'static str, Align)]) -> Self {
-        Self {
-            columns: columns.to_vec(),
-            rows: Vec::new(),
+    pub fn left<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.column(heading, cell, left)
+    }
+
+    pub fn right<C: Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.column(heading, cell, right)
+    }
+
+    fn column<C: Display>(
+        mut self,
+        heading: &str,
+        cell: impl Fn(&'a T) -> C,
+        pad: fn(&str, usize) -> String,
+    ) -> Self {
+        let cells = self.rows.iter().map(|r| printable(&cell(r).to_string()));
+        let cells: Vec<String> = iter::once(heading.to_owned()).chain(cells).collect();
+        let widest = cells.iter().map(|cell| width(cell)).max().unwrap_or(0);
+        for (line, cell) in self.lines.iter_mut().zip(cells) {
+            line.extend([pad(&cell, widest).as_str(), "  "]);
         }
+        self
     }
 
-    pub fn left_aligned(names: &[&'static str]) -> Self {
-        let columns: Vec<_> = names.iter().map(|name| (*name, Align::Left)).collect();
-        Self::new(&columns)
-    }
-
-    /// Missing cells are blank, surplus ones are dropped.
-    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        let cells = cells.into_iter().take(self.columns.len());
-        let mut cells: Vec<String> = cells.map(|cell| printable(&cell)).collect();
-        cells.resize(self.columns.len(), String::new());
-        self.rows.push(cells);
-    }
-
-    /// The heading and the rows, without trailing blanks.
+    /// The headings and the rows, without trailing blanks.
     pub fn lines(&self) -> Vec<String> {
-        let heading: Vec<String> = self.columns.iter().map(|c| c.0.to_owned()).collect();
-        let all: Vec<&Vec<String>> = std::iter::once(&heading).chain(&self.rows).collect();
-        let widths: Vec<usize> = (0..self.columns.len())
-            .map(|i| all.iter().map(|row| width(&row[i])).max().unwrap_or(0))
-            .collect();
-        all.iter().map(|row| self.line(row, &widths)).collect()
+        self.lines.iter().map(|l| l.trim_end().to_owned()).collect()
     }
+}
 
-    fn line(&self, row: &[String], widths: &[usize]) -> String {
-        let padded = |(i, cell): (usize, &String)| match self.columns[i].1 {
-            Align::Left => left(cell, widths[i]),
-            Align::Right => right(cell, widths[i]),
-        };
-        let cells: Vec<String> = row.iter().enumerate().map(padded).collect();
-        cells.join("  ").trim_end().to_owned()
-    }
+pub fn or_dash(cell: Option<impl Display>) -> String {
+    cell.map_or("-".to_owned(), |cell| cell.to_string())
 }
 
 #[cfg(test)]
@@ -60,15 +55,18 @@ mod tests {
 
     #[test]
     fn columns_align() {
-        let mut table = Table::new(&[("NODE", Align::Left), ("KEYS", Align::Right)]);
-        table.row(["node-1".into(), "7".into()]);
-        table.row(["n".into(), "12031".into()]);
+        let lines = |rows: &[(&str, u32)]| {
+            Table::of(rows)
+                .left("NODE", |row| row.0)
+                .right("KEYS", |row| row.1)
+                .lines()
+        };
+        let rows = [("node-1", 7), ("n", 12031), ("a\x1b[2J\n", 7)];
         assert_eq!(
-            table.lines(),
+            lines(&rows[..2]),
             ["NODE     KEYS", "node-1      7", "n       12031"]
         );
-        table.row(["a\x1b[2J\n".into(), "7".into()]);
-        let escaped = table.lines()[3].clone();
+        let escaped = lines(&rows)[3].clone();
         assert_eq!(escaped, r"a\u001b[2J\n      7");
     }
 }

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use ringmaster_client::admin::Access;
-use ringmaster_ops::operations::progress::WAIT_SECONDS;
 use ringmaster_shared::{id::NodeId, time};
 
-use super::values::{OutputArgs, Timeout};
+use super::values::{OutputArgs, WAIT};
 use crate::config::endpoint::endpoint_or_name;
 
 /// Keys are named by their fingerprints; key material is read from a file or standard input.
@@ -92,8 +91,8 @@ pub struct AdoptArgs {
     #[arg(long)]
     pub yes: bool,
     /// How long one node may take
-    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
-    pub timeout: Timeout,
+    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = WAIT.as_str())]
+    pub timeout: Duration,
     /// Reason for the log
     #[arg(long)]
     pub reason: Option<String>,

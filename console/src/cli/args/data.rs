@@ -8,7 +8,7 @@ use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
 use ringmaster_ops::data::delete::Prefix;
 use ringmaster_shared::time;
 
-use super::values::{OutputArgs, Timeout, ttl};
+use super::values::{OutputArgs, ttl};
 
 /// The command of `lock` finds the name of its lock in this variable.
 pub const LOCK_VARIABLE: &str = "RINGMASTER_LOCK";
@@ -213,8 +213,8 @@ pub struct LockArgs {
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub ttl: Option<Duration>,
     /// How long to wait for the lock; then exit 4 without running the command [default: for ever]
-    #[arg(long, value_name = "TIME")]
-    pub timeout: Option<Timeout>,
+    #[arg(long, value_name = "TIME", value_parser = time::seconds)]
+    pub timeout: Option<Duration>,
     /// What to run
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,

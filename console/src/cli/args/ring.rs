@@ -1,10 +1,11 @@
 //! Verbs that show, plan and apply ring changes.
 
-use clap::{Args, Subcommand};
-use ringmaster_ops::operations::progress::WAIT_SECONDS;
-use ringmaster_shared::{api::ring::Change, id::NodeId};
+use std::time::Duration;
 
-use super::values::{OutputArgs, Timeout};
+use clap::{Args, Subcommand};
+use ringmaster_shared::{api::ring::Change, id::NodeId, time};
+
+use super::values::{OutputArgs, WAIT};
 
 /// Ring changes. As verbs they show the plan, and with --yes apply it and wait; `ring plan` only shows
 /// it.
@@ -68,8 +69,8 @@ pub struct ApplyFlags {
     #[arg(long)]
     pub force: bool,
     /// How long to wait; the change continues after that
-    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
-    pub timeout: Timeout,
+    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = WAIT.as_str())]
+    pub timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -125,8 +126,8 @@ pub struct ApplyArgs {
     #[arg(long)]
     pub force: bool,
     /// How long to wait; the change continues after that
-    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
-    pub timeout: Timeout,
+    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = WAIT.as_str())]
+    pub timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgs,
 }

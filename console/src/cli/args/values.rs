@@ -1,14 +1,18 @@
 //! Arguments and parsers that several verbs share.
 
-use std::{fmt, str::FromStr, time::Duration};
+use std::{sync::LazyLock, time::Duration};
 
 use clap::Args;
+use ringmaster_ops::operations::progress::WAIT_SECONDS;
 use ringmaster_shared::{
     api::expiry::ttl_of,
     time::{self, TimeError},
 };
 
 use crate::output::Output;
+
+/// The default `--timeout` of ring changes and merges.
+pub static WAIT: LazyLock<String> = LazyLock::new(|| format!("{WAIT_SECONDS}s"));
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct OutputArgs {
@@ -42,28 +46,4 @@ pub fn days(text: &str) -> Result<u32, &'static str> {
     let days = text.parse().ok().or_else(with_unit);
     days.filter(|days| *days > 0)
         .ok_or("expected one or more whole days, such as 365, 90d or 4w")
-}
-
-/// How long to wait. A number without a unit is seconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Timeout(pub Duration);
-
-impl Timeout {
-    pub const fn from_secs(seconds: u64) -> Self {
-        Self(Duration::from_secs(seconds))
-    }
-}
-
-impl FromStr for Timeout {
-    type Err = TimeError;
-
-    fn from_str(text: &str) -> Result<Self, TimeError> {
-        time::seconds(text).map(Self)
-    }
-}
-
-impl fmt::Display for Timeout {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}s", self.0.as_secs_f64())
-    }
 }

@@ -93,7 +93,7 @@ async fn carry_out(clients: &Clients, args: &AdoptArgs, plan: &mut Plan) -> Exit
     let order = MergeOrder {
         into: args.into.clone(),
         reason: args.reason.clone(),
-        timeout: args.timeout.0,
+        timeout: args.timeout,
     };
     let output = args.output.output;
     let mut printed = Instant::now();

@@ -24,7 +24,7 @@ use crate::{
     cli::{
         args::{ApplyArgs, ApplyFlags},
         error::{CliError, Result},
-        table::{Align, Table},
+        table::{Table, or_dash},
     },
     exit::{self, Exit},
     output::{Output, report},
@@ -79,9 +79,8 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
         output.json(&applied)?;
         return Ok(exit::OK);
     }
-    let timeout = args.timeout.0;
     let watch = Watch::new(applied.change.clone(), applied.epoch);
-    let outcome = follow(client, watch, timeout, output).await;
+    let outcome = follow(client, watch, args.timeout, output).await;
     output.json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
     Ok(ended(&outcome, &applied.change, output))
 }
@@ -89,7 +88,6 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
 /// The short forms: plan, show, and with `--yes` apply and wait.
 pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<Exit> {
     let output = flags.output.output;
-    let timeout = flags.timeout.0;
     let mut attempt = 1;
     let (plan, planner, applied) = loop {
         let (mut plan, planner) = change::plan(client, &change).await?;
@@ -123,7 +121,7 @@ pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<E
     };
     output.lines([applied.message.clone()]);
     let watch = Watch::new(applied.change.clone(), applied.epoch).planned(&plan);
-    let outcome = follow(&planner, watch, timeout, output).await;
+    let outcome = follow(&planner, watch, flags.timeout, output).await;
     output.json(&serde_json::json!({"plan": plan, "applied": applied, "outcome": outcome}))?;
     Ok(ended(&outcome, &applied.change, output))
 }
@@ -212,37 +210,25 @@ fn lines(plan: &PlanResponse) -> Vec<String> {
 }
 
 fn shares(plan: &PlanResponse) -> Vec<String> {
-    let mut table = Table::new(&[
-        ("MEMBER", Align::Left),
-        ("ZONE", Align::Left),
-        ("REPLICAS", Align::Right),
-        ("THEN", Align::Right),
-        ("PRIMARY", Align::Right),
-        ("THEN", Align::Right),
-        ("COPIES", Align::Right),
-    ]);
     let mut ids: Vec<&NodeId> = Vec::new();
     for share in plan.before.iter().chain(&plan.after) {
         if !ids.contains(&&share.node_id) {
             ids.push(&share.node_id);
         }
     }
-    for id in ids {
-        let before = plan.before.iter().find(|s| &s.node_id == id);
-        let after = plan.after.iter().find(|s| &s.node_id == id);
-        let number = |n: Option<usize>| n.map_or("-".to_owned(), |n| n.to_string());
-        let zone = before.or(after).map_or("", |s| s.zone.as_str());
-        table.row([
-            id.to_string(),
-            zone.to_owned(),
-            number(before.map(|s| s.replicas)),
-            number(after.map(|s| s.replicas)),
-            number(before.map(|s| s.primaries)),
-            number(after.map(|s| s.primaries)),
-            plan.copies.get(id).copied().unwrap_or(0).to_string(),
-        ]);
-    }
-    table.lines()
+    let before = |id: &NodeId| plan.before.iter().find(|s| &s.node_id == id);
+    let after = |id: &NodeId| plan.after.iter().find(|s| &s.node_id == id);
+    Table::of(&ids)
+        .left("MEMBER", |id| id)
+        .left("ZONE", |id| {
+            before(id).or(after(id)).map_or("", |s| &s.zone)
+        })
+        .right("REPLICAS", |id| or_dash(before(id).map(|s| s.replicas)))
+        .right("THEN", |id| or_dash(after(id).map(|s| s.replicas)))
+        .right("PRIMARY", |id| or_dash(before(id).map(|s| s.primaries)))
+        .right("THEN", |id| or_dash(after(id).map(|s| s.primaries)))
+        .right("COPIES", |id| plan.copies.get(*id).copied().unwrap_or(0))
+        .lines()
 }
 
 #[cfg(test)]

@@ -10,14 +10,7 @@ use ringmaster_shared::api::contents::{Size, SizesResponse};
 
 use super::top::{OTHER, folder_name};
 use crate::{
-    cli::{
-        args::DuArgs,
-        error::Result,
-        table::{
-            Align::{Left, Right},
-            Table,
-        },
-    },
+    cli::{args::DuArgs, error::Result, table::Table},
     exit::{self, Exit},
     output::report,
 };
@@ -27,40 +20,27 @@ pub async fn run(client: &Client, args: &DuArgs) -> Result<Exit> {
     if let Some(note) = missing_note(&sizes.missing) {
         report!("the report is {note}");
     }
-    let table = if args.keys {
+    let lines = if args.keys {
         if sizes.total.estimated {
             report!("these are the largest keys of a sample; a longer prefix may show others");
         }
-        keys(&sizes)
+        Table::of(&sizes.largest)
+            .right("SIZE", |key| bytes(key.bytes))
+            .left("KEY", |key| key_line(&key.key))
+            .lines()
     } else {
         folders(&sizes, &args.prefix)
     };
-    args.output.output.print(&sizes, table.lines())?;
+    args.output.output.print(&sizes, lines)?;
     Ok(exit::OK)
 }
 
-fn folders(sizes: &SizesResponse, prefix: &str) -> Table {
-    let mut table = Table::new(&[
-        ("SIZE", Right),
-        ("SHARE", Right),
-        ("KEYS", Right),
-        ("WITH TTL", Right),
-        ("PREFIX", Left),
-    ]);
-    let mut row = |name: String, size: Size| {
-        let mark = if size.estimated { "~" } else { "" };
-        table.row([
-            format!("{mark}{}", bytes(size.bytes)),
-            share_of(size.bytes as f64, sizes.total.bytes as f64),
-            format!("{mark}{}", count(size.keys)),
-            share_of(size.expiring as f64, size.keys as f64),
-            name,
-        ]);
-    };
+fn folders(sizes: &SizesResponse, prefix: &str) -> Vec<String> {
+    let mut rows = Vec::new();
     let mut shown = sizes.other;
     for folder in &sizes.prefixes {
         shown += folder.size;
-        row(folder_name(&folder.prefix, prefix), folder.size);
+        rows.push((folder_name(&folder.prefix, prefix), folder.size));
     }
     let rest = Size {
         keys: sizes.total.keys.saturating_sub(shown.keys),
@@ -70,19 +50,19 @@ fn folders(sizes: &SizesResponse, prefix: &str) -> Table {
     };
     for (name, size) in [("(smaller folders)", rest), (OTHER, sizes.other)] {
         if size.keys > 0 {
-            row(name.to_owned(), size);
+            rows.push((name.to_owned(), size));
         }
     }
-    row("(total)".to_owned(), sizes.total);
-    table
-}
-
-fn keys(sizes: &SizesResponse) -> Table {
-    let mut table = Table::new(&[("SIZE", Right), ("KEY", Left)]);
-    for key in &sizes.largest {
-        table.row([bytes(key.bytes), key_line(&key.key).into_owned()]);
-    }
-    table
+    rows.push(("(total)".to_owned(), sizes.total));
+    let mark = |size: &Size, text| format!("{}{text}", if size.estimated { "~" } else { "" });
+    let share = |part: u64, all: u64| share_of(part as f64, all as f64);
+    Table::of(&rows)
+        .right("SIZE", |(_, size)| mark(size, bytes(size.bytes)))
+        .right("SHARE", |(_, size)| share(size.bytes, sizes.total.bytes))
+        .right("KEYS", |(_, size)| mark(size, count(size.keys)))
+        .right("WITH TTL", |(_, size)| share(size.expiring, size.keys))
+        .left("PREFIX", |(name, _)| name)
+        .lines()
 }
 
 #[cfg(test)]
@@ -99,7 +79,7 @@ mod tests {
         sizes.prefixes[1].size.expiring = 6;
         sizes.total.expiring = 6;
         assert_eq!(
-            folders(&sizes, "a/").lines(),
+            folders(&sizes, "a/"),
             [
                 "  SIZE  SHARE  KEYS  WITH TTL  PREFIX",
                 "~70 MB    70%   ~10        0%  a/b/",
@@ -108,7 +88,7 @@ mod tests {
                 "100 MB   100%    30       20%  (total)",
             ]
         );
-        let empty = folders(&SizesResponse::default(), "").lines();
+        let empty = folders(&SizesResponse::default(), "");
         assert_eq!(empty[1], " 0 B     0%     0        0%  (total)");
     }
 }

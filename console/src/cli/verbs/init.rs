@@ -4,7 +4,7 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use ringmaster_ops::{
-    format::{plural, shell_word},
+    format::{self, plural, shell_word},
     setup::{
         cluster_file::Change,
         init::{self, NodeReport, Report, Request, State},
@@ -70,7 +70,12 @@ fn lines(done: &Report) -> Vec<String> {
     } else {
         format!("the cluster in {dir} has {size}, and keeps its secrets")
     }];
-    lines.extend(nodes(done));
+    let table = Table::of(&done.nodes)
+        .left("NODE", |node| &node.node_id)
+        .left("ADDRESS", |node| node.machine.address())
+        .left("DIRECTORY", |node| node.directory.display())
+        .left("FILES", |node| format::word(&node.state));
+    lines.extend(table.lines());
     for node in &done.removed {
         lines.push(format!(
             "removed {}; its files are in {}",
@@ -92,11 +97,10 @@ fn lines(done: &Report) -> Vec<String> {
         );
         updated = with(&[State::Unchanged]);
     }
-    for (id, from) in done
-        .nodes
-        .iter()
-        .filter_map(|node| Some((&node.node_id, node.moved_from.as_ref()?)))
-    {
+    for node in &done.nodes {
+        let (id, Some(from)) = (&node.node_id, &node.moved_from) else {
+            continue;
+        };
         lines.push(String::new());
         lines.push(format!(
             "First make sure that {id} at {from} is stopped for good: systemctl disable --now ringd"
@@ -125,26 +129,14 @@ fn lines(done: &Report) -> Vec<String> {
             &install(&new),
             "systemctl enable --now ringd",
         ];
-        step(
-            &format!(
-                "On {}, as root, with the two packages:",
-                machines(&new, "each new machine")
-            ),
-            commands.map(str::to_owned).into(),
-        );
+        let place = machines(&new, "each new machine");
+        let title = format!("On {place}, as root, with the two packages:");
+        step(&title, commands.map(str::to_owned).into());
     }
     if !updated.is_empty() {
-        let title = format!(
-            "On {}, as root; it reports if the node needs a restart:",
-            machines(
-                &updated,
-                if new.is_empty() {
-                    "each machine"
-                } else {
-                    "each other machine"
-                }
-            )
-        );
+        let other = if new.is_empty() { "" } else { "other " };
+        let place = machines(&updated, &format!("each {other}machine"));
+        let title = format!("On {place}, as root; it reports if the node needs a restart:");
         step(&title, vec![install(&updated)]);
     }
     if !new.is_empty() {
@@ -170,19 +162,6 @@ fn lines(done: &Report) -> Vec<String> {
         lines.push(format!("Keep a copy of {dir} in a safe place: it has all secrets, and every new machine needs it."));
     }
     lines
-}
-
-fn nodes(done: &Report) -> Vec<String> {
-    let mut table = Table::left_aligned(&["NODE", "ADDRESS", "DIRECTORY", "FILES"]);
-    for node in &done.nodes {
-        table.row([
-            node.node_id.to_string(),
-            node.machine.address(),
-            node.directory.display().to_string(),
-            ringmaster_ops::format::word(&node.state),
-        ]);
-    }
-    table.lines()
 }
 
 fn copy(node: &NodeReport) -> String {

@@ -7,7 +7,7 @@ use anyhow::Context;
 use ringmaster_client::Client;
 use ringmaster_ops::operations::keyring;
 use ringmaster_shared::{
-    api::keys::{KeyOperation, KeysChanged, KeysOrder, KeysResponse},
+    api::keys::{KeyOperation, KeyringInfo, KeysChanged, KeysOrder, KeysResponse},
     error::ErrorCode,
 };
 
@@ -61,26 +61,27 @@ fn read(path: &str) -> anyhow::Result<String> {
 }
 
 fn listed(keys: &KeysResponse) -> Vec<String> {
-    let mut table = Table::left_aligned(&["NODE", "PRIMARY", "OTHERS", "VERIFIES", ""]);
-    for node in &keys.nodes {
-        let message = node.message.clone().unwrap_or_default();
-        let [primary, others, verifies] = match &node.keyring {
-            Some(ring) => {
-                let others = ring.keys.iter().filter(|key| **key != ring.primary);
-                let others: Vec<&str> = others.map(String::as_str).collect();
-                let verifies = match (ring.verify_incoming, ring.verify_outgoing) {
-                    (true, true) => "both",
-                    (true, false) => "incoming",
-                    (false, true) => "outgoing",
-                    (false, false) => "nothing",
-                };
-                [ring.primary.clone(), others.join(" "), verifies.to_owned()]
-            }
-            None => ["-".to_owned(), String::new(), String::new()],
-        };
-        table.row([node.node_id.to_string(), primary, others, verifies, message]);
-    }
-    let mut lines = table.lines();
+    let others = |ring: &KeyringInfo| {
+        let others = ring.keys.iter().filter(|key| **key != ring.primary);
+        others.map(String::as_str).collect::<Vec<_>>().join(" ")
+    };
+    let verifies = |ring: &KeyringInfo| match (ring.verify_incoming, ring.verify_outgoing) {
+        (true, true) => "both",
+        (true, false) => "incoming",
+        (false, true) => "outgoing",
+        (false, false) => "nothing",
+    };
+    let mut lines = Table::of(&keys.nodes)
+        .left("NODE", |n| &n.node_id)
+        .left("PRIMARY", |n| {
+            n.keyring.as_ref().map_or("-", |ring| &ring.primary)
+        })
+        .left("OTHERS", |n| {
+            n.keyring.as_ref().map(others).unwrap_or_default()
+        })
+        .left("VERIFIES", |n| n.keyring.as_ref().map_or("", verifies))
+        .left("", |n| n.message.as_deref().unwrap_or_default())
+        .lines();
     if keys.nodes.iter().all(|n| n.keyring.is_none()) {
         lines.push("gossip is not encrypted".to_owned());
     } else if !keys.agreed {
@@ -95,14 +96,10 @@ fn outcomes(changed: &KeysChanged) -> Vec<String> {
         changed.operation.as_str(),
         changed.fingerprint
     )];
-    let mut table = Table::left_aligned(&["NODE", "", ""]);
-    for node in &changed.nodes {
-        table.row([
-            node.node_id.to_string(),
-            node.outcome.as_str().to_owned(),
-            node.message.clone().unwrap_or_default(),
-        ]);
-    }
+    let table = Table::of(&changed.nodes)
+        .left("NODE", |node| &node.node_id)
+        .left("", |node| node.outcome.as_str())
+        .left("", |node| node.message.as_deref().unwrap_or_default());
     lines.extend(table.lines());
     if !changed.complete {
         lines.push(
@@ -115,7 +112,7 @@ fn outcomes(changed: &KeysChanged) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use ringmaster_shared::{
-        api::keys::{KeyOutcome, KeyringInfo, NodeKeyOutcome, NodeKeys},
+        api::keys::{KeyOutcome, NodeKeyOutcome, NodeKeys},
         id::NodeId,
     };
 

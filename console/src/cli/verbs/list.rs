@@ -118,20 +118,12 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     note_hidden_locks(client, &args.prefix).await;
     let locks = found.iter().map(held_json);
     let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
-    let mut table = Table::left_aligned(&["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"]);
-    for Held {
-        key, claim: lock, ..
-    } in found
-    {
-        let (pid, since) = (lock.pid.to_string(), lock.since.to_string());
-        table.row([
-            key_line(&key).into_owned(),
-            lock.holder,
-            pid,
-            since,
-            lock.command,
-        ]);
-    }
+    let table = Table::of(&found)
+        .left("LOCK", |lock| key_line(&lock.key))
+        .left("HOLDER", |lock| &lock.claim.holder)
+        .left("PID", |lock| lock.claim.pid)
+        .left("SINCE", |lock| lock.claim.since)
+        .left("COMMAND", |lock| &lock.claim.command);
     args.output.output.print(&document, table.lines())?;
     Ok(exit::OK)
 }

@@ -44,7 +44,6 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     let words = args.command.iter().map(|word| word.to_string_lossy());
     let command = words.map(|word| shell_word(&word)).collect::<Vec<_>>();
     let mut key = lock::key(client, &args.name, command.join(" "), expiring).await;
-    let wait = args.timeout.map(|timeout| timeout.0);
     let mut signalled = None;
     let acquired = tokio::select! {
         biased;
@@ -53,7 +52,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
             Err(Exit::of_signal(number))
         }
         // reported at once, because the withdrawal may take long
-        acquired = lock::acquire(&mut key, wait, notice) => acquired.map_err(|why| error_of(why).report()),
+        acquired = lock::acquire(&mut key, args.timeout, notice) => acquired.map_err(|why| error_of(why).report()),
     };
     let renewing = match acquired {
         Ok(renewing) => renewing,

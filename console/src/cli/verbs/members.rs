@@ -2,12 +2,13 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{cluster::members::is_unseen, collect::diagnosis::Diagnosis};
+use ringmaster_shared::id::NodeId;
 
 use crate::{
     cli::{
         args::OutputArgs,
         error::Result,
-        table::{Align, Table},
+        table::{Table, or_dash},
     },
     exit::{self, Exit},
 };
@@ -17,40 +18,38 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
     let cluster = &found.cluster;
     let known = cluster.members.as_ref();
     let m = known.map_or(&found.newest.members, |known| &known.value);
-    let mut table = Table::new(&[
-        ("NODE", Align::Left),
-        ("STATUS", Align::Left),
-        ("LIFECYCLE", Align::Left),
-        ("ADDRESS", Align::Left),
-        ("ZONE", Align::Left),
-        ("EPOCH", Align::Right),
-        ("INCARNATION", Align::Right),
-        ("KEYS", Align::Right),
-        ("VERSION", Align::Left),
-    ]);
-    for info in m.cluster_members.values() {
-        let state = cluster.state_of(&info.node_id);
-        let (status, lifecycle) = state.unwrap_or((info.status, info.lifecycle));
-        let only_if = |is_known: bool, value: String| if is_known { value } else { "-".to_owned() };
-        let is_seen = !is_unseen(info);
-        table.row([
-            info.node_id.to_string(),
-            status.as_str().to_owned(),
-            // of a member that is gone, gossip has the last report
-            only_if(status.is_reachable(), lifecycle.as_str().to_owned()),
-            info.address.clone(),
-            info.zone.clone(),
-            only_if(is_seen, info.ring_epoch.to_string()),
-            only_if(is_seen, info.incarnation.to_string()),
-            only_if(info.status.is_reachable(), info.load.keys.to_string()),
-            only_if(is_seen, info.version.clone()),
-        ]);
-    }
+    let listed = m
+        .cluster_members
+        .values()
+        .map(|n| (&n.node_id, &n.address, &n.zone));
+    let mut rows: Vec<_> = listed.collect();
     for node in cluster.unlisted() {
-        let (id, address) = (node.id.as_str(), &node.address);
-        let row = [id, "unknown", "-", address, &node.zone, "-", "-", "-", "-"];
-        table.row(row.map(str::to_owned));
+        rows.push((&node.id, &node.address, &node.zone));
     }
+    let info = |id: &NodeId| m.cluster_members.get(id);
+    let seen = |id| info(id).filter(|n| !is_unseen(n));
+    let reachable = |id| info(id).filter(|n| n.status.is_reachable());
+    let state = |id| info(id).map(|n| cluster.state_of(id).unwrap_or((n.status, n.lifecycle)));
+    let table = Table::of(&rows)
+        .left("NODE", |(id, ..)| id)
+        .left("STATUS", |(id, ..)| {
+            state(id).map_or("unknown", |(status, _)| status.as_str())
+        })
+        .left("LIFECYCLE", |(id, ..)| match state(id) {
+            // of a member that is gone, gossip has the last report
+            Some((status, lifecycle)) if status.is_reachable() => lifecycle.as_str(),
+            _ => "-",
+        })
+        .left("ADDRESS", |(_, address, _)| address)
+        .left("ZONE", |(.., zone)| zone)
+        .right("EPOCH", |(id, ..)| or_dash(seen(id).map(|n| n.ring_epoch)))
+        .right("INCARNATION", |(id, ..)| {
+            or_dash(seen(id).map(|n| n.incarnation))
+        })
+        .right("KEYS", |(id, ..)| {
+            or_dash(reachable(id).map(|n| n.load.keys))
+        })
+        .left("VERSION", |(id, ..)| or_dash(seen(id).map(|n| &n.version)));
     let (alive, all) = cluster.alive_of_all();
     let mut lines = table.lines();
     lines.push(format!(

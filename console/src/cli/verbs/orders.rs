@@ -156,10 +156,9 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     }
     let ok = results.iter().all(|r| r.ok);
     let nothing_done = results.iter().all(|r| r.had_no_effect);
-    let mut table = Table::left_aligned(&["NODE", ""]);
-    for result in &results {
-        table.row([result.node_id.to_string(), result.message.clone()]);
-    }
+    let table = Table::of(&results)
+        .left("NODE", |result| &result.node_id)
+        .left("", |result| &result.message);
     let document = serde_json::json!({"ok": ok, "nodes": results});
     output.print(&document, table.lines())?;
     Ok(match (ok, nothing_done) {

@@ -10,7 +10,7 @@ use crate::{
     cli::{
         args::OutputArgs,
         error::{CliError, Result},
-        table::{Align, Table},
+        table::Table,
     },
     exit::{self, Exit},
 };
@@ -65,18 +65,18 @@ fn lines(report: &quorum::Report) -> Vec<String> {
         let partitions = format::plural(w.last_copies.into(), "partition");
         format!("  {} has the last live copy of {partitions}", w.node_id)
     }));
-    let mut table = Table::new(&[
-        ("IF THIS STOPS", Align::Left),
-        ("PARTITIONS LOST", Align::Right),
-    ]);
+    let mut rows = Vec::new();
     for w in &report.would_lose {
-        table.row([w.node_id.to_string(), w.partitions.to_string()]);
+        rows.push((w.node_id.to_string(), w.partitions));
     }
     for w in &report.zones_would_lose {
         let nodes: Vec<&NodeId> = w.node_ids.iter().collect();
         let name = format!("zone {} ({})", w.zone, format::names(&nodes));
-        table.row([name, w.partitions.to_string()]);
+        rows.push((name, w.partitions));
     }
+    let table = Table::of(&rows)
+        .left("IF THIS STOPS", |(name, _)| name)
+        .right("PARTITIONS LOST", |(_, lost)| lost);
     lines.extend(table.lines());
     lines
 }

@@ -20,10 +20,9 @@ pub async fn run(client: &Client, args: &RepairArgs) -> Result<Exit> {
         repair::start(client).await?
     };
     let ok = results.iter().all(|t| t.ok);
-    let mut table = Table::left_aligned(&["NODE", ""]);
-    for t in &results {
-        table.row([t.node_id.to_string(), t.message.clone()]);
-    }
+    let table = Table::of(&results)
+        .left("NODE", |result| &result.node_id)
+        .left("", |result| &result.message);
     let document = serde_json::json!({"ok": ok, "nodes": results});
     args.output.output.print(&document, table.lines())?;
     Ok(exit::of_members(ok, results.iter().any(|t| t.is_foreign)))

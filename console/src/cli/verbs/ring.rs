@@ -12,7 +12,7 @@ use crate::{
     cli::{
         args::{RingArgs, RingVerb},
         error::{CliError, Result},
-        table::{Align, Table},
+        table::{Table, or_dash},
     },
     exit::{self, Exit},
     output::Output,
@@ -21,12 +21,9 @@ use crate::{
 pub async fn run(client: &Client, args: &RingArgs) -> Result<Exit> {
     let before = args.output.output;
     // the format may stand before `plan` or `apply`, and after it
-    let format = |after| {
-        if before == Output::Json {
-            before
-        } else {
-            after
-        }
+    let format = |after| match before {
+        Output::Json => before,
+        Output::Table => after,
     };
     match (&args.verb, &args.key) {
         (None, None) => owners(client, before).await,
@@ -45,29 +42,18 @@ pub async fn run(client: &Client, args: &RingArgs) -> Result<Exit> {
 async fn owners(client: &Client, output: Output) -> Result<Exit> {
     let view = best_view(client).await?;
     let r = &view.ring;
-    let mut table = Table::new(&[
-        ("NODE", Align::Left),
-        ("ZONE", Align::Left),
-        ("PRIMARIES", Align::Right),
-        ("REPLICAS", Align::Right),
-        ("OWNS %", Align::Right),
-        ("", Align::Left),
-    ]);
-    for n in &r.nodes {
-        table.row([
-            n.id.to_string(),
-            n.zone.clone(),
-            n.primaries.to_string(),
-            n.replicas.to_string(),
-            format!("{:.1}", n.owns_percent),
-            match (n.joining, n.leaving) {
-                (true, _) => "joining".to_owned(),
-                (_, true) => "leaving".to_owned(),
-                _ => String::new(),
-            },
-        ]);
-    }
-    let mut lines = table.lines();
+    let mut lines = Table::of(&r.nodes)
+        .left("NODE", |n| &n.id)
+        .left("ZONE", |n| &n.zone)
+        .right("PRIMARIES", |n| n.primaries)
+        .right("REPLICAS", |n| n.replicas)
+        .right("OWNS %", |n| format!("{:.1}", n.owns_percent))
+        .left("", |n| match (n.joining, n.leaving) {
+            (true, _) => "joining",
+            (_, true) => "leaving",
+            _ => "",
+        })
+        .lines();
     lines.push(format!(
         "epoch {}, {} partitions, up to {}, digest {}",
         r.epoch,
@@ -90,24 +76,14 @@ async fn owners(client: &Client, output: Output) -> Result<Exit> {
 async fn locate(client: &Client, key: &str, output: Output) -> Result<Exit> {
     let client = rank_endpoints(client).await;
     let l: LocateResponse = client.read(|node| node.locate(key)).await?;
-    let mut table = Table::left_aligned(&["REPLICA", "ADDRESS", "STATUS", "LIFECYCLE", ""]);
-    for r in &l.replicas {
-        table.row([
-            r.node_id.to_string(),
-            r.address.clone(),
-            r.status.as_str().to_owned(),
-            if r.status.is_reachable() {
-                r.lifecycle.as_str().to_owned()
-            } else {
-                "-".to_owned()
-            },
-            if r.incoming {
-                "incoming".to_owned()
-            } else {
-                String::new()
-            },
-        ]);
-    }
+    let table = Table::of(&l.replicas)
+        .left("REPLICA", |r| &r.node_id)
+        .left("ADDRESS", |r| &r.address)
+        .left("STATUS", |r| r.status.as_str())
+        .left("LIFECYCLE", |r| {
+            or_dash(r.status.is_reachable().then(|| r.lifecycle.as_str()))
+        })
+        .left("", |r| if r.incoming { "incoming" } else { "" });
     let mut lines = vec![format!(
         "{} hashes to {}, partition {}, epoch {}",
         l.key, l.hash, l.partition, l.epoch

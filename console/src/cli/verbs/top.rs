@@ -15,28 +15,13 @@ use ringmaster_shared::api::top::{Load, TopResponse, WINDOW_SECONDS};
 
 use super::list::{held_json, note_hidden_locks};
 use crate::{
-    cli::{
-        args::TopArgs,
-        error::Result,
-        table::{
-            Align::{self, Left, Right},
-            Table,
-        },
-    },
+    cli::{args::TopArgs, error::Result, table::Table},
     exit::{self, Exit},
     output::report,
 };
 
 /// Stands for the keys that the token may not read.
 pub(super) const OTHER: &str = "(other)";
-const LOAD_COLUMNS: [&str; 6] = [
-    "REQ/s",
-    "READS/s",
-    "WRITES/s",
-    "REFUSED/s",
-    "TRAFFIC",
-    "SHARE",
-];
 
 pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
     let now = cluster_time(client).await.unwrap_or(Timestamp::now());
@@ -90,7 +75,9 @@ pub(super) fn folder_name(folder: &str, requested: &str) -> String {
 }
 
 fn totals(top: &TopResponse) -> String {
-    let [requests, _, _, refused, traffic, _] = figures(top, top.total);
+    let requests = per_second(top, top.total.requests);
+    let refused = per_second(top, top.total.refused);
+    let traffic = traffic(top, top.total.bytes);
     format!("{requests} requests/s, {refused} refused/s, {traffic}")
 }
 
@@ -108,119 +95,88 @@ fn lines(top: &TopResponse, locks: &[(Held, u64)], prefix: &str, now: Timestamp)
         lock_table(locks, now),
         logged_requests(top, now),
     ];
-    for table in tables.iter().map(Table::lines).filter(|t| t.len() > 1) {
+    for table in tables.into_iter().filter(|t| t.len() > 1) {
         lines.push(String::new());
         lines.extend(table);
     }
     lines
 }
 
-fn load_table(names: &[&'static str], further: &[&'static str]) -> Table {
-    let names = names.iter().map(|name| (*name, Left));
-    let figures = LOAD_COLUMNS
-        .iter()
-        .chain(further)
-        .map(|name| (*name, Right));
-    let columns: Vec<(_, Align)> = names.chain(figures).collect();
-    Table::new(&columns)
+fn mark(top: &TopResponse, n: f64) -> &'static str {
+    if top.estimated && n > 0.0 { "~" } else { "" }
 }
 
-/// The cells of [`LOAD_COLUMNS`].
-fn figures(top: &TopResponse, load: Load) -> [String; 6] {
-    let mark = |n: f64| if top.estimated && n > 0.0 { "~" } else { "" };
-    let per_second = |n| format!("{}{}", mark(n), rate(n));
-    [
-        per_second(load.requests),
-        per_second(load.reads),
-        per_second(load.writes),
-        per_second(load.refused),
-        format!("{}{}/s", mark(load.bytes), bytes(whole(load.bytes))),
-        share_of(load.weight(), top.total.weight()),
-    ]
+fn per_second(top: &TopResponse, n: f64) -> String {
+    format!("{}{}", mark(top, n), rate(n))
 }
 
-fn prefixes(top: &TopResponse, prefix: &str) -> Table {
-    let mut table = load_table(&["PREFIX"], &[]);
+fn traffic(top: &TopResponse, n: f64) -> String {
+    format!("{}{}/s", mark(top, n), bytes(whole(n)))
+}
+
+fn with_load<'a, T>(table: Table<'a, T>, top: &TopResponse, load: fn(&T) -> Load) -> Table<'a, T> {
+    table
+        .right("REQ/s", |r| per_second(top, load(r).requests))
+        .right("READS/s", |r| per_second(top, load(r).reads))
+        .right("WRITES/s", |r| per_second(top, load(r).writes))
+        .right("REFUSED/s", |r| per_second(top, load(r).refused))
+        .right("TRAFFIC", |r| traffic(top, load(r).bytes))
+        .right("SHARE", |r| share_of(load(r).weight(), top.total.weight()))
+}
+
+fn prefixes(top: &TopResponse, prefix: &str) -> Vec<String> {
     let rows = top.prefixes.iter();
     let rows = rows.map(|row| (folder_name(&row.prefix, prefix), row.load));
     let other = (top.other.requests > 0.0).then(|| (OTHER.to_owned(), top.other));
-    for (name, load) in rows.chain(other) {
-        table.row([name].into_iter().chain(figures(top, load)));
-    }
-    table
+    let rows: Vec<_> = rows.chain(other).collect();
+    let table = Table::of(&rows).left("PREFIX", |(name, _)| name);
+    with_load(table, top, |(_, load)| *load).lines()
 }
 
-fn keys(top: &TopResponse) -> Table {
-    let mut table = load_table(&["HOT KEY"], &[]);
-    for row in &top.keys {
-        let name = match (row.listing, row.key.as_str()) {
-            (true, "") => "(listing of all keys)".to_owned(),
-            (true, prefix) => format!("{} (listing)", key_line(prefix)),
-            (false, key) => key_line(key).into_owned(),
-        };
-        table.row([name].into_iter().chain(figures(top, row.load)));
-    }
-    table
+fn keys(top: &TopResponse) -> Vec<String> {
+    let table = Table::of(&top.keys).left("HOT KEY", |row| match (row.listing, row.key.as_str()) {
+        (true, "") => "(listing of all keys)".to_owned(),
+        (true, prefix) => format!("{} (listing)", key_line(prefix)),
+        (false, key) => key_line(key).into_owned(),
+    });
+    with_load(table, top, |row| row.load).lines()
 }
 
-fn clients(top: &TopResponse) -> Table {
-    let mut table = load_table(&["TOKEN", "ADDRESS", "AGENT"], &["WATCHES"]);
-    for row in &top.clients {
-        let id = &row.client;
-        let names = [&id.token, &id.address, &id.agent];
-        let names = names.map(|name| if name.is_empty() { "-" } else { name }.to_owned());
-        let cells = names.into_iter().chain(figures(top, row.load));
-        table.row(cells.chain([count(row.watches)]));
-    }
-    table
+fn clients(top: &TopResponse) -> Vec<String> {
+    let name = |name: &str| if name.is_empty() { "-" } else { name }.to_owned();
+    let table = Table::of(&top.clients)
+        .left("TOKEN", |row| name(&row.client.token))
+        .left("ADDRESS", |row| name(&row.client.address))
+        .left("AGENT", |row| name(&row.client.agent));
+    let table = with_load(table, top, |row| row.load);
+    table.right("WATCHES", |row| count(row.watches)).lines()
 }
 
-fn lock_table(locks: &[(Held, u64)], now: Timestamp) -> Table {
-    let mut table = Table::new(&[
-        ("LOCK", Left),
-        ("HOLDER", Left),
-        ("HELD", Right),
-        ("TTL", Right),
-        ("WAITERS", Right),
-    ]);
-    for (lock, waiters) in locks {
-        table.row([
-            key_line(&lock.key).into_owned(),
-            lock.claim.holder.clone(),
-            age(between(lock.claim.since, now)),
-            lock.ttl
-                .map_or("none".to_owned(), |ttl| age(time_left(ttl))),
-            count(*waiters),
-        ]);
-    }
-    table
+fn lock_table(locks: &[(Held, u64)], now: Timestamp) -> Vec<String> {
+    let left = |ttl| age(time_left(ttl));
+    Table::of(locks)
+        .left("LOCK", |(lock, _)| key_line(&lock.key))
+        .left("HOLDER", |(lock, _)| &lock.claim.holder)
+        .right("HELD", |(lock, _)| age(between(lock.claim.since, now)))
+        .right("TTL", |(lock, _)| lock.ttl.map_or("none".to_owned(), left))
+        .right("WAITERS", |(_, waiters)| count(*waiters))
+        .lines()
 }
 
-fn logged_requests(top: &TopResponse, now: Timestamp) -> Table {
-    let mut table = Table::new(&[
-        ("SLOW OR REFUSED", Left),
-        ("NODE", Left),
-        ("REQUEST", Left),
-        ("CLIENT", Left),
-        ("COUNT", Right),
-        ("STATUS", Right),
-        ("TOOK", Right),
-        ("CAUSE", Left),
-    ]);
-    for request in &top.requests {
-        let key = request.key.as_deref().map(key_line).unwrap_or_default();
-        table.row([
-            event_time(request.at, now),
-            request.node.to_string(),
-            format!("{} {key}", operation_name(request)),
-            client_name(&request.client),
-            count(request.repeats + 1),
-            request.status.to_string(),
-            format!("{} ms", count(request.took_ms)),
-            cause(request),
-        ]);
-    }
-    table
+fn logged_requests(top: &TopResponse, now: Timestamp) -> Vec<String> {
+    Table::of(&top.requests)
+        .left("SLOW OR REFUSED", |request| event_time(request.at, now))
+        .left("NODE", |request| &request.node)
+        .left("REQUEST", |request| {
+            let key = request.key.as_deref().map(key_line).unwrap_or_default();
+            format!("{} {key}", operation_name(request))
+        })
+        .left("CLIENT", |request| client_name(&request.client))
+        .right("COUNT", |request| count(request.repeats + 1))
+        .right("STATUS", |request| request.status)
+        .right("TOOK", |request| format!("{} ms", count(request.took_ms)))
+        .left("CAUSE", cause)
+        .lines()
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub async fn run(client: &Client, args: &WaitArgs) -> Result<Exit> {
         (None, true) => Goal::Quorum,
         (None, false) => Goal::AllMembers,
     };
-    let (timeout, awaited) = (args.timeout.0, goal.describe());
+    let (timeout, awaited) = (args.timeout, goal.describe());
     let progress = |found: &Readiness| report!("waiting for {awaited}: {}", found.why());
     let (state, found) = wait(client, goal, timeout, signals::ctrl_c(), progress).await;
     let output = args.output.output;

@@ -2,10 +2,7 @@ use crate::ops_fixture::merge::states;
 use ringmaster_shared::{api::admin::OrderResponse, member::Lifecycle};
 
 use super::*;
-use crate::cli::{
-    args::{OutputArgs, Timeout},
-    error::exit_of,
-};
+use crate::cli::{args::OutputArgs, error::exit_of};
 use crate::{ops_fixture as fixture, ops_fixture::id};
 
 /// What a node of the losing cluster does with the order.
@@ -72,7 +69,7 @@ fn adoption(losing: Vec<String>, into: &str, timeout: Duration) -> AdoptArgs {
         losing_access: None,
         into_access: None,
         yes: true,
-        timeout: Timeout(timeout),
+        timeout,
         reason: None,
         output: OutputArgs::default(),
     }
