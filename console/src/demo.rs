@@ -126,20 +126,16 @@ async fn add_data(cluster: &DemoCluster, args: &DemoArgs) -> anyhow::Result<Opti
 /// Prints the endpoints and waits for an interrupt.
 async fn wait(cluster: &DemoCluster, redis: Option<String>, stops: &mut Signals) -> ExitCode {
     let endpoints = cluster.endpoints();
-    let lines = [
+    print_lines([
         format!("ready: {}", endpoints.join(" ")),
         format!("data and logs: {}", cluster.dir.display()),
         format!(
             "console: ringmaster --endpoint {}",
             endpoints.join(" --endpoint ")
         ),
-    ];
-    print_lines(
-        lines
-            .into_iter()
-            .chain(redis)
-            .chain(["Ctrl+C stops the nodes".to_owned()]),
-    );
+    ]);
+    print_lines(redis);
+    print_lines(["Ctrl+C stops the nodes".to_owned()]);
     stops.next().await;
     exit::OK.into()
 }
@@ -402,11 +398,8 @@ fn free_ports(first: u16, count: u8, prefer_first: bool) -> anyhow::Result<Vec<u
 
 fn last_line(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
-    text.lines()
-        .rev()
-        .find(|l| !l.trim().is_empty())
-        .unwrap_or("no output")
-        .to_owned()
+    let last = text.lines().rfind(|line| !line.trim().is_empty());
+    last.unwrap_or("no output").to_owned()
 }
 
 #[cfg(test)]

@@ -21,61 +21,36 @@ pub fn find() -> anyhow::Result<PathBuf> {
     let dirs: Vec<PathBuf> = std::env::split_paths(&path).collect();
     match dirs.iter().map(|dir| dir.join(NAME)).find(|p| p.is_file()) {
         Some(found) => Ok(found),
-        None => bail!(
-            "{}",
-            Location::of(&program, &dirs, Path::is_file).how_to_install()
+        None => bail!(how_to_install(&program, &dirs, Path::is_file)),
+    }
+}
+
+/// The advice depends on where this binary is: in a build directory, in `PATH`, or elsewhere.
+fn how_to_install(program: &Path, path: &[PathBuf], is_file: impl Fn(&Path) -> bool) -> String {
+    let dir = program.parent().unwrap_or(Path::new("."));
+    // ROOT/target/PROFILE/ringmaster
+    let root = dir
+        .parent()
+        .filter(|target| target.file_name() == Some(OsStr::new("target")))
+        .and_then(Path::parent);
+    let release = dir.ends_with("release");
+    let word = |path: &Path| shell_word(&path.display().to_string());
+    match root.map(|root| root.join("Cargo.toml")) {
+        Some(manifest) if is_file(&manifest) => format!(
+            "ringd is not built; build it with: cargo build {}-p ringd --manifest-path {}",
+            if release { "--release " } else { "" },
+            word(&manifest),
         ),
-    }
-}
-
-/// Where this program runs from; the way to install `ringd` depends on it.
-#[derive(Debug, PartialEq, Eq)]
-enum Location {
-    /// The build directory of the sources in `root`.
-    Checkout { root: PathBuf, release: bool },
-    /// In a directory of `PATH`.
-    Installed(PathBuf),
-    /// Any other directory.
-    Copied(PathBuf),
-}
-
-impl Location {
-    fn of(program: &Path, path: &[PathBuf], is_file: impl Fn(&Path) -> bool) -> Self {
-        let dir = program.parent().unwrap_or(Path::new("."));
-        // ROOT/target/PROFILE/ringmaster
-        let root = dir
-            .parent()
-            .filter(|target| target.file_name() == Some(OsStr::new("target")))
-            .and_then(Path::parent);
-        match root {
-            Some(root) if is_file(&root.join("Cargo.toml")) => Self::Checkout {
-                root: root.to_owned(),
-                release: dir.ends_with("release"),
-            },
-            _ if path.iter().any(|known| known == dir) => Self::Installed(dir.to_owned()),
-            _ => Self::Copied(dir.to_owned()),
-        }
-    }
-
-    fn how_to_install(&self) -> String {
-        let word = |path: &Path| shell_word(&path.display().to_string());
-        match self {
-            Self::Checkout { root, release } => format!(
-                "ringd is not built; build it with: cargo build {}-p ringd --manifest-path {}",
-                if *release { "--release " } else { "" },
-                word(&root.join("Cargo.toml")),
-            ),
-            Self::Installed(dir) => format!(
-                "ringd is not installed; build it in the sources of ringmaster and install it \
-                 beside ringmaster: cargo build --release -p ringd && install target/release/ringd {}",
-                word(dir)
-            ),
-            Self::Copied(dir) => format!(
-                "ringd is neither in {} nor in PATH; copy the ringd that was built with this \
-                 ringmaster there, or name one with --ringd FILE",
-                word(dir)
-            ),
-        }
+        _ if path.iter().any(|known| known == dir) => format!(
+            "ringd is not installed; build it in the sources of ringmaster and install it \
+             beside ringmaster: cargo build --release -p ringd && install target/release/ringd {}",
+            word(dir)
+        ),
+        _ => format!(
+            "ringd is neither in {} nor in PATH; copy the ringd that was built with this \
+             ringmaster there, or name one with --ringd FILE",
+            word(dir)
+        ),
     }
 }
 
@@ -109,7 +84,7 @@ mod tests {
         let path = ["/usr/bin", "/usr/local/bin"].map(PathBuf::from);
         let is_file = |file: &Path| file == Path::new("/src/Cargo.toml");
         for (program, part) in cases {
-            let advice = Location::of(Path::new(program), &path, is_file).how_to_install();
+            let advice = how_to_install(Path::new(program), &path, is_file);
             assert!(advice.contains(part), "{program}: {advice}");
         }
     }

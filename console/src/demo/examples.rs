@@ -42,6 +42,8 @@ const SESSION_TTL: Duration = Duration::from_secs(30 * 60);
 const LIMIT_TTL: Duration = Duration::from_secs(10 * 60);
 const FIRST_USER: usize = 1_001;
 const FIRST_ORDER: usize = 88_001;
+const USERS: usize = 232;
+const ORDERS: usize = 366;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -57,35 +59,19 @@ pub enum Kind {
     User,
 }
 
-impl Kind {
-    const ALL: [Self; 10] = [
-        Self::Cart,
-        Self::Config,
-        Self::Flag,
-        Self::Job,
-        Self::Limit,
-        Self::Order,
-        Self::ApiSession,
-        Self::WebSession,
-        Self::Thumbnail,
-        Self::User,
-    ];
-
-    fn count(self) -> usize {
-        match self {
-            Self::Cart => 96,
-            Self::Config => STAGES.len() * SERVICES.len() * SETTINGS.len(),
-            Self::Flag => FLAGS.len(),
-            Self::Job => JOBS.len(),
-            Self::Limit => PARTNERS.len(),
-            Self::Order => 366,
-            Self::ApiSession => 37,
-            Self::WebSession => 164,
-            Self::Thumbnail => 40,
-            Self::User => 232,
-        }
-    }
-}
+/// The number of keys of each kind.
+const COUNTS: [(Kind, usize); 10] = [
+    (Kind::Cart, 96),
+    (Kind::Config, STAGES.len() * SERVICES.len() * SETTINGS.len()),
+    (Kind::Flag, FLAGS.len()),
+    (Kind::Job, JOBS.len()),
+    (Kind::Limit, PARTNERS.len()),
+    (Kind::Order, ORDERS),
+    (Kind::ApiSession, 37),
+    (Kind::WebSession, 164),
+    (Kind::Thumbnail, 40),
+    (Kind::User, USERS),
+];
 
 /// One key.
 #[derive(Debug, Clone, Copy)]
@@ -96,8 +82,8 @@ pub struct Example {
 
 /// All examples. The folders take turns, so that each has keys from the first moment.
 pub fn all() -> Vec<Example> {
-    let of_kind = |kind: Kind| (0..kind.count()).map(move |number| Example { kind, number });
-    let mut all: Vec<Example> = Kind::ALL.into_iter().flat_map(of_kind).collect();
+    let of_kind = |(kind, count)| (0..count).map(move |number| Example { kind, number });
+    let mut all: Vec<Example> = COUNTS.into_iter().flat_map(of_kind).collect();
     all.sort_by_key(|example| example.number);
     all
 }
@@ -144,7 +130,7 @@ impl Example {
 
     pub fn value(self, rng: &mut impl Rng) -> Value {
         let n = self.number;
-        let user = n * 7 % Kind::User.count();
+        let user = n * 7 % USERS;
         match self.kind {
             Kind::Cart => {
                 let (items, total) = basket(rng);
@@ -181,7 +167,7 @@ impl Example {
             Kind::WebSession => {
                 let (items, total) = basket(rng);
                 let coupon = rng.random_ratio(1, 4).then_some("WELCOME10");
-                let order = FIRST_ORDER + rng.random_range(0..Kind::Order.count());
+                let order = FIRST_ORDER + rng.random_range(0..ORDERS);
                 json!({
                     "user": FIRST_USER + user,
                     "name": name(user),
@@ -278,9 +264,9 @@ mod tests {
     fn the_first_keys_show_every_folder() {
         let first: Vec<Kind> = all()
             .iter()
-            .take(Kind::ALL.len())
+            .take(COUNTS.len())
             .map(|example| example.kind)
             .collect();
-        assert_eq!(first, Kind::ALL);
+        assert_eq!(first, COUNTS.map(|(kind, _)| kind));
     }
 }
