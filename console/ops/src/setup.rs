@@ -61,18 +61,12 @@ fn sha256(content: &[u8]) -> String {
 
 /// The first of `PATH.old`, `PATH.old-2`, .. that does not exist.
 fn unused_name(path: &Path) -> PathBuf {
-    let name = |n: usize| {
-        let mut name = path.as_os_str().to_owned();
-        name.push(if n == 1 {
-            ".old".to_owned()
-        } else {
-            format!(".old-{n}")
-        });
-        PathBuf::from(name)
-    };
-    let mut n = 1;
-    while name(n).symlink_metadata().is_ok() {
+    let mut first = path.as_os_str().to_owned();
+    first.push(".old");
+    let (mut name, mut n) = (PathBuf::from(first), 1);
+    while name.symlink_metadata().is_ok() {
         n += 1;
+        name.set_extension(format!("old-{n}"));
     }
-    name(n)
+    name
 }
