@@ -30,6 +30,18 @@ pub struct Grant {
     pub expires: Option<Date>,
 }
 
+impl Grant {
+    /// One of the tokens that a new cluster gets.
+    pub(super) fn standard(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            operate: matches!(name, "admin" | "console"),
+            read: Vec::from_iter((name == "backup").then(String::new)),
+            ..Self::default()
+        }
+    }
+}
+
 /// A token as the file describes it.
 #[derive(Serialize)]
 struct Table {

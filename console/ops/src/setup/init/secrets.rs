@@ -115,19 +115,8 @@ pub fn create_missing(dir: &Path, now: Timestamp) -> anyhow::Result<()> {
             PRIVATE,
         )?;
     }
-    let grant = |name: &str, operate, read: &[&str]| Grant {
-        name: name.to_owned(),
-        operate,
-        read: read.iter().map(|prefix| (*prefix).to_owned()).collect(),
-        ..Grant::default()
-    };
-    for (file, grant) in [
-        (ADMIN_TOKEN, grant("admin", true, &[])),
-        (CONSOLE_TOKEN, grant("console", true, &[])),
-        (BACKUP_TOKEN, grant("backup", false, &[""])),
-        (METRICS_TOKEN, grant("metrics", false, &[])),
-    ] {
-        create_token(dir, file, &grant)?;
+    for file in [ADMIN_TOKEN, CONSOLE_TOKEN, BACKUP_TOKEN, METRICS_TOKEN] {
+        create_token(dir, file, &Grant::standard(file.trim_end_matches(".token")))?;
     }
     Ok(())
 }

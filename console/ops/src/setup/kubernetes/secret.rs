@@ -63,19 +63,9 @@ fn generate(names: &Names, ca: &[u8], ca_key: &[u8]) -> anyhow::Result<Files> {
         ("keyring".into(), keyring::generate().into()),
     ]);
     let mut hashes = Vec::new();
-    for (name, operate, read) in [
-        ("admin", true, vec![]),
-        ("backup", false, vec![String::new()]),
-        ("metrics", false, vec![]),
-    ] {
-        let grant = Grant {
-            name: name.to_owned(),
-            operate,
-            read,
-            ..Grant::default()
-        };
+    for name in ["admin", "backup", "metrics"] {
         let token = tokens::generate();
-        hashes = tokens::with_entry(&hashes, &token, &grant)?;
+        hashes = tokens::with_entry(&hashes, &token, &Grant::standard(name))?;
         files.insert(format!("{name}.token"), token.into());
     }
     files.insert("tokens.toml".into(), hashes);
