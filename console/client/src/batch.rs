@@ -141,31 +141,27 @@ impl Client {
     pub async fn renew_batch(&self, entries: &[BatchRenew]) -> Vec<KeyAnswer> {
         // a batch is slow by nature, and two nodes would compete for each of its keys
         let client = &self.without_hedging();
-        let send = |part: Vec<usize>| async move {
-            let entries = part.iter().map(|&at| entries[at].clone()).collect();
+        let send = |entries| async move {
             let request = &BatchRenewRequest { entries };
             client.read(|node| node.renew_batch(request)).await
         };
         let may_repeat = |_, error: &Error| Effect::Reads.may_repeat_after(error);
-        let sizes = entries.iter().map(|entry| entry.key.len()).collect();
-        self.in_parts(sizes, send, may_repeat).await
+        let size = |entry: &BatchRenew| entry.key.len();
+        self.in_parts(entries, size, send, may_repeat).await
     }
 
     /// See [`crate::admin`].
     #[doc(hidden)]
     pub async fn read_batch(&self, keys: &[String]) -> Vec<KeyAnswer> {
-        let send =
-            |part: Vec<usize>| self.read_part(part.iter().map(|&at| keys[at].clone()).collect());
+        let send = |keys| self.read_part(keys);
         let may_repeat = |_, error: &Error| Effect::Reads.may_repeat_after(error);
-        self.in_parts(keys.iter().map(String::len).collect(), send, may_repeat)
-            .await
+        self.in_parts(keys, String::len, send, may_repeat).await
     }
 
     /// See [`crate::admin`].
     #[doc(hidden)]
     pub async fn write_batch(&self, entries: &[BatchPut]) -> Vec<KeyAnswer> {
-        let send = |part: Vec<usize>| async move {
-            let entries = part.iter().map(|&at| entries[at].clone()).collect();
+        let send = |entries| async move {
             let request = &BatchPutRequest { entries };
             self.write(|node| node.put_batch(request)).await
         };
@@ -178,24 +174,20 @@ impl Client {
         let may_repeat = |at: usize, error: &Error| {
             Effect::Writes.may_repeat_after(error) && last[entries[at].key.as_str()] == at
         };
-        let sizes = entries
-            .iter()
-            .map(|entry| entry.key.len() + entry.value.as_str().len());
-        self.in_parts(sizes.collect(), send, may_repeat).await
+        let size = |entry: &BatchPut| entry.key.len() + entry.value.as_str().len();
+        self.in_parts(entries, size, send, may_repeat).await
     }
 
     /// See [`crate::admin`].
     #[doc(hidden)]
     pub async fn delete_batch(&self, entries: &[BatchDelete]) -> Vec<KeyAnswer> {
-        let send = |part: Vec<usize>| async move {
-            let entries = part.iter().map(|&at| entries[at].clone()).collect();
+        let send = |entries| async move {
             let request = &BatchDeleteRequest { entries };
             self.write(|node| node.delete_batch(request)).await
         };
         let may_repeat = |_, error: &Error| Effect::Writes.may_repeat_after(error);
         let size = |e: &BatchDelete| e.key.len() + e.context.as_ref().map_or(0, String::len);
-        let sizes = entries.iter().map(size).collect();
-        let answers = self.in_parts(sizes, send, may_repeat).await;
+        let answers = self.in_parts(entries, size, send, may_repeat).await;
         let failure = &OnceLock::new();
         let complete = |(entry, answer)| async move {
             match answer {
@@ -231,14 +223,12 @@ impl Client {
 
     /// Reads at most [`BATCH_MAX`] keys, up to the first one for which the response has no room, but at least one.
     pub(crate) async fn read_leading(&self, keys: &[String]) -> Vec<KeyAnswer> {
-        let send = |part: Vec<usize>| async move {
-            let keys = part.iter().map(|&at| keys[at].clone()).collect();
+        let send = |keys| async move {
             let request = &BatchGetRequest { keys };
             self.read(|node| node.get_batch(request)).await
         };
         let may_repeat = |_, error: &Error| Effect::Reads.may_repeat_after(error);
-        let sizes = keys.iter().map(String::len).collect();
-        let mut answers = self.in_parts(sizes, send, may_repeat).await;
+        let mut answers = self.in_parts(keys, String::len, send, may_repeat).await;
         let is_left_out = |answer: &KeyAnswer| matches!(answer, KeyAnswer::Answered(result) if has_no_room(result));
         match answers.iter().position(is_left_out) {
             Some(0) => return self.read_batch(&keys[..1]).await,
@@ -281,23 +271,25 @@ impl Client {
         Ok(results)
     }
 
-    /// `sizes` has the bytes of each key; `send` gets the positions of the keys of one request.
-    async fn in_parts<F>(
+    /// `size` returns the bytes of an entry; `send` gets the entries of one request.
+    async fn in_parts<E: Clone, F>(
         &self,
-        sizes: Vec<usize>,
-        send: impl Fn(Vec<usize>) -> F,
+        entries: &[E],
+        size: fn(&E) -> usize,
+        send: impl Fn(Vec<E>) -> F,
         may_repeat: impl Fn(usize, &Error) -> bool,
     ) -> Vec<KeyAnswer>
     where
         F: Future<Output = Result<Vec<Result<JsonText>>>>,
     {
-        let mut answers: Vec<Option<KeyAnswer>> = vec![None; sizes.len()];
-        let mut left: Vec<usize> = (0..sizes.len()).collect();
+        let mut answers: Vec<Option<KeyAnswer>> = vec![None; entries.len()];
+        let mut left: Vec<usize> = (0..entries.len()).collect();
         let mut backoff = None;
         'attempts: loop {
             let (mut again, mut why) = (Vec::new(), String::new());
-            for part in split(&left, &sizes) {
-                let results = match send(part.clone()).await {
+            for part in split(&left, |at| size(&entries[at])) {
+                let request = part.iter().map(|&at| entries[at].clone()).collect();
+                let results = match send(request).await {
                     Ok(results) => results,
                     // `split` gives a large value a request of its own
                     Err(error) if part.len() == 1 && error.is(ErrorCode::TooLarge) => {
@@ -341,16 +333,16 @@ fn has_no_room(result: &Result<JsonText>) -> bool {
 }
 
 /// The positions of the keys of each request.
-fn split(positions: &[usize], sizes: &[usize]) -> Vec<Vec<usize>> {
+fn split(positions: &[usize], size: impl Fn(usize) -> usize) -> Vec<Vec<usize>> {
     let mut parts: Vec<Vec<usize>> = Vec::new();
     let mut bytes = 0;
     for &at in positions {
-        bytes += sizes[at];
+        bytes += size(at);
         match parts.last_mut() {
             Some(part) if part.len() < BATCH_MAX && bytes <= REQUEST_BYTES => part.push(at),
             _ => {
                 parts.push(vec![at]);
-                bytes = sizes[at];
+                bytes = size(at);
             }
         }
     }

@@ -345,10 +345,7 @@ impl Node<'_> {
             _ if is_stale => Feature::STALE_LISTING,
             ListQuery { partial: true, .. } => Feature::PARTIAL_LISTING,
             // one release has added these three
-            ListQuery {
-                delimiters: [_, ..],
-                ..
-            } => Feature::FOLDERS,
+            _ if !query.delimiters.is_empty() => Feature::FOLDERS,
             ListQuery { counts: true, .. } => Feature::FOLDER_COUNTS,
             ListQuery { sizes: true, .. } => Feature::KEY_SIZES,
             _ => return response,
@@ -395,26 +392,19 @@ fn records_path(partition: u16, after: Option<&str>) -> String {
 /// The latest feature that the entries of a batch need.
 fn feature_of(request: &BatchPutRequest) -> Option<Feature> {
     let entries = || request.entries.iter();
-    let types = [
-        (
-            ValueType::Collection(CollectionKind::Hash),
-            Feature::BATCH_HASHES,
-        ),
-        (
-            ValueType::Collection(CollectionKind::SortedSet),
-            Feature::BATCH_SORTED_SETS,
-        ),
-        (ValueType::Bytes, Feature::BATCH_RAW),
-    ];
-    let used = types
-        .into_iter()
-        .find(|(raw, _)| entries().any(|entry| entry.raw == *raw));
-    used.map(|(_, feature)| feature).or_else(|| {
+    let has = |raw| entries().any(|entry| entry.raw == raw);
+    if has(ValueType::Collection(CollectionKind::Hash)) {
+        Some(Feature::BATCH_HASHES)
+    } else if has(ValueType::Collection(CollectionKind::SortedSet)) {
+        Some(Feature::BATCH_SORTED_SETS)
+    } else if has(ValueType::Bytes) {
+        Some(Feature::BATCH_RAW)
+    } else {
         entries().find_map(|entry| {
             let deadline = entry.expires_at.map(|_| Feature::BATCH_DEADLINE);
             entry.ttl.map(|_| Feature::BATCH_TTL).or(deadline)
         })
-    })
+    }
 }
 
 pub(super) fn key_path(key: &str) -> String {
