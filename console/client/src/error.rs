@@ -113,15 +113,11 @@ impl Error {
         }
     }
 
-    pub(crate) fn new(
-        kind: ErrorKind,
-        outcome: Outcome,
-        endpoint: &str,
-        why: impl Into<String>,
-    ) -> Self {
+    /// Of a request that had no effect.
+    pub(crate) fn new(kind: ErrorKind, endpoint: &str, why: impl Into<String>) -> Self {
         Self(Box::new(Inner {
             kind,
-            outcome,
+            outcome: Outcome::NotStored,
             endpoint: endpoint.to_owned(),
             why: why.into(),
             status: None,
@@ -135,24 +131,25 @@ impl Error {
     }
 
     pub(crate) fn invalid(why: impl Into<String>) -> Self {
-        Self::new(ErrorKind::InvalidInput, Outcome::NotStored, "", why)
+        Self::new(ErrorKind::InvalidInput, "", why)
     }
 
     pub(crate) fn timeout(endpoint: &str, outcome: Outcome) -> Self {
-        let mut error = Self::new(ErrorKind::Unreachable, outcome, endpoint, NO_ANSWER);
+        let mut error =
+            Self::new(ErrorKind::Unreachable, endpoint, NO_ANSWER).with_outcome(outcome);
         error.0.is_timeout = true;
         error
     }
 
     pub(crate) fn tls(endpoint: &str, why: String, is_bad_certificate: bool) -> Self {
-        let mut error = Self::new(ErrorKind::Unreachable, Outcome::NotStored, endpoint, why);
+        let mut error = Self::new(ErrorKind::Unreachable, endpoint, why);
         error.0.is_bad_certificate = is_bad_certificate;
         error
     }
 
     /// The expected node is unreachable, because another one has its address.
     pub(crate) fn wrong_node(endpoint: &str, why: String, is_foreign: bool) -> Self {
-        let mut error = Self::new(ErrorKind::Unreachable, Outcome::NotStored, endpoint, why);
+        let mut error = Self::new(ErrorKind::Unreachable, endpoint, why);
         (error.0.is_wrong_node, error.0.is_foreign) = (true, is_foreign);
         error
     }
@@ -163,7 +160,7 @@ impl Error {
             400..=499 => Outcome::NotStored,
             _ => Outcome::Unknown,
         };
-        let mut error = Self::new(ErrorKind::InvalidResponse, outcome, endpoint, why);
+        let mut error = Self::new(ErrorKind::InvalidResponse, endpoint, why).with_outcome(outcome);
         error.0.status = Some(status);
         error
     }
@@ -172,12 +169,10 @@ impl Error {
     pub(crate) fn of_response(endpoint: &str, status: u16, body: &[u8]) -> Self {
         let mut error = Self::invalid_response(endpoint, status, format!("answered HTTP {status}"));
         if let Ok(body) = serde_json::from_slice::<ErrorBody>(body) {
-            let outcome = if body.code == ErrorCode::Internal {
-                Outcome::Unknown
-            } else {
-                Outcome::NotStored
-            };
-            error = Self::new(ErrorKind::Refused, outcome, endpoint, &body.error);
+            error = Self::new(ErrorKind::Refused, endpoint, &body.error);
+            if body.code == ErrorCode::Internal {
+                error.0.outcome = Outcome::Unknown;
+            }
             (error.0.status, error.0.body) = (Some(status), Some(body));
         }
         error.0.text = String::from_utf8_lossy(body).into();
@@ -225,7 +220,7 @@ impl Error {
     /// For the keys of a batch that come after a request that failed with this error.
     pub(crate) fn of_later_keys(&self) -> Self {
         let why = format!("not sent, because an earlier request failed: {self}");
-        Self::new(ErrorKind::NotSent, Outcome::NotStored, "", why)
+        Self::new(ErrorKind::NotSent, "", why)
     }
 
     /// The last error of a request that is repeated whatever its outcome: an earlier attempt may have had an effect.
@@ -237,8 +232,12 @@ impl Error {
     }
 
     /// The same error, where it failed a read or came before the write was sent.
-    pub(crate) fn without_effect(mut self) -> Self {
-        self.0.outcome = Outcome::NotStored;
+    pub(crate) fn without_effect(self) -> Self {
+        self.with_outcome(Outcome::NotStored)
+    }
+
+    pub(crate) fn with_outcome(mut self, outcome: Outcome) -> Self {
+        self.0.outcome = outcome;
         self
     }
 }
@@ -323,12 +322,7 @@ impl Error {
     }
 
     pub fn no_endpoint() -> Self {
-        Self::new(
-            ErrorKind::Unreachable,
-            Outcome::NotStored,
-            NO_ENDPOINT,
-            "no endpoint was given",
-        )
+        Self::new(ErrorKind::Unreachable, NO_ENDPOINT, "no endpoint was given")
     }
 }
 

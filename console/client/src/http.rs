@@ -273,7 +273,7 @@ fn unreachable(address: &str, error: &(dyn StdError + 'static), outcome: Outcome
     if is_timeout(error) {
         return Error::timeout(address, outcome);
     }
-    Error::new(ErrorKind::Unreachable, outcome, address, innermost(error))
+    Error::new(ErrorKind::Unreachable, address, innermost(error)).with_outcome(outcome)
 }
 
 /// Reads a whole response.

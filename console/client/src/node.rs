@@ -34,7 +34,7 @@ pub use self::{
     watch::{Scope, Waited, WatchQuery},
 };
 use crate::{
-    Consistency, Error, ErrorCode, ErrorKind, Outcome, Result,
+    Consistency, Error, ErrorCode, ErrorKind, Result,
     connection::{ConnectError, Stream},
     http::{Request, Response, Transport},
 };
@@ -184,12 +184,7 @@ impl<'a> Node<'a> {
             "the node's version cannot {}; upgrade the node",
             feature.ability
         );
-        Err(Error::new(
-            ErrorKind::Unsupported,
-            Outcome::NotStored,
-            self.address,
-            why,
-        ))
+        Err(Error::new(ErrorKind::Unsupported, self.address, why))
     }
 }
 

@@ -17,7 +17,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{Error, ErrorKind, Outcome, Result, expiry::time_left};
+use crate::{Error, ErrorKind, Result, expiry::time_left};
 
 /// What a read found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -175,15 +175,11 @@ impl Content {
 pub struct Versions {
     pub value: JsonText,
     /// Nodes of 0.1.0 do not say it.
-    #[serde(default)]
     pub raw: Option<ValueType>,
     /// All versions, if there are several.
-    #[serde(default)]
     pub siblings: Option<Vec<Version>>,
     pub context: String,
-    #[serde(default)]
     pub ttl: Option<f64>,
-    #[serde(default)]
     pub expires_at: Option<Timestamp>,
 }
 
@@ -192,9 +188,7 @@ pub struct Version {
     /// Absent for a delete.
     #[serde(default, deserialize_with = "present")]
     pub value: Option<JsonText>,
-    #[serde(default)]
     pub raw: Option<ValueType>,
-    #[serde(default)]
     pub expires_at: Option<Timestamp>,
 }
 
@@ -231,12 +225,7 @@ impl Versions {
             |value, raw| match Content::of(value, raw.unwrap_or(ValueType::Bytes)) {
                 Content::Collection(kind, _) => {
                     let why = format!("the value is a {kind}, which has no bytes of its own");
-                    Err(Error::new(
-                        ErrorKind::WrongType,
-                        Outcome::NotStored,
-                        "",
-                        why,
-                    ))
+                    Err(Error::new(ErrorKind::WrongType, "", why))
                 }
                 content => Ok(content.into_bytes()),
             },
@@ -274,7 +263,7 @@ pub fn from_json<T: DeserializeOwned>(
             "the value of {key:?} is no {}: {why}",
             std::any::type_name::<T>()
         );
-        Error::new(ErrorKind::WrongType, Outcome::NotStored, "", why)
+        Error::new(ErrorKind::WrongType, "", why)
     })
 }
 

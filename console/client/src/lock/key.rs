@@ -10,7 +10,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
-use ringmaster_shared::{api::health::StatusResponse, id::ClusterId, json_text::JsonText};
+use ringmaster_shared::{api::health::StatusResponse, id::ClusterId};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -26,7 +26,7 @@ use crate::{
     heartbeat::{Heartbeat, is_gone},
     node::{Condition, Mutation, Node},
     retry::{Backoff, Retry},
-    value::{Absent, Versions, Written, blank_context},
+    value::{Absent, Versions, Written, blank_context, to_json},
 };
 
 /// A value that is due may stay while the clocks of the nodes differ.
@@ -318,7 +318,5 @@ impl LockKey {
 
 fn put(value: &impl Serialize) -> Mutation {
     // a `Value` would sort the fields
-    let text =
-        serde_json::to_string(value).and_then(|text| serde_json::from_str::<JsonText>(&text));
-    Mutation::put(text.expect("a struct of strings and numbers"))
+    Mutation::put(to_json("", value).expect("a struct of strings and numbers"))
 }

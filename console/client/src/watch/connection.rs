@@ -68,16 +68,11 @@ impl Connection {
     }
 
     async fn receive(&mut self) -> Result<Bytes> {
-        let (address, outcome) = (&self.address, Outcome::NotStored);
+        let closed = || Error::new(ErrorKind::Unreachable, &self.address, "connection closed");
         match timeout(SILENCE_MAX, self.body.frame()).await {
             Ok(Some(Ok(frame))) => Ok(frame.into_data().unwrap_or_default()),
-            Ok(_) => Err(Error::new(
-                ErrorKind::Unreachable,
-                outcome,
-                address,
-                "connection closed",
-            )),
-            Err(_) => Err(Error::timeout(address, outcome)),
+            Ok(_) => Err(closed()),
+            Err(_) => Err(Error::timeout(&self.address, Outcome::NotStored)),
         }
     }
 
