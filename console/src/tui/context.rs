@@ -18,6 +18,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId};
 
+pub use crate::tui::theme::Tone;
 use crate::{
     config::{
         Display,
@@ -31,7 +32,7 @@ use crate::{
     },
 };
 pub use dialog::{Choice, Confirm, ConfirmAction, LINE_MAX, MenuEntry, Prompt, PromptKind};
-pub use notification::{Cause, Toast, Tone};
+pub use notification::{Cause, Toast};
 pub use ringmaster_ops::doctor::timeline::LinkChange;
 use rows::{MemberRow, TableState};
 
@@ -324,4 +325,12 @@ impl Context {
         };
         Some(format!("refused: {why}"))
     }
+}
+
+/// Appends to a history of at most `max` entries, and drops the oldest one if it is full.
+pub fn push_bounded<T>(history: &mut VecDeque<T>, max: usize, entry: T) {
+    if history.len() == max {
+        history.pop_front();
+    }
+    history.push_back(entry);
 }

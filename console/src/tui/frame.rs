@@ -73,8 +73,8 @@ pub fn draw_view(
         }
         None => footer::draw(live, buf, foot, size),
     }
-    if let Some(toast) = ctx.toast.as_ref().filter(|t| t.until_ms > ctx.now_ms) {
-        widget::toast::draw(buf, body, &toast.text, toast.tone.into(), theme);
+    if let Some(toast) = ctx.notification() {
+        widget::toast::draw(buf, body, &toast.text, toast.tone, theme);
     }
     if let Some(confirm) = &ctx.confirm {
         cursor = confirm::draw(view, confirm, buf, body);

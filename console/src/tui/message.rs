@@ -208,6 +208,14 @@ pub enum KeysFailure {
 }
 
 impl KeysRequest {
+    pub fn new(kind: Listed, prefix: &str, cursor: Option<String>) -> Self {
+        Self {
+            kind,
+            prefix: prefix.to_owned(),
+            cursor,
+        }
+    }
+
     pub async fn send(
         &self,
         client: &Client,
@@ -232,9 +240,8 @@ impl KeysRequest {
         let node = client.node(&endpoint);
         let mut page = node.list(query).await;
         if (groups || self.kind == Listed::Search)
-            && page
-                .as_ref()
-                .is_err_and(|error| error.is(ErrorCode::QuorumNotMet))
+            && let Err(error) = &page
+            && error.is(ErrorCode::QuorumNotMet)
         {
             let partial = ListQuery {
                 partial: true,
@@ -337,6 +344,15 @@ impl DataOp {
         match self {
             Self::Get { .. } | Self::SetTtl { .. } => None,
             Self::Put { expects, .. } | Self::Delete { expects, .. } => expects.as_ref(),
+        }
+    }
+
+    /// What the write does about the deadline.
+    pub fn lifetime(&self) -> Lifetime {
+        match self {
+            Self::Put { lifetime, .. } => *lifetime,
+            Self::SetTtl { ttl, .. } => Lifetime::Chosen(*ttl),
+            Self::Get { .. } | Self::Delete { .. } => Lifetime::Unset,
         }
     }
 

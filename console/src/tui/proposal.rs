@@ -43,16 +43,12 @@ pub fn cure(ctx: &Context, code: Code) -> Result<Command, String> {
 impl Proposal {
     pub fn of(operation: &Operation) -> Self {
         let run = |endpoints, applies_after| {
+            let arguments = operation.arguments("").unwrap_or_default();
             Command::Subcommand(Subcommand {
                 endpoints,
                 output: operation.output_file(),
                 applies_after,
-                ..Subcommand::of(
-                    operation
-                        .arguments("")
-                        .unwrap_or_default()
-                        .split_whitespace(),
-                )
+                ..Subcommand::of(arguments.split_whitespace())
             })
         };
         let order = |order: NodeOrder, nodes: Vec<_>| {

@@ -142,11 +142,8 @@ impl Loop {
         let epoch = Instant::now();
         let (sender, messages) = mpsc::channel(QUEUE);
         let link = driver::spawn(&client, epoch, sender.clone());
-        let mut app = App::new(Context::new(
-            settings.display,
-            settings.read_only,
-            Timestamp::now(),
-        ));
+        let ctx = Context::new(settings.display, settings.read_only, Timestamp::now());
+        let mut app = App::new(ctx);
         app.ctx.size = screen.size()?;
         app.ctx.clusters.clone_from(&settings.clusters);
         app.ctx.name.clone_from(&settings.name);
@@ -155,7 +152,7 @@ impl Loop {
             app.screens.top.narrow_to(prefix);
         }
         if !settings.warnings.is_empty() {
-            app.ctx.notify(Tone::Warning, settings.warnings.join("; "));
+            app.ctx.notify(Tone::Warn, settings.warnings.join("; "));
         } else if let Some(command) = &settings.suggested_command {
             app.ctx.suggest_command(command);
         }
@@ -237,7 +234,7 @@ impl Loop {
                 // as for Ctrl+Z: a stopped console could not continue its procedure
                 match self.app.ctx.check_idle() {
                     Ok(()) => screen.suspend()?,
-                    Err(why) => self.app.ctx.notify(Tone::Warning, why),
+                    Err(why) => self.app.ctx.notify(Tone::Warn, why),
                 }
                 Ok(None)
             }
@@ -294,7 +291,7 @@ impl Loop {
                     match connect::dashboard(&settings.endpoints, &settings.access) {
                         // ends the connections to the other cluster, and forgets its state
                         Ok(client) => *self = Self::new(settings, client, screen)?,
-                        Err(error) => self.app.ctx.notify(Tone::Warning, format!("{error:#}")),
+                        Err(error) => self.app.ctx.notify(Tone::Warn, format!("{error:#}")),
                     }
                 }
             }
@@ -358,7 +355,7 @@ impl Loop {
 
 pub fn yank(app: &mut App, text: &str) {
     if let Some(advice) = terminal::yank(text) {
-        app.ctx.notify(Tone::Info, advice);
+        app.ctx.notify(Tone::Good, advice);
     }
 }
 

@@ -11,10 +11,7 @@ use ratatui::{
     style::{Color, Modifier, Style},
     text::Span,
 };
-use ringmaster_shared::{
-    event::Severity,
-    member::{Lifecycle, MemberStatus},
-};
+use ringmaster_shared::member::{Lifecycle, MemberStatus};
 
 pub use crate::config::ColorTier as Tier;
 use crate::config::{Background, Display, clusters::NameColor};
@@ -284,18 +281,16 @@ impl Theme {
     /// The name of a cluster in its own colour, so that it is not mistaken for another.
     pub fn name_style(&self, color: NameColor) -> Style {
         let color = match color {
-            NameColor::None => None,
-            NameColor::Red => Some(Color::Red),
-            NameColor::Yellow => Some(Color::Yellow),
-            NameColor::Green => Some(Color::Green),
-            NameColor::Blue => Some(Color::Blue),
-            NameColor::Magenta => Some(Color::Magenta),
-            NameColor::Cyan => Some(Color::Cyan),
+            _ if self.is_mono() => return self.bold(),
+            NameColor::None => return self.bold(),
+            NameColor::Red => Color::Red,
+            NameColor::Yellow => Color::Yellow,
+            NameColor::Green => Color::Green,
+            NameColor::Blue => Color::Blue,
+            NameColor::Magenta => Color::Magenta,
+            NameColor::Cyan => Color::Cyan,
         };
-        match color.filter(|_| !self.is_mono()) {
-            Some(color) => self.bold().reversed().fg(color),
-            None => self.bold(),
-        }
+        self.bold().reversed().fg(color)
     }
 }
 
@@ -322,19 +317,15 @@ impl Theme {
     /// The state of a member, from its gossip status and the lifecycle it reports itself.
     pub fn member(&self, status: MemberStatus, lifecycle: Lifecycle) -> Mark {
         let g = &self.glyphs;
-        let (glyph, word, tone) = match (status, lifecycle) {
-            (MemberStatus::Dead, _) => (g.bad, "dead", Tone::Bad),
-            (MemberStatus::Suspected, _) => (g.warn, "suspected", Tone::Warn),
-            (MemberStatus::Stopped, _) | (MemberStatus::Alive, Lifecycle::Stopped) => {
-                (g.stopped, "stopped", Tone::Warn)
-            }
-            (MemberStatus::Left, _) => (g.pending, "left", Tone::Quiet),
-            (MemberStatus::Alive, Lifecycle::Serving) => (g.good, "serving", Tone::Good),
-            (MemberStatus::Alive, Lifecycle::Standby) => (g.standby, "standby", Tone::Warn),
-            (MemberStatus::Alive, Lifecycle::Candidate) => (g.pending, "candidate", Tone::Busy),
-            (MemberStatus::Alive, other) => (g.busy, other.as_str(), Tone::Busy),
+        let (glyph, tone) = match lifecycle {
+            _ if status != MemberStatus::Alive => return self.status(status),
+            Lifecycle::Stopped => (g.stopped, Tone::Warn),
+            Lifecycle::Serving => (g.good, Tone::Good),
+            Lifecycle::Standby => (g.standby, Tone::Warn),
+            Lifecycle::Candidate => (g.pending, Tone::Busy),
+            _ => (g.busy, Tone::Busy),
         };
-        Mark { glyph, word, tone }
+        Mark::new(glyph, lifecycle.as_str(), tone)
     }
 
     /// The status of a member as another node sees it.
@@ -347,16 +338,7 @@ impl Theme {
             MemberStatus::Stopped => (g.stopped, Tone::Warn),
             MemberStatus::Left => (g.pending, Tone::Quiet),
         };
-        let word = status.as_str();
-        Mark { glyph, word, tone }
-    }
-
-    pub fn severity(&self, severity: Severity) -> Mark {
-        match severity {
-            Severity::Info => self.mark(Tone::Good, "info"),
-            Severity::Warning => self.mark(Tone::Warn, "warning"),
-            Severity::Error => self.mark(Tone::Bad, "error"),
-        }
+        Mark::new(glyph, status.as_str(), tone)
     }
 }
 

@@ -91,7 +91,7 @@ async fn show(mut app: App, mut settings: Settings, screen: &mut Screen) -> anyh
                         ..NodeLog::default()
                     });
                 }
-                _ => app.ctx.notify(Tone::Warning, IS_FILE),
+                _ => app.ctx.notify(Tone::Warn, IS_FILE),
             }
         }
     }
@@ -102,8 +102,7 @@ fn age_notification(app: &mut App) {
     if let Some(toast) = &mut app.ctx.toast {
         toast.until_ms = toast.until_ms.saturating_sub(SECOND_MS);
     }
-    let now_ms = app.ctx.now_ms;
-    app.ctx.toast.take_if(|toast| toast.until_ms <= now_ms);
+    app.ctx.toast = app.ctx.notification().cloned();
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use ratatui::{
     layout::Rect,
     style::{Color, Modifier, Style},
     text::{Line, Span},
+    widgets::{Clear, Widget},
 };
 use ringmaster_ops::format;
 
@@ -62,8 +63,7 @@ impl Rows {
     }
 
     pub fn line(&mut self, buf: &mut Buffer, line: &Line<'_>) {
-        let area = self.take(1);
-        draw_line(buf, area, line);
+        draw_line(buf, self.take(1), line);
     }
 
     pub fn text(&mut self, buf: &mut Buffer, text: &str, style: Style) {
@@ -159,6 +159,11 @@ pub fn fit(mut line: Line<'_>, width: usize) -> Line<'_> {
     line
 }
 
+/// Printable, and cut to at most `width` cells.
+pub fn excerpt(text: &str, width: usize) -> String {
+    format::truncate(&format::printable(text), width, "…")
+}
+
 /// Printable lines of at most `width` cells; see [`format::wrap`].
 pub fn wrap(text: &str, style: Style, width: usize, indent: usize, lines_max: usize) -> Lines {
     let lines = format::wrap(&format::printable(text), width, indent, lines_max);
@@ -207,14 +212,8 @@ pub fn command(buf: &mut Buffer, row: Rect, mut line: Line<'_>, theme: &Theme) {
 /// The first `width` columns of an area, and the others.
 pub fn beside(area: Rect, width: u16) -> [Rect; 2] {
     let width = width.min(area.width);
-    [
-        Rect { width, ..area },
-        Rect {
-            x: area.x + width,
-            width: area.width - width,
-            ..area
-        },
-    ]
+    let rest = Rect::new(area.x + width, area.y, area.width - width, area.height);
+    [Rect { width, ..area }, rest]
 }
 
 /// The first `height` rows of an area, and the others.
@@ -284,9 +283,7 @@ pub fn to_ascii(buf: &mut Buffer, area: Rect) {
 
 /// Blanks an area for an overlay.
 pub fn clear(buf: &mut Buffer, area: Rect) {
-    for position in area.intersection(buf.area).positions() {
-        buf[position].reset();
-    }
+    Clear.render(area, buf);
 }
 
 /// Text in place of a border, which would lend it its style.

@@ -46,12 +46,9 @@ pub(super) fn act(app: &mut App, on: ScreenId, action: Action) {
         // A suspended process could not renew the leases of a restart.
         Action::Suspend => match ctx.check_idle() {
             Ok(()) => ctx.effects.push(Effect::Suspend),
-            Err(why) => ctx.notify(Tone::Warning, why),
+            Err(why) => ctx.notify(Tone::Warn, why),
         },
-        Action::Yank => {
-            let text = screen.selection(ctx);
-            copy(ctx, text);
-        }
+        Action::Yank => copy(ctx, screen.selection(ctx)),
         Action::InTime(steps) if screen.shows_moment() => ctx.move_in_time(steps),
         Action::HalfPage(by) => command = screen.act(ctx, Action::Step(by * (page / 2).max(1))),
         Action::Page(by) => command = screen.act(ctx, Action::Step(by * page)),
@@ -118,10 +115,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         Command::Change(change) => ring_change::plan(&mut screens.procedures, ctx, change),
         Command::TakeOutDead(id) => ring_change::take_out_dead(&mut screens.procedures, ctx, id),
         Command::Merge(sides) => merging::ask(ctx, sides)?,
-        Command::Cure(code) => {
-            let command = proposal::cure(ctx, code)?;
-            run(app, command)?;
-        }
+        Command::Cure(code) => run(app, proposal::cure(&app.ctx, code)?)?,
         Command::Order(order, nodes) => orders::ask(ctx, order, nodes)?,
         Command::Switch(name) => {
             clusters::find(&ctx.clusters, &name)?;
@@ -135,7 +129,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             ctx.open(ScreenId::Top);
             screens.top.show_panel(command == Command::Locks);
             if command == Command::Clients {
-                ctx.notify(Tone::Info, "select a client or a prefix, and press L");
+                ctx.notify(Tone::Good, "select a client or a prefix, and press L");
             }
         }
         Command::Peak => {
@@ -159,7 +153,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             }
             app.switching.has_asked = false;
             let cause = Cause::Link(ctx.link.state);
-            ctx.notify_while(cause, Tone::Info, "retrying all endpoints now");
+            ctx.notify_while(cause, Tone::Good, "retrying all endpoints now");
             ctx.effects.push(Effect::RetryNow);
         }
         Command::Freeze => ctx.toggle_freeze(),
@@ -228,7 +222,7 @@ fn back(ctx: &mut Context, screen: &mut dyn Screen) {
     } else if ctx.screen != ScreenId::Overview {
         ctx.screen = ScreenId::Overview;
     } else {
-        ctx.notify(Tone::Info, "press Q to quit");
+        ctx.notify(Tone::Good, "press Q to quit");
     }
 }
 
@@ -237,7 +231,7 @@ fn quit(ctx: &mut Context) {
         && !ctx.notifies(Cause::QuitArmed)
     {
         let text = format!("{title} is running; Q again cancels it at a safe point, and quits");
-        return ctx.notify_while(Cause::QuitArmed, Tone::Warning, text);
+        return ctx.notify_while(Cause::QuitArmed, Tone::Warn, text);
     }
     ctx.effects.push(Effect::Quit);
 }
@@ -246,10 +240,10 @@ pub(super) fn copy(ctx: &mut Context, text: Option<String>) {
     match text {
         Some(text) if text.len() <= YANK_MAX_BYTES => {
             // Terminals do not report whether they accept the text.
-            ctx.notify(Tone::Info, "sent to the terminal's clipboard");
+            ctx.notify(Tone::Good, "sent to the terminal's clipboard");
             ctx.effects.push(Effect::Yank(text));
         }
-        Some(_) => ctx.notify(Tone::Warning, "too long for a terminal's clipboard"),
-        None => ctx.notify(Tone::Info, "nothing to copy here"),
+        Some(_) => ctx.notify(Tone::Warn, "too long for a terminal's clipboard"),
+        None => ctx.notify(Tone::Good, "nothing to copy here"),
     }
 }

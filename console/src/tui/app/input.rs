@@ -10,7 +10,7 @@ use crate::tui::{
     action::{Action, ScreenId},
     chord::Chord,
     command,
-    context::{Choice, LINE_MAX, Prompt, PromptKind, Tone, rows},
+    context::{Choice, LINE_MAX, Prompt, PromptKind, Tone, push_bounded, rows},
     screen::{
         data::{caret, edit, text::Form, ttl},
         top::limit,
@@ -129,7 +129,7 @@ fn locate(app: &mut App, key: &str) -> Result<(), String> {
 
 fn forget_key(app: &mut App) {
     app.screens.ring.located = None;
-    app.screens.quorum.forget_key();
+    app.screens.quorum.key = None;
 }
 
 fn enter(app: &mut App) {
@@ -168,7 +168,7 @@ fn enter(app: &mut App) {
             error: Some(why.clone()),
             ..prompt
         });
-        app.ctx.notify(Tone::Warning, why);
+        app.ctx.notify(Tone::Warn, why);
     }
 }
 
@@ -186,10 +186,7 @@ fn node_ids(app: &App) -> Vec<NodeId> {
 
 fn remember(app: &mut App, line: &str) {
     app.history.retain(|l| l != line);
-    if app.history.len() == HISTORY_MAX {
-        app.history.pop_front();
-    }
-    app.history.push_back(line.to_owned());
+    push_bounded(&mut app.history, HISTORY_MAX, line.to_owned());
 }
 
 fn recall(app: &mut App, older: bool) {
@@ -238,12 +235,10 @@ fn changed(app: &mut App) {
     let line = prompt.input.value().to_owned();
     prompt.error = None;
     prompt.typed = None;
-    prompt.choices = match prompt.kind {
-        PromptKind::Command if !line.is_empty() => {
-            command::completions(&line, &nodes, &app.ctx.clusters)
-        }
-        _ => Vec::new(),
-    };
+    prompt.choices.clear();
+    if prompt.kind == PromptKind::Command && !line.is_empty() {
+        prompt.choices = command::completions(&line, &nodes, &app.ctx.clusters);
+    }
     match prompt.kind {
         PromptKind::Command => menu::update(app),
         PromptKind::Value | PromptKind::Ttl | PromptKind::NewKey | PromptKind::Limit => {}
@@ -284,7 +279,7 @@ pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) {
             if let Some(confirm) = &mut app.ctx.confirm {
                 confirm.error = Some(why.clone());
             }
-            app.ctx.notify(Tone::Warning, why);
+            app.ctx.notify(Tone::Warn, why);
         }
     }
 }
@@ -294,7 +289,7 @@ pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) {
 pub(super) fn paste(app: &mut App, text: &str) {
     if app.ctx.confirm.is_some() {
         let text = "confirmations must be typed, not pasted";
-        return app.ctx.notify(Tone::Info, text);
+        return app.ctx.notify(Tone::Good, text);
     }
     let Some(prompt) = &mut app.ctx.prompt else {
         return;
@@ -308,7 +303,7 @@ pub(super) fn paste(app: &mut App, text: &str) {
     if input.value().len() + text.len() > LINE_MAX {
         let size = ringmaster_ops::format::bytes(LINE_MAX as u64);
         let text = format!("too long to paste: a line has at most {size}");
-        return app.ctx.notify(Tone::Warning, text);
+        return app.ctx.notify(Tone::Warn, text);
     }
     // as JSON, a value keeps the characters that a line cannot show
     let text = match form.filter(|_| is_value) {
@@ -324,7 +319,7 @@ pub(super) fn paste(app: &mut App, text: &str) {
     {
         let code = u32::from(c);
         let text = format!("not pasted: the text has the invisible character U+{code:04X}");
-        return app.ctx.notify(Tone::Warning, text);
+        return app.ctx.notify(Tone::Warn, text);
     }
     for c in text.chars() {
         input.handle(InputRequest::InsertChar(c));

@@ -5,6 +5,7 @@ use ringmaster_ops::{cluster::change::candidates, format};
 use super::{App, orders};
 use crate::tui::{
     action::{Action, Needs, NodeAction, ScreenId},
+    chord::Hint,
     command::{
         self, Command,
         table::{self, SPECS},
@@ -62,30 +63,22 @@ fn all(app: &App) -> Vec<MenuEntry> {
         let title = format!("Remove the limit of {}", limit.selector.describe(true));
         of_line(ctx, "", &title, format!("unlimit {number}"))
     }));
-    entries.extend(
-        [
-            ("rolling", "Rolling restart: keeps serving"),
-            ("clean", "Clean restart: all nodes at once"),
-        ]
-        .map(|(kind, title)| MenuEntry {
+    for (kind, title) in [
+        ("rolling", "Rolling restart: keeps serving"),
+        ("clean", "Clean restart: all nodes at once"),
+    ] {
+        entries.push(MenuEntry {
             shell: Some(shell(ctx, &format!("restart --{kind}"))),
             ..of_line(ctx, "", title, format!("restart {kind}"))
-        }),
-    );
-    entries.extend(
-        SPECS
-            .iter()
-            .map(|spec| of_line(ctx, "", spec.what, spec.names[0].to_owned())),
-    );
-    entries.extend(ScreenId::ALL.map(|screen| {
-        let tab = screen.tab();
-        of_line(
-            ctx,
-            tab.keys.keys,
-            tab.keys.what,
-            screen.command().to_owned(),
-        )
-    }));
+        });
+    }
+    for spec in SPECS {
+        entries.push(of_line(ctx, "", spec.what, spec.names[0].to_owned()));
+    }
+    for screen in ScreenId::ALL {
+        let Hint { keys, what } = screen.tab().keys;
+        entries.push(of_line(ctx, keys, what, screen.command().to_owned()));
+    }
     entries
 }
 
@@ -96,12 +89,10 @@ fn of_selected_node(ctx: &Context) -> Vec<MenuEntry> {
     };
     let (id, key) = (&row.id, |wanted| key(wanted).unwrap_or_default());
     let is_down = row.status.is_none_or(|status| !status.is_reachable());
-    let mut entries = vec![of_line(
-        ctx,
-        key(NodeAction::Restart),
-        &format!("Restart {id}"),
-        format!("restart {id}"),
-    )];
+    let entry =
+        |wanted, title: &str, verb| of_line(ctx, key(wanted), title, format!("{verb} {id}"));
+    let restart = entry(NodeAction::Restart, &format!("Restart {id}"), "restart");
+    let mut entries = vec![restart];
     if is_down {
         let with = candidates(&ctx.cluster).into_iter().next();
         let line = with
@@ -114,12 +105,8 @@ fn of_selected_node(ctx: &Context) -> Vec<MenuEntry> {
         entries.push(replace);
     }
     let verb = if is_down { "remove" } else { "leave" };
-    entries.push(of_line(
-        ctx,
-        key(NodeAction::TakeOut),
-        &format!("Remove {id} from the ring"),
-        format!("{verb} {id}"),
-    ));
+    let title = format!("Remove {id} from the ring");
+    entries.push(entry(NodeAction::TakeOut, &title, verb));
     entries
 }
 

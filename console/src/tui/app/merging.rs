@@ -16,7 +16,7 @@ pub(super) fn ask(ctx: &mut Context, sides: Sides) -> Result<(), String> {
     ctx.may_start()?;
     ctx.notify_while(
         Cause::PlanningMerge,
-        Tone::Info,
+        Tone::Good,
         "asking the nodes of all clusters",
     );
     ctx.effects.push(Effect::PlanMerge(sides));
@@ -28,7 +28,7 @@ pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String
     ctx.end_notification(Cause::PlanningMerge);
     let plan = match plan {
         Ok(plan) => plan,
-        Err(why) => return ctx.notify(Tone::Error, format!("no plan to merge: {why}")),
+        Err(why) => return ctx.notify(Tone::Bad, format!("no plan to merge: {why}")),
     };
     if ctx.confirm.is_some() || ctx.prompt.is_some() {
         return;
@@ -36,7 +36,7 @@ pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String
     let nodes: Vec<&NodeId> = plan.pending().collect();
     if nodes.is_empty() {
         let text = "nothing to merge: these nodes are in one cluster";
-        return ctx.notify(Tone::Info, text);
+        return ctx.notify(Tone::Good, text);
     }
     let mut effects = vec![format!(
         "one after the other, these nodes push their data into it and join it: {}",
@@ -57,5 +57,5 @@ pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String
         plan,
         into: sides.into,
     };
-    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+    ctx.confirm = Some(Confirm::new(action, title, effects, &expected));
 }

@@ -41,7 +41,7 @@ pub(super) fn ask(
         order,
         targets: targets?,
     };
-    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+    ctx.confirm = Some(Confirm::new(action, title, effects, &expected));
     Ok(())
 }
 
@@ -107,5 +107,5 @@ pub(super) fn answered(ctx: &mut Context, results: &[NodeResult]) {
         .iter()
         .map(|r| format::with_node_id(&r.node_id, &r.message));
     let text = each.collect::<Vec<_>>().join("; ");
-    ctx.notify(if all_well { Tone::Info } else { Tone::Warning }, text);
+    ctx.notify(if all_well { Tone::Good } else { Tone::Warn }, text);
 }

@@ -62,7 +62,7 @@ fn dialog(ctx: &Context, id: &str) -> Confirm {
     let action = ConfirmAction::AcceptCluster(id.to_owned());
     let title = "Switch to another cluster".to_owned();
     let name = Confirm::name(ringmaster_ops::format::cluster_id(id));
-    Confirm::new(action, title, effects, name)
+    Confirm::new(action, title, effects, &name)
 }
 
 /// Drops all that belongs to the previous cluster. A merge continues on its screen.
@@ -77,5 +77,5 @@ pub(super) fn switched(app: &mut App) {
     (ctx.prompt, ctx.confirm, ctx.frozen, ctx.moment) = (None, None, None, None);
     ctx.link_log.clear();
     let id = ctx.link.cluster_ids.own.as_deref().unwrap_or_default();
-    ctx.notify(Tone::Info, format!("switched to cluster {id}"));
+    ctx.notify(Tone::Good, format!("switched to cluster {id}"));
 }

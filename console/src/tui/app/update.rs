@@ -2,7 +2,7 @@
 
 use crossterm::event::{KeyEvent, KeyEventKind};
 use ringmaster_ops::{
-    cluster::{Arrival, LinkState, LinkView, Report},
+    cluster::{Arrival, LinkState, LinkView},
     operations::progress::Progress,
 };
 use ringmaster_shared::api::procedure::CANCELLED;
@@ -59,6 +59,7 @@ pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
 
 fn handle(app: &mut App, msg: Msg) {
     let ctx = &mut app.ctx;
+    let (now_ms, utc) = (ctx.now_ms, ctx.utc);
     let (data, procedures) = (&mut app.screens.data, &mut app.screens.procedures);
     match msg {
         Msg::Key(key) => press(app, &key),
@@ -66,7 +67,7 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Paste(text) => input::paste(app, &text),
         Msg::Size(columns, rows) => ctx.size = (columns, rows),
         Msg::Display(display) => ctx.display = display,
-        Msg::Second => second(ctx),
+        Msg::Second => ctx.cluster.sample(Arrival { now_ms, utc }),
         Msg::Link(view) => {
             let own = &ctx.link.cluster_ids.own;
             let has_switched = own.is_some() && *own != view.cluster_ids.own;
@@ -76,7 +77,10 @@ fn handle(app: &mut App, msg: Msg) {
             }
         }
         Msg::Report(report) => {
-            take(ctx, report);
+            ctx.cluster.apply(report, Arrival { now_ms, utc });
+            if let Some(frozen) = &mut ctx.frozen {
+                frozen.held += 1;
+            }
             ring_change::follow(procedures, ctx);
         }
         Msg::Answer(answer) => {
@@ -119,19 +123,6 @@ fn press(app: &mut App, key: &KeyEvent) {
         Meaning::Do(action) => act::act(app, app.ctx.screen, action),
         Meaning::Half(letter) => app.half = Some(letter),
         Meaning::Nothing => {}
-    }
-}
-
-fn second(ctx: &mut Context) {
-    let (now_ms, utc) = (ctx.now_ms, ctx.utc);
-    ctx.cluster.sample(Arrival { now_ms, utc });
-}
-
-fn take(ctx: &mut Context, report: Report) {
-    let (now_ms, utc) = (ctx.now_ms, ctx.utc);
-    ctx.cluster.apply(report, Arrival { now_ms, utc });
-    if let Some(frozen) = &mut ctx.frozen {
-        frozen.held += 1;
     }
 }
 
@@ -183,17 +174,17 @@ fn notify_of_link(ctx: &mut Context, from: Option<LinkState>, lasted_ms: u64) {
         // the first connection is expected, and the headline reports a lost one
         (LinkState::Connected, None) | (LinkState::Disconnected, _) => return,
         (LinkState::Connected, Some(LinkState::Connected)) => {
-            (Tone::Info, format!("Connected to {place}"))
+            (Tone::Good, format!("Connected to {place}"))
         }
         (LinkState::Connected, Some(was)) => {
             let (seconds, was) = (lasted_ms as f64 / 1000.0, was.label());
             let text = format!("Connected to {place} after {seconds:.1} s of {was}");
-            (Tone::Info, text)
+            (Tone::Good, text)
         }
         // without the endpoint: until the first poll is answered, that is the one which failed
         (LinkState::Fallback, _) => {
             let text = "Fallback Mode: no live feed, polling over REST";
-            (Tone::Warning, text.to_owned())
+            (Tone::Warn, text.to_owned())
         }
     };
     ctx.notify_while(Cause::Link(ctx.link.state), tone, text);
@@ -203,9 +194,9 @@ fn progressed(ctx: &mut Context, progress: Progress) {
     if let Some(outcome) = &progress.outcome {
         let title = progress.title;
         match outcome {
-            Ok(text) => ctx.notify(Tone::Info, text.clone()),
-            Err(text) if text == CANCELLED => ctx.notify(Tone::Info, format!("{title} cancelled")),
-            Err(text) => ctx.notify(Tone::Error, format!("{title} failed: {text}")),
+            Ok(text) => ctx.notify(Tone::Good, text.clone()),
+            Err(text) if text == CANCELLED => ctx.notify(Tone::Good, format!("{title} cancelled")),
+            Err(text) => ctx.notify(Tone::Bad, format!("{title} failed: {text}")),
         }
         ctx.cluster.last_restart.take_if(|_| outcome.is_err());
         ctx.cluster.ended_procedure.clone_from(&progress.procedure);

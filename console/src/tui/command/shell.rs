@@ -85,19 +85,15 @@ fn read(words: &[String], applies: fn(&str) -> bool) -> Result<BatchVerb, String
     let matches = parser
         .try_get_matches_from_mut(words)
         .map_err(|e| in_one_line(&e))?;
-    if let Some((verb, given)) = matches.subcommand() {
-        let all = parser
-            .find_subcommand(verb)
-            .into_iter()
-            .flat_map(clap::Command::get_arguments);
-        let typed = all.filter(|arg| {
-            given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
-        });
-        if let Some(flag) = typed
-            .filter_map(clap::Arg::get_long)
-            .find(|flag| !applies(flag))
-        {
-            return Err(format!("--{flag} works only in a shell"));
+    if let Some((verb, given)) = matches.subcommand()
+        && let Some(verb) = parser.find_subcommand(verb)
+    {
+        for arg in verb.get_arguments() {
+            if given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
+                && let Some(flag) = arg.get_long().filter(|flag| !applies(flag))
+            {
+                return Err(format!("--{flag} works only in a shell"));
+            }
         }
     }
     BatchVerb::from_arg_matches(&matches).map_err(|e| in_one_line(&e))

@@ -163,17 +163,12 @@ impl Confirm {
         }
     }
 
-    pub fn new(
-        action: ConfirmAction,
-        title: String,
-        effects: Vec<String>,
-        expected: String,
-    ) -> Self {
+    pub fn new(action: ConfirmAction, title: String, effects: Vec<String>, expected: &str) -> Self {
         Self {
             action,
             title,
             effects,
-            expected,
+            expected: expected.to_owned(),
             input: Input::default(),
             error: None,
         }

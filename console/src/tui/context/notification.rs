@@ -3,29 +3,12 @@
 use ringmaster_ops::cluster::LinkState;
 
 use super::{Context, Restriction};
-use crate::tui::theme;
+use crate::tui::theme::Tone;
 
 /// How long notifications stay.
 const TOAST_MS: u64 = 4_000;
 const TOAST_TROUBLE_MS: u64 = 8_000;
 const TOAST_COMMAND_MS: u64 = 30_000;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tone {
-    Info,
-    Warning,
-    Error,
-}
-
-impl From<Tone> for theme::Tone {
-    fn from(tone: Tone) -> Self {
-        match tone {
-            Tone::Info => Self::Good,
-            Tone::Warning => Self::Warn,
-            Tone::Error => Self::Bad,
-        }
-    }
-}
 
 /// A short notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +50,7 @@ impl Context {
 
     /// Stays long enough to type the command in another terminal.
     pub fn suggest_command(&mut self, text: impl Into<String>) {
-        self.notify(Tone::Info, text);
+        self.notify(Tone::Good, text);
         if let Some(toast) = &mut self.toast {
             toast.until_ms = self.now_ms + TOAST_COMMAND_MS;
         }
@@ -76,14 +59,18 @@ impl Context {
     /// Shows why an action was refused.
     pub fn warn_on(&mut self, result: Result<(), String>) {
         if let Err(why) = result {
-            self.notify(Tone::Warning, why);
+            self.notify(Tone::Warn, why);
         }
+    }
+
+    /// The notification, unless it has expired.
+    pub fn notification(&self) -> Option<&Toast> {
+        self.toast.as_ref().filter(|t| self.now_ms < t.until_ms)
     }
 
     /// Whether the notification with this cause is shown.
     pub fn notifies(&self, cause: Cause) -> bool {
-        let toast = self.toast.as_ref();
-        toast.is_some_and(|t| t.cause == Some(cause) && self.now_ms < t.until_ms)
+        self.notification().is_some_and(|t| t.cause == Some(cause))
     }
 
     /// For a cause whose end the context does not show.
@@ -94,7 +81,7 @@ impl Context {
     /// The operator has moved on from the input that was refused.
     pub fn end_warning(&mut self) {
         self.toast
-            .take_if(|toast| toast.tone == Tone::Warning && toast.cause.is_none());
+            .take_if(|toast| toast.tone == Tone::Warn && toast.cause.is_none());
     }
 
     pub fn drop_outdated_notification(&mut self) {
@@ -114,8 +101,8 @@ impl Context {
 
     fn show(&mut self, cause: Option<Cause>, tone: Tone, text: String) {
         let stay_ms = match tone {
-            Tone::Info => TOAST_MS,
-            Tone::Warning | Tone::Error => TOAST_TROUBLE_MS,
+            Tone::Quiet | Tone::Good | Tone::Busy => TOAST_MS,
+            Tone::Warn | Tone::Bad => TOAST_TROUBLE_MS,
         };
         self.toast = Some(Toast {
             tone,

@@ -2,7 +2,7 @@
 //!
 //! Rows are rebuilt for each draw and key press, so the selection is stored by node ID.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, collections::BTreeSet};
 
 use jiff::Timestamp;
 use ringmaster_ops::{
@@ -85,8 +85,7 @@ impl MemberColumn {
     #[must_use]
     pub fn moved(self, by: isize) -> Self {
         let last = Self::ALL.len() - 1;
-        let here = Self::ALL.iter().position(|c| *c == self).unwrap_or(0);
-        Self::ALL[here.saturating_add_signed(by).min(last)]
+        Self::ALL[(self as usize).saturating_add_signed(by).min(last)]
     }
 }
 
@@ -207,16 +206,13 @@ impl MemberRow {
 
 /// All known nodes, sorted by ID.
 pub fn all_members(cluster: &Cluster) -> Vec<MemberRow> {
-    let mut ids: Vec<NodeId> = Vec::new();
+    let mut ids: BTreeSet<NodeId> = cluster.nodes.keys().cloned().collect();
     if let Some(members) = &cluster.members {
         ids.extend(members.value.cluster_members.keys().cloned());
     }
     if let Some(ring) = &cluster.ring {
         ids.extend(ring.value.nodes.iter().map(|n| n.id.clone()));
     }
-    ids.extend(cluster.nodes.keys().cloned());
-    ids.sort();
-    ids.dedup();
     ids.into_iter().map(|id| row(cluster, id)).collect()
 }
 
@@ -236,13 +232,13 @@ pub fn ring_members(cluster: &Cluster) -> Vec<MemberRow> {
 
 fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
     let members = cluster.members.as_ref().map(|k| &k.value);
-    let info = members.and_then(|m| m.cluster_members.get(&id));
+    let info = cluster.member(&id);
     let state = cluster.state_of(&id);
     let ring = cluster.ring.as_ref().map(|k| &k.value);
     let place = ring.and_then(|r| r.nodes.iter().find(|n| n.id == id));
     let node = cluster.nodes.get(&id);
-    let own = node.and_then(|n| n.status.as_ref()).map(|k| &k.value);
-    let answers = node.is_some_and(|n| n.error.is_none() && n.status.is_some());
+    let own = cluster.last_status(&id);
+    let answer = own.filter(|_| cluster.error_of(&id).is_none());
     let reachable = info.is_some_and(|i| i.status.is_reachable());
     let address = info
         .map(|i| &i.address)
@@ -272,26 +268,20 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
         owns_percent: place.map(|p| p.owns_percent),
         load: cluster.load_of(&id).filter(|_| reachable),
         last_load: cluster.load_of(&id),
-        uptime_s: own
-            .filter(|_| answers)
-            .map(|s| s.node.uptime_seconds)
-            .or(relayed_uptime_s),
+        uptime_s: answer.map(|s| s.node.uptime_seconds).or(relayed_uptime_s),
         version: info.map(|i| i.version.clone()).unwrap_or_default(),
         figures,
-        health: own
-            .filter(|_| answers)
-            .and_then(|s| s.gossip.as_ref())
-            .map(|g| g.health_score),
+        health: answer.and_then(|s| Some(s.gossip.as_ref()?.health_score)),
         udp_blocked: info.is_some_and(|i| i.udp_blocked) && !viewer_lacks_udp,
         own_udp_blocked_since: cluster.own_udp_blocked_since(&id),
         seen_alive_by: info.and_then(|_| cluster.seen_alive_by(&id)),
-        disagrees: info.is_some() && answers && cluster.disagrees(&id),
+        disagrees: info.is_some() && answer.is_some() && cluster.disagrees(&id),
         moves: place.and_then(|p| match (p.joining, p.leaving) {
             (true, _) => Some(RingRole::In),
             (_, true) => Some(RingRole::Out),
             _ => None,
         }),
-        read_only: answers && own.is_some_and(|s| s.storage.read_only),
+        read_only: answer.is_some_and(|s| s.storage.read_only),
         is_foreign: own.is_some_and(|own| {
             let theirs = &own.cluster.cluster_id;
             !theirs.is_empty() && members.is_some_and(|m| m.cluster_id != *theirs)
@@ -314,12 +304,8 @@ pub fn members(mut rows: Vec<MemberRow>, state: &TableState) -> Vec<MemberRow> {
         ])
     });
     rows.sort_by(|a, b| {
-        let order = compare(a, b, state.sort);
-        let order = if state.descending {
-            order.reverse()
-        } else {
-            order
-        };
+        let (low, high) = if state.descending { (b, a) } else { (a, b) };
+        let order = compare(low, high, state.sort);
         // sorted by name, the worst come first
         let first = match state.sort {
             MemberColumn::Node => by_trouble(a, b),

@@ -103,7 +103,7 @@ mod tests {
     fn hidden_effects_are_counted() {
         let effects: Vec<String> = (0..9).map(|n| format!("effect {n}")).collect();
         let (title, word) = ("Merge".to_owned(), "merge".to_owned());
-        let confirm = Confirm::new(ConfirmAction::Cancel, title, effects, word);
+        let confirm = Confirm::new(ConfirmAction::Cancel, title, effects, &word);
         let app = fixture::healthy();
         let shown = |height| {
             let area = Rect::new(0, 0, 60, height);

@@ -32,12 +32,8 @@ const PROBLEM_MIN: usize = 20;
 const NAME_MAX: usize = 12;
 
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
-    let width = usize::from(area.width);
-    let mut line = link(
-        view,
-        size,
-        width.saturating_sub(KEYS_WIDTH + PROBLEM_MIN + 4),
-    );
+    let room = usize::from(area.width).saturating_sub(KEYS_WIDTH + PROBLEM_MIN + 4);
+    let mut line = link(view, size, room);
     line.push_span(if size == Size::Compact { "  " } else { "    " });
     widget::draw_line(buf, area, &line);
     let after = |taken: usize| widget::beside(area, cells(taken))[1];
@@ -50,7 +46,7 @@ fn link(view: &View, size: Size, room: usize) -> Line<'static> {
     let (theme, connection) = (&view.theme, &view.ctx.link);
     let mut line = Line::from(" ");
     if let Some(name) = cluster_name(view).filter(|_| size == Size::Compact) {
-        line.spans.extend(widget::fit(name.into(), NAME_MAX).spans);
+        line.extend(widget::fit(name.into(), NAME_MAX).spans);
         line.push_span(" ");
     }
     let label = connection.state.label();
@@ -80,7 +76,7 @@ fn link(view: &View, size: Size, room: usize) -> Line<'static> {
         }
         line.push_span(piece);
     }
-    line.spans.extend(badges.spans);
+    line.extend(badges.spans);
     line
 }
 
@@ -126,8 +122,7 @@ fn badges(view: &View) -> Line<'static> {
     if let Some(frozen) = &view.ctx.frozen {
         let s = view.ctx.now_ms.saturating_sub(frozen.since_ms) / 1000;
         let text = format!(" FROZEN {:02}:{:02} +{} ", s / 60, s % 60, frozen.held);
-        line.spans
-            .extend([Span::raw(" "), Span::styled(text, theme.selected())]);
+        line.extend([Span::raw(" "), Span::styled(text, theme.selected())]);
     }
     line
 }
@@ -145,7 +140,7 @@ fn permissions(view: &View) -> String {
     let keys = match &prefixes[..] {
         [] => "no keys".to_owned(),
         all if all.iter().any(String::is_empty) => "keys".to_owned(),
-        [one] => format::truncate(&format::printable(one), NAME_MAX, "…"),
+        [one] => widget::excerpt(one, NAME_MAX),
         several => format!("{} prefixes", several.len()),
     };
     format!("{mode} {keys}")
@@ -174,12 +169,8 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     // the headline has the gravest problem
     if view.problems().next() == Some(finding) && !view.standing.is_restart {
         let count = format::plural(view.problems().count(), "problem");
-        return widget::draw_right(
-            buf,
-            area,
-            &Line::styled(format!("{glyph} {count} "), theme.strong(tone)),
-            0,
-        );
+        let line = Line::styled(format!("{glyph} {count} "), theme.strong(tone));
+        return widget::draw_right(buf, area, &line, 0);
     }
     let why = Line::from(vec![
         Span::styled(format!("  {}", ScreenId::Doctor.key()), theme.key()),
@@ -189,7 +180,7 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     let whole = format!("{glyph} {}", finding.title);
     let style = theme.strong(tone);
     let mut line = widget::fit(Span::styled(shortened(&whole, room), style).into(), room);
-    line.spans.extend(why.spans);
+    line.extend(why.spans);
     widget::draw_right(buf, area, &line, 0);
     let [_, place] = widget::beside(area, area.width.saturating_sub(cells(line.width())));
     view.target(place, Target::Key(Action::Open(ScreenId::Doctor)));

@@ -27,7 +27,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
         Level::Disconnected => view.ctx.link.state.label().to_owned(),
         _ => level.word().to_uppercase(),
     };
-    let word = format!(" {} {word}{GAP}", level.glyph(theme));
+    let word = format!(" {} {word}{GAP}", theme.glyph(tone));
     let is_restarting = standing.is_restart;
     let screen = if is_restarting {
         ScreenId::Procedures
@@ -53,10 +53,8 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
             } else {
                 "for what to do"
             };
-            (
-                format!("press {} {what} ", screen.key()),
-                format!("press {} ", screen.key()),
-            )
+            let press = format!("press {} ", screen.key());
+            (format!("{press}{what} "), press)
         }
         _ if level == Level::Settling => ("nothing to do ".to_owned(), String::new()),
         _ => keys(view),
@@ -76,11 +74,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
         [theme.strong(tone), theme.plain(), theme.quiet()]
     };
     let sentence = Span::styled(standing.sentence(room(&right)), text);
-    widget::draw_line(
-        buf,
-        area,
-        &Line::from(vec![Span::styled(word, first), sentence]),
-    );
+    widget::draw_line(buf, area, &(Span::styled(word, first) + sentence));
     widget::draw_right(buf, area, &Line::styled(right, last), 0);
     if is_bar {
         buf.set_style(area, theme.block(tone));
@@ -104,11 +98,6 @@ fn keys(view: &View) -> (String, String) {
         return Default::default();
     };
     let keys = format::plural(keys, "key");
-    (
-        format!(
-            "{keys} on {} ",
-            format::plural(view.ring.members.len(), "node")
-        ),
-        format!("{keys} "),
-    )
+    let nodes = format::plural(view.ring.members.len(), "node");
+    (format!("{keys} on {nodes} "), format!("{keys} "))
 }

@@ -24,11 +24,8 @@ pub(super) fn draw(view: &View, prompt: &Prompt, buf: &mut Buffer, body: Rect) {
     }
     let theme = &view.theme;
     // the border, a gap and the shell command
-    let count = prompt
-        .menu
-        .len()
-        .min(ROWS_MAX)
-        .min(usize::from(body.height.saturating_sub(4)));
+    let room = usize::from(body.height.saturating_sub(4));
+    let count = prompt.menu.len().min(ROWS_MAX).min(room);
     let [_, lower] = widget::above(body, body.height.saturating_sub(cells(count + 4)));
     let [place, _] = widget::beside(lower, WIDTH_MAX);
     widget::clear(buf, place);
@@ -79,6 +76,6 @@ fn draw_entry(view: &View, entry: &MenuEntry, buf: &mut Buffer, row: Rect) {
         ),
         Span::styled(format::printable(&entry.title), style),
     ]);
-    let remark = format::truncate(&format::printable(&remark), usize::from(row.width / 2), "…");
+    let remark = widget::excerpt(&remark, usize::from(row.width / 2));
     widget::draw_ends(buf, row, left, &Line::styled(remark + " ", theme.quiet()));
 }

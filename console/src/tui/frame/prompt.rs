@@ -37,25 +37,18 @@ pub(super) fn draw(
         PromptKind::NewKey => " new key ",
         PromptKind::Limit => &format!(
             " limit {}, requests a second: ",
-            format::truncate(
-                &format::printable(&prompt.subject),
-                usize::from(area.width / 2),
-                "…"
-            )
+            widget::excerpt(&prompt.subject, usize::from(area.width / 2))
         ),
     };
     let room = usize::from(area.width).saturating_sub(format::width(lead) + 1);
     let text = format::printable(prompt.input.value());
     let before: String = text.chars().take(prompt.input.cursor()).collect();
-    let mut skip = 0;
-    let mut visible = before.as_str();
-    while format::width(visible) > room {
-        let mut rest = visible.chars();
-        rest.next();
+    let (mut skip, mut visible) = (0, before.chars());
+    while format::width(visible.as_str()) > room {
+        visible.next();
         skip += 1;
-        visible = rest.as_str();
     }
-    let at = format::width(lead) + format::width(visible);
+    let at = format::width(lead) + format::width(visible.as_str());
     let shown: String = text.chars().skip(skip).collect();
     let line = Line::from(vec![
         Span::styled(lead, theme.key()),
@@ -74,11 +67,7 @@ pub(super) fn draw(
 /// What may be typed, and the keys with their descriptions. An error replaces both.
 fn hint(view: &View, prompt: &Prompt) -> Line<'static> {
     let theme = &view.theme;
-    let toast = view
-        .ctx
-        .toast
-        .as_ref()
-        .filter(|toast| toast.until_ms > view.ctx.now_ms);
+    let toast = view.ctx.notification();
     if let Some(error) = &prompt.error
         && toast.is_none_or(|toast| toast.text != *error)
     {

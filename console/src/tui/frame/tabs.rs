@@ -6,10 +6,12 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::format;
+use ringmaster_shared::event::Severity;
 
 use crate::tui::{
     action::{Action, ScreenId},
     target::Target,
+    theme::Tone,
     view::{Size, View},
     widget::{self, cells},
 };
@@ -80,7 +82,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     for (id, mut line) in form.tabs(view) {
         let count = count(view).filter(|_| id == ScreenId::Doctor);
         let is_crowded = !form.is_padded && (id == open || count.is_some());
-        line.spans.extend(count);
+        line.extend(count);
         let place = Rect::new(x, area.y, cells(line.width()), 1).intersection(area);
         widget::draw_line(buf, place, &line);
         view.target(place, Target::Key(Action::Open(id)));
@@ -141,9 +143,10 @@ fn tab(view: &View, id: ScreenId, form: Form) -> Line<'static> {
 
 /// The number of problems, with the glyph of the worst.
 fn count(view: &View) -> Option<Span<'static>> {
-    let mark = view
-        .theme
-        .severity(view.problems().map(|f| f.severity).max()?);
-    let text = format!("{}{}", mark.glyph, view.problems().count());
-    Some(Span::styled(text, view.theme.strong(mark.tone)))
+    let tone = match view.problems().map(|f| f.severity).max()? {
+        Severity::Error => Tone::Bad,
+        _ => Tone::Warn,
+    };
+    let text = format!("{}{}", view.theme.glyph(tone), view.problems().count());
+    Some(Span::styled(text, view.theme.strong(tone)))
 }

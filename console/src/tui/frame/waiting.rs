@@ -85,12 +85,8 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let mut rows = Rows::new(panel.draw(view, buf, panels.rest()).text);
     for (is_command, text) in advice {
         if is_command {
-            widget::command(
-                buf,
-                rows.take(1),
-                Span::styled(text, theme.bold()).into(),
-                theme,
-            );
+            let line = Span::styled(text, theme.bold()).into();
+            widget::command(buf, rows.take(1), line, theme);
         } else {
             rows.line(buf, &Line::raw(text));
         }

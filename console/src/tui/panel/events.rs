@@ -69,7 +69,8 @@ pub fn entries(view: &View) -> Rc<Vec<Entry>> {
 /// The latest events of the cluster.
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let entries = entries(view);
-    draw_list(view, buf, area, "Events", entries.iter().map(Row::closed));
+    let rows = entries.iter().flat_map(|entry| Row::all(entry, false));
+    draw_list(view, buf, area, rows);
 }
 
 /// The latest events about one node. The newest is open while it is trouble or under way.
@@ -79,24 +80,17 @@ pub fn draw_of_node(view: &View, buf: &mut Buffer, area: Rect, node: &NodeId) {
         let lasts = matches!(entry.state, State::UnderWay | State::Warning | State::Error);
         Row::all(entry, at == 0 && lasts)
     });
-    draw_list(view, buf, area, "Events", rows);
+    draw_list(view, buf, area, rows);
 }
 
-fn draw_list<'e>(
-    view: &View,
-    buf: &mut Buffer,
-    area: Rect,
-    title: &str,
-    rows: impl Iterator<Item = Row<'e>>,
-) {
-    let inside = Panel::new(title)
+fn draw_list<'e>(view: &View, buf: &mut Buffer, area: Rect, rows: impl Iterator<Item = Row<'e>>) {
+    let inside = Panel::new("Events")
         .figure(until(view).unwrap_or("newest first".to_owned()))
         .keys(&[Action::Open(ScreenId::Events).hint("all events")])
         .draw(view, buf, area);
     let rows: Vec<Row> = rows.take(usize::from(inside.text.height)).collect();
     if rows.is_empty() {
-        let none = Line::styled(none_yet(view), view.theme.quiet());
-        return Rows::new(inside.text).line(buf, &none);
+        return Rows::new(inside.text).text(buf, none_yet(view), view.theme.quiet());
     }
     let look = Look::of(view, &rows, inside.text.width >= WIDE);
     for (row, place) in rows.iter().zip(inside.text.rows()) {
@@ -124,7 +118,7 @@ pub fn filter_figure(
         Severity::Error => "errors only".to_owned(),
         _ => "warnings and errors".to_owned(),
     });
-    let filter = format::truncate(&format::printable(filter), FILTER_SHOWN, "…");
+    let filter = widget::excerpt(filter, FILTER_SHOWN);
     let filter = (!filter.is_empty()).then(|| format!("/{filter}"));
     let parts: Vec<String> = [Some(count), least, filter].into_iter().flatten().collect();
     parts.join(" · ")
@@ -222,17 +216,9 @@ pub struct Row<'e> {
 }
 
 impl<'e> Row<'e> {
-    fn closed(entry: &'e Entry) -> Self {
-        Self {
-            entry,
-            step: None,
-            is_open: false,
-        }
-    }
-
     /// The row of an entry, and those of its steps if it is open.
     pub fn all(entry: &'e Entry, is_open: bool) -> impl Iterator<Item = Self> {
-        let is_open = is_open && Self::closed(entry).is_folded();
+        let is_open = is_open && entry.count() > 1;
         let steps = if is_open { entry.steps.len() } else { 0 };
         let steps = [None].into_iter().chain((0..steps).map(Some));
         steps.map(move |step| Self {

@@ -58,10 +58,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, finding: &Finding) {
     let doctor = Action::Open(ScreenId::Doctor).hint(&doctor);
     let keys: Vec<_> = copy_hint(finding).into_iter().chain([doctor]).collect();
     let inside = panel(view, finding, area).keys(&keys).draw(view, buf, area);
-    let (width, height) = (
-        usize::from(inside.text.width),
-        usize::from(inside.text.height),
-    );
+    let width = usize::from(inside.text.width);
+    let height = usize::from(inside.text.height);
     if width == 0 {
         return;
     }
@@ -129,11 +127,7 @@ fn text(finding: &Finding, steps: &Steps, width: usize, height: usize) -> Vec<St
     let fitting = longer.take_while(|lines| lines.len() + advice.len() <= height);
     let mut lines = fitting.last().unwrap_or_default();
     if lines.is_empty() && advice.is_empty() {
-        lines.push(format::truncate(
-            &format::printable(&explanation),
-            width,
-            "…",
-        ));
+        lines.push(widget::excerpt(&explanation, width));
     }
     lines.extend(advice);
     lines

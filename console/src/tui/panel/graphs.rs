@@ -153,12 +153,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: Optio
 fn window(view: &View, area: Rect) -> Window {
     let now_s = now_s(view);
     let first_s = view.cluster.first_sample_s(None).unwrap_or(now_s);
-    Window::new(
-        first_s,
-        now_s,
-        view.ctx.moment.map(|step| step * STEP_S),
-        graph::columns(area),
-    )
+    let cursor_s = view.ctx.moment.map(|step| step * STEP_S);
+    Window::new(first_s, now_s, cursor_s, graph::columns(area))
 }
 
 /// The graph without its panel.

@@ -90,7 +90,7 @@ pub fn draw_bars(view: &View, buf: &mut Buffer, area: Rect, bars: &[Bar]) {
             (Tone::Quiet, theme.quiet())
         };
         let mut left = Line::from(vec![
-            theme.bullet(class.glyph(theme), tone),
+            theme.bullet(theme.glyph(class.tone()), tone),
             Span::styled(format::left(&one.label, label_width + 1), text),
         ]);
         let mut right = Line::from(Span::styled(
@@ -106,13 +106,8 @@ pub fn draw_bars(view: &View, buf: &mut Buffer, area: Rect, bars: &[Bar]) {
                 Copies::Short => Weight::Thick,
                 Copies::NoQuorum => Weight::Solid,
             };
-            left.spans.extend(bar(
-                count as f64 / ring.parts.len() as f64,
-                room,
-                weight,
-                theme.ink(tone),
-                theme,
-            ));
+            let share = count as f64 / ring.parts.len() as f64;
+            left.extend(bar(share, room, weight, theme.ink(tone), theme));
             right.push_span(number);
         }
         widget::draw_ends(buf, row, left, &right);

@@ -24,21 +24,16 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let (theme, ring) = (&view.theme, &view.ring);
     let is_known = view.standing.level.is_known();
     let panel = Panel::new("May fail now").keys(&[Action::Open(ScreenId::Quorum).hint("quorum")]);
+    let figure = is_known.then(|| ring.may_fail());
     let inside = panel
-        .figure(if is_known {
-            ring.may_fail()
-        } else {
-            String::new()
-        })
+        .figure(figure.unwrap_or_default())
         .draw(view, buf, area);
     let mut rows = Rows::new(inside.text);
     if !is_known {
         return rows.line(buf, &Line::styled("not known", theme.quiet()));
     }
-    let zones = ring
-        .zones
-        .iter()
-        .filter(|_| ring.has_zones() && ring.zones.len() <= usize::from(inside.text.height));
+    let fit = ring.zones.len() <= usize::from(inside.text.height);
+    let zones = ring.shown_zones().iter().filter(|_| fit);
     let mut groups: Vec<(Option<&Zone>, &[Member])> = zones
         .map(|zone| (Some(zone), &ring.members[zone.members.clone()]))
         .collect();
@@ -107,13 +102,9 @@ fn group(
             (" ".repeat(format::width(&label)), "")
         };
         let label = Span::styled(label, theme.node(view.color(&members[0].id)).bold());
-        (
-            [label]
-                .into_iter()
-                .chain(row.iter().flat_map(node))
-                .collect(),
-            what,
-        )
+        let mut line = Line::from(label);
+        line.extend(row.iter().flat_map(node));
+        (line, what)
     };
     members.chunks(per_row).enumerate().map(row).collect()
 }
@@ -121,12 +112,8 @@ fn group(
 /// What the next failure that is not safe would cost.
 fn worst_case(view: &View) -> String {
     let ring = &view.ring;
-    let one = ring
-        .members
-        .iter()
-        .map(|member| usize::from(member.stop.lost.partitions()))
-        .max()
-        .unwrap_or(0);
+    let lost = ring.members.iter().map(|m| m.stop.lost.partitions());
+    let one = usize::from(lost.max().unwrap_or(0));
     if one > 0 {
         return format!(
             "One more failure stops up to {} of the keys.",

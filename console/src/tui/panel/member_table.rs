@@ -18,7 +18,7 @@ use crate::tui::{
     view::{NAMED_NODES_MAX, View, standing::Level},
     widget::{
         self, Rows, cells, spark,
-        table::{Cell, Column, Sort, Table},
+        table::{Cell, Column, INDENT, Sort, Table},
     },
 };
 
@@ -176,11 +176,7 @@ impl MemberTable {
     /// Rows of a panel of this width that shows all nodes.
     pub fn height(&self, view: &View, width: u16) -> u16 {
         if self.is_grid {
-            return node_grid::height(
-                view,
-                width.saturating_sub(4),
-                self.selected().map(|row| &row.id),
-            ) + 2;
+            return node_grid::height(view, width, self.selected().map(|row| &row.id));
         }
         Self::height_for(self.rows.len())
     }
@@ -194,8 +190,7 @@ impl MemberTable {
         self.rows.get(self.selected?)
     }
 
-    /// Draws it in `panel`, and adds the figure.
-    pub fn draw(&self, view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
+    pub fn draw(&self, view: &View, buf: &mut Buffer, area: Rect, title: &str, keys: &[KeyHint]) {
         let state = &view.ctx.table;
         let figure = match state.filter.as_str() {
             "" if view.ctx.screen == ScreenId::Members => match view.viewer() {
@@ -208,10 +203,11 @@ impl MemberTable {
             "" => serving(view),
             filter => format!(
                 "/{}  {} shown",
-                format::truncate(&format::printable(filter), 12, "…"),
+                widget::excerpt(filter, 12),
                 self.rows.len()
             ),
         };
+        let panel = Panel::new(title).focused(true).keys(keys);
         let inside = panel.figure(figure).scrolls(NAME).draw(view, buf, area);
         if self.is_grid {
             return node_grid::draw(view, buf, inside.text, self.selected().map(|row| &row.id));
@@ -242,7 +238,7 @@ impl MemberTable {
             }),
             states: self.rows.iter().map(MemberRow::state_word).collect(),
         };
-        let places = table.render(buf, inside.full, &view.theme);
+        let places = table.render(buf, inside.full, INDENT, &view.theme);
         for (column, place) in places.heads {
             view.target(place, Target::Column(column));
         }
@@ -262,15 +258,9 @@ fn sparks(view: &View, rows: &[MemberRow]) -> Vec<Cell> {
     // whole steps, so that a sparkline changes only when a step is complete
     let end = graphs::now_s(view) / SPARK_STEP_S * SPARK_STEP_S;
     let from = end.saturating_sub(SPARK_STEP_S * SPARK_WIDTH as u64);
-    let series = |row: &MemberRow| {
-        view.cluster.series(
-            Some(&row.id),
-            Metric::Requests,
-            from,
-            end.saturating_sub(1),
-            SPARK_WIDTH,
-        )
-    };
+    let (cluster, to) = (view.cluster, end.saturating_sub(1));
+    let series =
+        |row: &MemberRow| cluster.series(Some(&row.id), Metric::Requests, from, to, SPARK_WIDTH);
     let all: Vec<Vec<Option<f64>>> = rows.iter().map(series).collect();
     let top = all
         .iter()

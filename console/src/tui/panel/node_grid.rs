@@ -25,7 +25,7 @@ fn groups<'a>(view: &'a View) -> Vec<(Span<'static>, Vec<&'a MemberRow>)> {
             .filter_map(|m| view.member(&m.id))
             .collect()
     };
-    let zones = ring.zones.iter().filter(|_| ring.has_zones());
+    let zones = ring.shown_zones().iter();
     let zones = zones.map(|zone| (view.zone_name(zone), rows(zone.members.clone())));
     let mut groups: Vec<_> = zones.collect();
     if groups.is_empty() {
@@ -59,9 +59,9 @@ fn glyph_rows(groups: &[(Span, Vec<&MemberRow>)], width: u16) -> u16 {
     )
 }
 
-/// The rows that it wants for text of this width.
+/// The rows that it wants in a panel of this width, with the border.
 pub fn height(view: &View, width: u16, selected: Option<&NodeId>) -> u16 {
-    cells(named(view, selected).len()) + 1 + glyph_rows(&groups(view), width)
+    cells(named(view, selected).len()) + 3 + glyph_rows(&groups(view), width.saturating_sub(4))
 }
 
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, selected: Option<&NodeId>) {
@@ -74,10 +74,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, selected: Option<&NodeId>
     for member in named.iter().take(room) {
         let row = rows.take(1);
         let mut line = Line::from(view.name_column(&member.id, name_width, 2));
-        line.spans.extend(view.state(
-            member,
-            usize::from(row.width).saturating_sub(name_width + 2),
-        ));
+        let room = usize::from(row.width).saturating_sub(name_width + 2);
+        line.extend(view.state(member, room));
         widget::draw_line(buf, row, &widget::fit(line, usize::from(row.width)));
         if selected == Some(&member.id) {
             buf.set_style(row, theme.shade());

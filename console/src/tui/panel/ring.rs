@@ -79,14 +79,9 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
         return widget::draw_in_middle(buf, inside.text, &line);
     }
     let circle = circle(area, radius(area), if is_tall { 2 } else { 1 });
-    let arcs = Arcs::new(
-        view,
-        circle,
-        selection.node.and_then(|id| partners(view, id)),
-        selection.node,
-    );
+    let arcs = Arcs::new(view, circle, selection.node);
     let mut bands = arcs.bands();
-    bands.extend(key_bands(view, &arcs, circle));
+    bands.extend(key_bands(view, &arcs));
     let picture = Picture {
         area: inside.full,
         circle,
@@ -108,17 +103,9 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
     }
 }
 
-/// The node itself, then those that it shares partitions with.
-fn partners(view: &View, id: &NodeId) -> Option<Vec<usize>> {
-    let member = view.ring.index_of(id)?;
-    let shared = view.ring.shared_with(member).into_iter().enumerate();
-    let others = shared.filter_map(|(other, count)| (count > 0).then_some(other));
-    Some([member].into_iter().chain(others).collect())
-}
-
 /// One band for each class of keys. The worst is centred on the first node that does not count.
-fn key_bands(view: &View, arcs: &Arcs, circle: Circle) -> Vec<Band> {
-    let (ring, radius) = (&view.ring, circle.radius);
+fn key_bands(view: &View, arcs: &Arcs) -> Vec<Band> {
+    let (ring, radius) = (&view.ring, arcs.circle.radius);
     if !view.standing.level.has_counts() {
         return Vec::new();
     }
@@ -127,14 +114,8 @@ fn key_bands(view: &View, arcs: &Arcs, circle: Circle) -> Vec<Band> {
     let present = Copies::WORST_FIRST
         .into_iter()
         .filter(|class| ring.count(*class) > 0);
-    let lengths: Vec<_> = present
-        .map(|class| {
-            (
-                class,
-                (ring.count(class) as f64 / ring.parts.len() as f64).max(least),
-            )
-        })
-        .collect();
+    let length = |class| (ring.count(class) as f64 / ring.parts.len() as f64).max(least);
+    let lengths: Vec<_> = present.map(|class| (class, length(class))).collect();
     let whole: f64 = lengths.iter().map(|(_, length)| length).sum();
     let absent = ring
         .members

@@ -360,12 +360,11 @@ pub struct Answered {
 
 impl Answered {
     pub fn new(answer: DataAnswer, at: Timestamp, at_ms: u64) -> Self {
-        let lines = draw::Lines::default();
         Self {
             answer,
             at,
             at_ms,
-            lines,
+            lines: draw::Lines::default(),
         }
     }
 }

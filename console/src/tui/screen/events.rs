@@ -268,13 +268,9 @@ impl Events {
             "newest first"
         };
         let shown = rows.iter().filter(|row| row.step.is_none()).count();
+        let figure = filter_figure((shown, all), "event", self.least, &self.filter);
         let inside = Panel::new("Events")
-            .figure(filter_figure(
-                (shown, all),
-                "event",
-                self.least,
-                &self.filter,
-            ))
+            .figure(figure)
             .note(until(view).unwrap_or(order.to_owned()))
             .keys(&keys)
             .focused(!self.is_detail_focused)

@@ -117,10 +117,8 @@ impl Screen for Log {
         }
         let (rows, node) = (all_members(ctx.shown()), self.node(ctx)?);
         let here = rows.iter().position(|row| row.id == node)?;
-        self.show(
-            ctx,
-            Some(rows.get(here.checked_add_signed(by)?)?.id.clone()),
-        );
+        let there = rows.get(here.checked_add_signed(by)?)?;
+        self.show(ctx, Some(there.id.clone()));
         None
     }
 
@@ -149,32 +147,23 @@ impl Screen for Log {
             0 => "following".to_owned(),
             _ => format!("{back} newer below"),
         });
-        let inside = Panel::new(format!(
-            "Log of {}",
-            if self.is_merged {
-                "all nodes"
-            } else {
-                node.as_str()
-            }
-        ))
-        .figure(figure(self, log, shown.len()))
-        .keys(HINTS)
-        .note(place)
-        .focused(true)
-        .scrolls(LINES)
-        .draw(view, buf, area);
+        let of = merged.as_ref().map_or(node.as_str(), |_| "all nodes");
+        let inside = Panel::new(format!("Log of {of}"))
+            .figure(figure(self, log, shown.len()))
+            .keys(HINTS)
+            .note(place)
+            .focused(true)
+            .scrolls(LINES)
+            .draw(view, buf, area);
         let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
         if let Some(problem) = &log.problem {
             let (glyph, problem) = (view.theme.glyphs.warn, format::printable(problem));
-            let text = if log.lines.is_empty() {
-                format!("{glyph} The log cannot be read: {problem}")
+            let (text, most) = if log.lines.is_empty() {
+                (format!("{glyph} The log cannot be read: {problem}"), 3)
             } else {
-                format!("{glyph} No new lines: {problem}")
+                (format!("{glyph} No new lines: {problem}"), 1)
             };
-            let (style, most) = (
-                view.theme.style(Tone::Warn),
-                if log.lines.is_empty() { 3 } else { 1 },
-            );
+            let style = view.theme.style(Tone::Warn);
             rows.lines(buf, widget::wrap(&text, style, width, 2, most));
         }
         if shown.is_empty() && !log.lines.is_empty() {

@@ -27,7 +27,7 @@ use crate::tui::{
         rows::{self, MemberRow},
     },
     panel::{
-        KeyHint, Panel, events, finding,
+        KeyHint, events, finding,
         member_table::{self, MemberTable},
     },
     scroll::Scroll,
@@ -162,12 +162,7 @@ fn draw_all(view: &View, buf: &mut Buffer, area: Rect, table: &MemberTable) {
     let [top, rest] = above(area, wanted.min(area.height.saturating_sub(kept)));
     let mut keys = table.selected().map(orders).unwrap_or_default();
     keys.extend([Action::Search.hint("filter"), Action::Sort.hint("sort")]);
-    table.draw(
-        view,
-        buf,
-        top,
-        Panel::new("Members").focused(true).keys(&keys),
-    );
+    table.draw(view, buf, top, "Members", &keys);
     let Some(row) = table.selected() else {
         return matrix::draw(view, buf, rest);
     };

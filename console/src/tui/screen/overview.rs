@@ -58,27 +58,16 @@ impl Screen for Overview {
         let has_ring = ring::fits(view, Rect { width, ..top });
         let [left, right] = beside(top, width.max(KEYS_NARROW));
         let quorum = [Action::Open(ScreenId::Quorum).hint("what may fail")];
-        let [below_left, below_right] = beside(
-            bottom,
-            if has_ring && size > Size::Compact && !view.ring.is_complete() {
-                left.width
-            } else {
-                0
-            },
-        );
+        let has_bars = has_ring && size > Size::Compact && !view.ring.is_complete();
+        let [below_left, below_right] = beside(bottom, if has_bars { left.width } else { 0 });
         let for_keys = if has_ring {
             let epoch = view.topology().map(|t| format!("epoch {}", t.epoch));
             let selection = Selection {
                 node: view.ctx.highlight(),
                 partition: None,
             };
-            ring::draw(
-                view,
-                buf,
-                left,
-                Panel::new("Ring").figure(epoch.unwrap_or_default()),
-                selection,
-            );
+            let panel = Panel::new("Ring").figure(epoch.unwrap_or_default());
+            ring::draw(view, buf, left, panel, selection);
             below_left
         } else {
             left
@@ -120,30 +109,13 @@ fn draw_nodes_and_load(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     let wanted = table.height(view, area.width);
     let has_graph = wanted.saturating_add(GRAPH_MIN) <= area.height;
     let [nodes, load] = above(area, if has_graph { wanted } else { area.height });
-    table.draw(
-        view,
-        buf,
-        nodes,
-        Panel::new("Nodes").focused(true).keys(member_table::KEYS),
-    );
+    table.draw(view, buf, nodes, "Nodes", member_table::KEYS);
     let has_more = size > Size::Compact && load.height >= GRAPH_GOOD + GRAPH_MIN;
-    let [requests, more] = above(
-        load,
-        if has_more {
-            (load.height * 4).div_ceil(7)
-        } else {
-            load.height
-        },
-    );
+    let for_more = if has_more { load.height * 3 / 7 } else { 0 };
+    let [requests, more] = above(load, load.height - for_more);
     graphs::draw(view, buf, requests, Chart::Requests, None);
-    let [latency, sync] = beside(
-        more,
-        if size == Size::Large {
-            more.width / 2
-        } else {
-            more.width
-        },
-    );
+    let columns = if size == Size::Large { 2 } else { 1 };
+    let [latency, sync] = beside(more, more.width / columns);
     graphs::draw(view, buf, latency, Chart::Latency, None);
     graphs::draw(view, buf, sync, Chart::Sync, None);
 }

@@ -49,7 +49,7 @@ pub struct Quorum {
     /// The partition under the cursor; at first the one with the fewest copies.
     partition: Option<usize>,
     /// The key that the operator has looked for in that partition.
-    key: Option<String>,
+    pub key: Option<String>,
     is_on_partitions: bool,
 }
 
@@ -155,10 +155,6 @@ impl Quorum {
         }
         self.show(key.partition(ctx.partitions()).into(), Some(text));
         Ok(())
-    }
-
-    pub fn forget_key(&mut self) {
-        self.key = None;
     }
 
     fn show(&mut self, partition: usize, key: Option<&str>) {

@@ -50,14 +50,7 @@ pub struct Ring {
     pub cursor: PartitionId,
     /// Whether the operator has moved the cursor, which shows it.
     has_cursor: bool,
-    pub located: Option<Located>,
-}
-
-/// The location of a key.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Located {
-    pub key: String,
-    pub hash: u64,
+    pub located: Option<Key>,
 }
 
 impl Screen for Ring {
@@ -128,12 +121,8 @@ impl Screen for Ring {
         } else {
             let [bars, nodes] = above(left, keys::HEIGHT);
             keys::draw(view, buf, bars, Panel::new("Keys").note(figure));
-            nodes::draw(
-                view,
-                buf,
-                nodes,
-                Panel::new("Nodes").focused(true).keys(HINTS),
-            );
+            let panel = Panel::new("Nodes").focused(true).keys(HINTS);
+            nodes::draw(view, buf, nodes, panel);
             self.draw_details(view, buf, right);
         }
     }
@@ -146,7 +135,7 @@ impl Screen for Ring {
 
     fn selection(&self, ctx: &Context) -> Option<String> {
         let command = super::members::fix_command(ctx);
-        let key = self.located.as_ref().map(|located| located.key.clone());
+        let key = self.located.as_ref().map(|key| key.as_str().to_owned());
         command
             .filter(|_| self.marked().is_none())
             .or(key)
@@ -173,14 +162,9 @@ impl Ring {
             last_height(view)
         };
         let kept = nodes::height(view, area.width).min(NODES_MIN);
-        let leaves_enough = |taken: &u16| taken + kept <= area.height;
-        let taken = [marked + last, marked]
-            .into_iter()
-            .find(leaves_enough)
-            .unwrap_or(marked);
-        let room = area.height.saturating_sub(taken);
-        if last > 0 && taken > marked {
-            room.min(nodes::airy_height(view, area.width))
+        let room = area.height.saturating_sub(marked);
+        if last > 0 && last + kept <= room {
+            (room - last).min(nodes::airy_height(view, area.width))
         } else {
             room
         }
@@ -190,13 +174,8 @@ impl Ring {
     fn draw_details(&self, view: &View, buf: &mut Buffer, area: Rect) {
         let mut rows = Rows::new(area);
         if let Some(partition) = self.marked() {
-            replicas::draw(
-                view,
-                buf,
-                rows.take(replicas::height(view, partition)),
-                partition,
-                self.located.as_ref(),
-            );
+            let place = rows.take(replicas::height(view, partition));
+            replicas::draw(view, buf, place, partition, self.located.as_ref());
         }
         let wanted = last_height(view);
         // commands may be long
@@ -217,10 +196,7 @@ impl Ring {
             return Err("no ring data received yet".to_owned());
         }
         self.cursor = key.partition(partitions);
-        self.located = Some(Located {
-            key: text.to_owned(),
-            hash: key.hash(),
-        });
+        self.located = Some(key);
         Ok(())
     }
 

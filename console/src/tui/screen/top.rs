@@ -67,7 +67,7 @@ impl Top {
         match self.selected()? {
             Name::Prefix(prefix) if prefix == scope.prefix => {
                 ctx.notify(
-                    Tone::Info,
+                    Tone::Good,
                     "these keys are in no folder; d opens them in Data",
                 );
             }
@@ -128,7 +128,7 @@ impl Top {
             Name::Prefix(prefix) => return Some(Command::Browse(prefix)),
             Name::Key(key) => return Some(Command::Data(DataOp::Get { key })),
             Name::Other => ctx.notify(
-                Tone::Info,
+                Tone::Good,
                 "the key is unknown, or the token may not read it",
             ),
             Name::Client(_) | Name::Request(_) => {}

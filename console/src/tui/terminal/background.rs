@@ -19,9 +19,8 @@ pub enum Input {
     Complete(Background),
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub enum Answer {
-    #[default]
     NotExpected,
     Expected,
     /// After Esc, which may be the first byte of the answer.

@@ -19,21 +19,12 @@ impl SharedParts {
         };
         let separators = || first.match_indices(SEPARATORS).map(|(at, _)| at);
         let starts = separators().map(|at| &first[..=at]);
-        let starts: Vec<&str> = starts
-            .filter(|start| names.iter().all(|name| name.starts_with(start)))
-            .collect();
+        let mut starts = starts.filter(|start| names.iter().all(|name| name.starts_with(start)));
         let mut ends = separators().map(|at| &first[at..]);
+        let end = ends.find(|end| names.iter().all(|name| name.ends_with(end)));
         Self {
-            start: starts
-                .iter()
-                .nth_back(1)
-                .copied()
-                .unwrap_or_default()
-                .to_owned(),
-            end: ends
-                .find(|end| names.iter().all(|name| name.ends_with(end)))
-                .unwrap_or_default()
-                .to_owned(),
+            start: starts.nth_back(1).unwrap_or_default().to_owned(),
+            end: end.unwrap_or_default().to_owned(),
         }
     }
 

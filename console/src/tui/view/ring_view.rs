@@ -18,10 +18,7 @@ use ringmaster_shared::{
 };
 
 use super::names::SharedParts;
-use crate::tui::{
-    memo::Memo,
-    theme::{Theme, Tone},
-};
+use crate::tui::{memo::Memo, theme::Tone};
 
 /// The classes of keys, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,10 +37,6 @@ impl Copies {
             Self::Short => Tone::Warn,
             Self::All => Tone::Good,
         }
-    }
-
-    pub fn glyph(self, theme: &Theme) -> &'static str {
-        theme.glyph(self.tone())
     }
 }
 
@@ -120,11 +113,9 @@ thread_local!(static LAST: Memo<(Option<Fingerprint>, BTreeSet<NodeId>), RingVie
 impl RingView {
     pub fn of(cluster: &Cluster) -> Rc<Self> {
         let reach = cluster.reach();
-        let compute = |(_, lagging): &(_, _)| {
-            reach
-                .as_ref()
-                .map(|reach| Self::new(reach, lagging))
-                .unwrap_or_default()
+        let compute = |(_, lagging): &(_, _)| match &reach {
+            Some(reach) => Self::new(reach, lagging),
+            None => Self::default(),
         };
         let key = (reach.as_ref().map(Reach::fingerprint), cluster.lagging());
         LAST.with(|last| last.get(key, compute))
@@ -151,13 +142,8 @@ impl RingView {
         for zone in sorted.chunk_by(|(_, a), (_, b)| a.zone == b.zone) {
             let first = ring.members.len();
             for (index, member) in zone {
-                let held = |table: &Table| {
-                    table
-                        .iter()
-                        .flatten()
-                        .filter(|i| usize::from(**i) == *index)
-                        .count()
-                };
+                let is_own = |i: &&u16| usize::from(**i) == *index;
+                let held = |table: &Table| table.iter().flatten().filter(is_own).count();
                 ring.members.push(Member {
                     id: member.id.clone(),
                     zone: ring.zones.len(),
@@ -184,13 +170,9 @@ impl RingView {
         let indexes = |ids: Vec<NodeId>| -> Vec<usize> {
             ids.iter().filter_map(|id| self.index_of(id)).collect()
         };
-        let replicas = indexes(reach.topology().replicas(partition));
-        let mut incoming = indexes(
-            reach
-                .topology()
-                .target_replicas(partition)
-                .unwrap_or_default(),
-        );
+        let topology = reach.topology();
+        let replicas = indexes(topology.replicas(partition));
+        let mut incoming = indexes(topology.target_replicas(partition).unwrap_or_default());
         incoming.retain(|i| !replicas.contains(i));
         let (health, counted) = reach.partition(partition);
         let is_missing = |i: &usize| !counted.contains(&self.members[*i].id);
@@ -237,11 +219,12 @@ impl RingView {
     }
 
     /// The partitions of a class.
-    pub fn count(&self, copies: Copies) -> usize {
-        self.parts
-            .iter()
-            .filter(|part| part.copies() == copies)
-            .count()
+    pub fn parts_in(&self, class: Copies) -> impl Iterator<Item = &Part> {
+        self.parts.iter().filter(move |part| part.copies() == class)
+    }
+
+    pub fn count(&self, class: Copies) -> usize {
+        self.parts_in(class).count()
     }
 
     /// So many partitions as a share of the keys: `60%`.
@@ -268,17 +251,14 @@ impl RingView {
 
     /// `3 copies`, `2 copies`, `no quorum`; `2–3 copies` unless all keys of the class are known to have the same.
     pub fn label(&self, class: Copies) -> String {
-        let parts = || self.parts.iter().filter(|part| part.copies() == class);
         let possible = match class {
             Copies::NoQuorum => return "no quorum".to_owned(),
             Copies::Short => (self.quorum(), self.copies().saturating_sub(1)),
             Copies::All => (self.copies(), self.copies()),
         };
-        let found = parts()
-            .map(|part| part.least)
-            .min()
-            .zip(parts().map(|part| part.live).max());
-        let (least, most) = found.unwrap_or(possible);
+        let least = self.parts_in(class).map(|part| part.least).min();
+        let most = self.parts_in(class).map(|part| part.live).max();
+        let (least, most) = least.zip(most).unwrap_or(possible);
         copies_label(least, most)
     }
 
@@ -309,6 +289,11 @@ impl RingView {
         (2..self.members.len()).contains(&self.zones.len())
     }
 
+    /// The zones that screens group the members by; none unless it [has zones](Self::has_zones).
+    pub fn shown_zones(&self) -> &[Zone] {
+        if self.has_zones() { &self.zones } else { &[] }
+    }
+
     /// What may fail without harm to any key: `any one node`, `only node-4 and node-6`.
     pub fn may_fail(&self) -> String {
         let safe: Vec<&NodeId> = self
@@ -333,12 +318,7 @@ impl RingView {
             all if all == up && zones_may => "any one node, or one whole zone".to_owned(),
             all if all == up => "any one node".to_owned(),
             1..=2 => format!("only {}", format::names(&safe)),
-            some => match self
-                .zones
-                .iter()
-                .find(is_the_safe_part)
-                .filter(|_| self.has_zones())
-            {
+            some => match self.shown_zones().iter().find(is_the_safe_part) {
                 Some(zone) => format!("only nodes of zone {}", zone.name),
                 None => format!("one of {some} nodes"),
             },

@@ -11,10 +11,7 @@ use ringmaster_ops::{
 use ringmaster_shared::{event::Severity, id::NodeId, member::Lifecycle};
 
 use super::{View, ring_view::Copies, work};
-use crate::tui::{
-    context::rows::MemberRow,
-    theme::{Theme, Tone},
-};
+use crate::tui::{context::rows::MemberRow, theme::Tone};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Level {
@@ -56,10 +53,6 @@ impl Level {
             | Self::Disconnected => Tone::Bad,
             Self::Unknown | Self::Connecting => Tone::Quiet,
         }
-    }
-
-    pub fn glyph(self, theme: &Theme) -> &'static str {
-        theme.glyph(self.tone())
     }
 
     pub fn word(self) -> &'static str {
@@ -170,14 +163,10 @@ impl Standing {
             Level::Disconnected if !view.ctx.link.cluster_ids.others.is_empty() => {
                 vec!["Only nodes of another cluster answer".to_owned()]
             }
-            Level::Disconnected => {
-                let refused = view.ctx.link.access_problem();
-                vec![
-                    refused
-                        .map_or("No node answers", |(title, _)| title)
-                        .to_owned(),
-                ]
-            }
+            Level::Disconnected => match view.ctx.link.access_problem() {
+                Some((title, _)) => vec![title.to_owned()],
+                None => vec!["No node answers".to_owned()],
+            },
             Level::Stale => vec!["The node sends no data".to_owned()],
             Level::Unknown => vec![match view.cluster.isolated_viewer(view.now_ms) {
                 Some(viewer) => format!("{} does not see the other nodes", viewer.node.id),

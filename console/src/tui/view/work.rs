@@ -98,13 +98,11 @@ impl Copying {
     }
 
     fn text(self) -> String {
-        let left = self.left.map_or(String::new(), |left| {
-            format!(", {} left", format::age(left))
-        });
-        format!(
-            "{} copied{left}",
-            format::share(self.copied, self.partitions)
-        )
+        let share = format::share(self.copied, self.partitions);
+        match self.left {
+            Some(left) => format!("{share} copied, {} left", format::age(left)),
+            None => format!("{share} copied"),
+        }
     }
 }
 

@@ -39,6 +39,11 @@ pub fn bar(
     ]
 }
 
+/// The progress of some work, or the time that is left.
+pub fn progress(share: f64, width: usize, theme: &Theme) -> [Span<'static>; 2] {
+    bar(share, width, Weight::Thin, theme.focus(), theme)
+}
+
 /// A count that changes from `now` to `after`, where `most` fills the width.
 ///
 /// What stays is solid, what is still to come is dotted, and what goes is hollow.

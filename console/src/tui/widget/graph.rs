@@ -61,11 +61,8 @@ fn spike_limit(points: &[Option<f64>]) -> Option<f64> {
 
 /// A round number in at most four cells: `2.5`, `250`, `1.5k`.
 fn label(value: f64) -> String {
-    let units = [(1e9, "G"), (1e6, "M"), (1e3, "k")].into_iter();
-    let (size, unit) = units
-        .into_iter()
-        .find(|(size, _)| value >= *size)
-        .unwrap_or((1.0, ""));
+    let mut units = [(1e9, "G"), (1e6, "M"), (1e3, "k")].into_iter();
+    let (size, unit) = units.find(|(size, _)| value >= *size).unwrap_or((1.0, ""));
     format!("{}{unit}", (value / size * 100.0).round() / 100.0)
 }
 

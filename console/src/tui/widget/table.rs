@@ -78,7 +78,7 @@ pub struct Places {
 
 pub const GAP: usize = 2;
 /// Cells before the first column, for the mark of the selection.
-const INDENT: usize = 2;
+pub const INDENT: usize = 2;
 /// Cells after the last column.
 const MARGIN: usize = 1;
 
@@ -130,10 +130,8 @@ impl Table<'_> {
             };
             kept.retain(|(i, _)| *i != worst);
         }
-        let (free, excess) = (
-            room.saturating_sub(taken(&kept)),
-            taken(&kept).saturating_sub(room),
-        );
+        let free = room.saturating_sub(taken(&kept));
+        let excess = taken(&kept).saturating_sub(room);
         if let Some((_, widest)) = kept.iter_mut().max_by_key(|(_, width)| *width) {
             *widest = widest.saturating_sub(excess);
         }
@@ -164,19 +162,8 @@ impl Table<'_> {
         (from..(from + room).min(self.rows.len()), is_cut)
     }
 
-    /// `area` reaches from border to border of a panel.
-    pub fn render(&self, buf: &mut Buffer, area: Rect, theme: &Theme) -> Places {
-        self.render_indented(buf, area, INDENT, theme)
-    }
-
-    /// With `indent` cells before the first column.
-    pub fn render_indented(
-        &self,
-        buf: &mut Buffer,
-        area: Rect,
-        indent: usize,
-        theme: &Theme,
-    ) -> Places {
+    /// `area` reaches from border to border of a panel; `indent` cells lie before the first column.
+    pub fn render(&self, buf: &mut Buffer, area: Rect, indent: usize, theme: &Theme) -> Places {
         let mut places = Places::default();
         let mut rows = widget::Rows::new(area);
         let slots = self.slots(usize::from(area.width), indent, theme);
@@ -278,7 +265,12 @@ mod tests {
             states: vec!["fine"; rows],
         };
         let mut buf = Buffer::empty(Rect::new(0, 0, width, height));
-        table.render(&mut buf, Rect::new(0, 0, width, height), &Theme::default());
+        table.render(
+            &mut buf,
+            Rect::new(0, 0, width, height),
+            INDENT,
+            &Theme::default(),
+        );
         let lines: Vec<String> = buf
             .content
             .chunks(usize::from(width))

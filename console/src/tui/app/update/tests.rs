@@ -300,7 +300,7 @@ fn every_connection_change_is_notified_and_logged() {
 #[test]
 fn short_connections_are_one_change_and_hide_no_answer() {
     let mut app = app();
-    app.notify(Tone::Warning, "refused: frozen");
+    app.notify(Tone::Warn, "refused: frozen");
     let before = app.link_log.len();
     let states = [LinkState::Disconnected, LinkState::Fallback];
     for state in states

@@ -85,19 +85,15 @@ impl Steps {
                     steps.last_resort = Some((heading.to_owned(), Vec::new()));
                     Step::Advice(format::capitalised(rest))
                 }
-                _ => fix.command().map_or_else(
-                    || Step::Advice(fix.to_string()),
-                    |line| {
-                        let machine = machine.filter(|_| fix.operation().is_none());
-                        let prompt = prompt(machine, has_several);
-                        Step::Run(Command {
-                            prompt,
-                            line,
-                            operation: fix.operation().cloned(),
-                            is_main,
-                        })
-                    },
-                ),
+                _ => match fix.command() {
+                    None => Step::Advice(fix.to_string()),
+                    Some(line) => Step::Run(Command {
+                        prompt: prompt(machine.filter(|_| fix.operation().is_none()), has_several),
+                        line,
+                        operation: fix.operation().cloned(),
+                        is_main,
+                    }),
+                },
             };
             match fix {
                 Fix::Shell(_) | Fix::Run(..) => has_command = true,

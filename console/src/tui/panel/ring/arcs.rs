@@ -40,21 +40,12 @@ pub(super) struct Arcs<'a> {
 }
 
 impl<'a> Arcs<'a> {
-    pub fn new(
-        view: &'a View<'a>,
-        circle: Circle,
-        kept: Option<Vec<usize>>,
-        selected: Option<&'a NodeId>,
-    ) -> Self {
+    pub fn new(view: &'a View<'a>, circle: Circle, selected: Option<&'a NodeId>) -> Self {
         let members = &view.ring.members;
-        let all = members
-            .iter()
-            .map(|member| member.after)
-            .sum::<usize>()
-            .max(1);
+        let all: usize = members.iter().map(|member| member.after).sum();
         let ends = members.iter().scan(0, |sum, member| {
             *sum += member.after;
-            Some(*sum as f64 / all as f64)
+            Some(*sum as f64 / all.max(1) as f64)
         });
         let thickness = (circle.radius / 7.0).round().clamp(2.0, 4.0);
         Self {
@@ -62,7 +53,7 @@ impl<'a> Arcs<'a> {
             circle,
             thickness,
             edges: [0.0].into_iter().chain(ends).collect(),
-            kept,
+            kept: selected.and_then(|id| partners(view, id)),
             selected,
         }
     }
@@ -225,38 +216,36 @@ impl<'a> Arcs<'a> {
             } else if !self.is_merged() || is_chosen {
                 let has_zone = is_tall && ring.has_zones() && ring.members.len() > NodeColor::COUNT;
                 let zone = &ring.zones[ring.members[member].zone].name;
-                let below = has_zone.then(|| {
-                    (
-                        format::truncate(&format!("zone {zone}"), 12, "…"),
-                        theme.quiet(),
-                    )
-                });
-                let style = if self.is_kept(member) {
+                let zone = format::truncate(&format!("zone {zone}"), 12, "…");
+                let below = has_zone.then_some((zone, theme.quiet()));
+                let mut style = if self.is_kept(member) {
                     view.name(&row.id).style
                 } else {
                     theme.quiet()
                 };
-                let is_highlighted = self.selected == Some(&row.id);
+                if self.selected == Some(&row.id) {
+                    style = style.reversed();
+                }
                 names.push(Name {
-                    style: if is_highlighted {
-                        style.reversed()
-                    } else {
-                        style
-                    },
+                    style,
                     below,
                     ..plain
                 });
             }
         }
         names.sort_by_key(|name| name.glyph.is_none());
-        for zone in ring
-            .zones
-            .iter()
-            .filter(|_| self.is_merged() && ring.has_zones())
-        {
+        for zone in ring.shown_zones().iter().filter(|_| self.is_merged()) {
             let Span { content, style } = view.zone_name(zone);
             names.push(name(zone.members.clone(), content.into(), style));
         }
         names
     }
+}
+
+/// The node itself, then those that it shares partitions with.
+fn partners(view: &View, id: &NodeId) -> Option<Vec<usize>> {
+    let member = view.ring.index_of(id)?;
+    let shared = view.ring.shared_with(member).into_iter().enumerate();
+    let others = shared.filter_map(|(other, count)| (count > 0).then_some(other));
+    Some([member].into_iter().chain(others).collect())
 }

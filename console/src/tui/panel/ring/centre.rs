@@ -37,7 +37,9 @@ fn figure(view: &View) -> Figure {
         all if all == ring.parts.len() => figure("ALL", tone, ["keys", what], brief),
         some => figure(&ring.share(some), tone, ["of the keys", what], brief),
     };
-    match (level, ring.worst()) {
+    let worst = ring.worst();
+    let (count, copies) = (ring.count(worst), ring.label(worst));
+    match (level, worst) {
         (Level::CleanRestart, _) => {
             figure("?", Tone::Busy, ["all nodes", "start again"], level.word())
         }
@@ -49,24 +51,10 @@ fn figure(view: &View) -> Figure {
         ),
         (Level::Drained, _) => figure("0", Tone::Bad, ["nodes", "answer clients"], "keys work"),
         (Level::Unavailable, _) => figure("0", Tone::Bad, ["keys", "have a quorum"], "keys work"),
-        (_, Copies::NoQuorum) => share(
-            ring.count(Copies::NoQuorum),
-            Tone::Bad,
-            "have no quorum",
-            "keys down",
-        ),
+        (_, Copies::NoQuorum) => share(count, Tone::Bad, "have no quorum", "keys down"),
         (Level::NoWrites, _) => share(ring.read_only, Tone::Bad, "take no writes", "no writes"),
-        (_, Copies::Short) => {
-            let copies = ring.label(Copies::Short);
-            share(
-                ring.count(Copies::Short),
-                Tone::Warn,
-                &format!("have {copies}"),
-                &copies,
-            )
-        }
+        (_, Copies::Short) => share(count, Tone::Warn, &format!("have {copies}"), &copies),
         (_, Copies::All) => {
-            let copies = ring.label(Copies::All);
             let caption = ["all keys have", &copies.replacen(' ', " live ", 1)];
             match level {
                 Level::Healthy | Level::Settling | Level::RollingRestart => {

@@ -376,15 +376,13 @@ impl Browser {
         }
         let was_listed = self.listing(folder_with(key)).is_some_and(|l| l.has(key));
         for prefix in path(key) {
-            match (
-                self.listings.get_mut(prefix),
-                folder_of(key, prefix, &DELIMITERS),
-            ) {
-                (Some(listing), None) => listing.key_changed(key, exists, now_ms),
-                (Some(listing), Some(below)) if !(was_listed && exists) => {
-                    listing.subfolder_changed(below, exists);
-                }
-                _ => {}
+            let Some(listing) = self.listings.get_mut(prefix) else {
+                continue;
+            };
+            match folder_of(key, prefix, &DELIMITERS) {
+                None => listing.key_changed(key, exists, now_ms),
+                Some(_) if was_listed && exists => {}
+                Some(below) => listing.subfolder_changed(below, exists),
             }
         }
     }
@@ -422,11 +420,7 @@ impl Browser {
         row: usize,
         subfolder: Option<&str>,
     ) {
-        if self
-            .older_node
-            .as_ref()
-            .is_some_and(|older| *older != endpoint)
-        {
+        if matches!(&self.older_node, Some(older) if *older != endpoint) {
             self.reload();
         }
         if self.visited != self.folder {
@@ -467,11 +461,6 @@ impl Browser {
     }
 
     fn next_page(&self, now_ms: u64, row: usize, subfolder: Option<&str>) -> Option<KeysRequest> {
-        let request = |kind, prefix: &str, cursor| KeysRequest {
-            kind,
-            prefix: prefix.to_owned(),
-            cursor,
-        };
         if let Some(search) = &self.search
             && search
                 .failure
@@ -479,7 +468,7 @@ impl Browser {
                 .is_none_or(|f| f.is_denied || !f.blocks(now_ms))
             && let Some((prefix, cursor)) = search.next(row)
         {
-            return Some(request(Listed::Search, prefix, cursor));
+            return Some(KeysRequest::new(Listed::Search, prefix, cursor));
         }
         let unread = Listing::default();
         let kinds: &[Listed] = match self.older_node {
@@ -502,28 +491,22 @@ impl Browser {
             };
             let is_blocked = listing.failure.as_ref().is_some_and(|f| f.blocks(now_ms));
             (!is_blocked && listing.needs(kind, interest))
-                .then(|| request(kind, prefix, listing.cursor(kind)))
+                .then(|| KeysRequest::new(kind, prefix, listing.cursor(kind)))
         })
     }
 
     fn next_deadlines(&self, ctx: &Context, row: usize, reach: usize) -> Option<KeysRequest> {
         let is_running = self.has_sizes() && ctx.frozen.is_none();
         let listing = self.listing(&self.folder).filter(|_| is_running)?;
-        Some(KeysRequest {
-            kind: Listed::Deadlines,
-            prefix: self.folder.clone(),
-            cursor: listing.outdated(row, reach, ctx.now_ms)?.cursor,
-        })
+        let cursor = listing.outdated(row, reach, ctx.now_ms)?.cursor;
+        Some(KeysRequest::new(Listed::Deadlines, &self.folder, cursor))
     }
 
     /// A watch reports no sizes or deadlines, so those of the changed keys on the screen are read, one at a time.
     fn next_size(&self, row: usize, reach: usize) -> Option<KeysRequest> {
         let listing = self.listing(&self.folder).filter(|_| self.has_sizes())?;
-        Some(KeysRequest {
-            kind: Listed::Size,
-            prefix: listing.oldest_size(row, reach)?.to_owned(),
-            cursor: None,
-        })
+        let key = listing.oldest_size(row, reach)?;
+        Some(KeysRequest::new(Listed::Size, key, None))
     }
 
     pub fn answered(&mut self, ctx: &Context, id: u64, page: Result<ListResponse, KeysFailure>) {

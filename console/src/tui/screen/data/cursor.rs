@@ -43,10 +43,8 @@ impl Data {
         if self.key.is_empty() {
             return Err(0);
         }
-        let (found, above) = (
-            rows.keys.binary_search_by(|row| row.key.cmp(&self.key)),
-            rows.folders.len(),
-        );
+        let found = rows.keys.binary_search_by(|row| row.key.cmp(&self.key));
+        let above = rows.folders.len();
         found.map(|row| above + row).map_err(|row| above + row)
     }
 

@@ -101,8 +101,8 @@ impl Deletion {
         true
     }
 
-    /// What the list shows below its rows, and whether it is a warning.
-    pub fn note(&self) -> Option<(bool, String)> {
+    /// What the list shows below its rows.
+    pub fn note(&self) -> Option<(Tone, String)> {
         match self {
             Self::Idle => None,
             Self::Running(Walk { request, keys, .. }) => {
@@ -112,12 +112,12 @@ impl Deletion {
                     "Counting"
                 };
                 let (folder, keys) = (quoted(&request.prefix), keys_text(*keys));
-                Some((
-                    false,
-                    format!("◐ {verb} {folder}: {keys} so far. Esc stops."),
-                ))
+                let text = format!("◐ {verb} {folder}: {keys} so far. Esc stops.");
+                Some((Tone::Busy, text))
             }
-            Self::Incomplete(report) => Some((true, format!("▲ {}", format::capitalised(report)))),
+            Self::Incomplete(report) => {
+                Some((Tone::Warn, format!("▲ {}", format::capitalised(report))))
+            }
         }
     }
 }
@@ -133,12 +133,12 @@ pub fn answered(
         Deletion::Running(walk) if walk.id == id => Some(walk),
         _ => None,
     };
+    let folder = quoted(&request.prefix);
     match (answer, running) {
         (FolderAnswer::Progress(so_far), Some(walk)) => walk.keys = so_far,
         (FolderAnswer::Ended(tally, why), Some(_)) if request.op == FolderOp::Count => {
             data.deletion = Deletion::Idle;
             let asked = why.map_or_else(|| ask(ctx, &request.prefix, &tally), Err);
-            let folder = quoted(&request.prefix);
             ctx.warn_on(asked.map_err(|why| format!("nothing deleted in {folder}: {why}")));
         }
         (FolderAnswer::Ended(tally, why), Some(&mut Walk { since_ms, .. })) => {
@@ -146,12 +146,8 @@ pub fn answered(
         }
         // the console has switched to another cluster since
         (FolderAnswer::Ended(tally, why), None) if request.op == FolderOp::Delete => {
-            let (_, text) = report(
-                &format!(" in {}", quoted(&request.prefix)),
-                &tally,
-                why.as_deref(),
-            );
-            ctx.notify(Tone::Warning, format!("previous cluster: {text}"));
+            let (_, text) = report(&format!(" in {folder}"), &tally, why.as_deref());
+            ctx.notify(Tone::Warn, format!("previous cluster: {text}"));
         }
         _ => {}
     }
@@ -189,7 +185,7 @@ fn ask(ctx: &mut Context, prefix: &str, tally: &Tally) -> Result<(), String> {
     effects.push("u cannot undo it".to_owned());
     let title = format!("Delete the folder {}", format::printable(prefix));
     let action = ConfirmAction::DeleteFolder(prefix.to_owned());
-    ctx.confirm = Some(Confirm::new(action, title, effects, Confirm::name(prefix)));
+    ctx.confirm = Some(Confirm::new(action, title, effects, &Confirm::name(prefix)));
     Ok(())
 }
 
@@ -197,17 +193,17 @@ fn ask(ctx: &mut Context, prefix: &str, tally: &Tally) -> Result<(), String> {
 fn report(place: &str, tally: &Tally, why: Option<&str>) -> (Tone, String) {
     let keys = keys_text(tally.keys);
     match why {
-        Some(why) if !tally.has_begun => (Tone::Error, format!("nothing deleted{place}: {why}")),
+        Some(why) if !tally.has_begun => (Tone::Bad, format!("nothing deleted{place}: {why}")),
         // the deletes that were on their way may take effect
         Some(why) => (
-            Tone::Warning,
+            Tone::Warn,
             format!("incomplete: deleted at least {keys}{place}; {why}"),
         ),
         None if tally.locked > 0 => {
             let locks = format::plural(tally.locked as usize, "held lock");
-            (Tone::Info, format!("deleted {keys}{place}; kept {locks}"))
+            (Tone::Good, format!("deleted {keys}{place}; kept {locks}"))
         }
-        None => (Tone::Info, format!("deleted {keys}{place}")),
+        None => (Tone::Good, format!("deleted {keys}{place}")),
     }
 }
 

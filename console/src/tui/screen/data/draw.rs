@@ -53,17 +53,11 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
     let [list, right] = beside(rest, list_width);
     let has_tree = size > Size::Compact;
     let is_in_tree = has_tree && data.focus == super::Focus::Folders;
+    let is_in_list = !is_in_tree && editing.is_none();
     if has_tree {
         tree::draw(view, data, buf, tree, is_in_tree && editing.is_none());
     }
-    list::draw(
-        view,
-        data,
-        buf,
-        list,
-        !is_in_tree && editing.is_none(),
-        has_tree,
-    );
+    list::draw(view, data, buf, list, is_in_list, has_tree);
 
     let below = match (has_tree, data.shows_log) {
         (true, true) => HISTORY_HEIGHT,
@@ -96,11 +90,7 @@ fn shown<'a>(view: &View, data: &'a Data) -> Option<&'a Answered> {
 }
 
 fn count_text((count, at_least): Count) -> String {
-    format!(
-        "{}{}",
-        format::count(count),
-        if at_least { "+" } else { "" }
-    )
+    format::count(count) + if at_least { "+" } else { "" }
 }
 
 /// `38 MB`, or `~38 MB` for an estimate.

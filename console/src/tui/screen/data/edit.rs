@@ -6,7 +6,7 @@ use ringmaster_ops::{data::lifetime::Lifetime, format};
 use ringmaster_shared::json_text::{compact, pretty};
 
 use super::{
-    Data, Edit, EditIn, FailedWrite, Then, guard, json,
+    Data, Edit, EditIn, Then, guard, json,
     operation::{check_idle, send_then, show},
     text::{self, Form},
     ttl,
@@ -65,11 +65,8 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
     }
     data.ttl = ttl::Field::default();
     let displayed = data.displayed().map(|a| &a.answer);
-    let (value, expects) = match data.failed() {
-        Some(FailedWrite {
-            op: DataOp::Put { value, expects, .. },
-            ..
-        }) => (Some(value.clone()), expects.clone()),
+    let (value, expects) = match data.failed().map(|failed| &failed.op) {
+        Some(DataOp::Put { value, expects, .. }) => (Some(value.clone()), expects.clone()),
         _ => (data.content(), displayed.and_then(DataAnswer::condition)),
     };
     let binary = "binary data cannot be edited here; see: ringmaster help put";
@@ -101,9 +98,8 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
     ctx.check_idle()?;
     let draft = data.draft.clone().filter(|draft| draft.key == edit.key);
     let edit = draft.unwrap_or(edit);
-    let text = edit.text.clone();
+    ctx.effects.push(Effect::Editor(edit.text.clone()));
     data.edit = Some(edit);
-    ctx.effects.push(Effect::Editor(text));
     Ok(())
 }
 
@@ -116,15 +112,14 @@ pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>,
     let text = match result {
         Ok(Some(text)) => text,
         Ok(None) => {
-            let is_draft = data.draft.as_ref().is_some_and(|d| d.key == edit.key);
-            let text = if is_draft {
+            let text = if data.has_draft(&edit.key) {
                 "not saved: nothing was written; Enter drops your text"
             } else {
                 "not saved: nothing was written"
             };
-            return ctx.notify(Tone::Info, text);
+            return ctx.notify(Tone::Good, text);
         }
-        Err(why) => return ctx.notify(Tone::Warning, format!("nothing was written: {why}")),
+        Err(why) => return ctx.notify(Tone::Warn, format!("nothing was written: {why}")),
     };
     data.draft.take_if(|draft| draft.key == edit.key);
     let text = match edit.form {
@@ -137,7 +132,7 @@ pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>,
     }
     if let Err(why) = result {
         let text = format!("nothing was written: {why}; E opens your text again");
-        ctx.notify(Tone::Warning, text);
+        ctx.notify(Tone::Warn, text);
     }
 }
 
@@ -172,26 +167,19 @@ pub fn with_line_feeds(text: &str) -> String {
 }
 
 pub fn write_value(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(), String> {
-    let Some(Edit {
-        key,
-        form,
-        lifetime,
-        expects,
-        ..
-    }) = data.edit.clone()
-    else {
+    let Some(edit) = data.edit.clone() else {
         return Ok(());
     };
-    let value = form.content(text)?;
+    let value = edit.form.content(text)?;
     let lifetime = match data.ttl.input.value().trim() {
-        "" => lifetime,
+        "" => edit.lifetime,
         typed => Lifetime::Chosen(ttl::parse(ctx, typed)?),
     };
     let op = DataOp::Put {
-        key,
+        key: edit.key,
         value,
         lifetime,
-        expects,
+        expects: edit.expects,
     };
     guard::submit(data, ctx, op)?;
     data.edit = None;

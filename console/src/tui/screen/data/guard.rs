@@ -103,7 +103,7 @@ pub fn submit(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), Stri
     let is_known = failed.is_none_or(|failed| failed.left == Outcome::NotStored);
     if is_known && replaced.is_some_and(|replaced| changes_nothing(&op, replaced)) {
         data.forget_failed(op.key());
-        ctx.notify(Tone::Info, "unchanged: nothing was written");
+        ctx.notify(Tone::Good, "unchanged: nothing was written");
         return Ok(());
     }
     check_idle(data)?;
@@ -114,17 +114,8 @@ pub fn submit(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), Stri
     Ok(())
 }
 
-/// What the write does about the deadline.
-fn lifetime(op: &DataOp) -> Lifetime {
-    match op {
-        DataOp::Put { lifetime, .. } => *lifetime,
-        DataOp::SetTtl { ttl, .. } => Lifetime::Chosen(*ttl),
-        DataOp::Get { .. } | DataOp::Delete { .. } => Lifetime::Unset,
-    }
-}
-
 fn changes_nothing(op: &DataOp, replaced: &Answered) -> bool {
-    let keeps_deadline = match lifetime(op) {
+    let keeps_deadline = match op.lifetime() {
         Lifetime::Keep { .. } => true,
         Lifetime::Unset | Lifetime::Chosen(None) => replaced.deadline(0).is_none(),
         Lifetime::Chosen(Some(_)) | Lifetime::Until(_) => false,
@@ -167,7 +158,7 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
         harms.push(("Delete", text));
     } else if let Some(replaced) = replaced {
         let left = replaced.deadline(0).map(|(_, left)| left.left(ctx));
-        if let Lifetime::Chosen(Some(ttl)) = lifetime(&op)
+        if let Lifetime::Chosen(Some(ttl)) = op.lifetime()
             && ttl < left.unwrap_or(Duration::MAX)
         {
             let instead = left.map(|left| format!(" instead of {}", countdown::text(left)));
@@ -176,7 +167,7 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
             harms.push(("Expire", text));
         }
         // no value shows whether a Redis client uses it as a lock or a limit
-        if lifetime(&op) == Lifetime::Chosen(None) && left.is_some() && ctx.cluster.serves_redis() {
+        if op.lifetime() == Lifetime::Chosen(None) && left.is_some() && ctx.cluster.serves_redis() {
             let text = format!(
                 "{key} will never expire; a lock or a rate limit of a Redis client may then last forever"
             );
@@ -222,7 +213,7 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
     let effects = effects.chain([undo.to_owned()]).collect();
     let title = format!("{title} {}", format::printable(op.key()));
     let action = ConfirmAction::Write(op);
-    Some(Confirm::new(action, title, effects, word.to_owned()))
+    Some(Confirm::new(action, title, effects, word))
 }
 
 fn key_replicas(ctx: &Context, key: &str) -> String {

@@ -57,10 +57,8 @@ pub fn tokens(mut line: &str) -> Vec<(Token, &str)> {
         let (token, length) = if first == '"' {
             let length = string_length(line);
             let is_name = line[length..].trim_start().starts_with(':');
-            (
-                if is_name { Token::Name } else { Token::Text },
-                Some(length),
-            )
+            let token = if is_name { Token::Name } else { Token::Text };
+            (token, Some(length))
         } else if is_punctuation(first) {
             (Token::Punctuation, line.find(|c| !is_punctuation(c)))
         } else {

@@ -107,10 +107,8 @@ struct Covered {
 impl Covered {
     fn replace<T>(&self, rows: &mut Vec<T>, name: fn(&T) -> &String, new: Vec<T>) {
         let behind = |bound: &String| rows.partition_point(|row| name(row) <= bound);
-        let (from, to) = (
-            behind(&self.after),
-            self.last.as_ref().map_or(rows.len(), behind),
-        );
+        let from = behind(&self.after);
+        let to = self.last.as_ref().map_or(rows.len(), behind);
         rows.splice(from..to.max(from), new);
     }
 }
@@ -156,12 +154,10 @@ pub struct Interest {
 impl Listing {
     /// Reads it again.
     pub fn reload(&mut self) {
-        (
-            self.failure,
-            self.old_sizes,
-            self.has_overflowed,
-            self.deadlines,
-        ) = Default::default();
+        self.failure = None;
+        self.old_sizes.clear();
+        self.has_overflowed = false;
+        self.deadlines = Deadlines::default();
         self.restart_names();
         self.recount();
     }
@@ -232,12 +228,10 @@ impl Listing {
     }
 
     pub fn cursor(&self, kind: Listed) -> Option<String> {
-        let pass = if kind == Listed::Counts {
-            &self.counts
-        } else {
-            &self.names
-        };
-        pass.cursor.clone()
+        match kind {
+            Listed::Counts => self.counts.cursor.clone(),
+            _ => self.names.cursor.clone(),
+        }
     }
 
     pub fn add(&mut self, prefix: &str, kind: Listed, mut page: ListResponse) {

@@ -17,7 +17,7 @@ use ringmaster_shared::{
 use super::{Answered, Data, DataLine, FailedWrite, InFlight, Then, countdown, edit, guard, undo};
 use crate::tui::{
     action::ScreenId,
-    context::{Context, Tone},
+    context::{Context, Tone, push_bounded},
     message::{DataAnswer, DataOp, DataOutcome, Op},
 };
 
@@ -51,15 +51,16 @@ impl Data {
         self.failed.iter().find(|failed| failed.op.key() == key)
     }
 
+    pub fn has_draft(&self, key: &str) -> bool {
+        self.draft.as_ref().is_some_and(|draft| draft.key == key)
+    }
+
     /// Whether the operator prepares a write. It may replace only the displayed version, so that version has to stay.
     fn is_being_written(&self, ctx: &Context) -> bool {
         ctx.prompt.is_some()
             || ctx.confirm.is_some()
             || self.failed().is_some()
-            || self
-                .draft
-                .as_ref()
-                .is_some_and(|draft| draft.key == self.key)
+            || self.has_draft(&self.key)
     }
 
     /// Takes an answer into the list, and displays it if its key is still selected.
@@ -87,7 +88,7 @@ impl Data {
             let key = older.answer.op.key();
             let may_be_written = key == self.key
                 || self.failed_write(key).is_some()
-                || self.draft.as_ref().is_some_and(|draft| draft.key == key)
+                || self.has_draft(key)
                 || (self.in_flight.as_ref()).is_some_and(|f| f.op.key() == key);
             may_be_written && key != version.answer.op.key()
         });
@@ -96,10 +97,7 @@ impl Data {
     }
 
     pub fn add_to_log(&mut self, line: DataLine) {
-        if self.log.len() == LOG_MAX {
-            self.log.pop_front();
-        }
-        self.log.push_back(line);
+        push_bounded(&mut self.log, LOG_MAX, line);
     }
 
     /// Drops what the operator wanted to write.
@@ -115,12 +113,10 @@ impl Data {
         if !answer.op.is_write()
             && key == self.key
             && let Some(seen) = answer.condition()
+            && let Some(own) = self.failed.iter_mut().find(|f| f.op.key() == key)
         {
             // the operator sees both versions
-            let mut all = self.failed.iter_mut();
-            if let Some(own) = all.find(|f| f.op.key() == key) {
-                own.op.set_expects(Some(seen));
-            }
+            own.op.set_expects(Some(seen));
         }
         match &answer.result {
             // it has no text that the operator could lose
@@ -134,15 +130,13 @@ impl Data {
             Ok(DataOutcome::Written(_)) => self.forget_failed(key),
             Err(failure) if answer.op.is_write() => {
                 self.forget_failed(key);
-                if self.failed.len() == FAILED_MAX {
-                    self.failed.pop_front();
-                }
-                self.failed.push_back(FailedWrite {
+                let failed = FailedWrite {
                     op: answer.op.clone(),
                     is_conflict: answer.is_conflict(),
                     was_new: answer.op.expects() == Some(&Condition::Absent),
                     left: failure.left,
-                });
+                };
+                push_bounded(&mut self.failed, FAILED_MAX, failed);
             }
             Err(_) => {}
         }
@@ -156,7 +150,7 @@ pub fn next_sibling(data: &mut Data, ctx: &mut Context) {
             data.sibling = (data.sibling + 1) % count.max(1);
             data.scroll.top = 0;
         }
-        None => ctx.notify(Tone::Info, "there is no sibling to choose"),
+        None => ctx.notify(Tone::Good, "there is no sibling to choose"),
     }
 }
 
@@ -293,7 +287,7 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
     let is_selected = answer.op.key() == data.key;
     // the panel shows the other outcomes of the selected key
     let is_ttl = matches!(answer.op, DataOp::SetTtl { .. });
-    if (!is_selected && tone != Tone::Info) || (is_ttl && answer.is_conflict()) {
+    if (!is_selected && tone != Tone::Good) || (is_ttl && answer.is_conflict()) {
         let (verb, key) = (answer.op.verb(), answer.op.key());
         ctx.notify(tone, format::printable(&format!("{verb} {key}: {summary}")));
     }
@@ -339,43 +333,36 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
 fn summary(answer: &DataAnswer) -> (Tone, String) {
     if let (DataOp::SetTtl { ttl, .. }, Ok(_)) = (&answer.op, &answer.result) {
         let expires = ttl.map(|ttl| format!("expires in {}", countdown::text(ttl)));
-        return (
-            Tone::Info,
-            expires.unwrap_or_else(|| "never expires".to_owned()),
-        );
+        return (Tone::Good, expires.unwrap_or("never expires".to_owned()));
     }
     match &answer.result {
-        Ok(DataOutcome::Read(read)) => {
-            let versions = read.siblings.as_ref().map_or(1, Vec::len);
-            let text = match versions {
-                1 => "read".to_owned(),
-                n => format!("{n} siblings"),
-            };
-            (Tone::Info, text)
-        }
+        Ok(DataOutcome::Read(read)) => match read.siblings.as_ref().map_or(1, Vec::len) {
+            1 => (Tone::Good, "read".to_owned()),
+            n => (Tone::Good, format!("{n} siblings")),
+        },
         Ok(DataOutcome::Written(written)) => {
             let synced = written.replication_result.successful_nodes.len();
             let all = written.replication_nodes.len();
             let text = format!("synced on {synced} of {}", format::plural(all, "replica"));
-            (Tone::Info, text)
+            (Tone::Good, text)
         }
         Err(failure) if failure.code == Some(ErrorCode::KeyNotFound) => {
-            (Tone::Info, "no such key".to_owned())
+            (Tone::Good, "no such key".to_owned())
         }
         Err(_) if answer.is_conflict() && answer.op.expects() == Some(&Condition::Absent) => {
-            (Tone::Warning, "refused: the key exists".to_owned())
+            (Tone::Warn, "refused: the key exists".to_owned())
         }
         Err(_) if answer.is_conflict() => {
             let text = "refused: the key had changed since it was read";
-            (Tone::Warning, text.to_owned())
+            (Tone::Warn, text.to_owned())
         }
         Err(failure) => match answer.leaves() {
             Some(Outcome::Unknown) => {
                 let text = format!("may have taken effect: {}", failure.message);
-                (Tone::Warning, text)
+                (Tone::Warn, text)
             }
-            Some(Outcome::Stored) => (Tone::Warning, format!("took effect: {}", failure.message)),
-            Some(Outcome::NotStored) | None => (Tone::Error, failure.message.clone()),
+            Some(Outcome::Stored) => (Tone::Warn, format!("took effect: {}", failure.message)),
+            Some(Outcome::NotStored) | None => (Tone::Bad, failure.message.clone()),
         },
     }
 }

@@ -10,7 +10,7 @@ use crate::tui::{
 
 pub fn search(ctx: &mut Context) -> Result<(), String> {
     let endpoint = ctx.link.target()?;
-    ctx.notify(Tone::Info, "reading all keys to find those with siblings");
+    ctx.notify(Tone::Good, "reading all keys to find those with siblings");
     ctx.request(endpoint, Op::Siblings);
     Ok(())
 }
@@ -19,7 +19,7 @@ pub fn found(data: &mut Data, ctx: &mut Context, keys: Result<Vec<String>, Strin
     let opened = keys.and_then(|keys| {
         (data.with_siblings, data.is_resolving) = (keys.into(), false);
         if data.with_siblings.is_empty() {
-            ctx.notify(Tone::Info, "no existing key has siblings");
+            ctx.notify(Tone::Good, "no existing key has siblings");
             return Ok(());
         }
         if ctx.prompt.is_some() || ctx.confirm.is_some() {
@@ -36,7 +36,7 @@ pub(super) fn open_next(data: &mut Data, ctx: &mut Context) -> Result<(), String
     };
     operation::begin(data, ctx, DataOp::Get { key })?;
     let left = format::plural_of(data.with_siblings.len(), "key has", "keys have");
-    ctx.notify(Tone::Info, format!("{left} siblings"));
+    ctx.notify(Tone::Good, format!("{left} siblings"));
     data.with_siblings.rotate_left(1);
     Ok(())
 }

@@ -7,7 +7,7 @@ use ringmaster_ops::data::lifetime::Lifetime;
 use ringmaster_shared::api::expiry::TTL_MIN;
 use tui_input::Input;
 
-use super::{Data, FailedWrite, guard};
+use super::{Data, guard};
 use crate::{
     cli::args,
     tui::{
@@ -48,21 +48,15 @@ fn check_accepted(ctx: &Context) -> Result<(), String> {
 impl Data {
     /// Of a write in place of the displayed version. A repeated write keeps the choice of the failed one.
     pub fn lifetime(&self, ctx: &Context) -> Lifetime {
-        let earlier = match self.failed() {
-            Some(FailedWrite {
-                op: DataOp::Put { lifetime, .. },
-                ..
-            }) => *lifetime,
+        let earlier = match self.failed().map(|failed| &failed.op) {
+            Some(DataOp::Put { lifetime, .. }) => *lifetime,
             _ => Lifetime::Unset,
         };
         let Some(shown) = self.displayed() else {
             return earlier;
         };
-        match (
-            earlier,
-            shown.answer.condition(),
-            shown.deadline(self.sibling),
-        ) {
+        let deadline = shown.deadline(self.sibling);
+        match (earlier, shown.answer.condition(), deadline) {
             (Lifetime::Chosen(_), ..)
             | (Lifetime::Until(_), Some(Condition::Absent), _)
             | (_, None, _) => earlier,

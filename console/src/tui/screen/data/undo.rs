@@ -14,7 +14,7 @@ use super::{
     quoted, text,
 };
 use crate::tui::{
-    context::{Confirm, ConfirmAction, Context},
+    context::{Confirm, ConfirmAction, Context, push_bounded},
     message::{DataAnswer, DataOp},
 };
 
@@ -138,21 +138,13 @@ pub fn record(data: &mut Data, after: &Answered) {
     if !before.as_ref().map_or(is_creation, Answered::is_restorable) {
         return;
     }
-    if data.changes.len() == CHANGES_MAX {
-        data.changes.pop_front();
-    }
-    data.changes.push_back(Change {
+    let change = Change {
         verb: op.verb(),
         before,
         after: after.clone(),
-        keeps_deadline: matches!(
-            op,
-            DataOp::Put {
-                lifetime: Lifetime::Keep { .. },
-                ..
-            }
-        ),
-    });
+        keeps_deadline: matches!(op.lifetime(), Lifetime::Keep { .. }),
+    };
+    push_bounded(&mut data.changes, CHANGES_MAX, change);
 }
 
 /// Reads the key of the last change.
@@ -175,7 +167,7 @@ pub fn ask(data: &mut Data, ctx: &mut Context, present: &Answered) -> Result<(),
     match resolved.and_then(|()| change.reversal(ctx, present)) {
         Ok((op, effect)) => {
             let (action, title) = (ConfirmAction::Undo(op), format!("Undo {what}"));
-            ctx.confirm = Some(Confirm::new(action, title, vec![effect], String::new()));
+            ctx.confirm = Some(Confirm::new(action, title, vec![effect], ""));
             Ok(())
         }
         Err(why) => {

@@ -108,7 +108,7 @@ impl Doctor {
             return proposal(finding, ctx, 0);
         };
         if selected.operation.is_none() {
-            ctx.notify(Tone::Info, "this is a command for a shell; y copies it");
+            ctx.notify(Tone::Good, "this is a command for a shell; y copies it");
         }
         Some(Proposal::of(selected.operation.as_ref()?).command)
     }
@@ -132,7 +132,7 @@ pub(super) fn proposal(finding: &Finding, ctx: &mut Context, which: usize) -> Op
         } else {
             "y copies this command for a shell; Tab selects another, and Enter runs those of ringmaster"
         };
-        ctx.notify(Tone::Info, text);
+        ctx.notify(Tone::Good, text);
     }
     proposal.map(|proposal| proposal.command)
 }

@@ -50,19 +50,16 @@ pub(super) fn burst(row: &Row) -> Option<u64> {
 /// For the clipboard: the sentence, and below it the reports, oldest first.
 pub(super) fn text(row: &Row) -> String {
     let line = |report: &&Event| {
-        let (time, code) = (
-            report.time.strftime("%Y-%m-%d %H:%M:%S"),
-            format::word(&report.code),
-        );
+        let time = report.time.strftime("%Y-%m-%d %H:%M:%S");
+        let code = format::word(&report.code);
         format::printable(&format!(
             "{time}  {}  {code}  {}",
             report.reporter, report.message
         ))
     };
-    let lines: Vec<String> = reports(row).iter().rev().map(line).collect();
-    [&[row.entry.detailed.clone()][..], &lines]
-        .concat()
-        .join("\n")
+    let mut lines = vec![row.entry.detailed.clone()];
+    lines.extend(reports(row).iter().rev().map(line));
+    lines.join("\n")
 }
 
 /// With `is_low`, labels replace the headings, and the sentence is left to the list.
@@ -81,11 +78,8 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
         let (glyph, style) = mark(entry.state, theme);
         sheet.hanging(glyph, &entry.detailed, style.bold());
         if let Some(at) = row.step {
-            sheet.hanging(
-                Span::styled("└ ", theme.faint()),
-                &entry.steps[at].text,
-                theme.plain(),
-            );
+            let branch = Span::styled("└ ", theme.faint());
+            sheet.hanging(branch, &entry.steps[at].text, theme.plain());
         }
         sheet.gap();
     }
@@ -95,15 +89,8 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
     let Some(main) = main else {
         field(&mut sheet, "Code", LinkChange::CODE);
         field(&mut sheet, "Reporter", "this console");
-        field(
-            &mut sheet,
-            "Message",
-            &entry
-                .link
-                .as_ref()
-                .map(LinkChange::message)
-                .unwrap_or_default(),
-        );
+        let message = entry.link.as_ref().map(LinkChange::message);
+        field(&mut sheet, "Message", &message.unwrap_or_default());
         if lasts {
             section(
                 &mut sheet,
@@ -149,10 +136,8 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
 
 fn add_report(view: &View, sheet: &mut Sheet, report: &Event) {
     let theme = &view.theme;
-    let (time, code) = (
-        format::event_time(report.time, view.utc),
-        format::word(&report.code),
-    );
+    let time = format::event_time(report.time, view.utc);
+    let code = format::word(&report.code);
     sheet.text(&format!("{time} {} {code}", report.reporter), theme.quiet());
     sheet.hanging("  ".into(), &report.message, theme.plain());
     let details = report.details.as_object().into_iter().flatten();

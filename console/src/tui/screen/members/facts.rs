@@ -1,6 +1,6 @@
 //! What is known of one node, as labelled lines: its problems first.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
 use jiff::Timestamp;
 use ratatui::{
@@ -79,12 +79,8 @@ pub fn draw_main(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow) {
         let style = fact.tone.map_or(theme.plain(), |tone| theme.style(tone));
         let room = width.saturating_sub(fact.label.len() + 1);
         let value = widget::fit(Line::styled(fact.text, style), room);
-        widget::draw_ends(
-            buf,
-            rows.take(1),
-            Line::styled(fact.label, theme.quiet()),
-            &value,
-        );
+        let label = Line::styled(fact.label, theme.quiet());
+        widget::draw_ends(buf, rows.take(1), label, &value);
     }
 }
 
@@ -125,15 +121,12 @@ pub fn all(
 
 impl<'a> Node<'a> {
     fn new(view: &'a View<'a>, row: &'a MemberRow) -> Self {
-        let record = view.cluster.nodes.get(&row.id);
         Self {
             view,
             row,
             info: view.cluster.member(&row.id),
-            record,
-            status: record
-                .and_then(|node| node.status.as_ref())
-                .map(|known| &known.value),
+            record: view.cluster.nodes.get(&row.id),
+            status: view.cluster.last_status(&row.id),
         }
     }
 
@@ -174,13 +167,10 @@ impl<'a> Node<'a> {
                 let why = gossip.health_reasons.first().map_or("", String::as_str);
                 format!("lag {}: {why}", gossip.health_score)
             });
-        let error = self
-            .record
-            .and_then(|node| node.error.as_ref())
-            .map(|error| {
-                let lasts = Duration::from_millis(view.now_ms.saturating_sub(error.since_ms));
-                format!("{}, for {}", error.message, format::age(lasts))
-            });
+        let error = view.cluster.error_of(&row.id).map(|error| {
+            let lasts = Duration::from_millis(view.now_ms.saturating_sub(error.since_ms));
+            format!("{}, for {}", error.message, format::age(lasts))
+        });
         let waiting = self
             .current()
             .and_then(|status| status.node.waiting_for.as_ref());
@@ -212,31 +202,19 @@ impl<'a> Node<'a> {
         }
     }
 
-    fn usage(&self) -> [Option<Fact>; 2] {
-        let figures = self.row.current();
-        let cpu = figures.and_then(|figures| figures.cpu_share);
-        [
-            fact(
-                "CPU",
-                cpu.map(|share| format!("{:.0}% of a core", share * 100.0)),
-            ),
-            fact(
-                "Memory",
-                figures
-                    .and_then(|figures| figures.memory_bytes)
-                    .map(format::bytes),
-            ),
-        ]
+    fn cpu(&self) -> Option<Fact> {
+        let share = self.row.current()?.cpu_share?;
+        fact("CPU", format!("{:.0}% of a core", share * 100.0))
+    }
+
+    fn memory(&self) -> Option<Fact> {
+        fact("Memory", format::bytes(self.row.current()?.memory_bytes?))
     }
 
     fn service(&self) -> Option<Fact> {
         let gossiped = || self.info?.process.as_ref()?.unit.clone();
-        fact(
-            "Service",
-            self.status
-                .and_then(|status| status.node.unit.clone())
-                .or_else(gossiped),
-        )
+        let own = self.status.and_then(|status| status.node.unit.clone());
+        fact("Service", own.or_else(gossiped))
     }
 
     fn disk_sync(&self) -> Option<Fact> {
@@ -245,38 +223,24 @@ impl<'a> Node<'a> {
     }
 
     fn uptime(&self) -> Option<Fact> {
-        fact(
-            "Up",
-            self.row
-                .uptime_s
-                .map(|s| format::age(Duration::from_secs(s))),
-        )
+        fact("Up", format::age(Duration::from_secs(self.row.uptime_s?)))
     }
 
     fn main(&self) -> impl Iterator<Item = Fact> {
-        let [cpu, memory] = self.usage();
-        let row = self.row;
+        let pid = self.status.map(|status| status.node.pid.to_string());
+        let tombstones = self.current().map(|status| status.storage.tombstones);
+        let epoch = self.info.map(|info| info.ring_epoch.to_string());
         let all = [
-            cpu,
-            memory,
+            self.cpu(),
+            self.memory(),
             self.hints_for_it(),
             self.service(),
-            fact(
-                "Process",
-                self.status.map(|status| status.node.pid.to_string()),
-            ),
+            fact("Process", pid),
             self.disk_sync(),
             self.redis_port(),
-            fact("Zone", row.zone.clone()),
-            fact(
-                "Tombstones",
-                self.current()
-                    .map(|status| format::count(status.storage.tombstones)),
-            ),
-            fact(
-                "Ring epoch",
-                self.info.map(|info| info.ring_epoch.to_string()),
-            ),
+            fact("Zone", self.row.zone.clone()),
+            fact("Tombstones", tombstones.map(format::count)),
+            fact("Ring epoch", epoch),
         ];
         all.into_iter().flatten()
     }
@@ -293,24 +257,16 @@ impl<'a> Node<'a> {
                 nodes.alive_nodes, nodes.total_nodes
             )
         });
+        let state = format!("{}{}", self.view.mark(row).word, since.unwrap_or_default());
+        let health = (row.health == Some(0)).then(|| "ok, responds in time".to_owned());
+        let generation = info.map(|i| format!("{}, incarnation {}", i.generation, i.incarnation));
+        let ring = info.map(|i| format!("epoch {}, digest {}", i.ring_epoch, i.ring_digest));
         let all = [
-            fact(
-                "State",
-                format!("{}{}", self.view.mark(row).word, since.unwrap_or_default()),
-            ),
+            fact("State", state),
             fact("Address", format!("{}, zone {}", row.address, row.zone)),
-            fact(
-                "Health",
-                (row.health == Some(0)).then(|| "ok, responds in time".to_owned()),
-            ),
-            fact(
-                "Generation",
-                info.map(|i| format!("{}, incarnation {}", i.generation, i.incarnation)),
-            ),
-            fact(
-                "Ring",
-                info.map(|i| format!("epoch {}, digest {}", i.ring_epoch, i.ring_digest)),
-            ),
+            fact("Health", health),
+            fact("Generation", generation),
+            fact("Ring", ring),
             fact("Own view", own_view),
         ];
         all.into_iter().flatten().collect()
@@ -324,14 +280,13 @@ impl<'a> Node<'a> {
                 node.pid, node.version, node.commit
             )
         });
-        let [cpu, memory] = self.usage();
         let all = [
             fact("Process", process),
             self.redis_port(),
             self.service(),
             self.uptime(),
-            cpu,
-            memory,
+            self.cpu(),
+            self.memory(),
         ];
         all.into_iter().flatten().collect()
     }
@@ -390,29 +345,19 @@ impl<'a> Node<'a> {
         let Some(node) = self.record else {
             return Vec::new();
         };
-        let line = |label, samples: Vec<Option<u64>>, per_ms: f64| {
-            let latest = &samples[samples.len().saturating_sub(SPARK_WIDTH)..];
+        let line = |label, samples: &VecDeque<Option<u64>>, per_ms: f64| {
+            let latest = samples.range(samples.len().saturating_sub(SPARK_WIDTH)..);
             let millis: Vec<Option<f64>> = latest
-                .iter()
                 .map(|sample| Some((*sample)? as f64 / per_ms))
                 .collect();
             let last = (*millis.last()?)?;
             let top = millis.iter().flatten().copied().fold(10.0, f64::max);
-            fact(
-                label,
-                format!(
-                    "{last:.1} ms {}",
-                    spark::line(&millis, top, &self.view.theme)
-                ),
-            )
+            let spark = spark::line(&millis, top, &self.view.theme);
+            fact(label, format!("{last:.1} ms {spark}"))
         };
         let all = [
-            line(
-                "From peers",
-                node.peer_us.iter().copied().collect(),
-                1_000.0,
-            ),
-            line("From console", node.rtts.iter().copied().collect(), 1.0),
+            line("From peers", &node.peer_us, 1_000.0),
+            line("From console", &node.rtts, 1.0),
         ];
         all.into_iter().flatten().collect()
     }

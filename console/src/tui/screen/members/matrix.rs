@@ -55,12 +55,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let inside = panel(&[Action::Matrix.hint("full screen")])
         .draw(view, buf, area)
         .text;
-    let Some(seen) = view
-        .cluster
-        .observations
-        .as_ref()
-        .filter(|_| !inside.is_empty())
-    else {
+    let seen = view.cluster.observations.as_ref();
+    let Some(seen) = seen.filter(|_| !inside.is_empty()) else {
         return draw_none(view, buf, inside);
     };
     let mut matrix = Matrix::of(&seen.value, false);
@@ -105,11 +101,9 @@ fn draw_inside(
     down: &Scroll,
     across: &Scroll,
 ) {
-    let (theme, width, height) = (
-        &view.theme,
-        usize::from(area.width),
-        usize::from(area.height),
-    );
+    let theme = &view.theme;
+    let width = usize::from(area.width);
+    let height = usize::from(area.height);
     let columns = Columns::of(view, matrix, width);
     let mut foot = messages(matrix, width, theme);
     let mut rows = Rows::new(area);

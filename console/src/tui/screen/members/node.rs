@@ -112,10 +112,8 @@ fn draw_partners(view: &View, buf: &mut Buffer, area: Rect, row: &MemberRow) -> 
     let name_width = view.name_width(partners.iter().map(|(m, _)| &m.id), width / 2);
     for (member, count) in &partners[..listed] {
         let name = view.name_column(&member.id, name_width, 2);
-        let (share, cells) = (
-            *count as f64 / own as f64,
-            width.saturating_sub(name_width + 6),
-        );
+        let share = *count as f64 / own as f64;
+        let cells = width.saturating_sub(name_width + 6);
         let bar = bar(share, cells, Weight::Thin, name.style, theme);
         let line = [name].into_iter().chain(bar).collect();
         let place = rows.take(1);
@@ -171,12 +169,8 @@ pub fn draw_open(
     };
     let [left, right] = beside(area, width);
     let command = start_command(view, row);
-    let lines = facts::all(
-        view,
-        row,
-        left.width.saturating_sub(4).into(),
-        command.as_deref(),
-    );
+    let text_width = usize::from(left.width.saturating_sub(4));
+    let lines = facts::all(view, row, text_width, command.as_deref());
     let per_page = usize::from(area.height.saturating_sub(2)).max(1);
     let of_facts = lines.len().div_ceil(per_page);
     // on a small screen, the graphs and the events have a page each

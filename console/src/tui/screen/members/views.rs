@@ -3,7 +3,7 @@
 //! Pure: depends only on the observations. In a large cluster the matrix shows only members and
 //! observers with problems. `matrix.rs` draws it.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use ringmaster_ops::{cluster::natural, collect::link::LARGE_FROM, format};
 use ringmaster_shared::{
@@ -103,19 +103,10 @@ impl Matrix {
 fn outliers(seen: &ObservationsResponse) -> BTreeSet<&NodeId> {
     let mut outliers = BTreeSet::new();
     for disagreement in &seen.disagreements {
-        let groups = disagreement
-            .sees
-            .values()
-            .chain([&disagreement.unlisted_by]);
-        let groups: Vec<&Vec<NodeId>> = groups.collect();
-        let largest = groups.iter().map(|g| g.len()).max().unwrap_or(0);
-        let mut skipped = false;
-        for group in groups {
-            if group.len() == largest && !std::mem::replace(&mut skipped, true) {
-                continue;
-            }
-            outliers.extend(group);
-        }
+        let mut groups: Vec<&Vec<NodeId>> = disagreement.sees.values().collect();
+        groups.push(&disagreement.unlisted_by);
+        groups.sort_by_key(|group| Reverse(group.len()));
+        outliers.extend(groups.into_iter().skip(1).flatten());
     }
     let blocked = |o: &&Observer| o.views.values().any(|v| v.udp_blocked);
     outliers.extend(seen.observers.iter().filter(blocked).map(|o| &o.node_id));

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, ops::Range};
 use ringmaster_ops::cluster::LinkState;
 
 use crate::tui::{
-    context::Context,
+    context::{Context, push_bounded},
     view::ring_view::{Copies, RingView},
 };
 
@@ -40,10 +40,7 @@ impl CopiesLog {
         if self.changes.back().is_some_and(|(_, last)| *last == worst) {
             return;
         }
-        if self.changes.len() == CHANGES_MAX {
-            self.changes.pop_front();
-        }
-        self.changes.push_back((unix_ms, worst));
+        push_bounded(&mut self.changes, CHANGES_MAX, (unix_ms, worst));
     }
 
     /// The worst class in these Unix milliseconds; `None` if none is known.

@@ -33,24 +33,22 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
         return;
     };
     if let Err(why) = ctx.may_start() {
-        return ctx.notify(Tone::Warning, why);
+        return ctx.notify(Tone::Warn, why);
     }
     if !preview.blocked.is_empty() {
         // the obstacle may be gone; the new preview is shown before it can be confirmed
         let now = preview_now(ctx, &preview.job);
         match now.blocked.first() {
             Some(why) => {
-                ctx.notify_while(Cause::Obstacle, Tone::Warning, format!("not now: {why}"));
+                ctx.notify_while(Cause::Obstacle, Tone::Warn, format!("not now: {why}"));
             }
             None => ctx.end_notification(Cause::Obstacle),
         }
         state.preview = Some(now);
         return;
     }
-    let (nodes, kind) = (
-        format::plural(preview.nodes.len(), "node"),
-        preview.job.kind(),
-    );
+    let nodes = format::plural(preview.nodes.len(), "node");
+    let kind = preview.job.kind();
     let title = format!("{} of {nodes}", kind.title());
     // the words name what happens, because the effects differ
     let expected = match &preview.job {
@@ -61,18 +59,14 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
         job: preview.job,
         targets: targets(ctx, &preview.nodes),
     };
-    ctx.confirm = Some(Confirm::new(action, title, preview.effects, expected));
+    ctx.confirm = Some(Confirm::new(action, title, preview.effects, &expected));
 }
 
 fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
     let target = |id: &NodeId| {
         let members = &ctx.cluster.members.as_ref()?.value;
-        let listed = members.cluster_members.get(id)?;
-        Some(Target::new(
-            id.clone(),
-            &members.cluster_id,
-            listed.address.clone(),
-        ))
+        let address = members.cluster_members.get(id)?.address.clone();
+        Some(Target::new(id.clone(), &members.cluster_id, address))
     };
     nodes.iter().filter_map(target).collect()
 }
@@ -124,7 +118,7 @@ fn still_planned(ctx: &Context, job: &Job, agreed: &[Target]) -> Result<(), Stri
 /// Cancels the restart or merge of this console, unless it has ended.
 pub fn cancel(ctx: &mut Context) {
     if ctx.running().is_some() {
-        ctx.notify(Tone::Warning, "cancelling at the next safe point");
+        ctx.notify(Tone::Warn, "cancelling at the next safe point");
         ctx.effects
             .push(Effect::Procedure(ProcedureCommand::Cancel));
     }
@@ -137,10 +131,5 @@ pub fn ask_cancel(ctx: &mut Context) {
     };
     let title = format!("Cancel the {}", title.to_lowercase());
     let effects = vec!["It stops at the next safe point. What is done stays done.".to_owned()];
-    ctx.confirm = Some(Confirm::new(
-        ConfirmAction::Cancel,
-        title,
-        effects,
-        String::new(),
-    ));
+    ctx.confirm = Some(Confirm::new(ConfirmAction::Cancel, title, effects, ""));
 }

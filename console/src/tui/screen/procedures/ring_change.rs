@@ -127,7 +127,7 @@ pub fn choose(state: &mut Procedures, ctx: &mut Context, verb: ChangeVerb) {
     let choices = change::choices(verb, &ctx.cluster);
     state.change.plan = None;
     match choices.as_slice() {
-        [] => ctx.notify(Tone::Info, change::nothing_for(verb, &ctx.cluster)),
+        [] => ctx.notify(Tone::Good, change::nothing_for(verb, &ctx.cluster)),
         [only] if matches!(verb, ChangeVerb::Rebalance | ChangeVerb::Cancel) => {
             plan(state, ctx, only.clone());
         }
@@ -178,7 +178,7 @@ pub fn plan(state: &mut Procedures, ctx: &mut Context, change: Change) {
 fn ask(state: &mut Procedures, ctx: &mut Context, order: ChangeRequest) {
     let endpoint = match ctx.connected_endpoint() {
         Ok(endpoint) => endpoint,
-        Err(why) => return ctx.notify(Tone::Warning, why),
+        Err(why) => return ctx.notify(Tone::Warn, why),
     };
     state.change.asked = Some(PendingRequest {
         id: ctx.request(endpoint, Op::Change(order.clone())),
@@ -203,25 +203,25 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     }
     if let Some(why) = shown.obstacles.first() {
         let text = format!("not now: {why}; planning again");
-        ctx.notify_while(Cause::Obstacle, Tone::Warning, text);
+        ctx.notify_while(Cause::Obstacle, Tone::Warn, text);
         return ask(state, ctx, ChangeRequest::Plan(planned.change));
     }
     if let Err(why) = ctx.may_start() {
-        return ctx.notify(Tone::Warning, why);
+        return ctx.notify(Tone::Warn, why);
     }
     let mut effects = vec![shown.summary.clone()];
     effects.extend(shown.risks.iter().cloned());
     let title = ChangeVerb::of(&planned.change).title().to_owned();
     let expected = change::word_to_type(&planned.change).unwrap_or_default();
     let action = ConfirmAction::Change(planned.change, Box::new(shown.clone()));
-    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+    ctx.confirm = Some(Confirm::new(action, title, effects, &expected));
 }
 
 /// Plans again because the ring has moved on to another epoch.
 fn replan(state: &mut Procedures, ctx: &mut Context, change: &Change) {
     let now = epoch(ctx).map_or("another epoch".to_owned(), |e| format!("epoch {e}"));
     let text = format!("the ring has moved on to {now}: nothing was changed, planning again");
-    ctx.notify(Tone::Warning, text);
+    ctx.notify(Tone::Warn, text);
     ask(state, ctx, ChangeRequest::Plan(change.clone()));
 }
 
@@ -260,7 +260,7 @@ pub fn answered(
             planned(state, ctx, asked.order.into_change(), Ok(*plan));
         }
         Ok(ChangeOutcome::Applied(applied)) => {
-            ctx.notify(Tone::Info, applied.message.clone());
+            ctx.notify(Tone::Good, applied.message.clone());
             let plan = state.change.plan.take();
             state.change.choosing = None;
             state.show_log = false;
@@ -308,12 +308,12 @@ fn refused(state: &mut Procedures, ctx: &mut Context, order: ChangeRequest, fail
         ChangeRequest::Plan(change) => planned(state, ctx, change, Err(failure.message.clone())),
         ChangeRequest::Apply { change, .. } if failure.code == Some(ErrorCode::Conflict) => {
             let why = failure.message.trim_end_matches('.');
-            ctx.notify(Tone::Warning, format!("{why}; planning again"));
+            ctx.notify(Tone::Warn, format!("{why}; planning again"));
             ask(state, ctx, ChangeRequest::Plan(change));
         }
         ChangeRequest::Apply { .. } => {
             if failure.left == Outcome::NotStored {
-                return ctx.notify(Tone::Error, format!("not applied: {}", failure.message));
+                return ctx.notify(Tone::Bad, format!("not applied: {}", failure.message));
             }
             let advice = format!("check the ring ({}) first", ScreenId::Ring.key());
             if let Some(plan) = &mut state.change.plan {
@@ -322,7 +322,7 @@ fn refused(state: &mut Procedures, ctx: &mut Context, order: ChangeRequest, fail
             }
             // the screen may cut the notification, so the advice comes first
             let text = format!("outcome unknown: {advice}; {}", failure.message);
-            ctx.notify(Tone::Warning, text);
+            ctx.notify(Tone::Warn, text);
         }
     }
 }
@@ -395,7 +395,7 @@ pub fn follow(state: &mut Procedures, ctx: &mut Context) {
             let detail = format!("epoch {epoch} uses the new table");
             run.reach(COMPLETE, now_ms);
             run.end(ctx, ended, detail, Ok(text.clone()));
-            ctx.notify(Tone::Info, text);
+            ctx.notify(Tone::Good, text);
         }
         ChangeProgress::Aborted => {
             let aborted = ctx.cluster.events.iter().rev();
@@ -406,7 +406,7 @@ pub fn follow(state: &mut Procedures, ctx: &mut Context) {
             let text = format!("aborted: {}", change::words(run.change()));
             let detail = format!("aborted at epoch {epoch}");
             run.end(ctx, epoch, detail, Err(format!("{text}; {reason}")));
-            ctx.notify(Tone::Error, text);
+            ctx.notify(Tone::Bad, text);
         }
     }
 }

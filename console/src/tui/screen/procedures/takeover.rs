@@ -10,10 +10,10 @@ use crate::tui::context::{Confirm, ConfirmAction, Context, Tone};
 /// Asks whether to finish or to abort the other console's restart.
 pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
     if let Err(why) = ctx.may_start() {
-        return ctx.notify(Tone::Warning, why);
+        return ctx.notify(Tone::Warn, why);
     }
     let Some(running) = ctx.remote_restart() else {
-        return ctx.notify(Tone::Info, "no other console is running a restart");
+        return ctx.notify(Tone::Good, "no other console is running a restart");
     };
     let nodes = &running.procedure.nodes;
     let known = nodes.iter().filter_map(|id| ctx.cluster.target(id));
@@ -29,7 +29,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
     let effects = [vec![running.sentence()], steps, effects].concat();
     let expected = running.procedure.kind.to_string();
     let action = ConfirmAction::Procedure { job, targets };
-    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+    ctx.confirm = Some(Confirm::new(action, title, effects, &expected));
 }
 
 /// Whether the displayed restart is still running.

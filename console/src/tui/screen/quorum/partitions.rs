@@ -55,7 +55,7 @@ impl Grid {
             Copies::All => Copies::All,
             _ => Copies::Short,
         };
-        let of_class = || ring.parts.iter().filter(|part| part.copies() == class);
+        let of_class = || ring.parts_in(class);
         let is_held = |part: &Part| holds(part, member);
         let stands_out =
             of_class().any(is_held) && (class == Copies::Short || !of_class().all(is_held));
@@ -138,7 +138,7 @@ impl Grid {
         for gap in &gaps {
             let tone = gap.copies.tone();
             let line = Line::from(vec![
-                Span::styled(gap.copies.glyph(theme), theme.style(tone)),
+                Span::styled(theme.glyph(tone), theme.style(tone)),
                 Span::raw(format!(" {}  ", gap.text())),
                 Span::styled(ranges(&gap.partitions), theme.quiet()),
             ]);
@@ -195,15 +195,11 @@ impl Grid {
                 } else {
                     String::new()
                 };
-                line.push_span(gap);
-                line.push_span(Span::styled(
-                    glyph(class, is_marked),
-                    theme.ink(class.tone()),
-                ));
-                line.push_span(Span::styled(
-                    format!(" {}{on}", ring.label(class)),
-                    theme.quiet(),
-                ));
+                line.extend([
+                    Span::raw(gap),
+                    Span::styled(glyph(class, is_marked), theme.ink(class.tone())),
+                    Span::styled(format!(" {}{on}", ring.label(class)), theme.quiet()),
+                ]);
             }
         }
         line
@@ -229,23 +225,19 @@ fn glyph(class: Copies, is_marked: bool) -> &'static str {
 fn replicas(view: &View, partition: usize, key: Option<&str>, width: usize) -> Line<'static> {
     let (theme, part) = (&view.theme, &view.ring.parts[partition]);
     let title = match key {
-        Some(key) => format!(
-            "{} in {partition}",
-            format::truncate(&format::printable(key), 16, "…")
-        ),
+        Some(key) => format!("{} in {partition}", widget::excerpt(key, 16)),
         None => format!("Partition {partition}"),
     };
     let count = (part.replicas.len() + part.incoming.len()).max(1);
     let each = width.saturating_sub(format::width(&title)) / count;
     let mut line = Line::from(Span::styled(title, theme.bold()));
     for member in part.replicas.iter().chain(&part.incoming) {
-        let tone = match (
-            part.missing.contains(member),
-            part.incoming.contains(member),
-        ) {
-            (_, true) => Tone::Busy,
-            (true, _) => Tone::Bad,
-            (false, _) => Tone::Good,
+        let tone = if part.incoming.contains(member) {
+            Tone::Busy
+        } else if part.missing.contains(member) {
+            Tone::Bad
+        } else {
+            Tone::Good
         };
         let id = &view.ring.members[*member].id;
         let gap = if each > 10 { "   " } else { " " };

@@ -216,14 +216,8 @@ impl Tiles {
         let [label, rest] = beside(row, self.label_width);
         let longest = self.rows.iter().map(Range::len).max().unwrap_or(0);
         let [tiles, rest] = beside(rest, cells(longest) * self.pitch);
-        let [_, verdict] = beside(
-            rest,
-            if self.zone_width == ZONE_WIDTH {
-                GAP
-            } else {
-                1
-            },
-        );
+        let is_wide = self.zone_width == ZONE_WIDTH;
+        let [_, verdict] = beside(rest, if is_wide { GAP } else { 1 });
         [label, tiles, verdict]
     }
 
@@ -329,13 +323,8 @@ fn draw_card(
     let label = |buf: &mut Buffer, row: Rect, text: Span| widget::label(buf, row, &text.into());
     if stop.is_down && matches!(tone, Tone::Warn | Tone::Bad) {
         let state = stop.reason(view, width).to_string();
-        draw_block(
-            view,
-            buf,
-            area,
-            tone,
-            [format!("{} {name}", stop.mark.glyph), state],
-        );
+        let title = format!("{} {name}", stop.mark.glyph);
+        draw_block(view, buf, area, tone, [title, state]);
     } else {
         let (border, title) = match tone {
             Tone::Good => (theme.ink(tone), theme.strong(tone)),

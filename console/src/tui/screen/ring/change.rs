@@ -16,10 +16,7 @@ use crate::tui::{
     panel::Panel,
     theme::Tone,
     view::{View, work},
-    widget::{
-        self, Rows,
-        bar::{Weight, bar},
-    },
+    widget::{self, Rows, bar},
 };
 
 pub const HEIGHT: u16 = 12;
@@ -57,13 +54,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionIn
         ];
         widget::draw_ends(buf, rows.take(1), left, &count.into());
         let share = copying.copied as f64 / copying.partitions.max(1) as f64;
-        let bar = bar(
-            share,
-            width.saturating_sub(2),
-            Weight::Thin,
-            theme.focus(),
-            theme,
-        );
+        let bar = bar::progress(share, width.saturating_sub(2), theme);
         rows.line(buf, &[Span::raw("  ")].into_iter().chain(bar).collect());
         let left = copying.left.map_or(String::new(), |left| {
             format!("  about {} left", format::age(left))

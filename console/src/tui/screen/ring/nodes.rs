@@ -15,7 +15,7 @@ use crate::tui::{
     view::{NAMED_NODES_MAX, View, ring_view::Member},
     widget::{
         self, bar, cells,
-        table::{Cell, Column, Table},
+        table::{Cell, Column, INDENT, Table},
     },
 };
 
@@ -33,7 +33,7 @@ fn is_grid(view: &View) -> bool {
 /// The rows that a panel of this width needs at least to show all members.
 pub fn height(view: &View, width: u16) -> u16 {
     if is_grid(view) {
-        return node_grid::height(view, width.saturating_sub(4), view.ctx.highlight()) + 2;
+        return node_grid::height(view, width, view.ctx.highlight());
     }
     cells(view.ring.members.len()) + 3
 }
@@ -92,12 +92,7 @@ fn draw_bars(
     is_changing: bool,
 ) {
     let theme = &view.theme;
-    let most = members
-        .iter()
-        .map(|(_, m)| m.partitions.max(m.after))
-        .max()
-        .unwrap_or(0)
-        .max(1);
+    let most = widget::widest(members, |(_, m)| m.partitions.max(m.after)).max(1);
     let digits = most.to_string().len();
     let name_width = view.short_name_width(members.iter().map(|(row, _)| &row.id));
     let name_width = name_width.min(usize::from(area.width) / 3 + 2);
@@ -107,11 +102,8 @@ fn draw_bars(
         .skip(is_airy.into())
         .step_by(1 + usize::from(is_airy));
     for ((row, member), place) in members.iter().zip(rows) {
-        let now = member.partitions
-            + row
-                .copying()
-                .filter(|_| is_changing)
-                .map_or(0, |progress| progress.copied);
+        let copying = row.copying().filter(|_| is_changing);
+        let now = member.partitions + copying.map_or(0, |progress| progress.copied);
         let right = Line::from(if is_changing {
             vec![
                 Span::styled(format!("{now:>digits$} → "), theme.quiet()),
@@ -132,8 +124,7 @@ fn draw_bars(
         let room = usize::from(place.width).saturating_sub(left.width() + right.width() + 1);
         if room >= BAR_MIN {
             let color = theme.node(view.color(&row.id));
-            left.spans
-                .extend(bar::change([now, member.after, most], room, color, theme));
+            left.extend(bar::change([now, member.after, most], room, color, theme));
         }
         widget::draw_ends(buf, place, left, &right);
         if view.ctx.highlight() == Some(&row.id) {
@@ -144,19 +135,11 @@ fn draw_bars(
 }
 
 fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow, &Member)]) {
+    let has_zones = view.ring.zones.len() > 1;
     let columns = [
         Column::left("NODE", 6, 0),
         Column::left("STATE", 10, 0),
-        Column::right(
-            "ZONE",
-            4,
-            if view.ring.zones.len() > 1 {
-                2
-            } else {
-                u8::MAX
-            },
-        )
-        .at_most(12),
+        Column::right("ZONE", 4, if has_zones { 2 } else { u8::MAX }).at_most(12),
         Column::right("PARTITIONS", 10, 1),
     ];
     let name_max = usize::from(area.width)
@@ -179,7 +162,7 @@ fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow,
             .position(|(row, _)| view.ctx.highlight() == Some(&row.id)),
         sort: None,
     };
-    for (index, place) in table.render(buf, area, &view.theme).rows {
+    for (index, place) in table.render(buf, area, INDENT, &view.theme).rows {
         view.target(place, Target::Node(members[index].0.id.clone()));
     }
 }

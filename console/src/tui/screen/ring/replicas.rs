@@ -6,9 +6,11 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::format;
-use ringmaster_shared::{id::PartitionId, key::first_hash_of};
+use ringmaster_shared::{
+    id::PartitionId,
+    key::{Key, first_hash_of},
+};
 
-use super::Located;
 use crate::tui::{
     panel::Panel,
     target::Target,
@@ -31,27 +33,19 @@ pub fn draw(
     buf: &mut Buffer,
     area: Rect,
     partition: PartitionId,
-    located: Option<&Located>,
+    located: Option<&Key>,
 ) {
     let (theme, ring) = (&view.theme, &view.ring);
     let Some(part) = ring.parts.get(usize::from(partition)) else {
         return;
     };
     let number = format!("partition {partition}");
-    let (title, figure, hash) = match located {
-        Some(located) => (
-            format::printable(&located.key),
-            number,
-            format!("hash {:016x}", located.hash),
-        ),
-        None => (
-            number,
-            String::new(),
-            format!(
-                "from hash {:016x}",
-                first_hash_of(partition, cells(ring.parts.len()))
-            ),
-        ),
+    let (title, figure, hash) = if let Some(key) = located {
+        let hash = format!("hash {:016x}", key.hash());
+        (format::printable(key.as_str()), number, hash)
+    } else {
+        let first = first_hash_of(partition, cells(ring.parts.len()));
+        (number, String::new(), format!("from hash {first:016x}"))
     };
     let title = vec![
         Span::styled(" ◆ ", theme.bold().reversed()),
@@ -76,17 +70,13 @@ pub fn draw(
         } else {
             "new     ".to_owned()
         };
-        let mut line: Line = is_wide
-            .then(|| Span::styled(label, theme.quiet()))
-            .into_iter()
-            .collect();
+        let mut line = Line::default();
+        line.extend(is_wide.then(|| Span::styled(label, theme.quiet())));
         line.push_span(view.name_column(id, name_width, 2));
         let room = width.saturating_sub(line.width());
-        line.spans.extend(
-            view.member(id)
-                .into_iter()
-                .flat_map(|row| view.state(row, room)),
-        );
+        if let Some(row) = view.member(id) {
+            line.extend(view.state(row, room));
+        }
         let place = rows.take(1);
         widget::draw_line(buf, place, &widget::fit(line, width));
         view.target(place, Target::Node(id.clone()));
@@ -102,7 +92,7 @@ pub fn draw(
     } else {
         format!("{} live, {needed} needed", part.live)
     };
-    let count = format!("{} {count}", copies.glyph(theme));
+    let count = format!("{} {count}", theme.glyph(copies.tone()));
     rows.text(buf, &count, theme.strong(copies.tone()));
     let subject = if located.is_some() {
         "This key"

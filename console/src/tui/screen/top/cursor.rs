@@ -117,10 +117,8 @@ impl Top {
 
     /// Gives the cursor the name of its row. Prefixes come from two reports, and the first alone may lack that name.
     pub(super) fn place_cursor(&mut self) {
-        let (load, sizes) = (
-            self.reports.load.is_answered(),
-            self.reports.sizes.is_answered(),
-        );
+        let load = self.reports.load.is_answered();
+        let sizes = self.reports.sizes.is_answered();
         let is_ordered = if self.order == Order::Load {
             load
         } else {

@@ -73,10 +73,8 @@ pub(super) fn ask_for_rate(top: &mut Top, ctx: &mut Context) -> Result<(), Strin
 
 pub fn ask_to_confirm(top: &Top, ctx: &mut Context, line: &str) -> Result<(), String> {
     let Subject { selector, requests } = top.limiting.clone().ok_or("nothing is selected")?;
-    let (rate_text, time) = line
-        .trim()
-        .split_once(' ')
-        .unwrap_or((line.trim(), USUAL_TIME));
+    let line = line.trim();
+    let (rate_text, time) = line.split_once(' ').unwrap_or((line, USUAL_TIME));
     if rate_text == OFF {
         confirm_removal(ctx, selector);
         return Ok(());
@@ -88,10 +86,8 @@ pub fn ask_to_confirm(top: &Top, ctx: &mut Context, line: &str) -> Result<(), St
             .map_err(|_| "expected a number and a time, such as 500 30m")?,
         seconds: limit_seconds(time.trim())?,
     };
-    let (what, time) = (
-        order.selector.describe(true),
-        format::age(Duration::from_secs(order.seconds)),
-    );
+    let what = order.selector.describe(true);
+    let time = format::age(Duration::from_secs(order.seconds));
     let mut effects = vec![
         format!("{what}: now {} requests a second", rate(requests)),
         format!(
@@ -119,10 +115,8 @@ pub fn ask_to_confirm(top: &Top, ctx: &mut Context, line: &str) -> Result<(), St
 pub fn ask_to_remove(top: &Top, ctx: &mut Context, number: usize) -> Result<(), String> {
     ctx.may_operate()?;
     let limit = top.limits().get(number.wrapping_sub(1));
-    confirm_removal(
-        ctx,
-        limit.ok_or("Top shows no such limit")?.selector.clone(),
-    );
+    let limit = limit.ok_or("Top shows no such limit")?;
+    confirm_removal(ctx, limit.selector.clone());
     Ok(())
 }
 
@@ -133,42 +127,31 @@ fn confirm_removal(ctx: &mut Context, selector: Selector) {
         rate: 0,
         seconds: 0,
     };
-    confirm(
-        ctx,
-        format!("Remove the limit of {what}"),
-        vec![format!("{what}: its requests are no longer limited")],
-        order,
-    );
+    let effects = vec![format!("{what}: its requests are no longer limited")];
+    confirm(ctx, format!("Remove the limit of {what}"), effects, order);
 }
 
 fn confirm(ctx: &mut Context, title: String, mut effects: Vec<String>, order: LimitOrder) {
-    effects.push(format!(
-        "$ {}{}",
-        limits::command_line(&order),
-        ctx.connection_flags()
-    ));
-    ctx.confirm = Some(Confirm::new(
-        ConfirmAction::Limit(order),
-        title,
-        effects,
-        Confirm::UNDOABLE.to_owned(),
-    ));
+    let command = limits::command_line(&order);
+    effects.push(format!("$ {command}{}", ctx.connection_flags()));
+    let action = ConfirmAction::Limit(order);
+    ctx.confirm = Some(Confirm::new(action, title, effects, Confirm::UNDOABLE));
 }
 
 pub fn answered(top: &mut Top, ctx: &mut Context, result: Result<LimitsResponse, String>) {
     top.reports.load.reload();
     match result.map(|response| (limits::warnings(&response), response.limits.len())) {
         Err(why) => ctx.notify(
-            Tone::Error,
+            Tone::Bad,
             format::printable(&format!("cannot change the limit: {why}")),
         ),
-        Ok((_, 0)) => ctx.notify(Tone::Info, "no limit is in force"),
+        Ok((_, 0)) => ctx.notify(Tone::Good, "no limit is in force"),
         Ok((warnings, count)) if warnings.is_empty() => {
             ctx.notify(
-                Tone::Info,
+                Tone::Good,
                 format!("{} in force on all nodes", format::plural(count, "limit")),
             );
         }
-        Ok((warnings, _)) => ctx.notify(Tone::Warning, warnings.join("; ")),
+        Ok((warnings, _)) => ctx.notify(Tone::Warn, warnings.join("; ")),
     }
 }

@@ -38,12 +38,8 @@ pub(super) fn ask(top: &Top, ctx: &mut Context) -> Result<(), String> {
         expects: Some(Condition::Match(lock.context.clone())),
     });
     let title = format!("Release the lock {}", format::printable(&lock.key));
-    ctx.confirm = Some(Confirm::new(
-        action,
-        title,
-        effects,
-        Confirm::name(&lock.key),
-    ));
+    let name = Confirm::name(&lock.key);
+    ctx.confirm = Some(Confirm::new(action, title, effects, &name));
     Ok(())
 }
 
@@ -70,18 +66,18 @@ pub fn answered(top: &mut Top, ctx: &mut Context, answer: &DataAnswer) {
     let key = answer.op.key();
     let (tone, text) = match &answer.result {
         Err(_) if answer.is_conflict() => (
-            Tone::Warning,
+            Tone::Warn,
             format!("{key} was not released: it has changed since it was shown"),
         ),
         Err(failure) if failure.left == Outcome::NotStored => (
-            Tone::Error,
+            Tone::Bad,
             format!("{key} was not released: {}", failure.message),
         ),
         Err(failure) => (
-            Tone::Warning,
+            Tone::Warn,
             format!("{key} may have been released: {}", failure.message),
         ),
-        Ok(_) => (Tone::Info, format!("released {key}")),
+        Ok(_) => (Tone::Good, format!("released {key}")),
     };
     ctx.notify(tone, format::printable(&text));
 }

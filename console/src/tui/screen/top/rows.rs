@@ -97,11 +97,9 @@ impl Top {
             let named = report.prefixes.iter();
             let named = named.map(|row| (Name::Prefix(row.prefix.clone()), row.load));
             let other = (report.other != Load::default()).then_some((Name::Other, report.other));
-            joined.extend(
-                named
-                    .chain(other)
-                    .map(|(name, load)| (name, (Some(load), None))),
-            );
+            for (name, load) in named.chain(other) {
+                joined.entry(name).or_default().0 = Some(load);
+            }
         }
         if let Some(sizes) = &self.reports.sizes.value {
             let named = sizes.prefixes.iter();

@@ -158,10 +158,9 @@ fn dotted(picture: &Picture, near: &[&Band], cell: Position) -> Option<Drawn> {
         return None;
     }
     let glyph = braille(|x, y| {
-        let (x, y) = dot(x, y);
         let band = near
             .iter()
-            .find(|band| band.has_dot(picture.circle, (x, y)));
+            .find(|band| band.has_dot(picture.circle, dot(x, y)));
         let found = band.map(|band| (band.style, band.owner));
 
         first = first.or(found);

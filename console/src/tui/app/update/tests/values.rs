@@ -69,10 +69,7 @@ fn a_read_goes_to_the_current_endpoint_and_late_answers_are_dropped() {
     press(&mut app, KeyCode::Esc);
     update(&mut app, answer(request.id));
     assert!(app.screens.data.in_flight.is_none());
-    assert_eq!(
-        app.screens.data.log.back().map(|l| l.tone),
-        Some(Tone::Error)
-    );
+    assert_eq!(app.screens.data.log.back().map(|l| l.tone), Some(Tone::Bad));
 }
 
 /// Answers the operation in flight and returns the next effects.
@@ -398,11 +395,11 @@ fn a_write_with_unknown_outcome_is_not_reported_as_failed() {
         (
             ":put k 1\n",
             Outcome::Unknown,
-            Tone::Warning,
+            Tone::Warn,
             "may have taken effect: no answer",
         ),
-        (":put k 1\n", Outcome::NotStored, Tone::Error, "no answer"),
-        (":get k\n", Outcome::Unknown, Tone::Error, "no answer"),
+        (":put k 1\n", Outcome::NotStored, Tone::Bad, "no answer"),
+        (":get k\n", Outcome::Unknown, Tone::Bad, "no answer"),
     ] {
         let mut app = app();
         typed(&mut app, line);

@@ -210,19 +210,17 @@ impl Text<'_> {
         if failure.code == Some(ErrorCode::KeyNotFound) {
             let asked = &failure.details["read_result"]["nodes_responded"];
             let asked: Vec<NodeId> = serde_json::from_value(asked.clone()).unwrap_or_default();
-            let has_siblings = failure.details["siblings"].is_array();
-            let why = if has_siblings {
+            let siblings = failure.details["siblings"].as_array();
+            let why = if siblings.is_some() {
                 "deleted, but a concurrent write remains:"
             } else {
                 "no such key"
             };
             self.add(theme.plain(), &format!("{} {why}", theme.glyphs.pending));
-            for sibling in failure.details["siblings"].as_array().into_iter().flatten() {
+            for sibling in siblings.into_iter().flatten() {
                 if let Some(value) = sibling.get("value").filter(|value| !value.is_null()) {
-                    self.add(
-                        theme.plain(),
-                        &format::truncate(&value.to_string(), HIDDEN_COLUMNS, "…"),
-                    );
+                    let text = format::truncate(&value.to_string(), HIDDEN_COLUMNS, "…");
+                    self.add(theme.plain(), &text);
                 }
             }
             return self.quiet(&format!("asked {}", format::names(&asked)));

@@ -86,12 +86,9 @@ pub fn hex(bytes: &[u8], width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let per_line = [16, 8].into_iter().find(fits).unwrap_or(4);
     let line = |(index, chunk): (usize, &[u8])| {
         let pairs: Vec<String> = chunk.chunks(1).map(format::hex).collect();
-        let shown = |&byte: &u8| {
-            if byte.is_ascii_graphic() || byte == b' ' {
-                char::from(byte)
-            } else {
-                '.'
-            }
+        let shown = |&byte: &u8| match byte {
+            b' '..=b'~' => char::from(byte),
+            _ => '.',
         };
         Line::from(vec![
             Span::styled(format!("{:04x}  ", index * per_line), theme.faint()),

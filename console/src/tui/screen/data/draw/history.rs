@@ -26,22 +26,17 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool
         rows.text(buf, empty, theme.quiet());
     }
     for entry in data.log.iter().rev().take(inside.text.height.into()) {
-        let tone = entry.tone.into();
+        let tone = entry.tone;
         let time = format::event_time(entry.at, view.utc);
         let indent = " ".repeat(time.len() + 3);
         let room = width.saturating_sub(indent.len());
-        rows.line(
-            buf,
-            &Line::from(vec![
-                Span::styled(time, theme.quiet()),
-                Span::styled(format!(" {} ", theme.glyph(tone)), theme.style(tone)),
-                Span::raw(format!(
-                    "{} {}",
-                    entry.verb,
-                    distinct(&entry.key, &[], room.saturating_sub(4))
-                )),
-            ]),
-        );
+        let key = distinct(&entry.key, &[], room.saturating_sub(4));
+        let line = Line::from(vec![
+            Span::styled(time, theme.quiet()),
+            Span::styled(format!(" {} ", theme.glyph(tone)), theme.style(tone)),
+            Span::raw(format!("{} {key}", entry.verb)),
+        ]);
+        rows.line(buf, &line);
         let outcome = format::printable(&format!("{}, {} ms", entry.summary, entry.took_ms));
         let parts = format::wrap(&outcome, room, 0, 2);
         rows.lines(buf, widget::hanging(indent, parts, theme.quiet()));

@@ -61,10 +61,8 @@ fn heading(view: &View, data: &Data, width: u16) -> (String, Line<'static>) {
     let browser = &data.browser;
     let (title, total) = match (&browser.search, browser.folder.as_str()) {
         (Some(search), _) => {
-            let found = (
-                search.found.len() as u64,
-                !search.is_complete() || search.is_partial,
-            );
+            let may_have_more = !search.is_complete() || search.is_partial;
+            let found = (search.found.len() as u64, may_have_more);
             (format!("/{}", search.text), Some(found))
         }
         (None, "") => ("Top level".to_owned(), browser.total("")),
@@ -297,11 +295,8 @@ pub fn amount(row: Row, has_sizes: bool) -> String {
 
 /// The whole key, cut so that the match stays visible.
 fn result(view: &View, key: &str, search: &Search, room: usize, style: Style) -> Line<'static> {
-    let Range {
-        start: from,
-        end: to,
-    } = search::find(key, &search.text).unwrap_or_default();
-    let parts = [key.get(..from), key.get(from..to), key.get(to..)];
+    let Range { start, end } = search::find(key, &search.text).unwrap_or_default();
+    let parts = [key.get(..start), key.get(start..end), key.get(end..)];
     let [before, found, after] = parts.map(|part| format::printable(part.unwrap_or_default()));
     let for_before = room.saturating_sub(format::width(&found) + format::width(&after));
     let before = widget::name_end(&before, for_before.max(room / 4));
@@ -316,15 +311,9 @@ fn result(view: &View, key: &str, search: &Search, room: usize, style: Style) ->
 /// The lines below the rows.
 fn notes(view: &View, data: &Data, is_near_end: bool, width: usize) -> Vec<Line<'static>> {
     let rows = note(&data.browser, is_near_end).or_else(|| liveness_note(data.live.liveness()?));
-    let deletion = data
-        .deletion
-        .note()
-        .map(|(is_warning, text)| (if is_warning { Tone::Warn } else { Tone::Busy }, text));
+    let notes = [sort_note(&data.browser), rows, data.deletion.note()];
     let mut lines = Vec::new();
-    for (tone, note) in [sort_note(&data.browser), rows, deletion]
-        .into_iter()
-        .flatten()
-    {
+    for (tone, note) in notes.into_iter().flatten() {
         lines.extend(widget::wrap(&note, view.theme.style(tone), width, 0, 5));
     }
     lines
@@ -347,13 +336,7 @@ fn sort_note(browser: &Browser) -> Option<(Tone, String)> {
 /// What the operator must know about the rows: that some are missing, and why.
 fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
     let quiet = |text: &str| Some((Tone::Quiet, text.to_owned()));
-    let partial = || {
-        Some((
-            Tone::Warn,
-            format!("▲ Keys may be stale or missing: {NO_QUORUM}"),
-        ))
-    };
-    let failed = |why| Some((Tone::Warn, format!("▲ Keys may be stale or missing: {why}")));
+    let failed = |why: &str| Some((Tone::Warn, format!("▲ Keys may be stale or missing: {why}")));
     if let Some(search) = &browser.search {
         let scanned = format::count(search.scanned);
         return match &search.failure {
@@ -361,7 +344,7 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
                 quiet("Searched only keys that the token may list.")
             }
             Some(failure) => failed(&failure.why),
-            None if search.is_partial => partial(),
+            None if search.is_partial => failed(NO_QUORUM),
             None if search.is_cut() => quiet(&format!(
                 "Stopped after {scanned} names. Type more, or open a folder first."
             )),
@@ -379,7 +362,7 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
             failure.why
         )),
         Some(failure) => failed(&failure.why),
-        None if listing.is_partial => partial(),
+        None if listing.is_partial => failed(NO_QUORUM),
         None if listing.is_cut() && is_near_end => {
             quiet("The list ends early; / finds the other keys.")
         }

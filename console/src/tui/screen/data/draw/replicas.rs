@@ -48,27 +48,15 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
     } else {
         "read in"
     };
-    let took = Span::styled(
-        format!("  {verb} {} ms", answer.took_ms.max(1)),
-        theme.quiet(),
-    );
-    let mut lines = vec![Line::from(vec![
-        Span::styled(word, theme.strong(tone)),
-        took,
-    ])];
+    let took = format!("  {verb} {} ms", answer.took_ms.max(1));
+    let mut lines =
+        vec![Span::styled(word, theme.strong(tone)) + Span::styled(took, theme.quiet())];
     for replica in &replicas.replicas {
         let name = view.name(&replica.node_id);
         let print = format::printable(replica.fingerprint.as_deref().unwrap_or("–"));
-        let mut line = Line::from(vec![
-            Span::styled(
-                widget::name_end(&name.content, width.saturating_sub(PRINT + 1)),
-                name.style,
-            ),
-            Span::styled(
-                format!(" {}", format::truncate(&print, PRINT, "")),
-                theme.quiet(),
-            ),
-        ]);
+        let short = widget::name_end(&name.content, width.saturating_sub(PRINT + 1));
+        let print = format!(" {}", format::truncate(&print, PRINT, ""));
+        let mut line = name.content(short) + Span::styled(print, theme.quiet());
         let flaw = flaw(view, replicas, replica);
         line.extend(flaw.map(|(tone, what)| Span::styled(format!("  {what}"), theme.style(tone))));
         lines.push(widget::fit(line, width));

@@ -19,11 +19,7 @@ use crate::tui::{
     screen::data::{Answered, Data, VALUE, countdown, text::Form, ttl},
     theme::Tone,
     view::View,
-    widget::{
-        self, Rows, above,
-        bar::{Weight, bar},
-        beside, cells,
-    },
+    widget::{self, Rows, above, bar, beside, cells},
 };
 
 const EDIT: KeyHint = Action::EditKey.hint("edit");
@@ -43,12 +39,8 @@ const LEFT_WIDTH: usize = 10;
 
 /// A title that leaves room for the figure.
 fn title(name: &str, figure: &Line, area: Rect) -> String {
-    short(
-        name,
-        usize::from(area.width)
-            .saturating_sub(figure.width() + 9)
-            .max(12),
-    )
+    let room = usize::from(area.width).saturating_sub(figure.width() + 9);
+    short(name, room.max(12))
 }
 
 pub fn draw(
@@ -151,37 +143,23 @@ fn facts(view: &View, shown: &Answered, sibling: usize, width: usize) -> Vec<Lin
                 lines.extend(sentence(Tone::Warn, "▲ no quorum: may be stale".to_owned()));
             }
             if !result.repaired.is_empty() {
-                lines.extend(sentence(
-                    Tone::Quiet,
-                    format!("The read repaired {}.", format::names(&result.repaired)),
-                ));
+                let text = format!("The read repaired {}.", format::names(&result.repaired));
+                lines.extend(sentence(Tone::Quiet, text));
             }
             if let Some(written) = written {
-                lines.push(fact(
-                    "Written",
-                    format::event_time(written, view.utc),
-                    ago(format::between(written, view.utc)),
-                ));
+                let time = format::event_time(written, view.utc);
+                lines.push(fact("Written", time, ago(view.since(written))));
             }
             lines.extend(expires);
-            lines.push(fact(
-                "Read",
-                format::event_time(shown.at, view.utc),
-                format!(" from {}", format::names(&result.nodes_responded)),
-            ));
+            let from = format!(" from {}", format::names(&result.nodes_responded));
+            lines.push(fact("Read", format::event_time(shown.at, view.utc), from));
         }
         Ok(DataOutcome::Written(written)) => {
             let result = &written.replication_result;
-            let mut text = format!(
-                "✓ {}, on disk at {}",
-                answer.op.done(),
-                format::names(&result.successful_nodes)
-            );
+            let synced = format::names(&result.successful_nodes);
+            let mut text = format!("✓ {}, on disk at {synced}", answer.op.done());
             if !result.failed_nodes.is_empty() {
-                text = format!(
-                    "{text}; hint stored for {}",
-                    format::names(&result.failed_nodes)
-                );
+                text = text + "; hint stored for " + &format::names(&result.failed_nodes);
             }
             lines.extend(expires);
             lines.extend(sentence(Tone::Good, text));
@@ -205,7 +183,7 @@ fn time_left(
     let mut spans = Vec::new();
     if let Some(whole) = whole.filter(|_| width >= BAR_MIN) {
         let share = left.div_duration_f64(whole);
-        spans.extend(bar(share, width, Weight::Thin, theme.focus(), theme));
+        spans.extend(bar::progress(share, width, theme));
         spans.push(Span::raw("  "));
     }
     spans.extend([
@@ -232,12 +210,9 @@ fn draw_folder(view: &View, data: &Data, folder: &str, buf: &mut Buffer, area: R
         Some(total) => format!("folder · {} keys", count_text(total)),
         None => "folder".to_owned(),
     });
-    figure.extend(
-        browser
-            .sizes
-            .of(folder)
-            .map(|size| Span::raw(format!(" · {}", size_text(size)))),
-    );
+    if let Some(size) = browser.sizes.of(folder) {
+        figure.push_span(format!(" · {}", size_text(size)));
+    }
     let panel = Panel::new(title(folder, &figure, area)).figure(figure);
     let inside = panel
         .keys(&[Action::Enter.hint("open")])
@@ -267,10 +242,7 @@ fn draw_intro(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
         (":del user:42", "asks first"),
     ] {
         let command = Span::styled(format::left(command, 23), theme.key());
-        rows.line(
-            buf,
-            &Line::from(vec![command, Span::styled(what, theme.quiet())]),
-        );
+        rows.line(buf, &(command + Span::styled(what, theme.quiet())));
     }
     if view.ctx.read_only {
         rows.skip(1);

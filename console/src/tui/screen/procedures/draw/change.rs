@@ -17,11 +17,7 @@ use crate::tui::{
     screen::{procedures::ring_change::Run, ring::nodes},
     theme::Tone,
     view::{View, work},
-    widget::{
-        self, Rows,
-        bar::{Weight, bar},
-        cells,
-    },
+    widget::{self, Rows, bar, cells},
 };
 
 pub fn draw(page: Page, buf: &mut Buffer, run: &Run) {
@@ -58,19 +54,15 @@ fn draw_steps(page: Page, buf: &mut Buffer, run: &Run) -> Rect {
     let begun = format!("begun {} {by}", format::clock(run.started));
     let keys = [if run.is_running() { CANCEL } else { CLOSE }];
     let panel = Panel::new(format!("Ring change: {}", change::words(run.change())));
-    let panel = panel.figure(text::asked_or(page, begun)).keys(&keys);
+    let panel = panel.figure(text::asked_or(page, &begun)).keys(&keys);
     let inside = panel.focused(run.is_running()).draw(view, buf, top);
     let mut rows = Rows::new(page.padded(inside));
     let copying = work::of_ring_change(view).filter(|_| run.is_running());
     let current = run.steps.iter().find(|s| s.state != StepState::Done);
     let work = current.map_or("Copy".to_owned(), |step| format::capitalised(&step.title));
     let phases = text::phases_of(page, &work, run.outcome.as_ref());
-    let times = restart::times(
-        page,
-        run.started,
-        run.ended_utc,
-        copying.and_then(|c| c.left),
-    );
+    let left = copying.and_then(|c| c.left);
+    let times = restart::times(page, run.started, run.ended_utc, left);
     rows.skip(gap);
     widget::draw_ends(buf, rows.take(1), phases, &times);
     rows.skip((usize::from(rows.left()) > run.steps.len()).into());
@@ -97,7 +89,7 @@ fn draw_copied(view: &View, buf: &mut Buffer, row: Rect, copied: usize, of: usiz
     ]);
     let width = usize::from(row.width).saturating_sub(count.width() + 1);
     let share = copied as f64 / of.max(1) as f64;
-    let bar = bar(share, width, Weight::Thin, theme.focus(), theme);
+    let bar = bar::progress(share, width, theme);
     widget::draw_ends(buf, row, bar.into_iter().collect(), &count);
 }
 

@@ -160,14 +160,11 @@ fn figure(view: &View, period: &Period, seconds: Range<u64>, is_live: bool) -> L
     if line.width() > 0 {
         line.push_span(" · ");
     }
-    line.push_span(
-        match format::whole((mean * (seconds.end - seconds.start) as f64).ceil()) {
-            0 => Span::styled("none refused", theme.ink(Tone::Good).not_dim()),
-            count => Span::styled(
-                format!("{} refused", format::count(count)),
-                theme.strong(Tone::Bad),
-            ),
-        },
-    );
+    let refused = format::whole((mean * (seconds.end - seconds.start) as f64).ceil());
+    let text = format!("{} refused", format::count(refused));
+    line.push_span(match refused {
+        0 => Span::styled("none refused", theme.ink(Tone::Good).not_dim()),
+        _ => Span::styled(text, theme.strong(Tone::Bad)),
+    });
     line
 }

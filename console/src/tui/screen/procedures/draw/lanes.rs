@@ -163,12 +163,7 @@ fn draw_lane(view: &View, buf: &mut Buffer, row: Rect, columns: &Columns, lane: 
         (None, StepState::Done) => "done".to_owned(),
         (None, _) => String::new(),
     };
-    widget::draw_ends(
-        buf,
-        row,
-        vec![glyph, name].into(),
-        &Line::styled(sum, style),
-    );
+    widget::draw_ends(buf, row, glyph + name, &Line::styled(sum, style));
     let fade = if columns.is_dense && row.y % 2 == 1 {
         FADE
     } else {

@@ -49,7 +49,7 @@ pub fn draw(page: Page, buf: &mut Buffer) {
     } else {
         "each shows its plan first"
     };
-    let panel = Panel::new("Procedures").figure(text::asked_or(page, mode.to_owned()));
+    let panel = Panel::new("Procedures").figure(text::asked_or(page, mode));
     let inside = panel
         .focused(true)
         .keys(KEYS)
@@ -135,8 +135,7 @@ fn menu_rows(page: Page, has_summaries: bool, is_airy: bool) -> Vec<Row> {
 
 /// The plan finds further obstacles, but costs too much for each frame.
 fn rolling_summary(view: &View) -> String {
-    let mut in_ring = view.members.iter().filter(|row| row.owns_percent.is_some());
-    match in_ring.find(|row| !row.serves()) {
+    match view.ring_members().find(|row| !row.serves()) {
         Some(row) => format!("not now: {} does not serve", row.id),
         None => "one node at a time, quorum kept throughout".to_owned(),
     }
@@ -221,10 +220,7 @@ pub fn draw_choosing(page: Page, buf: &mut Buffer, choosing: &Choosing) {
     rows.extend(choosing.choices.iter().zip(&words).enumerate().map(row));
     let [top, lower] = page.split(cells(rows.len() + 3));
     let panel = Panel::new(verb.title())
-        .figure(text::asked_or(
-            page,
-            "choose one; Enter shows the plan".to_owned(),
-        ))
+        .figure(text::asked_or(page, "choose one; Enter shows the plan"))
         .keys(&[SELECT, Action::Enter.hint("plan"), BACK]);
     let inside = panel.focused(true).scrolls(CHOICES).draw(view, buf, top);
     draw_list(page, buf, inside, (CHOICES, choosing.selected), rows);

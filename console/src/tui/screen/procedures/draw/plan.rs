@@ -60,7 +60,7 @@ pub fn draw(page: Page, buf: &mut Buffer, planned: &ShownPlan) {
     };
     let keys = [Action::Enter.hint(enter), MOVE, BACK];
     let panel =
-        Panel::new(ChangeVerb::of(&planned.change).title()).figure(text::asked_or(page, figure));
+        Panel::new(ChangeVerb::of(&planned.change).title()).figure(text::asked_or(page, &figure));
     let inside = panel
         .focused(true)
         .keys(&keys)
@@ -236,11 +236,10 @@ fn share_lines(view: &View, shares: &[Share], width: usize) -> (Line<'static>, L
             Span::styled(format::left(share.role(), role), theme.bold()),
         ]);
         let color = theme.node(view.color(share.id));
-        line.spans
-            .extend(bar::change([now, after, most], bar, color, theme));
+        line.extend(bar::change([now, after, most], bar, color, theme));
         let gap = " ".repeat((name + role + 1 + bar + 1).saturating_sub(line.width()));
         let primary = format!("{first_now:>digits$} → {first_after:>digits$}");
-        line.spans.extend([
+        line.extend([
             Span::styled(format!("{gap}{now:>digits$} → "), theme.quiet()),
             Span::styled(format!("{after:>digits$}"), theme.bold()),
             others(&primary, &share.copies.to_string(), &share.zone()),

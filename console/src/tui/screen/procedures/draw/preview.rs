@@ -67,12 +67,8 @@ fn plan_lines(theme: &Theme, preview: &Preview, width: u16) -> Lines {
     }
     lines.push(Line::default());
     for (number, step) in (1_usize..).zip(&preview.steps) {
-        lines.extend(text::marked(
-            &mark(&number.to_string()),
-            step,
-            width,
-            theme.plain(),
-        ));
+        let number = mark(&number.to_string());
+        lines.extend(text::marked(&number, step, width, theme.plain()));
     }
     lines
 }

@@ -61,7 +61,7 @@ fn draw_top(page: Page, buf: &mut Buffer, progress: &Progress) -> Rect {
         keys.extend(lanes.filter(|l| lanes::scrolls(page, l)).map(|_| MOVE));
     }
     let panel = Panel::new(progress.title)
-        .figure(text::asked_or(page, begun(view, progress)))
+        .figure(text::asked_or(page, &begun(view, progress)))
         .focused(progress.is_running());
     let inside = panel.keys(&keys).scrolls(LANES).draw(view, buf, top);
     let current = progress.steps.iter().find(|s| s.state != StepState::Done);
@@ -166,7 +166,7 @@ pub fn draw_remote(page: Page, buf: &mut Buffer, running: &ProcedureStatus) {
         procedure.kind.title(),
         procedure.operator
     ));
-    let panel = panel.figure(text::asked_or(page, begun)).focused(true);
+    let panel = panel.figure(text::asked_or(page, &begun)).focused(true);
     let inside = panel.keys(&keys).scrolls(LANES).draw(view, buf, top);
     let summary = [
         text::phases_of(page, &work(Some(&lanes), &procedure.title), None),

@@ -106,8 +106,7 @@ pub fn phases(page: Page, work: &str, at: usize, state: StepState) -> Line<'stat
             };
             row.push_span(Span::styled(link, color));
         }
-        row.spans
-            .extend([glyph, Span::styled(format::printable(name), style)]);
+        row.extend([glyph, Span::styled(format::printable(name), style)]);
     }
     row
 }
@@ -126,9 +125,9 @@ pub fn phases_of(
 }
 
 /// The request that the daemon has not answered yet, or else `figure`.
-pub fn asked_or(page: Page, figure: String) -> Line<'static> {
+pub fn asked_or(page: Page, figure: &str) -> Line<'static> {
     let Some(asked) = &page.state.change.asked else {
-        return figure.into();
+        return figure.to_owned().into();
     };
     let theme = &page.view.theme;
     let ago = format::age(page.view.ctx.elapsed(asked.since_ms));

@@ -53,20 +53,12 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         },
     ];
     // the keys of a bulk client stand in place of its sparkline, so the column stays
-    let has_bulk = clients.iter().any(|row| is_bulk(&row.load));
+    let has_text = clients.iter().any(|row| is_bulk(&row.load)) || !top.limits().is_empty();
     let list = List {
         columns: vec![
             Column::left(title, 7, 0),
             Column::left("ADDRESS", 9, 0).at_most(24),
-            Column::left(
-                "",
-                WINDOW_SECONDS,
-                if has_bulk || !top.limits().is_empty() {
-                    0
-                } else {
-                    3
-                },
-            ),
+            Column::left("", WINDOW_SECONDS, if has_text { 0 } else { 3 }),
             Column::right("REQ/s", 5, 0),
             Column::right("REFUSED", 7, 1),
             Column::right("WATCHES", 7, 2),
@@ -81,12 +73,8 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         } else {
             ""
         };
-        section.list(
-            buf,
-            area,
-            list,
-            ["No requests, and no open watches.", remark],
-        );
+        let empty = "No requests, and no open watches.";
+        section.list(buf, area, list, [empty, remark]);
         return;
     }
     let watch_list = List {
@@ -101,14 +89,9 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     section.draw(buf, area, |buf, inside| {
         let gap = usize::from(list.height() + watch_list.height() < usize::from(inside.height));
         let [upper, lower] = above(inside, cells(list.height() + gap));
-        list.draw(view, buf, upper, (Pane::Clients, 0), section.selected());
-        watch_list.draw(
-            view,
-            buf,
-            lower,
-            (Pane::Clients, clients.len()),
-            section.selected(),
-        );
+        let selected = section.selected();
+        list.draw(view, buf, upper, (Pane::Clients, 0), selected);
+        watch_list.draw(view, buf, lower, (Pane::Clients, clients.len()), selected);
     });
 }
 

@@ -1,10 +1,6 @@
 //! The keys and listings with the most load, or the largest keys.
 
-use ratatui::{
-    buffer::Buffer,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{buffer::Buffer, layout::Rect, text::Span};
 use ringmaster_ops::format;
 use ringmaster_shared::api::{contents::KeySize, top::KeyLoad};
 
@@ -54,11 +50,8 @@ pub fn draw_hot(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let cells = |row: &KeyLoad| {
         let figure = |per_second| marked(&rate(per_second), is_sampled);
         let (name, requests, style) = if row.listing {
-            let name = vec![
-                Span::styled("LIST ", theme.bold()),
-                figures::prefix(&row.key).into(),
-            ];
-            (Line::from(name), row.load.requests, theme.bold())
+            let name = Span::styled("LIST ", theme.bold()) + Span::raw(figures::prefix(&row.key));
+            (name, row.load.requests, theme.bold())
         } else {
             (
                 figures::key(&row.key).into(),

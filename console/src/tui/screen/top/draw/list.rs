@@ -86,10 +86,8 @@ impl List {
             return;
         };
         let left = room.saturating_sub(self.width_of(self.names) + GAP);
-        let (width, largest) = (
-            left.clamp(BAR_MIN, BAR_MAX),
-            values.iter().copied().fold(0.0, f64::max),
-        );
+        let width = left.clamp(BAR_MIN, BAR_MAX);
+        let largest = values.iter().copied().fold(0.0, f64::max);
         for (row, value) in self.rows.iter_mut().zip(values) {
             let bar = bar(value / largest, width, Weight::Thin, style, &view.theme);
             row[after] = bar.into_iter().collect();
@@ -116,7 +114,7 @@ impl List {
             sort: self.sort,
             states: Vec::new(),
         };
-        let places = table.render_indented(buf, area, MARGIN, &view.theme);
+        let places = table.render(buf, area, MARGIN, &view.theme);
         for (row, place) in &places.rows {
             view.target(*place, Target::Item(pane.name(), first + row));
         }

@@ -62,10 +62,8 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
     section.keys.push(Action::NextPanel.hint(next));
     if reports.at.is_some() {
         section.warn("keys, sizes and locks are those of the present".to_owned());
-        let (earlier, later) = (
-            Action::InTime(-1).hint("earlier"),
-            Action::InTime(1).hint("later"),
-        );
+        let earlier = Action::InTime(-1).hint("earlier");
+        let later = Action::InTime(1).hint("later");
         // the clients are in another panel
         section.keys.rotate_right(1);
         section.keys.splice(1..1, [earlier, later]);
@@ -126,16 +124,12 @@ fn cells(view: &View, top: &Top, row: &PrefixRow) -> Vec<Cell> {
         .map(|load| [load.reads, load.writes].map(|keys| marked(&rate(keys), is_sampled).into()));
     let style = theme.quiet_if(reports.sizes.is_outdated(view.now_ms));
     let sizes = row.size.map(|size| {
+        let figure = |text: String| Cell::styled(marked(&text, size.estimated), style);
+        let expiring = format::share(size.expiring as usize, size.keys as usize);
         [
-            Cell::styled(
-                marked(&format::count_short(size.keys), size.estimated),
-                style,
-            ),
-            Cell::styled(marked(&format::bytes(size.bytes), size.estimated), style),
-            Cell::styled(
-                format::share(size.expiring as usize, size.keys as usize),
-                theme.quiet(),
-            ),
+            figure(format::count_short(size.keys)),
+            figure(format::bytes(size.bytes)),
+            Cell::styled(expiring, theme.quiet()),
         ]
     });
     let mut cells = vec![name];

@@ -90,14 +90,8 @@ impl<'a> Section<'a> {
         if let Some(at) = self.top.reports.at {
             self.title = format!("{} until {}", self.title, format::clock(at));
         }
-        self.shows(
-            load,
-            if self.top.reports.at.is_some() {
-                "past load"
-            } else {
-                "load"
-            },
-        );
+        let is_past = self.top.reports.at.is_some();
+        self.shows(load, if is_past { "past load" } else { "load" });
         if let Some(report) = &load.value {
             self.lacks(&report.missing);
         }

@@ -28,11 +28,7 @@ use crate::tui::{
         top::{Top, cursor::Pane},
     },
     theme::Tone,
-    widget::{
-        self, Rows,
-        bar::{Weight, bar},
-        cells,
-    },
+    widget::{self, Rows, bar, cells},
 };
 
 const TITLE_WIDTH: usize = 13;
@@ -63,11 +59,8 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
             let theme = &view.theme;
             let left = vec![theme.bullet(theme.outcome_glyph(tone), tone), name.into()];
             let row = rows.take(1);
-            let text = format::truncate(
-                &text,
-                usize::from(row.width).saturating_sub(TITLE_WIDTH),
-                "…",
-            );
+            let room = usize::from(row.width).saturating_sub(TITLE_WIDTH);
+            let text = format::truncate(&text, room, "…");
             widget::draw_ends(buf, row, left.into(), &Line::styled(text, theme.quiet()));
         }
     });
@@ -101,7 +94,7 @@ fn draw_activities(view: &View, work: &Work, buf: &mut Buffer, rows: &mut Rows) 
             let row = rows.take(1);
             let width = usize::from(row.width).saturating_sub("  ".len() + "  100%".len());
             let mut spans = vec![Span::raw("  ")];
-            spans.extend(bar(share, width, Weight::Thin, theme.focus(), theme));
+            spans.extend(bar::progress(share, width, theme));
             widget::draw_ends(buf, row, spans.into(), &Line::styled(text, theme.quiet()));
         }
         rows.skip(cells(usize::from(each >= 3)));
@@ -156,25 +149,17 @@ fn backlogs(work: &Work) -> [(&'static str, Tone, String); BACKLOGS as usize] {
         0 => (Tone::Good, "none pending".to_owned()),
         count => (Tone::Busy, format!("{} pending", format::count(count))),
     };
-    let awaited = work
-        .statuses
-        .iter()
-        .flat_map(|(_, status)| &status.storage.tombstones_wait_for);
-    let awaited: Vec<_> = awaited.collect::<BTreeSet<_>>().into_iter().collect();
-    let (tombstone, kept) = match work.sum(|status| status.storage.tombstones) {
+    let storages = work.statuses.iter().map(|(_, status)| &status.storage);
+    let awaited: BTreeSet<_> = storages.flat_map(|s| &s.tombstones_wait_for).collect();
+    let tombstones = work.sum(|status| status.storage.tombstones);
+    let count = format::count(tombstones);
+    let (tombstone, kept) = match tombstones {
         0 => (Tone::Good, "none".to_owned()),
-        count if awaited.is_empty() => (
-            Tone::Good,
-            format!("{} on all replicas", format::count(count)),
-        ),
-        count => (
-            Tone::Busy,
-            format!(
-                "{}; GC waits for {}",
-                format::count(count),
-                format::names(&awaited)
-            ),
-        ),
+        _ if awaited.is_empty() => (Tone::Good, format!("{count} on all replicas")),
+        _ => {
+            let awaited = format::names(&Vec::from_iter(awaited));
+            (Tone::Busy, format!("{count}; GC waits for {awaited}"))
+        }
     };
     [
         ("Repair", repair, repaired),
