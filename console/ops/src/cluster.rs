@@ -125,7 +125,7 @@ impl<T> Known<T> {
 }
 
 /// The status of one node, requested directly.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeRecord {
     /// The address that it advertises.
     pub address: String,
@@ -185,16 +185,7 @@ pub struct NodeError {
 }
 
 /// One load sample a second, oldest first; `None` where nothing fresh was known.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct History {
-    pub samples: VecDeque<Option<Load>>,
-}
-
-impl History {
-    pub fn push(&mut self, sample: Option<Load>) {
-        trouble::push(&mut self.samples, sample);
-    }
-}
+pub type History = VecDeque<Option<Load>>;
 
 /// Data received from a node.
 #[derive(Debug, Clone, PartialEq)]
@@ -390,11 +381,12 @@ impl Cluster {
         let dirty: BTreeSet<_> = dirty.filter(|(_, n)| **n > 0).map(|(id, _)| id).collect();
         let lags =
             |id: &NodeId| self.is_read_only(id) || self.hints_for(id) > 0 || dirty.contains(id);
+        self.ring_members().filter(|id| lags(id)).cloned().collect()
+    }
+
+    pub(crate) fn ring_members(&self) -> impl Iterator<Item = &NodeId> {
         let members = self.topology.iter().flat_map(|ring| &ring.members);
-        members
-            .map(|member| member.id.clone())
-            .filter(lags)
-            .collect()
+        members.map(|member| &member.id)
     }
 
     /// Which replicas count; `None` without a ring.

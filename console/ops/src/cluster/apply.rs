@@ -1,22 +1,19 @@
 //! Applies received data to [`Cluster`]: it replaces or confirms values.
 
-use std::collections::VecDeque;
-
 use jiff::Timestamp;
 use ringmaster_shared::{
     api::{
-        health::{REPLICA_LATE_US, StatusResponse},
-        membership::{MemberInfo, MembersResponse, ObservationsResponse},
+        health::REPLICA_LATE_US,
+        membership::{MemberInfo, MembersResponse},
         ring::{ClusterResponse, RingResponse, topology_from_response},
     },
-    feed::{Delta, Frame, FrameBody, HEARTBEAT_MS, Snapshot},
+    feed::{Frame, FrameBody, HEARTBEAT_MS},
     id::{ClusterId, NodeId},
-    load_history::{LoadDetails, LoadHistory},
     member::MemberStatus,
 };
 
 use super::{
-    Cluster, History, Known, NodeError, NodeRecord, NodeReport, ROUND_INTERVAL_MS, Report,
+    Cluster, Known, NodeError, NodeRecord, NodeReport, ROUND_INTERVAL_MS, Report,
     SIZES_INTERVAL_MS, TOP_INTERVAL_MS, messages,
     state_age::date_own_stop,
     target::same_address,
@@ -44,10 +41,8 @@ impl Cluster {
                 picture,
                 interval_ms,
             } => {
-                let known = Stamp::new(at, interval_ms);
-                let stamped = second(picture.status.timestamp).unwrap_or(at.utc);
-                let known = known.stamped(stamped);
-                self.set_status(picture.status, known);
+                let known = Stamp::new(at, interval_ms).stamped_s(picture.status.timestamp);
+                self.status = Some(known.of(picture.status));
                 self.set_members(picture.members, known);
                 self.set_ring(picture.ring, known);
                 self.derive_members();
@@ -60,7 +55,7 @@ impl Cluster {
             Report::Observations {
                 observations,
                 interval_ms,
-            } => self.set_observations(*observations, Stamp::new(at, interval_ms)),
+            } => self.observations = Some(Stamp::new(at, interval_ms).of(*observations)),
             Report::Figures {
                 mut figures,
                 interval_ms,
@@ -123,33 +118,22 @@ impl Cluster {
         let known = Stamp::new(at, HEARTBEAT_MS).stamped(frame.time);
         match frame.body {
             FrameBody::Snapshot(snapshot) => {
-                let Snapshot {
-                    status,
-                    members,
-                    ring,
-                    events,
-                } = *snapshot;
-                self.set_status(status, known);
-                self.set_members(members, known);
-                self.set_ring(ring, known);
+                self.status = Some(known.of(snapshot.status));
+                self.set_members(snapshot.members, known);
+                self.set_ring(snapshot.ring, known);
                 self.derive_members();
-                self.add_events(events);
+                self.add_events(snapshot.events);
             }
             FrameBody::Delta(delta) => {
-                let Delta {
-                    status,
-                    members,
-                    ring,
-                } = *delta;
                 // The parts that a delta omits have not changed.
                 self.confirm(known);
-                if let Some(status) = status {
-                    self.set_status(status, known);
+                if let Some(status) = delta.status {
+                    self.status = Some(known.of(status));
                 }
-                if let Some(members) = members {
+                if let Some(members) = delta.members {
                     self.set_members(members, known);
                 }
-                if let Some(ring) = ring {
+                if let Some(ring) = delta.ring {
                     self.set_ring(ring, known);
                 }
                 self.derive_members();
@@ -169,10 +153,6 @@ impl Cluster {
         known.refresh(&mut self.status);
         known.refresh(&mut self.members);
         known.refresh(&mut self.ring);
-    }
-
-    fn set_status(&mut self, status: StatusResponse, known: Stamp) {
-        self.status = Some(known.of(status));
     }
 
     fn set_members(&mut self, mut members: MembersResponse, known: Stamp) {
@@ -214,12 +194,7 @@ impl Cluster {
                 new.target.clone_from(&old.target);
             }
         }
-        let cluster_id = self
-            .members
-            .as_ref()
-            .map(|m| m.value.cluster_id.as_str())
-            .unwrap_or_default();
-        let cluster_id = ClusterId::new(cluster_id).ok();
+        let cluster_id = ClusterId::new(self.listed_cluster_id()).ok();
         self.topology = cluster_id.and_then(|id| topology_from_response(&ring, &id));
         self.ring = Some(known.of(ring));
     }
@@ -231,10 +206,6 @@ impl Cluster {
         let ring = self.ring.iter().flat_map(|r| &r.value.nodes);
         let known = members.chain(ring.map(|n| &n.id));
         self.badges.assign(&known.collect());
-    }
-
-    fn set_observations(&mut self, observations: ObservationsResponse, known: Stamp) {
-        self.observations = Some(known.of(observations));
     }
 
     fn absorb_node(&mut self, report: NodeReport, at: Arrival) {
@@ -251,8 +222,7 @@ impl Cluster {
                 self.unidentified.remove(&address);
                 self.forget_answer_at(&address);
                 let id = status.node.id.clone();
-                let stamped = second(status.timestamp).unwrap_or(at.utc);
-                let known = Stamp::new(at, interval_ms).stamped(stamped);
+                let known = Stamp::new(at, interval_ms).stamped_s(status.timestamp);
                 if self.is_foreign(&status) {
                     self.displace_members(&address, &status, at.now_ms);
                     if self.is_listed(&id) {
@@ -321,11 +291,11 @@ impl Cluster {
 
     /// Called once a second: samples the load, and removes nodes that are no members and do not answer.
     pub fn sample(&mut self, Arrival { now_ms, utc }: Arrival) {
-        let fresh = self.members.as_ref().filter(|m| !m.is_stale(now_ms));
-        let members = fresh.map(|m| &m.value.cluster_members);
+        let fresh = self.members.as_ref().and_then(|m| m.fresh(now_ms));
+        let members = fresh.map(|m| &m.cluster_members);
         let load = |m: &MemberInfo| m.status.is_reachable().then_some(m.load);
-        let mut by_peers = self.answer_times(now_ms);
-        let mut fastest = self.fastest_answer_times(now_ms);
+        let mut by_peers = self.answer_times(now_ms, |r| &r.replica_latency_us);
+        let mut fastest = self.answer_times(now_ms, |r| &r.replica_fastest_us);
         for (id, node) in &mut self.nodes {
             let peer_us = by_peers.remove(id).and_then(median);
             push(&mut node.peer_us, peer_us);
@@ -333,8 +303,8 @@ impl Cluster {
             let known = node.fastest_peer_us.into_iter();
             let reported = fastest.remove(id).and_then(median);
             node.fastest_peer_us = known.chain(mean).chain(reported).min();
-            node.last_minute
-                .push(members.and_then(|m| m.get(id)).and_then(load));
+            let member = members.and_then(|m| m.get(id));
+            push(&mut node.last_minute, member.and_then(load));
             push(&mut node.rtts, node.rtt_ms);
             let own = node.answer(now_ms);
             let sync_us = own.and_then(|own| own.storage.sync_us);
@@ -367,20 +337,7 @@ impl NodeRecord {
     pub(super) fn at(address: &str) -> Self {
         Self {
             address: address.to_owned(),
-            answers_at: Vec::new(),
-            status: None,
-            own_members: None,
-            error: None,
-            died_ms: None,
-            rtt_ms: None,
-            fastest_ms: None,
-            rtts: VecDeque::new(),
-            peer_us: VecDeque::new(),
-            fastest_peer_us: None,
-            sync_us: VecDeque::new(),
-            last_minute: History::default(),
-            load_history: LoadHistory::default(),
-            load_details: LoadDetails::default(),
+            ..Self::default()
         }
     }
 }
@@ -406,6 +363,10 @@ impl Stamp {
         Self { stamped, ..self }
     }
 
+    fn stamped_s(self, unix: i64) -> Self {
+        self.stamped(Timestamp::from_second(unix).unwrap_or(self.stamped))
+    }
+
     fn of<T>(self, value: T) -> Known<T> {
         Known {
             value,
@@ -416,16 +377,8 @@ impl Stamp {
     }
 
     fn refresh<T>(self, known: &mut Option<Known<T>>) {
-        if let Some(known) = known {
-            known.stamped = self.stamped;
-            known.received_ms = self.received_ms;
-            known.interval_ms = self.interval_ms;
-        }
+        *known = known.take().map(|old| self.of(old.value));
     }
-}
-
-fn second(unix: i64) -> Option<Timestamp> {
-    Timestamp::from_second(unix).ok()
 }
 
 #[cfg(test)]

@@ -124,14 +124,9 @@ pub fn choices(verb: ChangeVerb, cluster: &Cluster) -> Vec<Change> {
             });
             pairs.collect()
         }
-        ChangeVerb::Rebalance => match &cluster.ring {
-            Some(_) => vec![Change::Rebalance {}],
-            None => Vec::new(),
-        },
-        ChangeVerb::Cancel => match transition(cluster) {
-            Some(_) => vec![Change::Cancel {}],
-            None => Vec::new(),
-        },
+        ChangeVerb::Rebalance if cluster.ring.is_some() => vec![Change::Rebalance {}],
+        ChangeVerb::Cancel if transition(cluster).is_some() => vec![Change::Cancel {}],
+        ChangeVerb::Rebalance | ChangeVerb::Cancel => Vec::new(),
     }
 }
 

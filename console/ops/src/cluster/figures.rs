@@ -27,9 +27,6 @@ pub struct Figures {
     pub disk_free_bytes: Option<u64>,
     pub started: Option<Timestamp>,
     pub sync_us: Option<u32>,
-    pub refused_per_s: Option<u32>,
-    /// The hints that it holds for others.
-    pub hints_by_target: Option<BTreeMap<NodeId, u64>>,
     pub copying: Option<CopyProgress>,
     /// Over ten seconds; 1.0 is one processor.
     pub cpu_share: Option<f64>,
@@ -50,8 +47,6 @@ impl Cluster {
             disk_free_bytes: figures.disk_free_bytes,
             started: Some(figures.start_time),
             sync_us: figures.sync_us,
-            refused_per_s: Some(figures.refused_per_s),
-            hints_by_target: Some(figures.hints_owed),
             copying: figures.copying,
             cpu_share: cpu_ms_per_s.map(|ms| f64::from(ms) / 1000.0),
             memory_bytes: figures.usage.map(|usage| usage.memory_bytes),

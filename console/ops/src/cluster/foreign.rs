@@ -9,11 +9,12 @@ use crate::format;
 impl Cluster {
     /// Whether this is the status of a node of another cluster.
     pub fn is_foreign(&self, status: &StatusResponse) -> bool {
-        let ours = self
-            .members
-            .as_ref()
-            .map_or("", |members| &members.value.cluster_id);
-        Identity::of_cluster(ours).excludes_cluster(&status.cluster.cluster_id)
+        Identity::of_cluster(self.listed_cluster_id()).excludes_cluster(&status.cluster.cluster_id)
+    }
+
+    /// The cluster ID of the member list; empty without one.
+    pub(super) fn listed_cluster_id(&self) -> &str {
+        self.members.as_ref().map_or("", |m| &m.value.cluster_id)
     }
 
     /// Keeps a foreign node with the ID of a member apart from that member.

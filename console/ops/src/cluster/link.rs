@@ -58,6 +58,32 @@ pub struct EndpointView {
     pub failure: Option<FailureCause>,
 }
 
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LinkView {
+    pub state: LinkState,
+    /// Console clock when this state began.
+    pub since_ms: u64,
+    /// Where the data comes from; the last one when disconnected.
+    pub endpoint: Option<String>,
+    pub rtt_ms: Option<u64>,
+    /// Console clock of the last frame or poll answer.
+    pub last_data_ms: Option<u64>,
+    /// Tries of the feed since it was last up.
+    pub attempt: u32,
+    /// Console clock of the next try of the feed; absent while one is under way or it is up.
+    pub next_retry_ms: Option<u64>,
+    /// Milliseconds between REST polls in Fallback Mode.
+    pub poll_ms: u64,
+    pub endpoints: Vec<EndpointView>,
+    /// A node has refused the feed with 429 since it was last up.
+    pub has_met_feed_limit: bool,
+    /// For suggested commands.
+    pub access: Access,
+    /// The data comes from a bundle; there is no connection.
+    pub is_file: bool,
+    pub cluster_ids: ClusterIds,
+}
+
 impl LinkView {
     /// For commands and files. The rules of the doctor also judge the connection, which is fine here.
     pub fn without_feed(at: String, endpoints: &[String]) -> Self {
@@ -103,35 +129,7 @@ impl LinkView {
             .map(|e| e.address.as_str())
             .eq(ENDPOINTS_DEFAULT.split(','))
     }
-}
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LinkView {
-    pub state: LinkState,
-    /// Console clock when this state began.
-    pub since_ms: u64,
-    /// Where the data comes from; the last one when disconnected.
-    pub endpoint: Option<String>,
-    pub rtt_ms: Option<u64>,
-    /// Console clock of the last frame or poll answer.
-    pub last_data_ms: Option<u64>,
-    /// Tries of the feed since it was last up.
-    pub attempt: u32,
-    /// Console clock of the next try of the feed; absent while one is under way or it is up.
-    pub next_retry_ms: Option<u64>,
-    /// Milliseconds between REST polls in Fallback Mode.
-    pub poll_ms: u64,
-    pub endpoints: Vec<EndpointView>,
-    /// A node has refused the feed with 429 since it was last up.
-    pub has_met_feed_limit: bool,
-    /// For suggested commands.
-    pub access: Access,
-    /// The data comes from a bundle; there is no connection.
-    pub is_file: bool,
-    pub cluster_ids: ClusterIds,
-}
-
-impl LinkView {
     /// Whether the console has just started, and an endpoint has yet to answer or fail.
     pub fn is_connecting(&self) -> bool {
         let is_pending = |e: &EndpointView| e.last_error.is_none();

@@ -140,9 +140,8 @@ impl Cluster {
     pub fn is_rejoining(&self, id: &NodeId) -> bool {
         let both = self.member(id).zip(self.own_status(id));
         both.is_some_and(|(member, own)| {
-            let cluster = self.members.as_ref().map(|m| &m.value.cluster_id);
-            let is_ours =
-                own.cluster.cluster_id.is_empty() || Some(&own.cluster.cluster_id) == cluster;
+            let cluster = &own.cluster.cluster_id;
+            let is_ours = cluster.is_empty() || cluster == self.listed_cluster_id();
             let is_newer = own.node.generation > member.generation;
             !member.status.is_reachable() && is_ours && is_newer
         })

@@ -81,6 +81,11 @@ pub fn reached_by(status: &StatusResponse, alive: &Nodes) -> Nodes {
 }
 
 impl Cluster {
+    /// See [`Reach::cut_off`]; empty without a ring.
+    pub(crate) fn cut_off(&self) -> BTreeMap<NodeId, u16> {
+        self.reach().map_or_else(BTreeMap::new, |r| r.cut_off())
+    }
+
     pub fn is_all_drained(&self) -> bool {
         self.reach()
             .is_some_and(|reach| reach.is_drained_without(&[]))
@@ -134,8 +139,7 @@ impl<'a> Reach<'a> {
             coordinators,
             replicas,
         };
-        let members = topology.members.iter().map(|member| &member.id);
-        let read_only = members.filter(|id| cluster.is_read_only(id));
+        let read_only = cluster.ring_members().filter(|id| cluster.is_read_only(id));
         Some(Self {
             topology,
             views: views.into_iter().map(view).collect(),
@@ -209,7 +213,7 @@ impl<'a> Reach<'a> {
     }
 
     /// Whether all other running nodes are drained. They then refuse clients, even with a quorum.
-    pub fn is_drained_without(&self, nodes: &[NodeId]) -> bool {
+    fn is_drained_without(&self, nodes: &[NodeId]) -> bool {
         let mut running = self.views.iter().flat_map(|view| &view.replicas);
         self.drained.iter().any(|id| !nodes.contains(id))
             && running.all(|id| nodes.contains(id) || self.drained.contains(id))

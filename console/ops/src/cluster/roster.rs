@@ -18,13 +18,11 @@ use super::{
 impl Cluster {
     /// The members of the ring, sorted by ID, at the addresses where they answer this console.
     pub fn targets(&self) -> Vec<Target> {
-        let known = self.ring.as_ref().zip(self.members.as_ref());
-        let targets = known.map(|(ring, members)| members_of(&ring.value, &members.value));
-        targets
-            .into_iter()
-            .flatten()
-            .map(|target| self.located(target))
-            .collect()
+        let (Some(ring), Some(members)) = (&self.ring, &self.members) else {
+            return Vec::new();
+        };
+        let targets = members_of(&ring.value, &members.value).into_iter();
+        targets.map(|target| self.located(target)).collect()
     }
 
     /// A member, a candidate, or another node that has answered at an endpoint.
@@ -50,7 +48,7 @@ impl Cluster {
     /// Each member with its own status, or the reason why there is none.
     pub fn roster(&self) -> Vec<(Target, Result<&StatusResponse, &str>)> {
         let with_status = |target: Target| {
-            let error = self.nodes.get(&target.id).and_then(|n| n.error.as_ref());
+            let error = self.error_of(&target.id);
             let error = error.or(self.unidentified.get(&target.advertised));
             let why = error.map_or("it has not answered recently", |e| &e.message);
             let status = self.own_status(&target.id).ok_or(why);

@@ -80,10 +80,7 @@ impl Cluster {
         let mut found = self.outliers(Latency::Console, now_s);
         found.extend(self.outliers(Latency::Peers, now_s));
         found.extend(self.stuttering());
-        let cut_off = self
-            .reach()
-            .map(|reach| reach.cut_off())
-            .unwrap_or_default();
+        let cut_off = self.cut_off();
         let answers = |id| self.nodes.get(id).is_some_and(|node| node.error.is_none());
         // without a cut path, its status is only older than the return of a member
         let cuts = self.cut_paths(self.picture_ms());
@@ -166,16 +163,7 @@ impl Cluster {
     }
 
     /// How long each node takes to answer the others, as these report it.
-    pub(super) fn answer_times(&self, now_ms: u64) -> BTreeMap<NodeId, Vec<u64>> {
-        self.by_replica(now_ms, |replication| &replication.replica_latency_us)
-    }
-
-    /// The least of these times since the others started.
-    pub(super) fn fastest_answer_times(&self, now_ms: u64) -> BTreeMap<NodeId, Vec<u64>> {
-        self.by_replica(now_ms, |replication| &replication.replica_fastest_us)
-    }
-
-    fn by_replica(
+    pub(super) fn answer_times(
         &self,
         now_ms: u64,
         read: impl Fn(&ReplicationStatus) -> &BTreeMap<NodeId, u32>,
@@ -266,7 +254,7 @@ impl NodeRecord {
             load.map(|l| l.p99_us.into())
         };
         let samples: Vec<Option<u64>> = match what {
-            Latency::Requests => self.last_minute.samples.iter().map(requests).collect(),
+            Latency::Requests => self.last_minute.iter().map(requests).collect(),
             Latency::Peers => self.peer_us.iter().copied().collect(),
             Latency::Console => self.rtts.iter().map(|ms| ms.map(|ms| ms * 1_000)).collect(),
             Latency::Pauses => return None,

@@ -87,8 +87,7 @@ impl<'a> Case<'a> {
     }
 
     pub fn ring_members(&self) -> impl Iterator<Item = &'a NodeId> {
-        let members = self.cluster.topology.iter().flat_map(|ring| &ring.members);
-        members.map(|member| &member.id)
+        self.cluster.ring_members()
     }
 
     pub fn is_in_ring(&self, id: &NodeId) -> bool {

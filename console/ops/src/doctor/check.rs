@@ -67,8 +67,7 @@ fn symptom(check: Check, cluster: &Cluster, counts: PartitionCounts) -> Option<S
     let partitions =
         |n: u16, what| (n > 0).then(|| format!("{n} of {} partitions have {what}", counts.total));
     let without = |is_fine: &dyn Fn(&NodeId) -> bool, what| {
-        let ring = cluster.topology.iter().flat_map(|t| &t.members);
-        let names: Vec<&NodeId> = ring.map(|m| &m.id).filter(|id| !is_fine(id)).collect();
+        let names: Vec<&NodeId> = cluster.ring_members().filter(|id| !is_fine(id)).collect();
         (!names.is_empty()).then(|| format!("{} {what}", format::names(&names)))
     };
     let beyond = cluster.beyond_tunnel();
@@ -123,7 +122,7 @@ pub fn has_access_control(cluster: &Cluster) -> bool {
 }
 
 fn success_message(check: Check, cluster: &Cluster) -> String {
-    let members = cluster.topology.as_ref().map_or(0, |t| t.members.len());
+    let members = cluster.ring_members().count();
     let beyond = cluster.beyond_tunnel();
     let own = cluster.status.as_ref().map(|known| &known.value.cluster);
     let of = |read: fn(&ClusterStatus) -> String| own.map(read).unwrap_or_default();
@@ -148,8 +147,8 @@ fn success_message(check: Check, cluster: &Cluster) -> String {
             of(|own| format!("{} ({})", own.ring_epoch, own.ring_digest))
         ),
         Check::NoRingChange => "no ring change is under way".to_owned(),
-        Check::Quorum => match cluster.reach().map(|reach| reach.cut_off()) {
-            Some(cut_off) if !cut_off.is_empty() => format!(
+        Check::Quorum => match cluster.cut_off() {
+            cut_off if !cut_off.is_empty() => format!(
                 "every partition has a quorum, but not through {}",
                 format::names(&cut_off.keys().collect::<Vec<_>>())
             ),

@@ -81,9 +81,8 @@ fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
 
 /// What clients notice.
 fn effect(case: &Case, cuts: &[&CutPath]) -> (Severity, String) {
-    let reach = case.cluster.reach();
     let counts = case.cluster.partition_counts().unwrap_or_default();
-    let cut_off = reach.map(|reach| reach.cut_off()).unwrap_or_default();
+    let cut_off = case.cluster.cut_off();
     // they run, but this console cannot ask what they reach
     let mut unheard: Vec<&NodeId> = cuts.iter().map(|cut| &cut.to).collect();
     unheard.retain(|id| case.answer_of(id).is_none());

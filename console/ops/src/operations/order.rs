@@ -106,10 +106,7 @@ impl NodeOrder {
 
     /// Refuses a drain that leaves no node for clients, and a standby that costs a quorum.
     pub fn check(&self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Refusal> {
-        let members = cluster
-            .topology
-            .as_ref()
-            .map_or(0, |ring| ring.members.len());
+        let members = cluster.ring_members().count();
         let beyond = cluster.beyond_tunnel();
         if !nodes.is_empty() && nodes.iter().all(|id| beyond.contains(&id)) {
             return Err(Refusal(format!(

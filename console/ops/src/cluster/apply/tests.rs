@@ -265,7 +265,7 @@ fn sparklines_show_a_minute_with_gaps() {
     }
     let samples = |cluster: &Cluster| {
         let node = cluster.nodes.values().next().expect("a node");
-        node.last_minute.samples.clone()
+        node.last_minute.clone()
     };
     assert_eq!(samples(&cluster).len(), HISTORY_SAMPLES);
     assert!(
