@@ -130,8 +130,9 @@ impl Live {
         skipped && matches!(kind, FrameKind::Other { .. })
     }
 
-    fn is_fresh(&self, now_ms: u64) -> bool {
-        now_ms <= self.last_frame_ms + FRAME_DEADLINE_MS
+    /// When the feed counts as lost, unless a frame arrives.
+    fn lost_at_ms(&self) -> u64 {
+        self.last_frame_ms + FRAME_DEADLINE_MS + 1
     }
 }
 
@@ -190,7 +191,7 @@ impl Link {
             Input::Tick => {}
             Input::Frame { id, kind, alone } => self.frame(id, kind, alone, now_ms, &mut out),
             Input::Pong { id, rtt_ms } => {
-                if self.live().is_some_and(|l| l.id == id) {
+                if self.is_live(id) {
                     self.rtt_ms = Some(rtt_ms);
                 }
             }
@@ -223,21 +224,17 @@ impl Link {
     pub fn deadline_ms(&self) -> u64 {
         let feed = match &self.feed {
             Feed::Racing(race) => race.deadline_ms(),
-            Feed::Live(live) => live.last_frame_ms + FRAME_DEADLINE_MS + 1,
+            Feed::Live(live) => live.lost_at_ms(),
             Feed::Resting { until_ms } => *until_ms,
         };
-        let spare = self.spare.as_ref().map_or(u64::MAX, |spare| {
-            spare.live.last_frame_ms + FRAME_DEADLINE_MS + 1
-        });
+        let spare = self.spare.as_ref();
+        let spare = spare.map_or(u64::MAX, |spare| spare.live.lost_at_ms());
         let poll = match &self.poll {
             Some(race) => race.deadline_ms(),
             None => self.poll_at_ms.unwrap_or(u64::MAX),
         };
         let fresh = match self.state {
-            LinkState::Fallback => {
-                let until = self.endpoints.rest_fresh_until(REST_FRESH_MS);
-                until.map_or(0, |at| at + 1)
-            }
+            LinkState::Fallback => self.endpoints.rest_stale_at_ms(),
             LinkState::Connected | LinkState::Disconnected => u64::MAX,
         };
         feed.min(spare).min(poll).min(fresh)
@@ -356,8 +353,7 @@ impl Link {
                 }
                 self.endpoints.ws_answers(&live.address);
                 if spare.is_none() {
-                    let taken = false;
-                    *spare = Some(IsolatedFeed { live, taken });
+                    *spare = Some(IsolatedFeed { live, taken: false });
                 } else {
                     out.push(Output::CloseFeed { id });
                 }
@@ -468,7 +464,7 @@ impl Link {
     fn drive(&mut self, now_ms: u64, roll: f64, out: &mut Vec<Output>) {
         let silent = |live: &Live| format!("no frame for {} ms", now_ms - live.last_frame_ms);
         if let Feed::Live(live) = &self.feed
-            && !live.is_fresh(now_ms)
+            && now_ms >= live.lost_at_ms()
         {
             let (id, address) = (live.id, live.address.clone());
             out.push(Output::CloseFeed { id });
@@ -476,7 +472,7 @@ impl Link {
             self.lose_live(&address, &reason, now_ms);
         }
         if let Some(IsolatedFeed { live, .. }) = &self.spare
-            && !live.is_fresh(now_ms)
+            && now_ms >= live.lost_at_ms()
         {
             out.push(Output::CloseFeed { id: live.id });
             let reason = silent(live);
@@ -555,14 +551,11 @@ impl Link {
 
     /// Updates the connection state.
     fn settle(&mut self, now_ms: u64) {
-        let fresh_frame = self.live().is_some_and(|live| live.is_fresh(now_ms));
+        let fresh_frame = self.live().is_some_and(|live| now_ms < live.lost_at_ms());
         let polling = self.poll.is_some() || self.poll_at_ms.is_some();
         // During the feed's head start, answers to other requests do not cause Fallback Mode.
         let had_data = self.last_data_ms.is_some();
-        let fresh_answer = self
-            .endpoints
-            .rest_fresh_until(REST_FRESH_MS)
-            .is_some_and(|until| now_ms <= until);
+        let fresh_answer = now_ms < self.endpoints.rest_stale_at_ms();
         let state = if fresh_frame {
             LinkState::Connected
         } else if polling && had_data && fresh_answer {

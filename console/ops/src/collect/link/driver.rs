@@ -267,40 +267,37 @@ impl<M: From<Update>> Driver<M> {
 
     async fn take(&mut self, seen: TaskReport) -> Result<(), Gone> {
         match seen {
-            TaskReport::Frame { id, frame } => self.frame(id, frame).await,
-            TaskReport::Pong { id, rtt_ms } => self.input(Input::Pong { id, rtt_ms }).await,
-            TaskReport::FeedLimit => {
-                self.has_met_feed_limit = true;
-                Ok(())
-            }
-            TaskReport::FeedEnded { id, reason } => self.end_feed(id, reason).await,
-            TaskReport::Polled { id, rtt_ms, result } => self.polled(id, rtt_ms, result).await,
-            TaskReport::Asked { report, events } => self.asked(*report, events).await,
-            TaskReport::Observed(report) => self.send(Update::Report(report)).await,
-            TaskReport::NoFigures(generation) => {
-                self.without_figures = Some(generation);
-                Ok(())
-            }
+            TaskReport::Frame { id, frame } => self.frame(id, frame).await?,
+            TaskReport::Pong { id, rtt_ms } => self.input(Input::Pong { id, rtt_ms }).await?,
+            TaskReport::FeedLimit => self.has_met_feed_limit = true,
+            TaskReport::FeedEnded { id, reason } => self.end_feed(id, reason).await?,
+            TaskReport::Polled { id, rtt_ms, result } => self.polled(id, rtt_ms, result).await?,
+            TaskReport::Asked { report, events } => self.asked(*report, events).await?,
+            TaskReport::Observed(report) => self.send(Update::Report(report)).await?,
+            TaskReport::NoFigures(generation) => self.without_figures = Some(generation),
             TaskReport::History { address, history } => {
                 self.without_gap.insert(address);
-                let Some(history) = history else {
-                    return Ok(());
-                };
-                self.send(Update::Report(Report::History(history))).await
+                if let Some(history) = history {
+                    self.send(Update::Report(Report::History(history))).await?;
+                }
             }
             TaskReport::Table(ring) => {
                 self.fetching_table = false;
-                let Some(ring) = ring else {
-                    return Ok(());
-                };
-                self.table_of = Some((ring.epoch, ring.digest.clone()));
-                self.send(Update::Report(Report::Ring(ring))).await
+                if let Some(ring) = ring {
+                    self.table_of = Some((ring.epoch, ring.digest.clone()));
+                    self.send(Update::Report(Report::Ring(ring))).await?;
+                }
             }
         }
+        Ok(())
     }
 
     async fn frame(&mut self, id: TryId, frame: Box<Frame>) -> Result<(), Gone> {
-        let (status, members, ring) = parts_of(&frame);
+        let (status, members, ring) = match &frame.body {
+            FrameBody::Snapshot(s) => (Some(&s.status), Some(&s.members), Some(&s.ring)),
+            FrameBody::Delta(d) => (d.status.as_ref(), d.members.as_ref(), d.ring.as_ref()),
+            _ => (None, None, None),
+        };
         if let Some(Err(reason)) = status.map(|status| self.check_cluster(status)) {
             return self.end_feed(id, reason).await;
         }
@@ -382,10 +379,9 @@ impl<M: From<Update>> Driver<M> {
                 };
                 self.input(members).await?;
                 self.ask_changed(&picture.members);
-                let interval_ms = POLL_INTERVAL_MS;
                 let report = Report::ClusterState {
                     picture,
-                    interval_ms,
+                    interval_ms: POLL_INTERVAL_MS,
                 };
                 self.send(Update::Report(report)).await
             }
@@ -427,18 +423,4 @@ fn member_addresses(members: &MembersResponse, ring: &[RingNode]) -> Vec<String>
 
 fn ring_members(ring: &RingResponse) -> Input {
     Input::RingMembers(ring.nodes.iter().map(|n| n.address.clone()).collect())
-}
-
-fn parts_of(
-    frame: &Frame,
-) -> (
-    Option<&StatusResponse>,
-    Option<&MembersResponse>,
-    Option<&RingResponse>,
-) {
-    match &frame.body {
-        FrameBody::Snapshot(s) => (Some(&s.status), Some(&s.members), Some(&s.ring)),
-        FrameBody::Delta(d) => (d.status.as_ref(), d.members.as_ref(), d.ring.as_ref()),
-        _ => (None, None, None),
-    }
 }

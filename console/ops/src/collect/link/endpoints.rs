@@ -1,5 +1,6 @@
 //! The endpoints, configured or learned from the members, and their state.
 
+use super::REST_FRESH_MS;
 use crate::cluster::{
     FailureCause,
     link::{EndpointView, Way},
@@ -9,7 +10,7 @@ use crate::cluster::{
 /// Maximum number of endpoints; enough to reach a larger cluster, too.
 const ENDPOINTS_MAX: usize = 64;
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Endpoints {
     all: Vec<Entry>,
     /// The address that the next round starts with.
@@ -18,35 +19,13 @@ pub(super) struct Endpoints {
 
 #[derive(Debug, Clone)]
 struct Entry {
-    address: String,
-    learned: bool,
-    ws: Way,
-    rest: Way,
+    view: EndpointView,
     rest_at_ms: u64,
-    error: Option<String>,
-    failure: Option<FailureCause>,
-}
-
-impl Entry {
-    fn new(address: &str, learned: bool) -> Self {
-        Self {
-            address: address.to_owned(),
-            learned,
-            ws: Way::Untried,
-            rest: Way::Untried,
-            rest_at_ms: 0,
-            error: None,
-            failure: None,
-        }
-    }
 }
 
 impl Endpoints {
     pub(super) fn new(configured: &[String]) -> Self {
-        let mut endpoints = Self {
-            all: Vec::new(),
-            first: None,
-        };
+        let mut endpoints = Self::default();
         for address in configured {
             endpoints.add(address, false);
         }
@@ -54,9 +33,20 @@ impl Endpoints {
     }
 
     fn add(&mut self, address: &str, learned: bool) {
-        let known = self.all.iter().any(|e| same_address(&e.address, address));
+        let known = self
+            .all
+            .iter()
+            .any(|e| same_address(&e.view.address, address));
         if !known && self.all.len() < ENDPOINTS_MAX {
-            self.all.push(Entry::new(address, learned));
+            let view = EndpointView {
+                address: address.to_owned(),
+                learned,
+                ..EndpointView::default()
+            };
+            self.all.push(Entry {
+                view,
+                rest_at_ms: 0,
+            });
         }
     }
 
@@ -64,9 +54,9 @@ impl Endpoints {
     /// use.
     pub(super) fn learn(&mut self, members: &[String], keep: Option<&str>) {
         self.all.retain(|e| {
-            !e.learned
-                || keep == Some(e.address.as_str())
-                || members.iter().any(|m| same_address(m, &e.address))
+            !e.view.learned
+                || keep == Some(e.view.address.as_str())
+                || members.iter().any(|m| same_address(m, &e.view.address))
         });
         self.learn_more(members);
     }
@@ -79,27 +69,23 @@ impl Endpoints {
     }
 
     pub(super) fn addresses(&self) -> Vec<String> {
-        self.all.iter().map(|e| e.address.clone()).collect()
+        self.all.iter().map(|e| e.view.address.clone()).collect()
     }
 
     /// All addresses, starting with the last good one, or after the last failed one.
     pub(super) fn order_for_feed(&self) -> Vec<String> {
-        let start = self
-            .first
-            .as_ref()
-            .and_then(|f| self.all.iter().position(|e| &e.address == f))
-            .unwrap_or(0);
-        let (before, from) = self.all.split_at(start.min(self.all.len()));
-        let rotated = from.iter().chain(before);
-        rotated.map(|e| e.address.clone()).collect()
+        let start = self.first.as_ref().and_then(|first| self.position(first));
+        let mut order = self.addresses();
+        order.rotate_left(start.unwrap_or(0));
+        order
     }
 
     /// All addresses, starting with `source`; those that are down come last.
     pub(super) fn order_for_poll(&self, source: Option<&str>) -> Vec<String> {
         let mut order = self.order_for_feed();
         let rank = |address: &str| {
-            let rest = self.find(address).map_or(Way::Untried, |e| e.rest);
-            match rest {
+            let rest = self.position(address).map(|at| self.all[at].view.rest);
+            match rest.unwrap_or(Way::Untried) {
                 Way::Down => 3,
                 _ if source == Some(address) => 0,
                 Way::Up => 1,
@@ -110,13 +96,13 @@ impl Endpoints {
         order
     }
 
-    fn find(&self, address: &str) -> Option<&Entry> {
-        self.all.iter().find(|e| e.address == address)
+    fn position(&self, address: &str) -> Option<usize> {
+        self.all.iter().position(|e| e.view.address == address)
     }
 
     fn change(&mut self, address: &str, change: impl FnOnce(&mut Entry)) {
-        if let Some(entry) = self.all.iter_mut().find(|e| e.address == address) {
-            change(entry);
+        if let Some(at) = self.position(address) {
+            change(&mut self.all[at]);
         }
     }
 
@@ -128,74 +114,60 @@ impl Endpoints {
     /// Its feed delivers frames.
     pub(super) fn ws_answers(&mut self, address: &str) {
         self.change(address, |e| {
-            e.ws = Way::Up;
-            e.failure = None;
-            e.error = None;
+            e.view.ws = Way::Up;
+            e.view.failure = None;
+            e.view.last_error = None;
         });
     }
 
     pub(super) fn ws_down(&mut self, address: &str, reason: &str) {
         self.change(address, |e| {
-            e.ws = Way::Down;
-            e.error = Some(format!("feed: {reason}"));
+            e.view.ws = Way::Down;
+            e.view.last_error = Some(format!("feed: {reason}"));
         });
     }
 
     pub(super) fn rest_up(&mut self, address: &str, now_ms: u64) {
         self.change(address, |e| {
-            e.rest = Way::Up;
+            e.view.rest = Way::Up;
             e.rest_at_ms = now_ms;
-            e.failure = None;
+            e.view.failure = None;
         });
     }
 
     pub(super) fn rest_down(&mut self, address: &str, reason: &str, cause: FailureCause) {
         self.change(address, |e| {
-            e.rest = Way::Down;
-            e.failure = Some(cause);
-            e.error = Some(format!("REST: {reason}"));
+            e.view.rest = Way::Down;
+            e.view.failure = Some(cause);
+            e.view.last_error = Some(format!("REST: {reason}"));
         });
     }
 
     /// The next round begins after `address`.
     pub(super) fn rotate_past(&mut self, address: &str) {
-        let at = self.all.iter().position(|e| e.address == address);
-        if let Some(at) = at {
+        if let Some(at) = self.position(address) {
             let next = (at + 1) % self.all.len();
-            self.first = Some(self.all[next].address.clone());
+            self.first = Some(self.all[next].view.address.clone());
         }
     }
 
-    /// Until when some REST answer is fresh; `None` when no endpoint is up.
-    pub(super) fn rest_fresh_until(&self, fresh_ms: u64) -> Option<u64> {
-        self.all
-            .iter()
-            .filter(|e| e.rest == Way::Up)
-            .map(|e| e.rest_at_ms + fresh_ms)
-            .max()
+    /// From when no REST answer is fresh; 0 if no endpoint is up.
+    pub(super) fn rest_stale_at_ms(&self) -> u64 {
+        let up = self.all.iter().filter(|e| e.view.rest == Way::Up);
+        let latest = up.map(|e| e.rest_at_ms).max();
+        latest.map_or(0, |at| at + REST_FRESH_MS + 1)
     }
 
     pub(super) fn views(&self, live: Option<&str>, trying: &[&str]) -> Vec<EndpointView> {
-        let ws = |e: &Entry| {
-            if live == Some(e.address.as_str()) {
-                Way::Up
-            } else if trying.contains(&e.address.as_str()) {
-                Way::Trying
-            } else {
-                e.ws
+        let mut views: Vec<_> = self.all.iter().map(|e| e.view.clone()).collect();
+        for view in &mut views {
+            if live == Some(view.address.as_str()) {
+                view.ws = Way::Up;
+            } else if trying.contains(&view.address.as_str()) {
+                view.ws = Way::Trying;
             }
-        };
-        self.all
-            .iter()
-            .map(|e| EndpointView {
-                address: e.address.clone(),
-                learned: e.learned,
-                ws: ws(e),
-                rest: e.rest,
-                last_error: e.error.clone(),
-                failure: e.failure,
-            })
-            .collect()
+        }
+        views
     }
 }
 
@@ -225,9 +197,9 @@ mod tests {
         let mut e = Endpoints::new(&list(&["a:1"]));
         e.rest_down("a:1", "unknown token", FailureCause::Token);
         e.ws_down("a:1", "closed");
-        assert_eq!(e.all[0].failure, Some(FailureCause::Token));
+        assert_eq!(e.all[0].view.failure, Some(FailureCause::Token));
         e.rest_up("a:1", 5);
-        assert_ne!(e.all[0].failure, Some(FailureCause::Token));
+        assert_ne!(e.all[0].view.failure, Some(FailureCause::Token));
     }
 
     #[test]
