@@ -186,26 +186,21 @@ impl Entry {
     pub fn parse(line: &str) -> anyhow::Result<Self> {
         let line: Line = serde_json::from_str(line)?;
         let key = line.key;
-        let values = match (line.siblings, line.value, line.base64, line.expires_at) {
-            (Some(siblings), None, None, None) if line.kind.is_none() => {
-                ensure!(!siblings.is_empty(), "{key:?} has no value");
-                let values = siblings.into_iter().map(Sibling::into_value);
-                values.collect::<anyhow::Result<Vec<_>>>()
-            }
-            (None, value, base64, expires_at) => {
-                let only = Sibling {
-                    value,
-                    base64,
-                    kind: line.kind,
-                    expires_at,
-                };
-                only.into_value().map(|only| vec![only])
-            }
+        let siblings = match (line.siblings, line.value, line.base64, line.expires_at) {
+            (Some(siblings), None, None, None) if line.kind.is_none() => siblings,
+            (None, value, base64, expires_at) => vec![Sibling {
+                value,
+                base64,
+                kind: line.kind,
+                expires_at,
+            }],
             (_, None, None, _) => {
                 bail!("{key:?} needs its \"expires_at\" or \"type\" in each sibling")
             }
             _ => bail!("{key:?} has both \"siblings\" and a value"),
         };
+        ensure!(!siblings.is_empty(), "{key:?} has no value");
+        let values: anyhow::Result<_> = siblings.into_iter().map(Sibling::into_value).collect();
         let values = values.with_context(|| format!("{key:?}"))?;
         Ok(Self {
             key,

@@ -3,7 +3,7 @@
 use std::{
     collections::HashSet,
     fs::File,
-    io::{self, BufRead, Read, Seek, SeekFrom, Write},
+    io::{self, BufRead, Read, Seek, Write},
     path::Path,
 };
 
@@ -87,7 +87,7 @@ impl Input {
             }
             Self::Copy { file, .. } => {
                 let mut file = file.try_clone()?;
-                file.seek(SeekFrom::Start(0))?;
+                file.rewind()?;
                 Box::new(Lines::new(reader::text_of(file)?, "the copy".to_owned()))
             }
         })

@@ -160,8 +160,8 @@ impl Reader {
         replies.into_iter().map(convert).collect()
     }
 
-    fn skip(&mut self, stored: &str, why: String) {
-        let (count, named) = self.skipped.unsupported.entry(why).or_default();
+    fn skip(&mut self, stored: &str, why: impl Into<String>) {
+        let (count, named) = self.skipped.unsupported.entry(why.into()).or_default();
         *count += 1;
         named.extend((*count <= NAMED_MAX).then(|| stored.to_owned()));
     }
@@ -319,17 +319,11 @@ impl Reader {
         let mut entries = Vec::new();
         for ((wanted, value), ttl) in all.iter().zip(values).zip(ttls) {
             if expiring.contains(&&wanted.key[..]) {
-                self.skip(
-                    &wanted.stored,
-                    "single fields of the hash expire".to_owned(),
-                );
+                self.skip(&wanted.stored, "single fields of the hash expire");
                 continue;
             }
             let Some(value) = value else {
-                self.skip(
-                    &wanted.stored,
-                    "the type changed during the import".to_owned(),
-                );
+                self.skip(&wanted.stored, "the type changed during the import");
                 continue;
             };
             // -2 is the TTL of a key that has been deleted

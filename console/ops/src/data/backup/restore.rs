@@ -225,18 +225,11 @@ impl Restore {
         let known: HashSet<u64> = spawn_blocking(|| known.collect::<anyhow::Result<_>>()).await??;
         let undo = Input::Backup(undo.clone()).entries()?;
         let (mut tally, mut progress) = (Tally::default(), (self.observer.begin)("deleted"));
-        let deletes = batches(undo, &self.plan.prefix).map_ok(|entries| {
-            let is_new = |entry: &Entry| !known.contains(&hash(entry));
-            let keys: Vec<String> = entries
-                .into_iter()
-                .filter(is_new)
-                .map(|entry| entry.key)
-                .collect();
-            stream::iter(keys).map(anyhow::Ok)
-        });
-        let deletes = deletes
+        let is_new = |entry: &Entry| !known.contains(&hash(entry));
+        let deletes = batches(undo, &self.plan.prefix)
+            .map_ok(|entries| stream::iter(entries.into_iter().filter(is_new)).map(anyhow::Ok))
             .try_flatten()
-            .map_ok(|key| async move { self.cluster.delete_saved(&key, saved).await });
+            .map_ok(|entry| async move { self.cluster.delete_saved(&entry.key, saved).await });
         let mut deletes = pin!(deletes.try_buffered(AT_ONCE * 4));
         while let Some(is_deleted) = deletes.try_next().await? {
             if is_deleted {

@@ -30,9 +30,9 @@ pub struct Draft {
 /// The earlier backup with which a new one is compared.
 struct Reference {
     backup: Backup,
-    /// Of another cluster's backup: the hashes of the keys that the new one lacks so far, and the number of all.
+    /// Of another cluster's backup: the number of its keys, and the hashes of those that the new one lacks so far.
     /// A count would not do, as clients may fill an empty cluster with other keys.
-    lacking: Option<(HashSet<u64>, usize)>,
+    lacking: Option<(usize, HashSet<u64>)>,
 }
 
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Draft {
         } else if entry.expires_at().is_some() {
             self.manifest.expiring += 1;
         }
-        if let Some((lacking, _)) = self.reference.as_mut().and_then(|r| r.lacking.as_mut())
+        if let Some((_, lacking)) = self.reference.as_mut().and_then(|r| r.lacking.as_mut())
             && let Ok(key) = Key::new(&entry.key)
         {
             lacking.remove(&key.hash());
@@ -133,10 +133,7 @@ impl Reference {
         // of a damaged backup, the manifest still has the count
         let keys = data_keys(backup.clone()).ok();
         let keys = keys.filter(|keys| !keys.is_empty());
-        let lacking = keys.map(|keys| {
-            let all = keys.len();
-            (keys, all)
-        });
+        let lacking = keys.map(|keys| (keys.len(), keys));
         Some(Self { backup, lacking })
     }
 
@@ -148,7 +145,7 @@ impl Reference {
         };
         let (name, before) = (self.backup.name(), self.backup.manifest.data_keys());
         match &self.lacking {
-            Some((lacking, all)) => (lacking.len() * 2 >= *all).then(|| {
+            Some((all, lacking)) => (lacking.len() * 2 >= *all).then(|| {
                 Suspicion::Lost(format!(
                     "the cluster has a new ID, and lacks {} of the {} in {name}{counted}",
                     format::count(lacking.len() as u64),

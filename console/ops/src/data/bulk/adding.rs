@@ -83,24 +83,17 @@ impl Cluster {
 
     pub(super) async fn add_absent(&self, entries: Vec<Entry>) -> Added {
         let mut added = Added::default();
-        let mut request = BatchPutRequest {
-            entries: Vec::new(),
-        };
         let is_worthwhile = self.forecast.is_good();
-        let mut sent = Vec::new();
-        for entry in entries {
-            if is_worthwhile && entry.values.len() == 1 && self.forecast.is_batched(&entry) {
-                request.entries.extend(puts(&entry, None));
-                sent.push(entry);
-            } else {
-                added.rest.push(entry);
-            }
-        }
-        if request.entries.is_empty() {
+        let (sent, rest): (Vec<_>, _) = entries.into_iter().partition(|entry| {
+            is_worthwhile && entry.values.len() == 1 && self.forecast.is_batched(entry)
+        });
+        added.rest = rest;
+        if sent.is_empty() {
             return added;
         }
-        let results = self.put_if_absent(&request).await;
-        let results = results.unwrap_or_else(|error| vec![Err(error); request.entries.len()]);
+        let entries = sent.iter().flat_map(|entry| puts(entry, None)).collect();
+        let results = self.put_if_absent(&BatchPutRequest { entries }).await;
+        let results = results.unwrap_or_else(|error| vec![Err(error); sent.len()]);
         for (entry, result) in sent.into_iter().zip(results) {
             let Err(error) = result else {
                 added.count += 1;

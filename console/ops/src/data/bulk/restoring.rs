@@ -205,7 +205,8 @@ impl Cluster {
                 let creates = matches!(found, Found::Nothing(_))
                     && entry.values.len() == 1
                     && self.forecast.is_supported();
-                let (context, now) = match (found, before) {
+                let mut now = before.copied().unwrap_or_default();
+                let context = match (found, before) {
                     (Found::Unreadable(why), _) => bail!("cannot read {:?}: {why}", entry.key),
                     (Found::Values(found, _), _) if entry.is_same(&found, time) => {
                         tally.count(before);
@@ -215,16 +216,13 @@ impl Cluster {
                         tally.locks.insert(entry.key);
                         continue;
                     }
-                    (Found::Values(found, context), Some(before))
+                    (Found::Values(found, context), Some(_))
                         if found.iter().any(is_ours) && !found.iter().all(is_ours) =>
                     {
                         let theirs = found.into_iter().filter(|value| !is_ours(value)).collect();
                         entry.values = theirs;
-                        let yields = Tried {
-                            yields: true,
-                            ..*before
-                        };
-                        (context, yields)
+                        now.yields = true;
+                        context
                     }
                     (_, Some(stored)) if stored.is_stored && entry.is_due(time) => {
                         tally.count(before);
@@ -240,30 +238,24 @@ impl Cluster {
                     }
                     // unchanged, also by an earlier attempt
                     (Found::Values(_, context), _) if saved.has(&entry.key, &context) => {
-                        let replaces = Tried {
-                            replaces: true,
-                            ..Tried::default()
-                        };
-                        (context, replaces)
+                        now.replaces = true;
+                        now.yields = false;
+                        context
                     }
                     // An earlier attempt stored a part of the siblings. Replaced by all of them, the winner
                     // stays the winner.
-                    (Found::Values(found, context), Some(before)) if found.iter().all(is_ours) => {
-                        (context, *before)
+                    (Found::Values(found, context), Some(_)) if found.iter().all(is_ours) => {
+                        context
                     }
                     (Found::Values(..), _) => {
                         tally.kept += 1;
                         continue;
                     }
                     (Found::Nothing(context), _) => {
-                        let context = context.unwrap_or_else(|| blank_context(id, &entry.key));
-                        (context, before.copied().unwrap_or_default())
+                        context.unwrap_or_else(|| blank_context(id, &entry.key))
                     }
                 };
-                let now = Tried {
-                    is_stored: false,
-                    ..now
-                };
+                now.is_stored = false;
                 tried.insert(entry.key.clone(), now);
                 let context = (!creates).then_some(context);
                 writes.push(Write { entry, context });
