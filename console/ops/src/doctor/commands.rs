@@ -38,14 +38,14 @@ impl Case<'_> {
     /// What to do instead of starting `id`, if it runs or may run: two processes must not use one
     /// data directory.
     pub fn advice_if_running(&self, id: &NodeId) -> Option<Vec<Fix>> {
+        let only = |advice| Some(vec![Fix::Advice(advice)]);
         let runs = |lifecycle: Lifecycle| {
             let doing = lifecycle.as_str();
-            let advice = format!("{id} runs and is {doing}: do not start it again.");
-            vec![Fix::Advice(advice)]
+            only(format!("{id} runs and is {doing}: do not start it again."))
         };
         if let Some(own) = self.answer_of(id) {
             if own.node.lifecycle != Lifecycle::Standby {
-                return Some(runs(own.node.lifecycle));
+                return runs(own.node.lifecycle);
             }
             let advice =
                 format!("{id} is in standby: do not start a second process, end the standby:");
@@ -55,15 +55,12 @@ impl Case<'_> {
         if self.cluster.outsiders.iter().any(|(at, other)| {
             same_address(at, self.address_of(id)) && self.cluster.is_foreign(&other.value)
         }) {
-            let advice = format!(
+            return only(format!(
                 "A node of another cluster has the address of {id}: merge or stop that node first."
-            );
-            return Some(vec![Fix::Advice(advice)]);
+            ));
         }
         if self.restarting.contains(id) {
-            return Some(vec![Fix::Advice(format!(
-                "{id} is restarting: wait for it."
-            ))]);
+            return only(format!("{id} is restarting: wait for it."));
         }
         if let Some(viewer) = self.isolated_viewer() {
             let viewer = &viewer.node.id;
@@ -73,10 +70,10 @@ impl Case<'_> {
         }
         let member = self.cluster.member(id)?;
         match member.status {
-            MemberStatus::Alive => Some(runs(member.lifecycle)),
-            MemberStatus::Suspected => Some(vec![Fix::Advice(format!(
+            MemberStatus::Alive => runs(member.lifecycle),
+            MemberStatus::Suspected => only(format!(
                 "{id} is suspected: wait a few seconds until it is alive or dead."
-            ))]),
+            )),
             MemberStatus::Dead | MemberStatus::Stopped | MemberStatus::Left => None,
         }
     }

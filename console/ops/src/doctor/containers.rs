@@ -86,33 +86,29 @@ impl Case<'_> {
     /// The steps after the command of [`Task::Start`].
     pub fn if_container_fails(&self, id: &NodeId) -> Option<Vec<Fix>> {
         let container = self.container_of(id)?;
-        let advice = |text: &str| Fix::StillThere(text.to_owned());
         let mut steps = Vec::new();
+        let mut add = |advice: &str, command: Option<Fix>| {
+            steps.push(Fix::StillThere(advice.to_owned()));
+            steps.extend(command);
+        };
+        let run = |verb| Some(command(id, &container, verb));
+        let hangs = self.hung_process(id).is_some();
         if self.scale_up(id).is_some() {
-            let describe = command(id, &container, "describe pod");
-            steps.extend([
-                advice("If its pod exists, find out what prevents its start:"),
-                describe,
-            ]);
-        } else if is_pod(&container) && self.hung_process(id).is_some() {
-            let delete = command(id, &container, "delete pod");
-            steps.extend([
-                advice("If it runs and hangs, replace the pod; its volume stays:"),
-                delete,
-            ]);
+            let advice = "If its pod exists, find out what prevents its start:";
+            add(advice, run("describe pod"));
+        } else if is_pod(&container) && hangs {
+            let advice = "If it runs and hangs, replace the pod; its volume stays:";
+            add(advice, run("delete pod"));
         }
-        steps.push(advice("If it keeps exiting, find the reason:"));
-        steps.extend(self.container_command(id, Task::ReadLog));
-        if is_pod(&container) {
-            return Some(steps);
+        let read_log = self.container_command(id, Task::ReadLog);
+        add("If it keeps exiting, find the reason:", read_log);
+        if !is_pod(&container) {
+            if hangs {
+                add("If it is paused:", run("unpause"));
+            }
+            let advice = "If the container was removed, create it again on its volume, as `docker compose up --detach --no-recreate` does.";
+            add(advice, None);
         }
-        if self.hung_process(id).is_some() {
-            let unpause = command(id, &container, "unpause");
-            steps.extend([advice("If it is paused:"), unpause]);
-        }
-        steps.push(advice(
-            "If the container was removed, create it again on its volume, as `docker compose up --detach --no-recreate` does.",
-        ));
         Some(steps)
     }
 

@@ -86,18 +86,15 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     } else {
         Severity::Info
     };
+    let of = |title| Finding::new(severity, Code::NodeWontJoin, title);
     if let Some(code) = join_refusal(status) {
-        let finding = Finding::new(
-            severity,
-            Code::NodeWontJoin,
-            format!("{id} is refused by its seed: {code}"),
-        )
-        .explain("It keeps asking, and serves no requests until the cause is removed.")
-        .evidence([format!("waiting for: {waiting}")])
-        .advise(match code {
-            "TOO_OLD" => "Upgrade it to the version of the cluster.",
-            _ => "Look up the code under Node does not join in the runbook.",
-        });
+        let finding = of(format!("{id} is refused by its seed: {code}"))
+            .explain("It keeps asking, and serves no requests until the cause is removed.")
+            .evidence([format!("waiting for: {waiting}")])
+            .advise(match code {
+                "TOO_OLD" => "Upgrade it to the version of the cluster.",
+                _ => "Look up the code under Node does not join in the runbook.",
+            });
         return Some(finding.since(status.node.start_time));
     }
     let first_steps = match seed.filter(|_| status.cluster.cluster_id.is_empty()) {
@@ -110,28 +107,24 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         }
         None => vec![case.curl(&[], &format!("{}/gossip/status", case.seed_for(id)))],
     };
-    let finding = Finding::new(
-        severity,
-        Code::NodeWontJoin,
-        format!("{id} cannot join the cluster"),
-    )
-    .explain(
-        "It keeps trying its seeds, and joins as soon as one of them answers. Until then it \
+    let finding = of(format!("{id} cannot join the cluster"))
+        .explain(
+            "It keeps trying its seeds, and joins as soon as one of them answers. Until then it \
              serves no requests.",
-    )
-    .evidence([format!("{id}: joining, total_members 1")])
-    .evidence([format!("waiting for: {waiting}")])
-    .steps(first_steps)
-    .steps(if is_service(case, id) {
-        let advice = "Or name that seed in its settings, and restart its service.";
-        vec![Fix::advice(advice)]
-    } else if case.container_of(id).is_some() {
-        let advice = "Or name that seed in its settings, and create its container again.";
-        vec![Fix::advice(advice)]
-    } else {
-        let advice = "Or stop it (Ctrl+C) and start it with that seed:";
-        vec![Fix::advice(advice), case.start_command(id)]
-    });
+        )
+        .evidence([format!("{id}: joining, total_members 1")])
+        .evidence([format!("waiting for: {waiting}")])
+        .steps(first_steps)
+        .steps(if is_service(case, id) {
+            let advice = "Or name that seed in its settings, and restart its service.";
+            vec![Fix::advice(advice)]
+        } else if case.container_of(id).is_some() {
+            let advice = "Or name that seed in its settings, and create its container again.";
+            vec![Fix::advice(advice)]
+        } else {
+            let advice = "Or stop it (Ctrl+C) and start it with that seed:";
+            vec![Fix::advice(advice), case.start_command(id)]
+        });
     Some(finding.caused_by([id]).since(status.node.start_time))
 }
 
@@ -460,7 +453,7 @@ fn timestamps_ahead(case: &Case) -> Option<Finding> {
          collected, and a write that failed can still replace a later conditional write, lock or counter.",
     );
     let advice = "Check that the clocks are right. Then wait, or restore a backup into a new cluster. A restart does not help.";
-    Some(finding.step(Fix::advice(advice)))
+    Some(finding.advise(advice))
 }
 
 /// Nodes whose clocks differ from those of the others, whichever this console is connected to.

@@ -24,16 +24,7 @@ pub fn merged<'a>(members: impl Iterator<Item = &'a StatusResponse>) -> Vec<Redi
 
 /// `ioredis at 10.0.0.7: LPUSH; 12 refusals`
 pub fn describe(refusal: &RedisRefusal) -> String {
-    let RedisRefusal {
-        client,
-        lacks,
-        count,
-        ..
-    } = refusal;
-    let times = format::plural(*count as usize, "refusal");
-    format::printable(&format!(
-        "{} at {}: {lacks}; {times}",
-        client.name(),
-        client.address
-    ))
+    let (name, address) = (refusal.client.name(), &refusal.client.address);
+    let times = format::plural(refusal.count as usize, "refusal");
+    format::printable(&format!("{name} at {address}: {}; {times}", refusal.lacks))
 }

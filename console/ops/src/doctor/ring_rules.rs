@@ -275,24 +275,17 @@ fn candidates_wait(case: &Case) -> Option<Finding> {
              operator adds it to the ring.",
         )
         .since(members.map(|m| m.status_since).min());
-    let join = case.run(Operation::Join(waiting.clone()));
     let mut dead = case.members().filter(|m| m.status == MemberStatus::Dead);
-    let Some(dead) = dead.find(|m| case.is_in_ring(&m.node_id)) else {
-        return Some(
-            finding
-                .advise("Add it to the ring (shows the plan; --yes applies it):")
-                .step(join),
-        );
-    };
-    let (dead, with) = (dead.node_id.clone(), first.clone());
-    let finding = finding
-        .advise(format!(
-            "If {dead} will not come back, replace it (shows the plan; --yes applies it):"
-        ))
-        .step(case.run(Operation::Replace { dead, with }));
-    Some(
+    let finding = if let Some(dead) = dead.find(|m| case.is_in_ring(&m.node_id)) {
+        let (dead, with) = (dead.node_id.clone(), first.clone());
         finding
+            .advise(format!(
+                "If {dead} will not come back, replace it (shows the plan; --yes applies it):"
+            ))
+            .step(case.run(Operation::Replace { dead, with }))
             .advise("Or add the candidate as a further member:")
-            .step(join),
-    )
+    } else {
+        finding.advise("Add it to the ring (shows the plan; --yes applies it):")
+    };
+    Some(finding.step(case.run(Operation::Join(waiting))))
 }

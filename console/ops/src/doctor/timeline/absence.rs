@@ -94,40 +94,38 @@ impl Absence<'_> {
         let time = thread.first().time;
         let misses = thread.all().any(|o| Phase::of(o) == Some(Phase::Misses));
         let (state, what) = if self.is_behind && misses {
-            (State::Warning, "misses writes".to_owned())
+            (State::Warning, "misses writes")
         } else if self.delivered > 0 {
             let summary = self.says(time, State::Well, "missed writes, has caught up");
             let detailed = format!("{}: {}", summary.sentence, self.hints());
             return summary.detailed(detailed);
         } else if misses {
-            (State::Note, "missed writes".to_owned())
+            (State::Note, "missed writes")
         } else if thread.has(C::ClusterFounded) {
-            (State::Done, "founded the cluster".to_owned())
+            (State::Done, "founded the cluster")
         } else if thread.has(C::PartitionsFilled) {
-            (State::Done, "has copied its partitions".to_owned())
+            (State::Done, "has copied its partitions")
         } else if thread.has(C::MemberRestarted) {
-            (State::Note, "restarted".to_owned())
+            (State::Note, "restarted")
         } else if thread.has(C::NodeStarted) || self.was(Lifecycle::Joining) {
-            (State::Note, "started".to_owned())
+            (State::Note, "started")
         } else if thread.has(C::ClusterJoined) {
-            (State::Note, "was admitted to the cluster".to_owned())
+            (State::Note, "was admitted to the cluster")
         } else if thread.has(C::StorageRecovered) {
-            (State::Note, "recovered its store".to_owned())
+            (State::Note, "recovered its store")
         } else if thread.has(C::SelfRefuted) {
-            (State::Note, "refuted a suspicion".to_owned())
+            (State::Note, "refuted a suspicion")
         } else if let Some(order) = thread.first().order_summary() {
-            (
-                State::Note,
-                format!("was ordered to {}", order.trim_start_matches("to ")),
-            )
+            let order = order.trim_start_matches("to ");
+            return self.says(time, State::Note, &format!("was ordered to {order}"));
         } else if thread.has(C::MemberJoined) {
-            (State::Note, "made contact with the members".to_owned())
+            (State::Note, "made contact with the members")
         } else if thread.end.is_some() {
-            (State::Well, "is serving".to_owned())
+            (State::Well, "is serving")
         } else {
-            (State::Note, "was reported as suspected".to_owned())
+            (State::Note, "was reported as suspected")
         };
-        self.says(time, state, &what)
+        self.says(time, state, what)
     }
 
     fn hints(&self) -> String {
