@@ -164,7 +164,7 @@ pub fn clock(t: Timestamp) -> String {
 pub fn event_time(t: Timestamp, now: Timestamp) -> String {
     let (then, today) = (t.to_zoned(TimeZone::UTC), now.to_zoned(TimeZone::UTC));
     if then.date() == today.date() {
-        then.strftime("%H:%M:%S").to_string()
+        clock(t)
     } else {
         then.strftime("%m-%d %H:%M").to_string()
     }
@@ -238,19 +238,17 @@ pub fn wrap(text: &str, max: usize, indent: usize, lines_max: usize) -> Vec<Stri
 
 /// Breaks a line at any character into lines of at most `max` cells.
 pub fn fold(line: &str, max: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    let mut used = 0;
+    let (mut lines, mut last, mut used) = (Vec::new(), String::new(), 0);
     for c in line.chars() {
         let wide = c.width().unwrap_or(0);
         if used + wide > max && used > 0 {
-            lines.push(String::new());
+            lines.push(std::mem::take(&mut last));
             used = 0;
         }
         used += wide;
-        if let Some(last) = lines.last_mut() {
-            last.push(c);
-        }
+        last.push(c);
     }
+    lines.push(last);
     lines
 }
 

@@ -146,20 +146,14 @@ impl Bundle {
         let viewer = self.nodes.iter().find(|node| node.address == self.viewer);
         let view = viewer.and_then(|node| node.cluster.as_ref());
         // the events, history and log of a foreign node with a member's ID would count as that member's
+        let members = view.map_or_else(Vec::new, |view| members_of(&view.ring, &view.members));
         let is_namesake = |own: &ClusterResponse| {
-            let members = view
-                .into_iter()
-                .flat_map(|view| members_of(&view.ring, &view.members));
-            members
-                .filter(|member| member.id == own.status.node.id)
-                .any(|member| member.check(&own.status).is_err())
+            let mut named = members.iter().filter(|m| m.id == own.status.node.id);
+            named.any(|member| member.check(&own.status).is_err())
         };
-        let nodes = || {
-            self.nodes
-                .iter()
-                .filter(|node| !node.cluster.as_ref().is_some_and(is_namesake))
-        };
-        for node in nodes() {
+        let mut nodes: Vec<_> = self.nodes.iter().collect();
+        nodes.retain(|node| !node.cluster.as_ref().is_some_and(is_namesake));
+        for node in &nodes {
             cluster.apply(Report::Events(node.events.clone()), at);
         }
         for look in &self.looks {
@@ -190,10 +184,10 @@ impl Bundle {
         if let Some(sizes) = viewer.and_then(|node| node.sizes.clone()) {
             cluster.apply(Report::Sizes(Box::new(sizes)), at);
         }
-        for history in nodes().filter_map(|node| node.history.clone()) {
+        for history in nodes.iter().filter_map(|node| node.history.clone()) {
             cluster.apply(Report::History(Box::new(history)), at);
         }
-        for log in nodes().filter_map(|node| node.log.clone()) {
+        for log in nodes.iter().filter_map(|node| node.log.clone()) {
             cluster.apply(Report::Log(log.node_id.clone(), Ok(log)), at);
         }
         (cluster, at)

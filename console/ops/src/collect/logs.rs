@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::{
-    api::log::{LogLine, LogResponse},
+    api::log::LogLine,
     id::{Generation, NodeId},
 };
 use serde::Serialize;
@@ -50,18 +50,14 @@ impl Source {
             // each process counts from 1
             answer = node.log(Some(0)).await?;
         }
-        let LogResponse {
-            node_id,
-            generation,
-            lines,
-        } = answer;
-        let last = lines.last().map(|line| (generation, line.number));
+        let newest = answer.lines.last();
+        let last = newest.map(|line| (answer.generation, line.number));
         self.last = last.or(self.last);
         let named = |line| NodeLine {
-            node_id: node_id.clone(),
+            node_id: answer.node_id.clone(),
             line,
         };
-        Ok(lines.into_iter().map(named).collect())
+        Ok(answer.lines.into_iter().map(named).collect())
     }
 }
 

@@ -98,7 +98,7 @@ pub struct StepView {
     pub elapsed_ms: u64,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Progress {
     pub title: &'static str,
     /// ID of the procedure on the nodes, once it has a lease.
@@ -132,20 +132,9 @@ impl Progress {
     pub fn new(title: &'static str, nodes: Vec<NodeId>, started_utc: Timestamp) -> Self {
         Self {
             title,
-            procedure: None,
             nodes,
             started_utc,
-            ended_utc: None,
-            steps: Vec::new(),
-            lanes: None,
-            waiting_for: None,
-            writes_refused_ms: 0,
-            writes_refused_utc: None,
-            writes_still_refused: false,
-            longest_wait_ms: None,
-            outcome: None,
-            log: Vec::new(),
-            log_dropped: 0,
+            ..Self::default()
         }
     }
 

@@ -33,17 +33,24 @@ pub struct NodeResult {
     pub is_foreign: bool,
 }
 
-pub async fn start(client: &Client) -> Result<Vec<NodeResult>, ClientError> {
-    let of_target = async |target: Target| {
-        let answer = target.node(client).repair().await;
-        NodeResult {
-            node_id: target.id,
-            endpoint: target.address,
-            started: answer.as_ref().is_ok_and(|answer| answer.started),
-            ok: answer.is_ok(),
-            is_foreign: answer.as_ref().is_err_and(ClientError::is_foreign),
-            message: answer.map_or_else(|error| error.to_string(), |answer| answer.message),
+impl NodeResult {
+    fn of(target: &Target, started: bool, result: anyhow::Result<String>) -> Self {
+        let error = result.as_ref().err().and_then(|why| why.downcast_ref());
+        Self {
+            node_id: target.id.clone(),
+            endpoint: target.address.clone(),
+            started,
+            ok: result.is_ok(),
+            is_foreign: error.is_some_and(ClientError::is_foreign),
+            message: result.unwrap_or_else(|why| why.to_string()),
         }
+    }
+}
+
+pub async fn start(client: &Client) -> Result<Vec<NodeResult>, ClientError> {
+    let of_target = async |target: Target| match target.node(client).repair().await {
+        Ok(answer) => NodeResult::of(&target, answer.started, Ok(answer.message)),
+        Err(error) => NodeResult::of(&target, false, Err(error.into())),
     };
     let targets = Collector::new(client).addresses().await?.targets;
     Ok(join_all(targets.into_iter().map(of_target)).await)
@@ -62,19 +69,8 @@ pub async fn complete(
             has_started: false,
         };
         let ended = round.complete().await;
-        NodeResult {
-            node_id: target.id.clone(),
-            endpoint: target.address.clone(),
-            started: round.has_started,
-            ok: ended.is_ok(),
-            is_foreign: ended
-                .as_ref()
-                .is_err_and(|why| why.downcast_ref().is_some_and(ClientError::is_foreign)),
-            message: ended.map_or_else(
-                |why| why.to_string(),
-                |()| "the repair round is complete".to_owned(),
-            ),
-        }
+        let message = ended.map(|()| "the repair round is complete".to_owned());
+        NodeResult::of(&target, round.has_started, message)
     };
     let targets = Collector::new(client).addresses().await?.targets;
     Ok(join_all(targets.into_iter().map(of_target)).await)

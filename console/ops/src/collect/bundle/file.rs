@@ -11,7 +11,7 @@ use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
 use serde::Deserialize;
 
 use super::{Bundle, FORMAT};
-use crate::staged::{parent, staged};
+use crate::staged::{cannot, parent, staged};
 
 /// Longest text, bytes. Bounds the memory of a console that opens a file from elsewhere.
 const TEXT_MAX: usize = 256 << 20;
@@ -47,7 +47,7 @@ impl Bundle {
         let dir = parent(path);
         let file = staged(dir, &content, MODE)?;
         let named = file.persist_noclobber(path).map_err(|failed| failed.error);
-        named.with_context(|| format!("cannot write {}", path.display()))?;
+        named.with_context(|| cannot("write", path))?;
         File::open(dir)?.sync_all()?;
         Ok(content.len())
     }

@@ -37,13 +37,10 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
 
 /// The planner and the other endpoints of its cluster. Behind forwarded ports, members answer only there.
 fn endpoints_beside(asked: &Snapshot, planner: &str) -> Vec<String> {
-    let clusters = || {
-        asked
-            .all_views()
-            .map(|(at, v)| (at, &v.status.cluster.cluster_id))
-    };
-    let own = clusters().find(|(at, _)| *at == planner).map(|(_, id)| id);
-    let others = clusters().filter(|(at, id)| *at != planner && Some(*id) == own);
+    let answer = asked.all_views().find(|(at, _)| *at == planner);
+    let own = answer.map(|(_, view)| &view.status.cluster.cluster_id);
+    let others = asked.all_views().filter(|(at, _)| *at != planner);
+    let others = others.filter(|(_, view)| Some(&view.status.cluster.cluster_id) == own);
     let all = std::iter::once(planner).chain(others.map(|(at, _)| at));
     all.map(str::to_owned).collect()
 }

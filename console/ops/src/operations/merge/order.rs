@@ -162,26 +162,19 @@ fn merge_state(
     if status.node.id != step.node_id {
         return MergeState::Waiting(format!("{} answers at its address", status.node.id));
     }
-    let lifecycle = status.node.lifecycle;
+    let waiting_for = status.node.waiting_for.as_deref().unwrap_or_default();
     let cluster = &status.cluster.cluster_id;
-    match lifecycle {
+    match status.node.lifecycle {
         Lifecycle::Serving | Lifecycle::Recovering if cluster == into => MergeState::Merged,
         Lifecycle::Serving | Lifecycle::Recovering
             if *cluster == step.cluster_id && status.node.generation > before =>
         {
             MergeState::Declined
         }
-        _ => MergeState::Waiting(
-            match status
-                .node
-                .waiting_for
-                .as_deref()
-                .and_then(|what| what.strip_prefix("pushing: "))
-            {
-                Some(records) => format!("{} copies {records}", step.node_id),
-                None => format!("{} is {}", step.node_id, describe_state(status)),
-            },
-        ),
+        _ => MergeState::Waiting(match waiting_for.strip_prefix("pushing: ") {
+            Some(records) => format!("{} copies {records}", step.node_id),
+            None => format!("{} is {}", step.node_id, describe_state(status)),
+        }),
     }
 }
 
