@@ -37,21 +37,20 @@ pub fn limit_connections(most: usize) {
 }
 
 /// Counts a connection until it is dropped.
-struct Slot;
+struct Slot(&'static AtomicUsize);
 
 impl Slot {
     /// `None` at the limit.
-    fn take() -> Option<Self> {
-        let most = OPEN_MAX.load(Ordering::Relaxed);
+    fn take(open: &'static AtomicUsize, most: usize) -> Option<Self> {
         let one_more = |open| (open < most).then_some(open + 1);
-        let taken = OPEN.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
-        taken.is_ok().then_some(Self)
+        let taken = open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
+        taken.ok().map(|_| Self(open))
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        OPEN.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -72,7 +71,7 @@ pub fn accept<H: Handler>(
             return handshake.refuse(refusal, request.headers());
         }
     };
-    let Some(slot) = Slot::take() else {
+    let Some(slot) = Slot::take(&OPEN, OPEN_MAX.load(Ordering::Relaxed)) else {
         let full = HandshakeRefusal::busy("too many peer connections");
         return handshake.refuse(full, request.headers());
     };
@@ -101,4 +100,18 @@ pub fn accept<H: Handler>(
         }
     });
     handshake.welcome()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_frees_no_slot() {
+        static OPEN: AtomicUsize = AtomicUsize::new(0);
+        for _ in 0..2 {
+            let slots = [(); 4].map(|()| Slot::take(&OPEN, 2));
+            assert_eq!(slots.iter().flatten().count(), 2);
+        }
+    }
 }
