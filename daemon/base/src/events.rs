@@ -195,7 +195,7 @@ impl Events {
         Page {
             events,
             next,
-            truncated: since + 1 < first_kept,
+            truncated: since.saturating_add(1) < first_kept,
         }
     }
 
@@ -241,6 +241,7 @@ mod tests {
         assert_eq!(first.events[0].seq, 6);
         let second = events.since(first.next, 10);
         assert!(!second.truncated);
+        assert!(!events.since(u64::MAX, 10).truncated);
         assert_eq!(second.events[0].seq, first.next + 1);
         let end = events.since((KEPT + 5) as u64, 10);
         assert!(end.events.is_empty() && end.next == (KEPT + 5) as u64);
