@@ -280,8 +280,10 @@ impl Theme {
 
     /// The name of a cluster in its own colour, so that it is not mistaken for another.
     pub fn name_style(&self, color: NameColor) -> Style {
+        if self.is_mono() {
+            return self.bold();
+        }
         let color = match color {
-            _ if self.is_mono() => return self.bold(),
             NameColor::None => return self.bold(),
             NameColor::Red => Color::Red,
             NameColor::Yellow => Color::Yellow,
@@ -317,8 +319,10 @@ impl Theme {
     /// The state of a member, from its gossip status and the lifecycle it reports itself.
     pub fn member(&self, status: MemberStatus, lifecycle: Lifecycle) -> Mark {
         let g = &self.glyphs;
+        if status != MemberStatus::Alive {
+            return self.status(status);
+        }
         let (glyph, tone) = match lifecycle {
-            _ if status != MemberStatus::Alive => return self.status(status),
             Lifecycle::Stopped => (g.stopped, Tone::Warn),
             Lifecycle::Serving => (g.good, Tone::Good),
             Lifecycle::Standby => (g.standby, Tone::Warn),

@@ -102,7 +102,8 @@ fn age_notification(app: &mut App) {
     if let Some(toast) = &mut app.ctx.toast {
         toast.until_ms = toast.until_ms.saturating_sub(SECOND_MS);
     }
-    app.ctx.toast = app.ctx.notification().cloned();
+    let now_ms = app.ctx.now_ms;
+    app.ctx.toast.take_if(|toast| toast.until_ms <= now_ms);
 }
 
 #[cfg(test)]

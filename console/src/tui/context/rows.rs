@@ -85,7 +85,8 @@ impl MemberColumn {
     #[must_use]
     pub fn moved(self, by: isize) -> Self {
         let last = Self::ALL.len() - 1;
-        Self::ALL[(self as usize).saturating_add_signed(by).min(last)]
+        let here = Self::ALL.iter().position(|c| *c == self).unwrap_or(0);
+        Self::ALL[here.saturating_add_signed(by).min(last)]
     }
 }
 

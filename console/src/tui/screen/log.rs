@@ -147,7 +147,11 @@ impl Screen for Log {
             0 => "following".to_owned(),
             _ => format!("{back} newer below"),
         });
-        let of = merged.as_ref().map_or(node.as_str(), |_| "all nodes");
+        let of = if self.is_merged {
+            "all nodes"
+        } else {
+            node.as_str()
+        };
         let inside = Panel::new(format!("Log of {of}"))
             .figure(figure(self, log, shown.len()))
             .keys(HINTS)

@@ -159,7 +159,8 @@ fn facts(view: &View, shown: &Answered, sibling: usize, width: usize) -> Vec<Lin
             let synced = format::names(&result.successful_nodes);
             let mut text = format!("✓ {}, on disk at {synced}", answer.op.done());
             if !result.failed_nodes.is_empty() {
-                text = text + "; hint stored for " + &format::names(&result.failed_nodes);
+                let failed = format::names(&result.failed_nodes);
+                text = format!("{text}; hint stored for {failed}");
             }
             lines.extend(expires);
             lines.extend(sentence(Tone::Good, text));
