@@ -60,13 +60,15 @@ pub struct Rules {
     pub empty_values: bool,
 }
 
-/// What was left out.
+/// What was left out or changed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Skipped {
     /// Keys with a lease or a session, which would never expire here.
     pub leases: u64,
     /// Empty Consul keys that end with `/`.
     pub folders: u64,
+    /// JSON values that lose white space or quotes.
+    pub reformatted: usize,
     /// Keys that are not UTF-8.
     pub keys: Vec<String>,
     /// The export was limited, and has only some of the keys.
@@ -241,7 +243,12 @@ impl Pairs<'_> {
         let value = if self.rules.raw {
             Content::Raw(value)
         } else {
-            content(value)
+            let size = value.len();
+            let content = content(value);
+            if matches!(&content, Content::Json(json) if json.plain().len() != size) {
+                self.skipped.reformatted += 1;
+            }
+            content
         };
         (self.each)(Entry {
             key,
@@ -388,6 +395,31 @@ mod tests {
         }
         for text in ["a\tb\r\n", "\u{a0}1"] {
             assert_eq!(content(text.into()), Content::Json(JsonText::string(text)));
+        }
+    }
+
+    #[test]
+    fn values_that_read_differently_are_counted() {
+        for (value, changes) in [
+            ("{\"a\": 1}", 1),
+            ("1\n", 1),
+            ("\"a\"", 1),
+            ("{\"a\":1}", 0),
+            (" text\n", 0),
+            ("\0", 0),
+        ] {
+            let text = format!(
+                r#"[{{"key":"k","flags":0,"value":"{}"}}]"#,
+                STANDARD.encode(value)
+            );
+            for (raw, expected) in [(false, changes), (true, 0)] {
+                let rules = Rules {
+                    raw,
+                    ..Rules::default()
+                };
+                let (_, skipped) = converted(&text, rules).expect("valid");
+                assert_eq!(skipped.reformatted, expected, "{value:?}");
+            }
         }
     }
 
