@@ -22,6 +22,7 @@ mod limits;
 mod lock;
 mod lock_signals;
 mod lock_ttl;
+mod new_settings;
 mod one_node;
 mod outage;
 mod pairs;

@@ -43,8 +43,6 @@ impl MemberStatus {
 
 /// Prefix of `waiting_for` on a node that drains in order to stop. Consoles of 0.3.0 and earlier depend on it.
 pub const STOPPING_REASON: &str = "it is about to stop";
-/// Begins the setting warning of a node whose restart could not run the binary on its disk.
-pub const KEPT_PROCESS: &str = "its restart kept the old binary and settings";
 /// In the `waiting_for` of a node that has left the ring with all its data handed over: before it stops, and after
 /// each later start.
 pub const HAS_LEFT: [&str; 2] = [

@@ -3,8 +3,6 @@
 use std::{fs::OpenOptions, os::unix::fs::FileExt, path::Path};
 
 use test_support::{
-    binaries::{binaries, write_program},
-    cluster::Cluster,
     command::{endpoints, ringmaster},
     restarts::{restarted_with_data, same_cluster_with_data, start_with_keys},
 };
@@ -69,54 +67,4 @@ async fn a_bootstrap_node_without_data_founds_no_cluster() {
     assert!(ended.err.contains(why), "{ended:?}");
     cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;
-}
-
-#[tokio::test]
-async fn a_restart_stops_no_node_for_another_directory_or_a_taken_port() {
-    let mut cluster = Cluster::empty();
-    let program = cluster.install(&binaries().ringd);
-    // only the first has no seed
-    cluster.form(2).await;
-    let before = cluster.statuses().await[0].node.generation;
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = taken.local_addr().expect("bound").port();
-    let _also_taken =
-        std::net::TcpListener::bind(("127.0.0.2", cluster.nodes[0].port)).expect("a port");
-    for (arguments, why) in [
-        (
-            "\"$@\" --bind=127.0.0.2".to_owned(),
-            "cannot listen on port",
-        ),
-        (
-            format!("\"$@\" --redis-port={port}"),
-            "cannot listen on port",
-        ),
-        (
-            "\"${@/--data-dir=*/--data-dir=$0.new}\"".to_owned(),
-            "new data_dir is empty",
-        ),
-    ] {
-        let ringd = binaries().ringd.display().to_string();
-        write_program(
-            format!("#!/bin/bash\nexec '{ringd}' {arguments}\n"),
-            &program,
-        );
-        for how in ["--clean", "node-1"] {
-            let ended = ringmaster(&endpoints(&cluster), &["restart", how, "--yes"]).await;
-            assert!(
-                ended.code != Some(0) && (ended.out.clone() + &ended.err).contains(why),
-                "{ended:?}"
-            );
-        }
-        assert_eq!(cluster.statuses().await[0].node.generation, before);
-    }
-    let copy = std::path::PathBuf::from(format!("{}.new", program.display()));
-    std::fs::create_dir(&copy).expect("created");
-    std::fs::copy(
-        cluster.data_dir(0).join("identity.json"),
-        copy.join("identity.json"),
-    )
-    .expect("copied");
-    let ended = ringmaster(&endpoints(&cluster), &["restart", "--clean", "--yes"]).await;
-    assert!(ended.err.contains("lacks the latest writes"), "{ended:?}");
 }

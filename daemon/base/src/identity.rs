@@ -132,6 +132,8 @@ pub struct Recorded {
     /// The node is out of the ring, and is not merging into a cluster.
     pub departure: Option<Departure>,
     pub access_enforced: bool,
+    /// Every start raises it.
+    pub leased_generation: Generation,
 }
 
 /// Cheap handle of the identity file. Setters block until the file is durable, and write nothing if
@@ -190,6 +192,7 @@ impl IdentityStore {
             departure: found.departure().filter(|_| found.adopting.is_none()),
             successor: found.successor,
             access_enforced: found.access_enforced,
+            leased_generation: found.leased_generation,
         }))
     }
 

@@ -47,8 +47,6 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// For the log and `--check`; the running node is well.
     pub data_dir_warning: Option<String>,
-    /// The warning that a restart could not replace this process.
-    pub kept_process: Option<String>,
     /// See [`warnings::all`].
     warnings: std::sync::OnceLock<Vec<String>>,
     pub bind: IpAddr,
@@ -204,7 +202,6 @@ impl Config {
             data_dir,
             data_dir_warning,
             warnings: std::sync::OnceLock::new(),
-            kept_process: None,
             bind,
             advertise,
             zone,

@@ -39,7 +39,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    ProcessParts,
+    ProcessParts, Restarted,
     access::Access,
     admission::{Admission, Bounds},
     config::{Config, JoinMode, warnings},
@@ -116,6 +116,7 @@ pub struct Node {
     /// How the other members were started, as far as this node knows.
     pub processes: watch::Sender<Arc<BTreeMap<NodeId, ProcessInfo>>>,
     pub(crate) program: Arc<Program>,
+    pub(crate) restarted: Restarted,
     /// Ends background work and feeds.
     pub stop: CancellationToken,
 }
@@ -196,6 +197,7 @@ impl Node {
             events,
             jobs,
             hold: process.hold.clone(),
+            restarted: process.restarted.clone(),
             metrics: process.metrics.clone(),
             orders,
             admission,
@@ -300,6 +302,7 @@ impl Node {
             program_replaced: self.program.is_replaced(),
             restart_missed: self.leases.missed_restart(&self.facts.id),
             restart_cancelled: self.leases.was_cancelled(),
+            restart_failure: self.restarted.failure.clone(),
             duplicate_at: self.duplicate.address(),
             clock_lead: running
                 .map(|r| r.coordinator.clock_lead())
@@ -308,7 +311,7 @@ impl Node {
             setting_warnings: factor
                 .into_iter()
                 .chain(warnings::all(&self.config).iter().cloned())
-                .chain(self.config.kept_process.clone())
+                .chain(self.restarted.failure.clone())
                 .collect(),
             access: self.access.snapshot(&self.config),
             uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),

@@ -36,4 +36,4 @@ pub mod usage;
 
 pub use build_info::Build;
 pub use handle::{Node, SharedNode};
-pub use process::ProcessParts;
+pub use process::{ProcessParts, Restarted};

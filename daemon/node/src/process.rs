@@ -13,9 +13,19 @@ use crate::{
     usage::Recorder,
 };
 
+/// What is known of the restart that began this process.
+#[derive(Debug, Clone, Default)]
+pub struct Restarted {
+    /// It is part of a clean restart. So its cluster exists, even if its data directory is empty.
+    pub was_member: bool,
+    /// What the restart could not apply, and why.
+    pub failure: Option<String>,
+}
+
 /// None of them may refer to a generation.
 pub struct ProcessParts {
     pub build: Build,
+    pub(crate) restarted: Restarted,
     pub hold: Arc<Hold>,
     pub metrics: Arc<Metrics>,
     pub scripts: Arc<Scripts>,
@@ -28,9 +38,10 @@ pub struct ProcessParts {
 
 impl ProcessParts {
     /// `binary` is the path that a restart executes.
-    pub fn new(config: &Config, build: Build, binary: PathBuf) -> Self {
+    pub fn new(config: &Config, build: Build, binary: PathBuf, restarted: Restarted) -> Self {
         Self {
             build,
+            restarted,
             hold: Arc::new(Hold::new(config.limits.request_timeout)),
             metrics: Arc::default(),
             scripts: Arc::default(),

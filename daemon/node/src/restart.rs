@@ -2,6 +2,7 @@
 
 pub mod hold;
 pub mod in_process;
+pub mod next_start;
 pub mod orders;
 pub mod procedure;
 pub(crate) mod program;

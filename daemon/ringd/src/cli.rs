@@ -18,7 +18,6 @@ use ringd_node::{
     membership::merge,
     restart::{shutdown_cause::End, ticket::StandbyTicket},
 };
-use ringmaster_shared::member::KEPT_PROCESS;
 
 use crate::{
     exec::Program,
@@ -122,10 +121,10 @@ fn keep_running(
     mut signals: Signals,
     listeners: Listeners,
 ) -> Result<ExitCode, Failure> {
-    let config = &mut config.clone();
     let mut ticket = StandbyTicket::from_environment();
     let mut left = ManuallyDrop::new(Leftovers {
         table: None,
+        failure: None,
         listeners,
     });
     loop {
@@ -133,7 +132,7 @@ fn keep_running(
         let End::Replace { standby, adopts } = user::for_owner(&config.data_dir, node)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let checked = program.check_blocking(config);
+        let checked = program.check_again(config);
         logging::flush();
         // a later signal is for the next program
         signals.pause();
@@ -148,14 +147,14 @@ fn keep_running(
             return Ok(ExitCode::SUCCESS);
         }
         let why = match checked {
-            Ok(checked) => program.replace(checked, standby.as_ref(), &signals, &left.listeners),
+            Ok(checked) => program.replace(&checked, standby.as_ref(), &signals, &left.listeners),
             Err(why) => why,
         };
         signals.resume().map_err(|e| cannot_listen(&e))?;
         logging::begin_generation();
         tracing::error!("cannot start again ({why}); restarting inside the old process");
-        config.kept_process = Some(format!(
-            "{KEPT_PROCESS}: {why}; correct that, and restart it again"
+        left.failure = Some(format!(
+            "its restart kept the old binary and settings: {why}; correct that, and restart it again"
         ));
         ticket = standby;
         left.table = None;

@@ -9,16 +9,21 @@ use std::{
     ffi::{OsStr, OsString},
     fs::File,
     io::{self, Read},
-    os::unix::{fs::MetadataExt, process::CommandExt},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use ringd_base::identity;
 use ringd_node::{
     config::Config,
-    restart::ticket::{self, StandbyTicket},
+    restart::{
+        next_start::{RestartKind, Start},
+        ticket::{self, StandbyTicket},
+    },
 };
 use tokio::{io::AsyncReadExt, time::timeout};
 
@@ -37,9 +42,8 @@ pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
 /// It also prints this, and the PID of its parent. Earlier versions fail if they inherit their port, and a wrapper script
 /// that forks would keep the port open for good.
 pub const ADOPTS_LISTENERS: &str = "adopts the listeners of";
-/// And this, with the result of [`directory_id`].
-pub const USES_DIRECTORY: &str = "uses the directory ";
-const EMPTY: &str = "without an identity";
+/// And this, with its [`Start`] as JSON.
+pub const STARTS_AS: &str = "starts as ";
 /// The IP address and ports of the node that asks for a check. Any other port in the settings has to be free.
 pub const OWN_PORTS: &str = "_RINGD_OWN_PORTS";
 /// Reading the settings takes milliseconds, but the machine may be busy.
@@ -55,32 +59,17 @@ pub struct Program {
     path: PathBuf,
     arg0: OsString,
     args: Vec<OsString>,
+    /// The start that the node last accepted for a restart.
+    approved: Arc<Mutex<Option<Start>>>,
 }
 
 /// A program that has passed its check.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Checked {
     unblocks_signals: bool,
     adopts_listeners: bool,
-    pub directory: NextDirectory,
-}
-
-/// The `data_dir` of the next process, compared with that of this one.
-#[derive(Debug, Clone, Copy)]
-pub enum NextDirectory {
-    /// Also if it was moved, or if that is unknown.
-    Same,
-    /// Such as a copy, which lacks the latest writes.
-    Other,
-    Empty,
-}
-
-/// The same for all paths of one data directory.
-pub fn directory_id(dir: &Path) -> String {
-    let found = identity::format_of(dir).and(dir.metadata().ok());
-    found.map_or(EMPTY.to_owned(), |dir| {
-        format!("{}:{}", dir.dev(), dir.ino())
-    })
+    /// Earlier versions do not report it.
+    pub start: Option<Start>,
 }
 
 impl Program {
@@ -96,6 +85,7 @@ impl Program {
             path,
             arg0,
             args: words.collect(),
+            approved: Arc::default(),
         }
     }
 
@@ -110,20 +100,32 @@ impl Program {
         command
     }
 
-    /// [`Self::check`] outside a runtime.
-    pub fn check_blocking(&self, config: &Config) -> Result<Checked, String> {
+    pub fn approve(&self, start: Start) {
+        *self.approved.lock() = Some(start);
+    }
+
+    /// [`Self::check`] for a node that has stopped, outside a runtime. Settings that were not approved get the strictest
+    /// rule: they were edited during the shutdown, or the node restarts automatically.
+    pub fn check_again(&self, config: &Config) -> Result<Checked, String> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
-        runtime
+        let checked = runtime
             .map_err(|error| error.to_string())?
-            .block_on(self.check(config))
+            .block_on(self.check(config))?;
+        if checked.start != self.approved.lock().take()
+            && let Some(next) = &checked.start
+            && let Some(why) = Start::of(config).refusal(next, RestartKind::Clean, false)
+        {
+            return Err(why.to_owned());
+        }
+        Ok(checked)
     }
 
     /// Returns only on failure, with the reason. `signals` are paused.
     pub fn replace(
         &self,
-        checked: Checked,
+        checked: &Checked,
         standby: Option<&StandbyTicket>,
         signals: &Signals,
         listeners: &Listeners,
@@ -161,18 +163,13 @@ impl Program {
         );
         let (printed, complaint) = self.output(command).await?;
         let adopts = format!("{ADOPTS_LISTENERS} {}", std::process::id());
-        let own = directory_id(data_dir);
-        let next = printed
+        let start = printed
             .lines()
-            .find_map(|line| line.strip_prefix(USES_DIRECTORY));
+            .find_map(|line| line.strip_prefix(STARTS_AS));
         let checked = Checked {
             unblocks_signals: printed.lines().any(|line| line == UNBLOCKS_SIGNALS),
             adopts_listeners: printed.lines().any(|line| line == adopts),
-            directory: match next.filter(|next| *next != own && own != EMPTY) {
-                None => NextDirectory::Same,
-                Some(EMPTY) => NextDirectory::Empty,
-                Some(_) => NextDirectory::Other,
-            },
+            start: start.and_then(|json| serde_json::from_str(json).ok()),
         };
         match verdict(&printed, &complaint) {
             Verdict::Passes => Ok(checked),

@@ -8,7 +8,7 @@ mod shutdown;
 
 use ringd_base::{failpoints, failure::Failure};
 use ringd_node::{
-    Build, ProcessParts,
+    Build, ProcessParts, Restarted,
     config::{Config, warnings},
     restart::{
         shutdown_cause::{Cause, End},
@@ -18,7 +18,7 @@ use ringd_node::{
 use ringd_rpc::accept::limit_connections;
 use ringd_storage::{KeptTable, Store};
 use sd_notify::NotifyState;
-use tokio::runtime::Handle;
+use tokio::{net::TcpListener, runtime::Handle};
 
 use self::{generation::Generation, runtimes::Runtimes, shutdown::Stopped};
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
     },
     exec::Program,
     listeners::Listeners,
-    signals::Signals,
+    signals::{HANDOVER, Signals},
 };
 
 /// Shown by `--version` and `/api/v1/status`.
@@ -42,6 +42,8 @@ pub struct Leftovers {
     pub table: Option<KeptTable>,
     /// For the next run or the next process.
     pub listeners: Listeners,
+    /// Why the next run is in the old process.
+    pub failure: Option<String>,
 }
 
 /// Runs the node until it stops, or needs a new process. With a ticket it begins in standby.
@@ -77,11 +79,14 @@ async fn run_node(
     let sockets = bind::bind(config.bind, config.port, inherited).await?;
     left.listeners = Listeners::of(&sockets.tcp)
         .map_err(|e| Failure::Failed(format!("cannot listen on port {}: {e}", config.port)))?;
-    let redis = match config.redis_port {
-        Some(port) => Some(bind::bind_redis(config.bind, port).await?),
-        None => None,
+    let mut restarted = Restarted {
+        was_member: ticket.as_ref().is_some_and(|ticket| ticket.lease.is_some()),
+        failure: left.failure.take(),
     };
-    let process = ProcessParts::new(config, BUILD, program.path().to_owned());
+    let mut config = config.clone();
+    let redis = open_redis_port(&mut config, &mut restarted).await?;
+    let config = &config;
+    let process = ProcessParts::new(config, BUILD, program.path().to_owned(), restarted);
     let mut generation = Generation::open(config, &process, signals, ticket.as_ref())?;
     let connections = descriptors::connections(config.limits.connections);
     limit_connections(connections.nodes);
@@ -130,6 +135,27 @@ async fn run_node(
                 });
             }
         };
+    }
+}
+
+/// Another node may have taken the port since the check before a restart. The cluster should not lose a member for
+/// that, so a restarted node runs without the port.
+async fn open_redis_port(
+    config: &mut Config,
+    restarted: &mut Restarted,
+) -> Result<Option<Vec<TcpListener>>, Failure> {
+    let Some(port) = config.redis_port else {
+        return Ok(None);
+    };
+    match bind::bind_redis(config.bind, port).await {
+        Err(why) if std::env::var_os(HANDOVER).is_some() || restarted.failure.is_some() => {
+            let failure = format!("its Redis port is closed: {why}, and restart it again");
+            tracing::error!("{} starts, but {failure}", config.node_id);
+            restarted.failure.get_or_insert(failure);
+            config.redis_port = None;
+            Ok(None)
+        }
+        bound => bound.map(Some),
     }
 }
 

@@ -102,6 +102,9 @@ pub struct OrderResponse {
     pub lifecycle: Lifecycle,
     /// One sentence.
     pub message: String,
+    /// The address of the node after its restart, if it stops listening at this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves_to: Option<String>,
 }
 
 /// `GET /api/v1/events?since=&limit=`.

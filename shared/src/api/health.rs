@@ -309,6 +309,9 @@ pub struct NodeStatus {
     /// With `restart_missed`: its operator has cancelled it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restart_cancelled: bool,
+    /// What the last restart could not apply, and why. The node serves without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart_failure: Option<String>,
     /// Absent from 0.5.0 and earlier, where a clean restart always replaces the process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clean_restart: Option<CleanRestartStatus>,

@@ -84,8 +84,8 @@ impl NodeOrder {
         matches!(self, Self::Restart | Self::Standby { .. })
     }
 
-    /// Returns the node's message.
-    async fn send(&self, node: Node<'_>) -> Result<String, ClientError> {
+    /// Returns the node's message, and its new address if it moves.
+    async fn send(&self, node: Node<'_>) -> Result<(String, Option<String>), ClientError> {
         let order = match self.clone() {
             Self::Drain { reason } => Order::Drain(DrainOrder { reason }),
             Self::Resume { reason } => Order::Resume(DrainOrder { reason }),
@@ -98,10 +98,15 @@ impl NodeOrder {
             Self::Seed(seed) => Order::Start(StartOrder {
                 seeds: Some(vec![seed]),
             }),
-            Self::Repair => return Ok(node.repair().await?.message),
-            Self::Dismiss => return lease::forget_last(node).await.map(|()| self.effect()),
+            Self::Repair => return Ok((node.repair().await?.message, None)),
+            Self::Dismiss => {
+                return lease::forget_last(node)
+                    .await
+                    .map(|()| (self.effect(), None));
+            }
         };
-        Ok(node.order(&order).await?.message)
+        let answer = node.order(&order).await?;
+        Ok((answer.message, answer.moves_to))
     }
 
     /// Refuses a drain that leaves no node for clients, and a standby that costs a quorum.
@@ -164,10 +169,14 @@ impl NodeOrder {
         nodes: impl Iterator<Item = (NodeId, Result<Target, String>)>,
     ) -> Vec<NodeResult> {
         let send = |(node_id, target): (NodeId, Result<Target, String>)| async move {
+            let mut moves_to = None;
             let (ok, had_no_effect, message) = match target {
                 Err(why) => (false, true, why),
                 Ok(target) => match self.send(target.node(client)).await {
-                    Ok(message) => (true, false, message),
+                    Ok((message, address)) => {
+                        moves_to = address;
+                        (true, false, message)
+                    }
                     Err(e) if e.outcome() == Outcome::NotStored => {
                         (false, true, format!("refused: {}", e.why()))
                     }
@@ -179,6 +188,7 @@ impl NodeOrder {
                 ok,
                 message,
                 had_no_effect,
+                moves_to,
             }
         };
         join_all(nodes.map(send)).await
@@ -193,6 +203,8 @@ pub struct NodeResult {
     pub message: String,
     #[serde(skip)]
     pub had_no_effect: bool,
+    #[serde(skip)]
+    pub moves_to: Option<String>,
 }
 
 /// What clients notice while `nodes` are away.

@@ -148,7 +148,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         if order == NodeOrder::Restart {
             report!("{} restarts; waiting until it serves", result.node_id);
         }
-        if let Some(effect) = wait_for_effect(client, &snapshot, &result.node_id, &order).await {
+        if let Some(effect) = wait_for_effect(client, &snapshot, result, &order).await {
             result.ok = effect.is_ok();
             let (Ok(message) | Err(message)) = effect;
             result.message = message;
@@ -207,6 +207,7 @@ mod tests {
             log.lock().expect("one thread").push(request.to_owned());
             shown.lock().expect("one thread").status.node.lifecycle = Lifecycle::Serving;
             ok(&OrderResponse {
+                moves_to: None,
                 node_id: id("node-1"),
                 accepted: true,
                 lifecycle,

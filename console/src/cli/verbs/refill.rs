@@ -105,6 +105,7 @@ mod tests {
             }
             count.fetch_add(1, Ordering::SeqCst);
             ok(&OrderResponse {
+                moves_to: None,
                 node_id: id("node-2"),
                 accepted: true,
                 lifecycle: Lifecycle::Recovering,

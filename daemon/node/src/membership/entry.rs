@@ -75,6 +75,10 @@ pub async fn found(
     opened: &Opened,
     claim: Option<FoundingClaim>,
 ) -> Result<Vec<MemberState>, Failure> {
+    if node.restarted.was_member {
+        let why = "the data directory is empty since the restart; check data_dir, or name a seed";
+        return Err(Failure::Usage(why.into()));
+    }
     if node.config.existing_cluster {
         let why = "existing_cluster is set, but the data directory has no cluster; name a seed";
         return Err(Failure::Usage(why.into()));

@@ -96,6 +96,10 @@ async fn decide(
     claim: Option<FoundingClaim>,
     answers: &BTreeMap<String, SeedAnswer>,
 ) -> Result<Decided, Failure> {
+    if node.restarted.was_member {
+        let what = "a seed of the cluster that it had before its restart; check its data_dir";
+        return Ok(Err(what.into()));
+    }
     if node.config.existing_cluster {
         return Ok(Err(
             "a seed that belongs to a cluster, because existing_cluster is set; \

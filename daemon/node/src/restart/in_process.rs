@@ -16,7 +16,9 @@ const POLL_EVERY: Duration = Duration::from_millis(1);
 
 /// Why a clean restart has to replace the process, if so.
 pub fn obstacle(node: &Node) -> Option<&'static str> {
-    if node.program.is_replaced() || node.config.kept_process.is_some() {
+    if node.restarted.failure.is_some() {
+        Some("the last restart was incomplete")
+    } else if node.program.is_replaced() {
         Some("the binary has changed")
     } else if node
         .config

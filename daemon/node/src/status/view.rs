@@ -134,6 +134,7 @@ pub struct NodeSnapshot {
     /// A rolling restart ended before it came to this process.
     pub restart_missed: bool,
     pub restart_cancelled: bool,
+    pub restart_failure: Option<String>,
     pub clean_restart: Option<CleanRestartStatus>,
     pub duplicate_at: Option<String>,
     /// How far its timestamps are ahead of its clock.
@@ -324,6 +325,7 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         program_replaced: look.program_replaced,
         restart_missed: look.restart_missed,
         restart_cancelled: look.restart_missed && look.restart_cancelled,
+        restart_failure: look.restart_failure.clone(),
         clean_restart: look.clean_restart.clone(),
         duplicate_at: look.duplicate_at.clone(),
         timestamps_ahead_until: look

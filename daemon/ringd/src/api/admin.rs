@@ -12,7 +12,11 @@ use ringd_node::{
     config::seeds,
     membership::departure,
     membership::merge::{self, Declined},
-    restart::{orders::Order, ticket::StandbyTicket},
+    restart::{
+        next_start::{RestartKind, Start},
+        orders::Order,
+        ticket::StandbyTicket,
+    },
 };
 use ringmaster_shared::{
     api::admin::{
@@ -32,7 +36,6 @@ use super::{
     query::NoQuery,
 };
 use crate::api::state::{Api, SharedApi};
-use crate::exec::{Checked, NextDirectory};
 
 type Accepted = ApiResult<(StatusCode, Json<OrderResponse>)>;
 
@@ -85,9 +88,12 @@ pub async fn restart(
     headers: HeaderMap,
     OptionalBody(order): OptionalBody<RestartOrder>,
 ) -> Accepted {
-    procedure::admit(&node, &headers)?;
-    let checked = starts_again(&node, &api).await?;
-    keeps_its_data(&node, checked, false)?;
+    let kind = match (procedure::admit(&node, &headers)?, node.lifecycle.get()) {
+        (true, _) => RestartKind::Rolling,
+        (false, Lifecycle::Standby) => RestartKind::FromStandby,
+        (false, _) => RestartKind::Single,
+    };
+    let moves_to = starts_again(&node, &api, kind).await?;
     // a standby is allowed, because in a clean restart all nodes change their certificates together
     if let Some(why) = node.access.restart_would_cut_off() {
         return Err(conflict(&node, &format!("keeps running: {why}")));
@@ -98,10 +104,10 @@ pub async fn restart(
     let why = reason(order.reason.as_deref());
     log_request(&node, AdminCommand::Restart, &format!("restart ({why})"));
     give(&node, Order::Restart { why, adopt: None })?;
-    Ok(done(
+    Ok(restarting(
         &node,
-        StatusCode::ACCEPTED,
         "restarts with the binary on disk",
+        moves_to,
     ))
 }
 
@@ -121,7 +127,7 @@ pub async fn quiesce(
             "holds requests only for a restart procedure that has its lease",
         ));
     }
-    keeps_its_data(&node, starts_again(&node, &api).await?, true)?;
+    starts_again(&node, &api, RestartKind::Clean).await?;
     match node.control.facts().phase {
         ProcessPhase::Stopping => return Err(conflict(&node, STOPPING)),
         ProcessPhase::Standby => return Ok(done(&node, StatusCode::OK, "is in standby already")),
@@ -155,10 +161,13 @@ pub async fn standby(
     }
     let is_of_procedure = procedure::admit(&node, &headers)?;
     // a quiesced node has passed the check, and its clients are waiting
-    if node.lifecycle.get() != Lifecycle::Standby && !node.hold.is_active() {
-        let checked = starts_again(&node, &api).await?;
-        keeps_its_data(&node, checked, is_of_procedure)?;
-    }
+    let moves_to = if node.lifecycle.get() == Lifecycle::Standby || node.hold.is_active() {
+        None
+    } else if is_of_procedure {
+        starts_again(&node, &api, RestartKind::Clean).await?
+    } else {
+        starts_again(&node, &api, RestartKind::Single).await?
+    };
     let why = reason(order.reason.as_deref());
     let now = time::unix_ms();
     let ticket = StandbyTicket {
@@ -177,7 +186,7 @@ pub async fn standby(
     } else {
         format!("holds for {seconds} s, or until it is told to start")
     };
-    Ok(done(&node, StatusCode::ACCEPTED, &message))
+    Ok(restarting(&node, &message, moves_to))
 }
 
 /// Ends standby, or gives further seeds to a new node that waits for one.
@@ -253,7 +262,7 @@ pub async fn adopt(
             ApiError::conflict(sentence).retry_after(5)
         }
     })?;
-    starts_again(&node, &api).await?;
+    starts_again(&node, &api, RestartKind::Merge).await?;
     // nothing is awaited from here on, so a client that disconnects leaves nothing half done
     log_request(&node, AdminCommand::Merge, &why);
     let message = format!("restarts {why}; it does not serve until it is a member there");
@@ -359,30 +368,23 @@ pub async fn refill(
     Ok(done(&node, StatusCode::ACCEPTED, &what))
 }
 
-/// Refuses an order after which this node would not come back.
-async fn starts_again(node: &Node, api: &Api) -> ApiResult<Checked> {
-    let checked = api.program.check(&node.config).await;
-    checked.map_err(|why| {
-        conflict(
-            node,
-            &format!("keeps running, as it could not start again: {why}"),
-        )
-    })
-}
-
-/// Refuses a new `data_dir` if the node could not re-replicate into it.
-fn keeps_its_data(node: &Node, next: Checked, do_all_restart: bool) -> ApiResult<()> {
-    let ring = node.topology.current();
-    let has_no_source = do_all_restart
-        || ring.is_some_and(|ring| ring.members.len() == 1 || ring.replication_factor == 1);
-    let would_found = node.config.other_seeds().is_empty() && node.config.discovery.is_none();
-    let what = match next.directory {
-        NextDirectory::Empty if has_no_source || would_found => "is empty",
-        NextDirectory::Other if has_no_source => "lacks the latest writes",
-        _ => return Ok(()),
+/// Refuses an order after which this node would not come back. Returns its new address, if it moves.
+async fn starts_again(node: &Node, api: &Api, kind: RestartKind) -> ApiResult<Option<String>> {
+    let checked = api.program.check(&node.config).await.map_err(|why| {
+        let what = format!("keeps running, as it could not start again: {why}");
+        conflict(node, &what)
+    })?;
+    let Some(next) = checked.start else {
+        return Ok(None);
     };
-    let why = format!("keeps running: its new data_dir {what}; stop it and move its data there");
-    Err(conflict(node, &why))
+    let (own, ring) = (Start::of(&node.config), node.topology.current());
+    let has_replicas = ring.is_none_or(|r| r.members.len() > 1 && r.replication_factor > 1);
+    if let Some(why) = own.refusal(&next, kind, has_replicas) {
+        return Err(conflict(node, &format!("keeps running: {why}")));
+    }
+    let moves_to = own.moves_to(&next);
+    api.program.approve(next);
+    Ok(moves_to)
 }
 
 fn give(node: &Node, order: Order) -> ApiResult<()> {
@@ -426,6 +428,16 @@ fn done(node: &Node, status: StatusCode, what: &str) -> (StatusCode, Json<OrderR
         accepted: true,
         lifecycle: node.lifecycle.get(),
         message: format!("{} {what}", node.facts.id),
+        moves_to: None,
     };
     (status, Json(body))
+}
+
+fn restarting(
+    node: &Node,
+    what: &str,
+    moves_to: Option<String>,
+) -> (StatusCode, Json<OrderResponse>) {
+    let (status, Json(body)) = done(node, StatusCode::ACCEPTED, what);
+    (status, Json(OrderResponse { moves_to, ..body }))
 }

@@ -21,13 +21,12 @@ use ringd_node::{
     data_dir::STORE_DIR,
     discovery::Discovery,
     membership::{departure, duplicates},
+    restart::next_start::Start,
 };
 use ringd_storage::{Store, free_bytes};
 
 use crate::{
-    exec::{
-        ADOPTS_LISTENERS, CAN_START, OWN_PORTS, UNBLOCKS_SIGNALS, USES_DIRECTORY, directory_id,
-    },
+    exec::{ADOPTS_LISTENERS, CAN_START, OWN_PORTS, STARTS_AS, UNBLOCKS_SIGNALS},
     signals::HANDOVER,
     user,
 };
@@ -51,7 +50,10 @@ pub fn check(config: &Config) -> Result<String, Failure> {
     if std::env::var_os(HANDOVER).is_some() {
         let parent = std::os::unix::process::parent_id();
         text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
-        text.extend([USES_DIRECTORY, &directory_id(dir), "\n"]);
+        text.extend([format!(
+            "{STARTS_AS}{}\n",
+            serde_json::json!(Start::of(config))
+        )]);
         check_new_ports(config)?;
     }
     Ok(text)

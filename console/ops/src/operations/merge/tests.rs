@@ -133,6 +133,7 @@ async fn a_cancel_gives_no_order_to_the_next_node() {
     let x = FakeNode::start(move |request, _| match request {
         "GET /api/v1/status" => ok(&status),
         _ => ok(&OrderResponse {
+            moves_to: None,
             node_id: id("x"),
             accepted: true,
             lifecycle: Lifecycle::Draining,

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse, ring::ClusterResponse},
     id::{Generation, NodeId},
-    member::{KEPT_PROCESS, Lifecycle, MemberStatus},
+    member::{Lifecycle, MemberStatus},
     quorum::partition_counts,
 };
 
@@ -291,14 +291,15 @@ pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> O
     if lifecycle != Lifecycle::Serving {
         return Some(Gate::not_yet(node, status));
     }
-    kept_process(status).filter(|_| old > 0).map(Gate::Failed)
+    restart_failure(status)
+        .filter(|_| old > 0)
+        .map(Gate::Failed)
 }
 
-/// Why the node runs its old binary, if its restart could not run the one on its disk.
-pub(super) fn kept_process(status: &StatusResponse) -> Option<String> {
-    let mut warnings = status.node.setting_warnings.iter();
-    let warning = warnings.find(|warning| warning.starts_with(KEPT_PROCESS))?;
-    Some(format!("{} serves, but {warning}", status.node.id))
+/// What the restart of a node could not apply, as a sentence.
+pub(super) fn restart_failure(status: &StatusResponse) -> Option<String> {
+    let failure = status.node.restart_failure.as_ref()?;
+    Some(format!("{} serves, but {failure}", status.node.id))
 }
 
 #[cfg(test)]

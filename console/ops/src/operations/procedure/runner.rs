@@ -193,16 +193,14 @@ impl Runner {
         self.end(result).await
     }
 
-    /// A node that could not run its new binary starts with the others, and only then fails the restart.
+    /// A node that could not apply its new binary or settings starts with the others, and only then fails the restart.
     async fn checked_clean(&mut self) -> Result<String, Stop> {
         let done = self.clean().await?;
         let Ok(now) = self.snapshot(Probes::None).await else {
             return Ok(done);
         };
-        let kept = now
-            .answering()
-            .find_map(|(_, view)| super::rolling::kept_process(&view.status));
-        kept.map_or(Ok(done), |why| Err(Stop::Failed(why)))
+        let failure = now.statuses().find_map(super::rolling::restart_failure);
+        failure.map_or(Ok(done), |why| Err(Stop::Failed(why)))
     }
 
     async fn end(mut self, result: Result<String, Stop>) -> Progress {

@@ -17,20 +17,21 @@ use super::{
 };
 use crate::{
     collect::{Collector, Snapshot},
-    operations::order::NodeOrder,
+    operations::order::{NodeOrder, NodeResult},
 };
 
 /// A peer that has not seen an effect by then is cut off, which is no failure of the command.
 pub(crate) const SEEN_WITHIN: Duration = Duration::from_secs(10);
 
-/// Returns the state of `node` once the next command can rely on it, or why it has not reached that. `None` for an
+/// Returns the state of the node once the next command can rely on it, or why it has not reached that. `None` for an
 /// order whose response already shows its effect. `before` was taken before the order.
 pub async fn wait_for_effect(
     client: &Client,
     before: &Snapshot,
-    node: &NodeId,
+    sent: &NodeResult,
     order: &NodeOrder,
 ) -> Option<Result<String, String>> {
+    let node = &sent.node_id;
     let lifecycle = before.status_of(node).map(|status| status.node.lifecycle);
     let gate: fn(&Snapshot, &Snapshot, &NodeId, Duration) -> Gate = match order {
         NodeOrder::Restart => |before, now, node, _| is_back(before, now, node),
@@ -40,7 +41,8 @@ pub async fn wait_for_effect(
         }
         _ => return None,
     };
-    let addresses: Vec<String> = before.answering().map(|(t, _)| t.address.clone()).collect();
+    let mut addresses: Vec<String> = before.answering().map(|(t, _)| t.address.clone()).collect();
+    addresses.extend(sent.moves_to.clone());
     let mut members = before.targets.clone();
     if let [only] = &mut members[..] {
         // with a new seed in its settings, it may merge into another cluster when it starts
@@ -51,6 +53,12 @@ pub async fn wait_for_effect(
     loop {
         let mut now = collector.endpoints().await;
         now.targets.clone_from(&members);
+        if let Some(new) = &sent.moves_to
+            && now.answer_at(new).is_some_and(|answer| answer.view.is_ok())
+            && let Some(target) = now.targets.iter_mut().find(|target| target.id == *node)
+        {
+            target.address.clone_from(new);
+        }
         let gate = gate(before, &now, node, began.elapsed());
         if let Gate::Met(state) = gate {
             return Some(Ok(state));

@@ -26,6 +26,7 @@ async fn losing(name: &'static str, then: Then) -> fake_node::FakeNode {
             assert_eq!(body["seeds"].as_array().map(Vec::len), Some(1));
             since = Some(0);
             ok(&OrderResponse {
+                moves_to: None,
                 node_id: id(name),
                 accepted: true,
                 lifecycle: Lifecycle::Draining,

@@ -23,6 +23,7 @@ async fn never_down(interrupt: mpsc::Sender<()>) -> FakeNode {
         "POST /api/v1/admin/standby" => {
             told.store(true, Ordering::SeqCst);
             ok(&OrderResponse {
+                moves_to: None,
                 node_id: id("a"),
                 accepted: true,
                 lifecycle: Lifecycle::Draining,

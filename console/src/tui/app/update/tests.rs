@@ -385,6 +385,7 @@ fn the_doctor_does_what_it_proposes() {
     };
     assert_eq!(targets.len(), 3);
     let answer = |name| ringmaster_ops::operations::order::NodeResult {
+        moves_to: None,
         node_id: id(name),
         ok: true,
         message: format!("{name} starts"),

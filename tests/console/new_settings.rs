@@ -1,0 +1,318 @@
+//! Every setting, changed on all nodes, with every kind of restart: the exit code is true, and no node or key is lost.
+
+use std::{fs, net::TcpListener, path::Path};
+
+use ringmaster_shared::{member::Lifecycle, settings::SETTINGS};
+use test_support::{
+    binaries::{binaries, write_program},
+    cluster::Cluster,
+    command::{endpoints, ringmaster},
+    node::Node,
+    port::free_port,
+    restarts::{ByHand, KEYS, same_cluster_with_data},
+};
+
+const SINGLE: &[&str] = &["restart", "node-1", "--yes"];
+const STANDBY: &[&str] = &["standby", "node-1", "--yes"];
+const ROLLING: &[&str] = &["restart", "--rolling", "--pause", "0s", "--yes"];
+const CLEAN: &[&str] = &["restart", "--clean", "--yes"];
+const ALL: &[&[&str]] = &[SINGLE, STANDBY, ROLLING, CLEAN];
+
+/// Any restart applies these.
+const ORDINARY: &str = r#"
+redis_overlap = true
+zone = "other"
+allowed_hosts = "ring.example.com"
+join = "manual"
+existing_cluster = true
+wait_after_leave = true
+replication_factor = 2
+log_format = "json"
+log_level = "warn"
+limits.connections = 900
+limits.requests = 100
+limits.feeds = 10
+limits.watchers = 100
+limits.watch_bytes = "64MiB"
+limits.threads = 3
+limits.background_share = 20
+limits.value_bytes = "2MiB"
+limits.body_bytes_total = "128MiB"
+limits.header_timeout = "20s"
+limits.body_timeout = "40s"
+limits.request_timeout = "7s"
+limits.drain_timeout = "12s"
+storage.cache_bytes = "70MiB"
+storage.segment_bytes = "2MiB"
+storage.hint_bytes = "32MiB"
+storage.reserve_bytes = "2MiB"
+storage.min_free_bytes = "16MiB"
+storage.hint_max_age = "60m"
+storage.tombstone_grace = "20m"
+gossip.interval = "150ms"
+gossip.fanout = 2
+gossip.probe_interval = "2s"
+gossip.probe_timeout = "900ms"
+gossip.indirect_probes = 2
+gossip.suspicion_mult = 5
+gossip.suspicion_max_mult = 5
+gossip.awareness_max = 4
+gossip.retransmit_mult = 5
+gossip.push_pull_interval = "10s"
+gossip.reconnect_interval = "2s"
+gossip.packet_bytes = 1200
+"#;
+
+/// These have their own cases below.
+const SPECIAL: &str =
+    "node_id port redis_port data_dir bind advertise seed_node seed_nodes adopt copy";
+/// The manual has a procedure for each of these, which other tests follow.
+const BY_PROCEDURE: &str = "discovery_service tls_dir tokens_file enforce_access \
+    gossip.keyring_file gossip.verify_incoming gossip.verify_outgoing";
+
+#[test]
+fn every_setting_has_a_case() {
+    let all = format!("{ORDINARY} {SPECIAL} {BY_PROCEDURE}");
+    for key in SETTINGS.iter().map(|setting| setting.key) {
+        assert!(all.split_whitespace().any(|word| word == key), "{key}");
+    }
+}
+
+/// Nodes that take all their settings from files. The first has no seed.
+async fn start(count: usize) -> Cluster {
+    let mut cluster = Cluster::empty();
+    let ringd = binaries().ringd.display();
+    let script = format!("#!/bin/bash\nexec '{ringd}' --config \"${{3#--data-dir=}}.toml\"\n");
+    let program = cluster.install(&binaries().ringd);
+    write_program(script, &program);
+    cluster.prepare(count);
+    edit(&cluster, |_| String::new());
+    for i in 0..count {
+        cluster.run(i, &[]).await;
+    }
+    cluster.all_agree().await;
+    cluster.seed_keys(KEYS).await;
+    cluster
+}
+
+/// Writes the file of each node: its usual settings, overridden by `changes`.
+fn edit(cluster: &Cluster, changes: impl Fn(&Node) -> String) {
+    for node in &cluster.nodes {
+        let (dir, mut text) = (node.data_dir(), changes(node));
+        for (key, value) in [
+            ("node_id", node.id.clone()),
+            ("port", node.port.to_string()),
+            ("data_dir", dir.display().to_string()),
+            ("seed_node", cluster.nodes[0].address()),
+        ] {
+            if !text.lines().any(|line| line.starts_with(key)) {
+                text.extend([format!("\n{key} = '{value}'")]);
+            }
+        }
+        fs::create_dir_all(dir.parent().expect("a parent")).expect("created");
+        fs::write(dir.with_extension("toml"), text).expect("written");
+    }
+}
+
+fn other_directory(node: &Node) -> String {
+    format!("data_dir = '{}.new'", node.data_dir().display())
+}
+
+async fn succeeds(cluster: &Cluster, command: &[&str]) {
+    let ended = ringmaster(&endpoints(cluster), command).await;
+    assert_eq!(ended.code, Some(0), "{command:?}: {ended:?}");
+}
+
+async fn fails(cluster: &Cluster, command: &[&str], why: &str) {
+    let ended = ringmaster(&endpoints(cluster), command).await;
+    let names_reason = ended.out.contains(why) || ended.err.contains(why);
+    assert!(
+        ended.code != Some(0) && names_reason,
+        "{command:?}, {why}: {ended:?}"
+    );
+}
+
+/// No node may stop.
+async fn refuses(cluster: &Cluster, commands: &[&[&str]], why: &str) {
+    let before = cluster.statuses().await;
+    for command in commands {
+        fails(cluster, command, why).await;
+    }
+    for (old, new) in before.iter().zip(cluster.statuses().await) {
+        assert_eq!(new.node.generation, old.node.generation, "{why}");
+    }
+}
+
+#[tokio::test]
+async fn every_restart_applies_ordinary_settings() {
+    for command in [SINGLE, ROLLING, CLEAN] {
+        let mut cluster = start(3).await;
+        let before = cluster.statuses().await;
+        let seeds = endpoints(&cluster).join(",");
+        edit(&cluster, |node| {
+            let (port, redis) = (node.port, free_port());
+            format!(
+                "{ORDINARY}redis_port = {redis}\nadvertise = '127.0.0.1:{port}'\nseed_nodes = '{seeds}'\nadopt = true"
+            )
+        });
+        succeeds(&cluster, command).await;
+        cluster.agree().await;
+        let after = cluster.statuses().await;
+        let changed = after.iter().filter(|s| s.node.redis_port.is_some());
+        assert_eq!(changed.count(), if command == SINGLE { 1 } else { 3 });
+        same_cluster_with_data(&cluster, &before).await;
+    }
+}
+
+#[tokio::test]
+async fn no_node_stops_for_settings_that_would_lose_it() {
+    let cluster = start(3).await;
+    let port = free_port();
+    let _taken = [("127.0.0.1", port), ("127.0.0.2", cluster.nodes[0].port)]
+        .map(|at| TcpListener::bind(at).expect("a port"));
+    for (change, why) in [
+        ("unknown = 1", "unknown key"),
+        ("node_id = 'other'", "could not start again"),
+        ("bind = '127.0.0.2'", "cannot listen on port"),
+        (&format!("port = {port}"), "cannot listen on port"),
+        (&format!("redis_port = {port}"), "cannot listen on port"),
+        ("copy = 'trial'", "out of its cluster"),
+    ] {
+        edit(&cluster, |_| change.to_owned());
+        refuses(&cluster, ALL, why).await;
+    }
+    edit(&cluster, other_directory);
+    refuses(&cluster, ALL, "data_dir would be empty").await;
+    // node-2 has a seed now, but would have none
+    edit(&cluster, |node| other_directory(node) + "\nseed_node = []");
+    refuses(
+        &cluster,
+        &[&["restart", "node-2", "--yes"]],
+        "data_dir would be empty",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn only_a_single_restart_changes_the_address() {
+    for count in [1, 3] {
+        let mut cluster = start(count).await;
+        let before = cluster.statuses().await;
+        let port = free_port();
+        for change in ["bind = '127.0.0.2'".to_owned(), format!("port = {port}")] {
+            edit(&cluster, |_| change.clone() + "\nseed_node = []");
+            refuses(&cluster, &[CLEAN], "its address would change").await;
+            if count > 1 {
+                refuses(&cluster, &[ROLLING], "its address would change").await;
+            }
+        }
+        succeeds(&cluster, SINGLE).await;
+        cluster.nodes[0].port = port;
+        same_cluster_with_data(&cluster, &before).await;
+    }
+}
+
+#[tokio::test]
+async fn nodes_that_lose_the_race_for_a_redis_port_serve_without_it() {
+    let cluster = start(3).await;
+    let before = cluster.statuses().await;
+    let port = free_port();
+    edit(&cluster, |_| format!("redis_port = {port}"));
+    let with_redis = async || {
+        let all = cluster.statuses().await;
+        all.iter().filter(|s| s.node.redis_port.is_some()).count()
+    };
+    fails(&cluster, CLEAN, "its Redis port is closed").await;
+    assert_eq!(with_redis().await, 1);
+    same_cluster_with_data(&cluster, &before).await;
+    edit(&cluster, |_| format!("redis_port = {}", free_port()));
+    succeeds(&cluster, ROLLING).await;
+    assert_eq!(with_redis().await, 3);
+}
+
+#[tokio::test]
+async fn a_lone_node_takes_a_copy_of_its_directory_only_in_standby() {
+    let cluster = start(1).await;
+    let before = cluster.statuses().await;
+    let copy = |to: &Path| test_support::node::copy_dir(&cluster.data_dir(0), to);
+    succeeds(&cluster, STANDBY).await;
+    copy(&cluster.data_dir(0).with_extension("new"));
+    edit(&cluster, other_directory);
+    succeeds(&cluster, SINGLE).await;
+    same_cluster_with_data(&cluster, &before).await;
+
+    edit(&cluster, |_| String::new());
+    refuses(
+        &cluster,
+        &[SINGLE, STANDBY, CLEAN],
+        "lacks the latest writes",
+    )
+    .await;
+    let mut other = Cluster::empty();
+    other.prepare(2);
+    other.run(1, &[]).await;
+    other.nodes[1].serves().await;
+    let order = serde_json::json!({"seeds": [other.nodes[1].address()]});
+    let merge = cluster
+        .api(0)
+        .request(reqwest::Method::POST, "/api/v1/admin/adopt");
+    let response = merge.json(&order).send().await.expect("a response");
+    let text = response.text().await.expect("a body");
+    assert!(text.contains("lacks the latest writes"), "{text}");
+
+    edit(&cluster, other_directory);
+    succeeds(&cluster, STANDBY).await;
+    edit(&cluster, |_| String::new());
+    refuses(&cluster, &[SINGLE], "lacks the latest writes").await;
+    edit(&cluster, other_directory);
+    fs::remove_dir_all(cluster.data_dir(0).with_extension("new")).expect("removed");
+    refuses(&cluster, &[SINGLE], "data_dir would be empty").await;
+}
+
+#[tokio::test]
+async fn a_directory_that_changes_after_the_check_is_not_used() {
+    let cluster = start(1).await;
+    let before = cluster.statuses().await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    edit(&cluster, other_directory);
+    restart.standby().await;
+    restart.start().await;
+    same_cluster_with_data(&cluster, &before).await;
+    assert!(cluster.statuses().await[0].node.restart_failure.is_some());
+}
+
+/// As after an unmount, or when nodes of 0.5.0 restart with a new binary and a wrong `data_dir`.
+#[tokio::test]
+async fn nodes_that_return_without_data_found_no_cluster() {
+    let mut cluster = start(3).await;
+    let before = cluster.statuses().await;
+    let mut restarts = Vec::new();
+    for api in cluster.apis() {
+        restarts.push(ByHand::quiesce(api).await);
+    }
+    for dir in cluster.nodes.iter().map(Node::data_dir) {
+        fs::rename(&dir, dir.with_extension("new")).expect("moved");
+    }
+    for restart in &restarts {
+        restart.standby().await;
+    }
+    for restart in &restarts {
+        restart.lease("end", 1).await;
+    }
+    cluster.nodes[0].exits_with(2).await;
+    for node in &cluster.nodes[1..] {
+        node.prints("check its data_dir").await;
+    }
+    edit(&cluster, other_directory);
+    for node in &mut cluster.nodes[1..] {
+        node.stop().await;
+    }
+    for node in &mut cluster.nodes {
+        node.start(&[]);
+    }
+    for api in cluster.apis() {
+        api.becomes(Lifecycle::Serving).await;
+    }
+    cluster.agree().await;
+    same_cluster_with_data(&cluster, &before).await;
+}
