@@ -34,6 +34,13 @@ fn scripts_compute_as_lua_does() {
             "$5 1102x",
         ),
         ("--[[ return 1\n]] return #'\\65\\n' -- two", ":2"),
+        ("local n = not 0 return -0 .. ''", "$2 -0"),
+        ("local n = 0 return -0 .. -n", "$3 0-0"),
+        ("local function f() return 0 end return -0 .. ''", "$2 -0"),
+        (
+            "local n = 0 return (function() return -0 end)() .. -0",
+            "$3 -00",
+        ),
         ("return tonumber(ARGV[2])", "$-1"),
         (
             "if false then return cjson.decode('1') end return (table.unpack or unpack)({4})",

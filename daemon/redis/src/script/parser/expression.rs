@@ -26,10 +26,7 @@ impl Parser<'_> {
             ("#", Unary::Length),
         ];
         let mut left = match unary.into_iter().find(|(text, _)| self.accept(text)) {
-            Some((_, unary)) => {
-                let operand = self.nested(|parser| parser.operation(UNARY_PRIORITY))?;
-                Expression::Unary(unary, Box::new(operand))
-            }
+            Some((_, unary)) => self.unary(unary)?,
             None => self.operand()?,
         };
         loop {
@@ -62,9 +59,23 @@ impl Parser<'_> {
         }
     }
 
+    fn unary(&mut self, unary: Unary) -> Result<Expression> {
+        let had_zero = self.has_zero;
+        let operand = self.nested(|parser| parser.operation(UNARY_PRIORITY))?;
+        if matches!(operand, Expression::Literal(Lua::Number(0.0))) {
+            // Lua folds the operation, so this zero is no constant of the function
+            self.has_zero = had_zero;
+            if had_zero && matches!(unary, Unary::Negate) {
+                return Ok(operand);
+            }
+        }
+        Ok(Expression::Unary(unary, Box::new(operand)))
+    }
+
     fn operand(&mut self) -> Result<Expression> {
         if let Some(literal) = self.tokens[0].literal.clone() {
             self.advance();
+            self.has_zero |= matches!(literal, Lua::Number(0.0));
             Ok(Expression::Literal(literal))
         } else if self.accept("...") {
             Ok(Expression::Rest)
