@@ -218,7 +218,10 @@ fn resources(cluster: &Cluster) -> [usize; 3] {
 #[tokio::test]
 #[ignore = "long run"]
 async fn long_run_a_hundred_clean_restarts_leak_nothing() {
-    let cluster = Cluster::start_with_redis(3).await;
+    let mut cluster = Cluster::empty().with_redis();
+    // otherwise half of the resident memory is free, and only cached by the allocator
+    cluster.set_env("MIMALLOC_PURGE_DELAY", "0");
+    cluster.form(3).await;
     let mut samples = Vec::new();
     // the first ones fill the bounded history of events
     for round in 0..200 {

@@ -37,13 +37,7 @@ pub struct History {
 impl History {
     /// Continues the files in `dir`; also returns their newest events, oldest first.
     pub fn open(dir: &Path, most: usize) -> (Self, VecDeque<Event>) {
-        let mut kept = VecDeque::new();
-        for name in [FULL_NAME, FILE_NAME] {
-            kept.extend(read(&dir.join(name)));
-        }
-        while kept.len() > most {
-            kept.pop_front();
-        }
+        let kept = newest(dir, most);
         let (jobs, received) = sync_channel(QUEUE);
         let dir = dir.to_owned();
         thread::spawn(move || write_all(&dir, &received));
@@ -67,13 +61,16 @@ impl History {
     }
 }
 
-/// The whole lines of a file; a crash may have cut the last one.
-fn read(path: &Path) -> Vec<Event> {
-    let text = fs::read(path).unwrap_or_default();
-    let lines = text.split(|byte| *byte == b'\n');
-    lines
-        .filter_map(|line| serde_json::from_slice(line).ok())
-        .collect()
+/// Parses only the newest lines, because clients wait for a restart. A crash may have cut the last one.
+fn newest(dir: &Path, most: usize) -> VecDeque<Event> {
+    let texts = [FILE_NAME, FULL_NAME].map(|name| fs::read(dir.join(name)).unwrap_or_default());
+    let lines = texts
+        .iter()
+        .flat_map(|text| text.rsplit(|byte| *byte == b'\n'));
+    let events = lines.filter_map(|line| serde_json::from_slice(line).ok());
+    let mut kept: Vec<Event> = events.take(most).collect();
+    kept.reverse();
+    kept.into()
 }
 
 fn write_all(dir: &Path, jobs: &Receiver<Job>) {
