@@ -1,6 +1,6 @@
 //! What restarts cost clients that never retry: the figures of `docs/design/benchmarks.md`.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use reqwest::Method;
@@ -53,7 +53,13 @@ fn report(name: &str, runs: &[Calls], time: fn(&Calls) -> Duration) -> (usize, D
 #[tokio::test]
 #[ignore = "long run"]
 async fn no_request_fails_and_none_waits_as_long_as_the_outage_of_0_5_0() {
-    let (released, ours) = (V0_5_0.programs(), binaries());
+    let packaged = std::env::var_os("RINGD_TEST_OPTIMISED").map(|dir| Binaries {
+        ringd: Path::new(&dir).join("ringd"),
+        ringmaster: Path::new(&dir).join("ringmaster"),
+    });
+    // 0.5.0 is optimised, so its times say nothing about a build that is not
+    let is_comparable = packaged.is_some() || !cfg!(debug_assertions);
+    let (released, ours) = (V0_5_0.programs(), packaged.as_ref().unwrap_or(binaries()));
     let (old_cluster, new_cluster) = (start(&released, 3).await, start(ours, 3).await);
     for (how, rounds, callers) in [
         ("node-2", 10, &CALLERS[..1]),
@@ -68,7 +74,9 @@ async fn no_request_fails_and_none_waits_as_long_as_the_outage_of_0_5_0() {
         let (_, outage) = report(&format!("{how}, 0.5.0, outage"), &old, |calls| calls.outage);
         let (failed, waited) = report(&format!("{how}, longest wait"), &new, |calls| calls.longest);
         assert_eq!(failed, 0, "{new:?}");
-        assert!(how != "--clean" || waited <= outage);
+        if is_comparable && how == "--clean" {
+            assert!(waited <= outage);
+        }
     }
 }
 
