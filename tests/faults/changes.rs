@@ -300,7 +300,7 @@ async fn new_zones_are_used_after_a_rebalance() {
             assert_eq!(zones, ["x", "y", "z"]);
         }
     };
-    let (history, ()) = run_during(zoning, nodes, "zones", clients(4)).await;
+    let (history, ()) = run_during(Box::pin(zoning), nodes, "zones", clients(4)).await;
     history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }
