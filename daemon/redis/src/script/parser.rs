@@ -25,7 +25,7 @@ pub fn parse(tokens: &[Token<'_>]) -> Result<Block> {
         variables: vec![b"KEYS", b"ARGV"],
         depth: 0,
         is_in_loop: false,
-        has_zero: false,
+        zero: None,
     };
     let body = parser.block(&[])?;
     parser.expect("")?;
@@ -38,8 +38,8 @@ struct Parser<'a> {
     variables: Vec<&'a [u8]>,
     depth: usize,
     is_in_loop: bool,
-    /// The current function has the constant 0. Lua 5.1 then uses it for `-0` too.
-    has_zero: bool,
+    /// The first zero among the constants of the current function, with its sign.
+    zero: Option<f64>,
 }
 
 impl<'a> Parser<'a> {
@@ -280,9 +280,9 @@ impl<'a> Parser<'a> {
             }
         }
         self.expect(")")?;
-        let outer = std::mem::take(&mut self.has_zero);
+        let outer = self.zero.take();
         let body = self.with_loop(false, |parser| parser.block_to_end(&parameters))?;
-        self.has_zero = outer;
+        self.zero = outer;
         Ok(Function {
             parameters: parameters.len(),
             body,

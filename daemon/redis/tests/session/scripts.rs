@@ -36,6 +36,10 @@ fn scripts_compute_as_lua_does() {
         ("--[[ return 1\n]] return #'\\65\\n' -- two", ":2"),
         ("local n = not 0 return -0 .. ''", "$2 -0"),
         ("local n = 0 return -0 .. -n", "$3 0-0"),
+        ("local n = (2.5 - 0) ^ 2 return -0 .. ''", "$2 -0"),
+        ("local n = 1 - 1 return -(0) * 2 .. ''", "$1 0"),
+        ("local n = 1 / 0 return -0 .. ''", "$1 0"),
+        ("return -0 .. 0", "$4 -0-0"),
         ("local function f() return 0 end return -0 .. ''", "$2 -0"),
         (
             "local n = 0 return (function() return -0 end)() .. -0",

@@ -15,7 +15,16 @@ const UNARY_PRIORITY: u8 = 8;
 
 impl Parser<'_> {
     pub(super) fn expression(&mut self) -> Result<Expression> {
-        self.nested(|parser| parser.operation(0))
+        let expression = self.nested(|parser| parser.operation(0))?;
+        Ok(self.share_zero(expression))
+    }
+
+    /// A number that is folded no further becomes a constant. Lua 5.1 has one for both 0 and -0 in each function.
+    fn share_zero(&mut self, mut expression: Expression) -> Expression {
+        if let Expression::Literal(Lua::Number(number @ 0.0)) = &mut expression {
+            *number = *self.zero.get_or_insert(*number);
+        }
+        expression
     }
 
     /// Takes the operators whose priority is above `limit`.
@@ -46,36 +55,54 @@ impl Parser<'_> {
                 return Ok(left);
             }
             self.advance();
-            let both = Box::new([
-                left,
-                self.nested(|parser| parser.operation(right_priority))?,
-            ]);
+            left = self.binary(text, left, right_priority)?;
             self.descend()?;
-            left = match Operator::of(text) {
-                Some(operator) => Expression::Binary(operator, both),
-                None if text == b"and" => Expression::And(both),
-                None => Expression::Or(both),
-            };
         }
     }
 
-    fn unary(&mut self, unary: Unary) -> Result<Expression> {
-        let had_zero = self.has_zero;
-        let operand = self.nested(|parser| parser.operation(UNARY_PRIORITY))?;
-        if matches!(operand, Expression::Literal(Lua::Number(0.0))) {
-            // Lua folds the operation, so this zero is no constant of the function
-            self.has_zero = had_zero;
-            if had_zero && matches!(unary, Unary::Negate) {
-                return Ok(operand);
-            }
+    fn binary(&mut self, text: &[u8], mut left: Expression, priority: u8) -> Result<Expression> {
+        let operator = Operator::of(text);
+        // Lua drops a number before `and`, and waits with one that it may fold
+        if text != b"and" && !matches!(operator, Some(Operator::Arithmetic(_))) {
+            left = self.share_zero(left);
         }
-        Ok(Expression::Unary(unary, Box::new(operand)))
+        let right = self.nested(|parser| parser.operation(priority))?;
+        if let Some(Operator::Arithmetic(compute)) = operator
+            && let (Some(a), Some(b)) = (number(&left), number(&right))
+            && compute(a, b).is_finite()
+        {
+            return Ok(Expression::Literal(Lua::Number(compute(a, b))));
+        }
+        let right = self.share_zero(right);
+        Ok(match operator {
+            Some(operator) => {
+                Expression::Binary(operator, Box::new([self.share_zero(left), right]))
+            }
+            None if text == b"and" => Expression::And(Box::new([left, right])),
+            None => Expression::Or(Box::new([left, right])),
+        })
+    }
+
+    fn unary(&mut self, unary: Unary) -> Result<Expression> {
+        let operand = self.nested(|parser| parser.operation(UNARY_PRIORITY))?;
+        Ok(match (unary, number(&operand)) {
+            (Unary::Negate, Some(number)) => Expression::Literal(Lua::Number(-number)),
+            _ => Expression::Unary(unary, Box::new(operand)),
+        })
+    }
+
+    fn parenthesised(&mut self) -> Result<Expression> {
+        let inner = self.nested(|parser| parser.operation(0))?;
+        self.expect(")")?;
+        Ok(match number(&inner) {
+            Some(_) => inner,
+            None => Expression::First(Box::new(inner)),
+        })
     }
 
     fn operand(&mut self) -> Result<Expression> {
         if let Some(literal) = self.tokens[0].literal.clone() {
             self.advance();
-            self.has_zero |= matches!(literal, Lua::Number(0.0));
             Ok(Expression::Literal(literal))
         } else if self.accept("...") {
             Ok(Expression::Rest)
@@ -106,7 +133,7 @@ impl Parser<'_> {
     /// A variable or parentheses, with the fields and calls that follow.
     pub(super) fn suffixed(&mut self) -> Result<Expression> {
         let mut left = if self.accept("(") {
-            Expression::First(Box::new(self.expression_before(")")?))
+            self.parenthesised()?
         } else {
             self.variable()?
         };
@@ -175,5 +202,12 @@ impl Parser<'_> {
             }
         }
         Ok(Expression::Table(entries))
+    }
+}
+
+fn number(expression: &Expression) -> Option<f64> {
+    match expression {
+        Expression::Literal(Lua::Number(number)) => Some(*number),
+        _ => None,
     }
 }
