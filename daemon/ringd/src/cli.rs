@@ -16,7 +16,7 @@ use ringd_node::{
     config::{Config, Environment, Layers, LogConfig, image, listens_at},
     container,
     membership::merge,
-    restart::{shutdown_cause::End, ticket::StandbyTicket},
+    restart::{next_start::Stopped, shutdown_cause::End, ticket::StandbyTicket},
 };
 
 use crate::{
@@ -132,7 +132,11 @@ fn keep_running(
         let End::Replace { standby, adopts } = user::for_owner(&config.data_dir, node)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let checked = program.check_again(config);
+        let stopped = Stopped {
+            adopts,
+            has_opened_store: left.table.is_some(),
+        };
+        let checked = program.check_again(config, stopped);
         logging::flush();
         // a later signal is for the next program
         signals.pause();

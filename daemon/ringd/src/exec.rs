@@ -21,7 +21,7 @@ use ringd_base::identity;
 use ringd_node::{
     config::Config,
     restart::{
-        next_start::{RestartKind, Start},
+        next_start::{Approval, RestartKind, Start, Stopped},
         ticket::{self, StandbyTicket},
     },
 };
@@ -59,8 +59,8 @@ pub struct Program {
     path: PathBuf,
     arg0: OsString,
     args: Vec<OsString>,
-    /// The start that the node last accepted for a restart.
-    approved: Arc<Mutex<Option<Start>>>,
+    /// For the shutdown that an order has begun.
+    approval: Arc<Mutex<Option<Approval>>>,
 }
 
 /// A program that has passed its check.
@@ -85,7 +85,7 @@ impl Program {
             path,
             arg0,
             args: words.collect(),
-            approved: Arc::default(),
+            approval: Arc::default(),
         }
     }
 
@@ -100,21 +100,23 @@ impl Program {
         command
     }
 
-    pub fn approve(&self, start: Start) {
-        *self.approved.lock() = Some(start);
+    /// Call it only after the order is given, or it would apply to some later restart.
+    pub fn approve(&self, approval: Approval) {
+        *self.approval.lock() = Some(approval);
     }
 
     /// [`Self::check`] for a node that has stopped, outside a runtime. Settings that were not approved get the strictest
     /// rule: they were edited during the shutdown, or the node restarts automatically.
-    pub fn check_again(&self, config: &Config) -> Result<Checked, String> {
+    pub fn check_again(&self, config: &Config, stopped: Stopped) -> Result<Checked, String> {
+        let approval = self.approval.lock().take();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
         let checked = runtime
             .map_err(|error| error.to_string())?
             .block_on(self.check(config))?;
-        if checked.start != self.approved.lock().take()
-            && let Some(next) = &checked.start
+        if let Some(next) = &checked.start
+            && !approval.is_some_and(|approval| approval.covers(next, stopped))
             && let Some(why) = Start::of(config).refusal(next, RestartKind::Clean, false)
         {
             return Err(why.to_owned());

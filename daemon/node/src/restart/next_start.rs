@@ -37,6 +37,29 @@ pub enum RestartKind {
     Merge,
 }
 
+/// The start that a node has accepted with an order to restart.
+#[derive(Debug)]
+pub struct Approval {
+    pub start: Start,
+    pub kind: RestartKind,
+}
+
+/// The state of a node at the end of its shutdown.
+#[derive(Debug, Clone, Copy)]
+pub struct Stopped {
+    /// Its next process merges into another cluster.
+    pub adopts: bool,
+    pub has_opened_store: bool,
+}
+
+impl Approval {
+    /// Whether it still holds when the node has stopped. A standby may have ended since, or a merge have begun.
+    pub fn covers(&self, next: &Start, stopped: Stopped) -> bool {
+        let copy_is_outdated = self.kind == RestartKind::FromStandby && stopped.has_opened_store;
+        self.start == *next && !stopped.adopts && !copy_is_outdated
+    }
+}
+
 impl Start {
     pub fn of(config: &Config) -> Self {
         let dir = &config.data_dir;

@@ -13,7 +13,7 @@ use ringd_node::{
     membership::departure,
     membership::merge::{self, Declined},
     restart::{
-        next_start::{RestartKind, Start},
+        next_start::{Approval, RestartKind, Start},
         orders::Order,
         ticket::StandbyTicket,
     },
@@ -93,7 +93,7 @@ pub async fn restart(
         (false, Lifecycle::Standby) => RestartKind::FromStandby,
         (false, _) => RestartKind::Single,
     };
-    let moves_to = starts_again(&node, &api, kind).await?;
+    let approval = starts_again(&node, &api, kind).await?;
     // a standby is allowed, because in a clean restart all nodes change their certificates together
     if let Some(why) = node.access.restart_would_cut_off() {
         return Err(conflict(&node, &format!("keeps running: {why}")));
@@ -104,11 +104,8 @@ pub async fn restart(
     let why = reason(order.reason.as_deref());
     log_request(&node, AdminCommand::Restart, &format!("restart ({why})"));
     give(&node, Order::Restart { why, adopt: None })?;
-    Ok(restarting(
-        &node,
-        "restarts with the binary on disk",
-        moves_to,
-    ))
+    let message = "restarts with the binary on disk";
+    Ok(restarting(&node, &api, message, approval))
 }
 
 /// Holds new requests for keys until a clean restart has ended; responds when those in flight have ended.
@@ -161,7 +158,7 @@ pub async fn standby(
     }
     let is_of_procedure = procedure::admit(&node, &headers)?;
     // a quiesced node has passed the check, and its clients are waiting
-    let moves_to = if node.lifecycle.get() == Lifecycle::Standby || node.hold.is_active() {
+    let approval = if node.lifecycle.get() == Lifecycle::Standby || node.hold.is_active() {
         None
     } else if is_of_procedure {
         starts_again(&node, &api, RestartKind::Clean).await?
@@ -186,7 +183,7 @@ pub async fn standby(
     } else {
         format!("holds for {seconds} s, or until it is told to start")
     };
-    Ok(restarting(&node, &message, moves_to))
+    Ok(restarting(&node, &api, &message, approval))
 }
 
 /// Ends standby, or gives further seeds to a new node that waits for one.
@@ -368,8 +365,8 @@ pub async fn refill(
     Ok(done(&node, StatusCode::ACCEPTED, &what))
 }
 
-/// Refuses an order after which this node would not come back. Returns its new address, if it moves.
-async fn starts_again(node: &Node, api: &Api, kind: RestartKind) -> ApiResult<Option<String>> {
+/// Refuses an order after which this node would not come back. `None` if the binary does not report its start.
+async fn starts_again(node: &Node, api: &Api, kind: RestartKind) -> ApiResult<Option<Approval>> {
     let checked = api.program.check(&node.config).await.map_err(|why| {
         let what = format!("keeps running, as it could not start again: {why}");
         conflict(node, &what)
@@ -382,9 +379,7 @@ async fn starts_again(node: &Node, api: &Api, kind: RestartKind) -> ApiResult<Op
     if let Some(why) = own.refusal(&next, kind, has_replicas) {
         return Err(conflict(node, &format!("keeps running: {why}")));
     }
-    let moves_to = own.moves_to(&next);
-    api.program.approve(next);
-    Ok(moves_to)
+    Ok(Some(Approval { start: next, kind }))
 }
 
 fn give(node: &Node, order: Order) -> ApiResult<()> {
@@ -433,11 +428,18 @@ fn done(node: &Node, status: StatusCode, what: &str) -> (StatusCode, Json<OrderR
     (status, Json(body))
 }
 
+/// Records the approval of an order that was given, and responds with the node's new address if it moves.
 fn restarting(
     node: &Node,
+    api: &Api,
     what: &str,
-    moves_to: Option<String>,
+    approval: Option<Approval>,
 ) -> (StatusCode, Json<OrderResponse>) {
+    let mut moves_to = None;
+    if let Some(approval) = approval {
+        moves_to = Start::of(&node.config).moves_to(&approval.start);
+        api.program.approve(approval);
+    }
     let (status, Json(body)) = done(node, StatusCode::ACCEPTED, what);
     (status, Json(OrderResponse { moves_to, ..body }))
 }
