@@ -1,15 +1,19 @@
 //! Every setting, changed on all nodes, with every kind of restart: the exit code is true, and no node or key is lost.
 
-use std::{fs, net::TcpListener, path::Path};
+use std::{fs, net::TcpListener};
 
+use reqwest::Method;
 use ringmaster_shared::{member::Lifecycle, settings::SETTINGS};
+use serde_json::json;
 use test_support::{
     binaries::{binaries, write_program},
+    client::Api,
     cluster::Cluster,
     command::{endpoints, ringmaster},
-    node::Node,
+    node::{Node, copy_dir},
     port::free_port,
     restarts::{ByHand, KEYS, same_cluster_with_data},
+    wait::{GENEROUS, eventually, same},
 };
 
 const SINGLE: &[&str] = &["restart", "node-1", "--yes"];
@@ -82,7 +86,14 @@ fn every_setting_has_a_case() {
 async fn start(count: usize) -> Cluster {
     let mut cluster = Cluster::empty();
     let ringd = binaries().ringd.display();
-    let script = format!("#!/bin/bash\nexec '{ringd}' --config \"${{3#--data-dir=}}.toml\"\n");
+    let script = format!(
+        r#"#!/bin/bash
+[[ $3 == --data-dir=* ]] && set -- --config "${{3#--data-dir=}}.toml"
+hook=${{!#}}.hook
+[[ -e $hook ]] && . "$hook"
+exec -a "$0" '{ringd}' "$@"
+"#
+    );
     let program = cluster.install(&binaries().ringd);
     write_program(script, &program);
     cluster.prepare(count);
@@ -116,6 +127,30 @@ fn edit(cluster: &Cluster, changes: impl Fn(&Node) -> String) {
 
 fn other_directory(node: &Node) -> String {
     format!("data_dir = '{}.new'", node.data_dir().display())
+}
+
+/// Makes the first node run `script` before each check and each new process.
+fn set_hook(cluster: &Cluster, script: &str) {
+    fs::write(cluster.data_dir(0).with_extension("toml.hook"), script).expect("written");
+}
+
+/// Puts the first node into standby, and copies its data to [`other_directory`].
+async fn copy_in_standby(cluster: &Cluster) {
+    succeeds(cluster, STANDBY).await;
+    let dir = cluster.data_dir(0);
+    copy_dir(&dir, &dir.with_extension("new"));
+}
+
+/// Ends the standby of the first node, and writes a key that its copy lacks.
+async fn start_and_write(cluster: &Cluster) {
+    let api = cluster.api(0);
+    api.order("start", Lifecycle::Serving).await;
+    write(&api, "late").await;
+}
+
+async fn write(api: &Api, key: &str) {
+    let reply = api.put(key, &json!(1)).await.expect("a response");
+    assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
 async fn succeeds(cluster: &Cluster, command: &[&str]) {
@@ -213,6 +248,32 @@ async fn only_a_single_restart_changes_the_address() {
 }
 
 #[tokio::test]
+async fn a_standby_names_the_new_address_at_which_the_node_starts() {
+    let mut cluster = start(3).await;
+    let before = cluster.statuses().await;
+    let port = free_port();
+    edit(&cluster, |_| format!("port = {port}\nseed_node = []"));
+    let standby = ringmaster(&endpoints(&cluster), STANDBY).await;
+    cluster.nodes[0].port = port;
+    let new = cluster.nodes[0].address();
+    let names_command = standby.out.contains(&format!("ringmaster -e {new} start"));
+    assert!(standby.code == Some(0) && names_command, "{standby:?}");
+    let started = ringmaster(&[new], &["start"]).await;
+    assert_eq!(started.code, Some(0), "{started:?}");
+    same_cluster_with_data(&cluster, &before).await;
+}
+
+#[tokio::test]
+async fn a_start_fails_if_its_standby_kept_the_old_settings() {
+    let cluster = start(1).await;
+    // the first check is that of the order
+    set_hook(&cluster, r#"[[ -e $hook.ran ]] && exit 1; : >"$hook.ran""#);
+    succeeds(&cluster, STANDBY).await;
+    fails(&cluster, &["start"], "kept the old binary and settings").await;
+    cluster.reads_seeded_keys(0).await;
+}
+
+#[tokio::test]
 async fn nodes_that_lose_the_race_for_a_redis_port_serve_without_it() {
     let cluster = start(3).await;
     let before = cluster.statuses().await;
@@ -234,9 +295,7 @@ async fn nodes_that_lose_the_race_for_a_redis_port_serve_without_it() {
 async fn a_lone_node_takes_a_copy_of_its_directory_only_in_standby() {
     let cluster = start(1).await;
     let before = cluster.statuses().await;
-    let copy = |to: &Path| test_support::node::copy_dir(&cluster.data_dir(0), to);
-    succeeds(&cluster, STANDBY).await;
-    copy(&cluster.data_dir(0).with_extension("new"));
+    copy_in_standby(&cluster).await;
     edit(&cluster, other_directory);
     succeeds(&cluster, SINGLE).await;
     same_cluster_with_data(&cluster, &before).await;
@@ -252,10 +311,8 @@ async fn a_lone_node_takes_a_copy_of_its_directory_only_in_standby() {
     other.prepare(2);
     other.run(1, &[]).await;
     other.nodes[1].serves().await;
-    let order = serde_json::json!({"seeds": [other.nodes[1].address()]});
-    let merge = cluster
-        .api(0)
-        .request(reqwest::Method::POST, "/api/v1/admin/adopt");
+    let order = json!({"seeds": [other.nodes[1].address()]});
+    let merge = cluster.api(0).request(Method::POST, "/api/v1/admin/adopt");
     let response = merge.json(&order).send().await.expect("a response");
     let text = response.text().await.expect("a body");
     assert!(text.contains("lacks the latest writes"), "{text}");
@@ -267,6 +324,56 @@ async fn a_lone_node_takes_a_copy_of_its_directory_only_in_standby() {
     edit(&cluster, other_directory);
     fs::remove_dir_all(cluster.data_dir(0).with_extension("new")).expect("removed");
     refuses(&cluster, &[SINGLE], "data_dir would be empty").await;
+}
+
+#[tokio::test]
+async fn a_copy_is_not_used_if_the_standby_ends_during_the_check() {
+    let cluster = start(1).await;
+    copy_in_standby(&cluster).await;
+    edit(&cluster, other_directory);
+    set_hook(
+        &cluster,
+        r#": >"$hook.waits"; while [[ -e $hook ]]; do sleep 0.01; done"#,
+    );
+    let hook = cluster.data_dir(0).with_extension("toml.hook");
+    let end_standby = async {
+        eventually("the check begins", GENEROUS, async || {
+            Ok(hook.with_extension("hook.waits").metadata()?)
+        })
+        .await;
+        start_and_write(&cluster).await;
+        fs::remove_file(&hook).expect("removed");
+    };
+    let api = cluster.api(0);
+    let (before, ()) = tokio::join!(api.begin_restart(), end_standby);
+    let after = api.restarted(&before).await;
+    assert_eq!(api.value("late").await.expect("read"), Some(json!(1)));
+    assert!(after.restart_failure.is_some(), "{after:?}");
+}
+
+#[tokio::test]
+async fn an_automatic_merge_takes_no_copy_that_an_earlier_check_accepted() {
+    let (cluster, mut other) = (start(1).await, Cluster::empty());
+    other.prepare(2);
+    other.run(1, &[]).await;
+    other.nodes[1].serves().await;
+    // a lone node without data would merge into the first cluster instead
+    write(&other.api(1), "own").await;
+    other.nodes[1].stop().await;
+    let adopts = format!("adopt = true\nseed_node = '{}'\n", other.nodes[1].address());
+    edit(&cluster, |_| adopts.clone());
+    copy_in_standby(&cluster).await;
+    edit(&cluster, |node| adopts.clone() + &other_directory(node));
+    let (api, order) = (cluster.api(0), json!({"check_only": true}));
+    let check = api.send(Method::POST, "/api/v1/admin/restart", Some(&order));
+    assert_eq!(check.await.expect("a response").status, 200);
+    start_and_write(&cluster).await;
+
+    other.nodes[1].start(&[]);
+    eventually("the merge brings the key", GENEROUS, async || {
+        same("late", &other.api(1).value("late").await?, &Some(json!(1)))
+    })
+    .await;
 }
 
 #[tokio::test]

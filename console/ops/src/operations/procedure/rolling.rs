@@ -291,9 +291,7 @@ pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> O
     if lifecycle != Lifecycle::Serving {
         return Some(Gate::not_yet(node, status));
     }
-    restart_failure(status)
-        .filter(|_| old > 0)
-        .map(Gate::Failed)
+    restart_failure(status).map(Gate::Failed)
 }
 
 /// What the restart of a node could not apply, as a sentence.

@@ -61,7 +61,13 @@ pub async fn wait_for_effect(
         }
         let gate = gate(before, &now, node, began.elapsed());
         if let Gate::Met(state) = gate {
-            return Some(Ok(state));
+            return Some(Ok(match (order, &sent.moves_to) {
+                // a node in standby does not gossip, so the other endpoints still report its old address
+                (NodeOrder::Standby { .. }, Some(new)) => {
+                    format!("{state}; it has moved, so start it with `ringmaster -e {new} start`")
+                }
+                _ => state,
+            }));
         }
         if let Some(why) = timeout.ends(&gate, began.elapsed()) {
             return Some(Err(why));
