@@ -366,7 +366,10 @@ async fn a_campaign_of_mixed_writes_with_tombstone_gc() {
 #[tokio::test]
 async fn kill_cycles() {
     let cycles = setting("RINGD_KILL_CYCLES").unwrap_or(KILL_CYCLES) as usize;
-    let mut campaign = Campaign::new("cycles", Cluster::empty(), &KILLS).await;
+    let mut cluster = Cluster::empty();
+    // Kills then also meet checkpoints and new segments. A debug build takes seconds to read a large one at each start.
+    cluster.set_env("RINGD_STORAGE_SEGMENT_BYTES", "256KiB");
+    let mut campaign = Campaign::new("cycles", cluster, &KILLS).await;
     let began = Instant::now();
     while campaign.nemesis.done.faults.len() < cycles {
         let done = campaign.nemesis.done.faults.len();
