@@ -1,6 +1,6 @@
 //! Every setting, changed on all nodes, with every kind of restart: the exit code is true, and no node or key is lost.
 
-use std::{fs, net::TcpListener};
+use std::{collections::HashMap, fs, net::TcpListener, path::PathBuf};
 
 use reqwest::Method;
 use ringmaster_shared::{member::Lifecycle, settings::SETTINGS};
@@ -129,9 +129,43 @@ fn other_directory(node: &Node) -> String {
     format!("data_dir = '{}.new'", node.data_dir().display())
 }
 
-/// Makes the first node run `script` before each check and each new process.
-fn set_hook(cluster: &Cluster, script: &str) {
-    fs::write(cluster.data_dir(0).with_extension("toml.hook"), script).expect("written");
+/// The runs of a node's binary during one restart, in their order.
+#[derive(Debug, Clone, Copy)]
+enum Run {
+    CheckOfOrder = 1,
+    CheckAfterShutdown,
+    NewProcess,
+}
+
+/// Makes `node` execute `script` before that run of its next restart. Returns the file that `$hook` names.
+fn set_hook(node: &Node, run: Run, script: &str) -> PathBuf {
+    let (hook, run) = (node.data_dir().with_extension("toml.hook"), run as u8);
+    let text = format!(
+        r#"echo >>"$hook.runs"; if (($(wc -l <"$hook.runs") == {run})); then {script}; fi"#
+    );
+    fs::write(&hook, text).expect("written");
+    hook
+}
+
+/// Holds a restart at a chosen point, so that a test decides the order of a race.
+struct Pause(PathBuf);
+
+impl Pause {
+    fn before(run: Run, node: &Node) -> Self {
+        let waits = r#": >"$hook.waits"; while [[ -e $hook ]]; do sleep 0.01; done"#;
+        Self(set_hook(node, run, waits))
+    }
+
+    /// Runs `action` once the node has paused, and then lets the node continue.
+    async fn during<T>(self, action: impl Future<Output = T>) -> T {
+        eventually("the node pauses", GENEROUS, async || {
+            Ok(self.0.with_extension("hook.waits").metadata()?)
+        })
+        .await;
+        let result = action.await;
+        fs::remove_file(&self.0).expect("removed");
+        result
+    }
 }
 
 /// Puts the first node into standby, and copies its data to [`other_directory`].
@@ -266,8 +300,7 @@ async fn a_standby_names_the_new_address_at_which_the_node_starts() {
 #[tokio::test]
 async fn a_start_fails_if_its_standby_kept_the_old_settings() {
     let cluster = start(1).await;
-    // the first check is that of the order
-    set_hook(&cluster, r#"[[ -e $hook.ran ]] && exit 1; : >"$hook.ran""#);
+    set_hook(&cluster.nodes[0], Run::CheckAfterShutdown, "exit 1");
     succeeds(&cluster, STANDBY).await;
     fails(&cluster, &["start"], "kept the old binary and settings").await;
     cluster.reads_seeded_keys(0).await;
@@ -275,20 +308,38 @@ async fn a_start_fails_if_its_standby_kept_the_old_settings() {
 
 #[tokio::test]
 async fn nodes_that_lose_the_race_for_a_redis_port_serve_without_it() {
-    let cluster = start(3).await;
-    let before = cluster.statuses().await;
-    let port = free_port();
-    edit(&cluster, |_| format!("redis_port = {port}"));
-    let with_redis = async || {
-        let all = cluster.statuses().await;
-        all.iter().filter(|s| s.node.redis_port.is_some()).count()
-    };
-    fails(&cluster, CLEAN, "its Redis port is closed").await;
-    assert_eq!(with_redis().await, 1);
-    same_cluster_with_data(&cluster, &before).await;
-    edit(&cluster, |_| format!("redis_port = {}", free_port()));
-    succeeds(&cluster, ROLLING).await;
-    assert_eq!(with_redis().await, 3);
+    for (run, why) in [
+        (Run::CheckAfterShutdown, "kept the old binary and settings"),
+        (Run::NewProcess, "its Redis port is closed"),
+    ] {
+        let cluster = start(3).await;
+        let before = cluster.statuses().await;
+        let ports: HashMap<_, _> = cluster.nodes.iter().map(|n| (&n.id, free_port())).collect();
+        edit(&cluster, |node| format!("redis_port = {}", ports[&node.id]));
+        let has_redis = async || -> Vec<bool> {
+            let all = cluster.statuses().await;
+            all.iter().map(|s| s.node.redis_port.is_some()).collect()
+        };
+        let [take_first, take_third] = [&cluster.nodes[0], &cluster.nodes[2]].map(|node| {
+            let at = ("127.0.0.1", ports[&node.id]);
+            Pause::before(run, node).during(async move { TcpListener::bind(at).expect("a port") })
+        });
+        let all = endpoints(&cluster);
+        let (ended, _first, _third) = tokio::join!(ringmaster(&all, CLEAN), take_first, take_third);
+        let failure = ended.err.lines().last().unwrap_or_default();
+        assert!(
+            ended.code == Some(1) && failure.contains(why),
+            "{run:?}: {ended:?}"
+        );
+        assert_eq!(has_redis().await, [false, true, false], "{run:?}");
+        let is_named = ["node-1", "node-2", "node-3"].map(|id| failure.contains(id));
+        assert_eq!(is_named, [true, false, true], "{failure}");
+        same_cluster_with_data(&cluster, &before).await;
+
+        edit(&cluster, |_| format!("redis_port = {}", free_port()));
+        succeeds(&cluster, ROLLING).await;
+        assert_eq!(has_redis().await, [true; 3], "{run:?}");
+    }
 }
 
 #[tokio::test]
@@ -331,19 +382,8 @@ async fn a_copy_is_not_used_if_the_standby_ends_during_the_check() {
     let cluster = start(1).await;
     copy_in_standby(&cluster).await;
     edit(&cluster, other_directory);
-    set_hook(
-        &cluster,
-        r#": >"$hook.waits"; while [[ -e $hook ]]; do sleep 0.01; done"#,
-    );
-    let hook = cluster.data_dir(0).with_extension("toml.hook");
-    let end_standby = async {
-        eventually("the check begins", GENEROUS, async || {
-            Ok(hook.with_extension("hook.waits").metadata()?)
-        })
-        .await;
-        start_and_write(&cluster).await;
-        fs::remove_file(&hook).expect("removed");
-    };
+    let pause = Pause::before(Run::CheckOfOrder, &cluster.nodes[0]);
+    let end_standby = pause.during(start_and_write(&cluster));
     let api = cluster.api(0);
     let (before, ()) = tokio::join!(api.begin_restart(), end_standby);
     let after = api.restarted(&before).await;

@@ -291,13 +291,27 @@ pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> O
     if lifecycle != Lifecycle::Serving {
         return Some(Gate::not_yet(node, status));
     }
-    restart_failure(status).map(Gate::Failed)
+    restart_failure([status]).map(Gate::Failed)
 }
 
-/// What the restart of a node could not apply, as a sentence.
-pub(super) fn restart_failure(status: &StatusResponse) -> Option<String> {
-    let failure = status.node.restart_failure.as_ref()?;
-    Some(format!("{} serves, but {failure}", status.node.id))
+/// Names the nodes whose restart could not apply their binary or settings, with the reason of the first.
+pub(super) fn restart_failure<'a>(
+    statuses: impl IntoIterator<Item = &'a StatusResponse>,
+) -> Option<String> {
+    let mut failures = statuses
+        .into_iter()
+        .filter_map(|s| Some((&s.node.id, s.node.restart_failure.as_ref()?)));
+    let (first, why) = failures.next()?;
+    let reason = format!("{first} serves, but {why}");
+    let mut failed = vec![first];
+    failed.extend(failures.map(|(id, _)| id));
+    if failed.len() == 1 {
+        return Some(reason);
+    }
+    Some(format!(
+        "the restart is incomplete on {} (`ringmaster doctor` has each reason): {reason}",
+        format::names(&failed)
+    ))
 }
 
 #[cfg(test)]

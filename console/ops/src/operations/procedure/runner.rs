@@ -187,20 +187,10 @@ impl Runner {
     async fn run_steps(mut self) -> Progress {
         let result = match (self.job.clone(), self.job.kind()) {
             (Job::Abort(taken), _) => self.abort(&taken).await,
-            (_, ProcedureKind::CleanRestart) => self.checked_clean().await,
+            (_, ProcedureKind::CleanRestart) => self.clean().await,
             (_, ProcedureKind::RollingRestart) => self.rolling().await,
         };
         self.end(result).await
-    }
-
-    /// A node that could not apply its new binary or settings starts with the others, and only then fails the restart.
-    async fn checked_clean(&mut self) -> Result<String, Stop> {
-        let done = self.clean().await?;
-        let Ok(now) = self.snapshot(Probes::None).await else {
-            return Ok(done);
-        };
-        let failure = now.statuses().find_map(super::rolling::restart_failure);
-        failure.map_or(Ok(done), |why| Err(Stop::Failed(why)))
     }
 
     async fn end(mut self, result: Result<String, Stop>) -> Progress {

@@ -3,7 +3,7 @@
 //! A restart that is taken over begins again with "stop all", whatever the state of the nodes: that is as
 //! clean, and simpler than to find out what was done.
 
-use std::time::Instant;
+use std::{sync::OnceLock, time::Instant};
 
 use futures_util::future::join_all;
 use ringmaster_client::{
@@ -25,9 +25,11 @@ use crate::{
     format::with_node_id,
     operations::{
         procedure::{
+            Gate,
             clean::{self, gates},
             gate_timeout::StandbyRenewal,
             lease::Lease,
+            rolling::restart_failure,
         },
         progress::{
             CleanOptions, Job, Procedure, StepState,
@@ -80,7 +82,9 @@ impl Runner {
                 Stop::Cancelled | Stop::Failed(_) => self.start_all(&snapshot, None).await,
             }
         }
-        result?;
+        if let Some(incomplete) = result? {
+            return Err(Stop::Failed(incomplete));
+        }
         let mut outcome = vec![format!(
             "clean restart done in {:.1} s",
             began.elapsed().as_secs_f64()
@@ -127,7 +131,8 @@ impl Runner {
         self.record.lay_out_lanes(self.job.kind(), nodes, titles);
     }
 
-    async fn clean_steps(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
+    /// A node that could not apply its new binary or settings passes all steps; the result is that [`restart_failure`].
+    async fn clean_steps(&mut self, plan: &clean::Plan) -> Result<Option<String>, Stop> {
         let client = self.client.clone();
         let all: Vec<NodeId> = plan.order.iter().map(|t| t.id.clone()).collect();
         self.open(1).await?;
@@ -174,10 +179,15 @@ impl Runner {
                 (gates::agreed(&all, &plan.without, &views), None)
             })
             .await?;
+        let final_statuses = OnceLock::new();
         let verified = self
             .gate_with_moves(watch, || async {
                 let statuses = ask_each(&client, &plan.order, Node::status).await;
-                (gates::verified(plan, &statuses), None)
+                let gate = gates::verified(plan, &statuses);
+                if matches!(gate, Gate::Met(_)) {
+                    final_statuses.get_or_init(|| statuses);
+                }
+                (gate, None)
             })
             .await?;
         self.record.advance(&all, Move::Ends(Stage::Verify));
@@ -202,7 +212,10 @@ impl Runner {
         };
         self.record
             .close(StepState::Done, format!("{agreed}, {verified}{canary}"));
-        Ok(())
+        let statuses = final_statuses.into_inner().unwrap_or_default();
+        Ok(restart_failure(
+            statuses.iter().flat_map(|(_, status)| status),
+        ))
     }
 
     /// No node stops before all have finished their requests, which need the other replicas.
