@@ -476,7 +476,7 @@ impl Store {
     /// Sets the data of a store aside that is not open, so that the next one starts empty. Returns where
     /// it is. Blocking.
     pub fn set_aside(dir: &std::path::Path) -> Result<std::path::PathBuf, StorageError> {
-        recovery::set_all_aside(dir)
+        recovery::set_aside::set_all_aside(dir)
     }
 
     /// Deletes the data of a store that is not open. Foreign files and what was set aside stay. Blocking.

@@ -15,6 +15,8 @@
 //! empty, and the report says so. Only three things are deleted here: the torn tail, which was never
 //! acknowledged, a summary that does not fit, and the copy of an interrupted compaction.
 
+pub(super) mod set_aside;
+
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io,
@@ -26,6 +28,7 @@ use std::{
 
 use ringd_base::durable::{self, sync_dir};
 
+use self::set_aside::set_aside;
 use super::{
     RecoveryReport, StorageError, StoreConfig,
     checkpoint::{self, CheckpointError},
@@ -36,7 +39,7 @@ use super::{
         frame::{Broken, SEGMENT_HEADER, scan},
     },
     core::{Core, counting::Changes},
-    own_files::{Directory, Own},
+    own_files::Directory,
     space::{SpaceLimits, guard::Guard},
     summary::{self, Summary},
     table::{Table, TableError, compaction, set_aside_unfinished_snapshots},
@@ -46,8 +49,6 @@ use super::{
 /// forked and has not closed the files it inherited.
 const LOCK_PATIENCE: Duration = Duration::from_secs(2);
 const LOCK_RETRY: Duration = Duration::from_millis(20);
-/// Damaged stores kept before the operator has to delete some.
-const SET_ASIDE_MAX: u32 = 100;
 
 /// An opened store, before its committer starts.
 pub(super) struct Recovered {
@@ -240,87 +241,6 @@ fn take_lock(layout: &Layout) -> Result<File, StorageError> {
             Err(TryLockError::Error(e)) => return Err(failed(e)),
         }
     }
-}
-
-/// Everything that belongs to the data, the marker first.
-const DATA: [&str; 5] = [MARKER, "table", "log", "checkpoint", "summary"];
-
-/// Sets the whole store aside, so that it starts empty. No process may have it open.
-pub(super) fn set_all_aside(dir: &Path) -> Result<PathBuf, StorageError> {
-    let layout = Layout::new(dir);
-    let _lock = take_lock(&layout)?;
-    let moved = set_aside(&layout, &DATA).map_err(|e| layout.error(e.to_string()))?;
-    let to = moved.first().and_then(|path| path.parent());
-    Ok(to.map_or(layout.aside, Path::to_owned))
-}
-
-/// Moves the named files and directories into a new directory under `set-aside`. After a crash in
-/// between, the rest is as unusable as the whole, and the next start moves it.
-fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathBuf>> {
-    let to = (1..=SET_ASIDE_MAX)
-        .map(|n| layout.aside.join(n.to_string()))
-        .find(|path| !path.exists())
-        .ok_or_else(|| {
-            io::Error::other("the directory set-aside is full; delete what you do not need")
-        })?;
-    fs::create_dir_all(&to)?;
-    let mut moved = Vec::new();
-    for name in names {
-        let from = layout.dir.join(name);
-        if from.exists() {
-            let to = to.join(name);
-            moved.push(match Directory::Store.own(name) {
-                Some(Own::Directory(directory)) => move_directory(directory, &from, &to)?,
-                _ => fs::rename(&from, &to).map(|()| to)?,
-            });
-            sync_dir(&layout.dir)?;
-        }
-    }
-    sync_dir(&to)?;
-    Ok(moved)
-}
-
-/// Moves a directory without the foreign files at its top; returns where it is now. What a link or a mount point holds
-/// stays in its file system, in a directory `set-aside` that the store ignores.
-fn move_directory(directory: Directory, from: &Path, to: &Path) -> io::Result<PathBuf> {
-    if !from.is_symlink() {
-        // as a whole, so that a crash leaves no part of it
-        match fs::rename(from, to) {
-            Err(e) if e.kind() == io::ErrorKind::ResourceBusy => {}
-            Err(e) => return Err(e),
-            Ok(()) => {
-                if let Err(e) = move_entries(directory, to, from, |own| own.is_none()) {
-                    tracing::warn!("foreign files were set aside too, in {}: {e}", to.display());
-                }
-                return Ok(to.to_owned());
-            }
-        }
-    }
-    let aside = from.join("set-aside");
-    let inside = (1..=SET_ASIDE_MAX)
-        .map(|n| aside.join(n.to_string()))
-        .find(|path| !path.exists())
-        .ok_or_else(|| io::Error::other(format!("{} is full", aside.display())))?;
-    fs::create_dir_all(&inside)?;
-    move_entries(directory, from, &inside, |own| own.is_some())?;
-    sync_dir(&inside)?;
-    sync_dir(from)?;
-    Ok(inside)
-}
-
-fn move_entries(
-    directory: Directory,
-    from: &Path,
-    to: &Path,
-    moves: impl Fn(Option<Own>) -> bool,
-) -> io::Result<()> {
-    for (path, own) in directory.entries(from)? {
-        if let Some(name) = path.file_name().filter(|_| moves(own)) {
-            fs::create_dir_all(to)?;
-            fs::rename(&path, to.join(name))?;
-        }
-    }
-    Ok(())
 }
 
 /// Whether the log still has every entry ever written.
