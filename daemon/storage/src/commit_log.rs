@@ -4,12 +4,13 @@
 //! which are named by their first LSN and written sequentially. [`CommitLog::commit`] returns after
 //! the entries are synced. A full disk leaves the log unchanged. Any other error leaves the end of the
 //! log undefined, so the owner must not use it again. [`frame`] has the format and detects torn
-//! writes; [`files`] manages the files.
+//! writes; [`files`] manages the files, and [`survey`] reads them.
 
 pub(super) mod disk;
 pub(super) mod files;
 pub(super) mod frame;
 mod range_crc;
+pub(super) mod survey;
 
 use std::{fs, io, path::Path, sync::Arc};
 
@@ -85,9 +86,9 @@ pub(super) enum LogOp {
 /// The state of the log that recovery found.
 pub(super) struct LogState {
     /// Oldest first.
-    pub segments: Vec<Segment>,
-    /// Salt of the last segment.
-    pub salt: u64,
+    pub closed: Vec<Segment>,
+    /// The segment to continue, and what it holds. `None`: a new one begins.
+    pub current: Option<(Segment, frame::Scan)>,
     pub next_lsn: u64,
 }
 
@@ -141,14 +142,12 @@ impl CommitLog {
         spares_max: usize,
         state: LogState,
     ) -> io::Result<Self> {
-        let mut segments = state.segments;
-        let last = segments.pop();
-        let files = LogFiles::new(dir, segments, state.next_lsn, spares_max)?;
-        let current = if let Some(segment) = last {
+        let files = LogFiles::new(dir, state.closed, state.next_lsn, spares_max)?;
+        let current = if let Some((segment, scan)) = state.current {
             Open {
                 file: disk.reopen(&segment.path, segment.bytes)?,
                 segment,
-                salt: state.salt,
+                salt: scan.salt,
             }
         } else {
             start_segment(&files, disk.as_mut(), state.next_lsn).map_err(|e| match e {

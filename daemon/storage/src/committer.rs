@@ -45,8 +45,9 @@ use super::{
     commit_log::{CommitError, CommitLog, LogOp},
     compactor::Compactor,
     core::{Core, split_item_key},
+    last_entry::Recorder,
     space::guard::{Change, Guard},
-    table::TableError,
+    table::{self, TableError},
 };
 
 /// Maximum number of requests in a batch.
@@ -82,6 +83,7 @@ pub(super) struct Parts {
     pub core: Arc<Core>,
     pub guard: Arc<Guard>,
     pub log: CommitLog,
+    pub last_entry: Arc<Recorder>,
     pub applier: Arc<Applier>,
     pub checkpointer: Arc<Checkpointer>,
     pub compactor: Arc<Compactor>,
@@ -161,7 +163,13 @@ impl Committer {
     fn close(&mut self, reply: Reply<()>) -> End {
         self.parts.compactor.end();
         match self.parts.checkpointer.last() {
-            Ok(()) => End::Closed(reply),
+            Ok(()) => {
+                if let Some(modified) = table::modified(&self.parts.core.table.db.dir) {
+                    let lsn = self.parts.applier.applied();
+                    self.parts.last_entry.close(lsn, modified);
+                }
+                End::Closed(reply)
+            }
             Err(
                 checkpointer::CheckpointFailure::Full(why)
                 | checkpointer::CheckpointFailure::TableFull(why),
@@ -409,6 +417,7 @@ impl Committer {
             }
         };
         let last = first + ops.len() as u64 - 1;
+        self.parts.last_entry.record(last);
         self.parts.guard.mark_applied(last);
         let core = &self.parts.core;
         core.log_syncs.fetch_add(1, Ordering::Relaxed);

@@ -50,7 +50,7 @@ const PARTITION_BYTES: usize = 2;
 
 pub(super) struct Core {
     /// Directory of the store.
-    dir: PathBuf,
+    pub dir: PathBuf,
     pub table: Table,
     pub memtable_bytes_max: usize,
     recent_keys: RecentKeys,

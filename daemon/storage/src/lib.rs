@@ -25,6 +25,7 @@ mod gc_watermarks;
 mod handover;
 mod hinting;
 mod hints;
+mod last_entry;
 mod own_files;
 mod proposals;
 mod rare_keys;
@@ -80,6 +81,7 @@ use self::{
         request::{Reply, Request, Ticket},
     },
     core::Core,
+    last_entry::Recorder,
     own_files::Directory,
     read_only::Origin,
     space::guard::Guard,
@@ -140,6 +142,7 @@ struct Inner {
     budget: Arc<Semaphore>,
     closed: AtomicBool,
     guard: Arc<Guard>,
+    last_entry: Arc<Recorder>,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
     /// Released last.
     lock: File,
@@ -196,13 +199,15 @@ impl Store {
         core.last_lsn.store(applied, Ordering::Release);
         let guard = Arc::new(recovered.guard);
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS);
-        let started = threads::start(config, &core, &guard, log, applied, requests);
+        let last_entry = Arc::new(Recorder::open(&config.dir, applied));
+        let started = threads::start(config, &core, &guard, log, &last_entry, requests);
         let inner = Inner {
             core,
             queue: Some(queue),
             budget: Arc::new(Semaphore::new(QUEUE_KIB as usize)),
             closed: AtomicBool::new(false),
             guard,
+            last_entry,
             threads: Mutex::new(started.map_err(failed)?),
             lock: recovered.lock,
         };
@@ -461,11 +466,14 @@ impl Store {
 
     /// Marks the store as in use: from then on an empty one has had no writes, rather than lost them.
     /// Call it once the node has recorded whether data was lost. Blocking.
-    pub fn mark_in_use(dir: &std::path::Path, id: &str) -> Result<(), StorageError> {
+    pub fn mark_in_use(&self, id: &str) -> Result<(), StorageError> {
+        let dir = &self.inner.core.dir;
         recovery::mark(dir, id).map_err(|e| StorageError::Open {
             path: dir.display().to_string(),
             why: e.to_string(),
-        })
+        })?;
+        self.inner.last_entry.set_store(id);
+        Ok(())
     }
 
     /// The ID from [`Self::mark_in_use`], if there is one.

@@ -13,7 +13,7 @@ use ringd_base::{
     permissions::{self, Need},
 };
 
-use crate::{commit_log::files::is_log_file, table::compaction};
+use crate::{commit_log::files::is_log_file, last_entry, table::compaction};
 
 /// A directory that the store writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,12 @@ impl Directory {
             (Self::Store, "in-use" | "checkpoint") | (Self::Table, "conf") => Own::File(Need::Read),
             (
                 Self::Store,
-                "summary" | "ballast" | "in-use.new" | "checkpoint.new" | "summary.new",
+                "summary"
+                | "ballast"
+                | last_entry::NAME
+                | "in-use.new"
+                | "checkpoint.new"
+                | "summary.new",
             ) => Own::Disposable,
             (Self::Log, _) if is_log_file(name) => Own::File(Need::Write),
             (Self::Table, _) if is_snapshot() => Own::File(Need::Read),

@@ -5,16 +5,18 @@
 //! <dir>/log/         commit log segments
 //! <dir>/table/       sled, and large bodies beside it
 //! <dir>/checkpoint   LSN up to which the table is durable
+//! <dir>/last-entry   where the log ends, see `last_entry`
 //! <dir>/summary      digests and counters of the last checkpoint, see `summary`
 //! <dir>/ballast      allocated space to release on a full disk, see `space`
 //! <dir>/set-aside/   unusable files, kept for inspection
 //! ```
 //!
-//! The log is the source of truth. An unusable table is rebuilt if the log still starts at entry 1.
-//! Otherwise, or if the log is damaged before its torn tail, everything is set aside, the store starts
-//! empty, and the report says so. Only three things are deleted here: the torn tail, which was never
-//! acknowledged, a summary that does not fit, and the copy of an interrupted compaction.
+//! The log is the source of truth for the entries after the last checkpoint, and the table for the others. Damage
+//! that costs none of these is ignored. An unusable table is rebuilt if the log has all entries from 1 on. Otherwise
+//! everything is set aside, the store starts empty, and the report says so. Nothing is deleted here that holds
+//! acknowledged data.
 
+mod replay;
 pub(super) mod set_aside;
 
 use std::{
@@ -28,7 +30,10 @@ use std::{
 
 use ringd_base::durable::{self, sync_dir};
 
-use self::set_aside::set_aside;
+use self::{
+    replay::{checked_survey, replay},
+    set_aside::set_aside,
+};
 use super::{
     RecoveryReport, StorageError, StoreConfig,
     checkpoint::{self, CheckpointError},
@@ -36,9 +41,9 @@ use super::{
         LogState,
         disk::LogDisk,
         files::{Segment, list_segments},
-        frame::{Broken, SEGMENT_HEADER, scan},
     },
     core::{Core, counting::Changes},
+    last_entry::{self, LastEntry},
     own_files::Directory,
     space::{SpaceLimits, guard::Guard},
     summary::{self, Summary},
@@ -159,9 +164,10 @@ pub(super) fn recover(
     // at most three attempts: as it is, with a rebuilt table, empty
     let mut rebuilt = false;
     loop {
+        let last_entry = last_entry::read(&layout.dir);
         fs::create_dir_all(&layout.log).map_err(|e| layout.error(e.to_string()))?;
         sync_dir(&layout.dir).map_err(|e| layout.error(e.to_string()))?;
-        let trouble = match attempt(config, &layout, disk) {
+        let trouble = match attempt(config, &layout, last_entry, disk) {
             Ok(attempt) => {
                 report.replayed = attempt.replayed;
                 report.counted = attempt.counted;
@@ -183,9 +189,8 @@ pub(super) fn recover(
             }
             Err(trouble) => trouble,
         };
-        let whole_log = || list_segments(&layout.log).is_ok_and(|s| is_complete(&s));
         let moved = match trouble {
-            OpenFailure::Table(why) if !rebuilt && whole_log() => {
+            OpenFailure::Table(why) if !rebuilt && has_whole_log(&layout, last_entry) => {
                 rebuilt = true;
                 tracing::warn!("{why}; it is set aside and rebuilt from the commit log");
                 set_aside(&layout, &["table", "checkpoint"])
@@ -193,8 +198,7 @@ pub(super) fn recover(
             OpenFailure::Table(why) | OpenFailure::Log(why) if !report.lost_data => {
                 report.lost_data = true;
                 tracing::error!("{why}; the store is set aside and starts empty");
-                // the marker first: after a crash in between, the next start still sees a wiped store
-                set_aside(&layout, &[MARKER, "table", "log", "checkpoint"])
+                set_aside(&layout, &set_aside::DATA)
             }
             OpenFailure::Failed(why) | OpenFailure::Table(why) | OpenFailure::Log(why) => {
                 return Err(layout.error(why));
@@ -244,8 +248,14 @@ fn take_lock(layout: &Layout) -> Result<File, StorageError> {
 }
 
 /// Whether the log still has every entry ever written.
-fn is_complete(segments: &[Segment]) -> bool {
-    segments.first().is_some_and(|s| s.first_lsn == 1)
+fn has_whole_log(layout: &Layout, last_entry: Option<LastEntry>) -> bool {
+    let begins_at_1 = list_segments(&layout.log).is_ok_and(|all| begin_of(&all) == Some(0));
+    begins_at_1 && checked_survey(layout, 0, last_entry).is_ok()
+}
+
+/// The last entry before the log.
+fn begin_of(segments: &[Segment]) -> Option<u64> {
+    Some(segments.first()?.first_lsn.saturating_sub(1))
 }
 
 struct Attempt {
@@ -260,38 +270,44 @@ struct Attempt {
 fn attempt(
     config: &StoreConfig,
     layout: &Layout,
+    last_entry: Option<LastEntry>,
     disk: &mut dyn LogDisk,
 ) -> Result<Attempt, OpenFailure> {
-    catch_unwind(AssertUnwindSafe(|| try_open(config, layout, disk)))
-        .unwrap_or_else(|_| Err(OpenFailure::Table("sled panicked on the table".to_owned())))
+    catch_unwind(AssertUnwindSafe(|| {
+        try_open(config, layout, last_entry, disk)
+    }))
+    .unwrap_or_else(|_| Err(OpenFailure::Table("sled panicked on the table".to_owned())))
 }
 
 fn try_open(
     config: &StoreConfig,
     layout: &Layout,
+    last_entry: Option<LastEntry>,
     disk: &mut dyn LogDisk,
 ) -> Result<Attempt, OpenFailure> {
     let checkpoint = match checkpoint::read(&layout.dir) {
         Ok(checkpoint) => checkpoint,
         Err(CheckpointError::Io(e)) => return Err(e.into()),
-        Err(CheckpointError::Damaged) => {
-            return Err(OpenFailure::Table(
-                "the checkpoint file is damaged".to_owned(),
-            ));
-        }
+        Err(CheckpointError::Damaged) => None,
     };
-    let segments = list_segments(&layout.log)?;
+    // only a checkpoint removes segments, so their names make up for a lost or outdated checkpoint file
+    let from = checkpoint.max(begin_of(&list_segments(&layout.log)?));
+    let from = from.unwrap_or(0);
+    let survey = checked_survey(layout, from, last_entry)?;
     let table = Table::open(&layout.table, config.cache_bytes)?;
-    if checkpoint.is_some() && table.marker()? < checkpoint {
-        let why = "the table is older than its checkpoint";
-        return Err(OpenFailure::Table(why.to_owned()));
+    let marker = table.marker()?.unwrap_or(0);
+    if marker < from {
+        let (table, next) = (layout.table.display(), marker + 1);
+        let why = format!("the table in {table} has lost entries {next} to {from}");
+        return Err(OpenFailure::Table(why));
     }
     let core = Core::new(table, config);
     core.load_proposals_before_replay()?;
-    let replay = replay(&core, segments, checkpoint, layout, disk)?;
+    let replay = replay(&core, survey, from, layout, disk)?;
     core.load_proposals()?;
     let end = replay.log.next_lsn - 1;
-    let summary = summary::read(&layout.dir).filter(|summary| checkpoint == Some(summary.lsn));
+    let summary =
+        summary::read(&layout.dir).filter(|summary| checkpoint.is_some() && summary.lsn == from);
     let counted = match summary {
         Some(summary) => !restore(&core, summary, replay.changes, end)?,
         None => true,
@@ -327,119 +343,4 @@ fn restore(core: &Core, summary: Summary, changes: Changes, end: u64) -> Result<
     Ok(core.table.db.is_written_through
         && core.restore(summary, changes)?
         && core.knows_all_files()?)
-}
-
-struct Replay {
-    log: LogState,
-    replayed: u64,
-    changes: Changes,
-    torn_bytes: u64,
-}
-
-/// Applies all entries after the checkpoint, and truncates the torn tail.
-fn replay(
-    core: &Core,
-    mut segments: Vec<Segment>,
-    checkpoint: Option<u64>,
-    layout: &Layout,
-    disk: &mut dyn LogDisk,
-) -> Result<Replay, OpenFailure> {
-    let from = checkpoint.unwrap_or(0);
-    let first = segments.first().map(|s| s.first_lsn);
-    if first.map_or(checkpoint.is_some(), |first| first > from + 1) {
-        let why = format!("the commit log lacks entry {}", from + 1);
-        return Err(OpenFailure::Log(why));
-    }
-    let (mut replayed, mut torn_bytes, mut salt) = (0, 0, 0);
-    let mut changes = Changes::default();
-    let mut expected = first.unwrap_or(1);
-    let mut unborn = false;
-    let begins = segments.iter().skip(1).map(|s| Some(s.first_lsn));
-    let ends: Vec<Option<u64>> = begins.chain([None]).collect();
-    for (segment, end) in segments.iter_mut().zip(ends) {
-        let bytes = fs::read(&segment.path)?;
-        if end.is_none() {
-            sync_last_frame(disk, &segment.path, &bytes, expected)?;
-        }
-        let scanned = scan(&bytes, expected, end, |lsn, op| {
-            if lsn > from {
-                replayed += 1;
-                changes.add(&op, core.partition_count);
-                core.replay(op, lsn)?;
-            }
-            Ok::<_, TableError>(())
-        })?;
-        match scanned {
-            Ok(scan) => {
-                (expected, salt) = (scan.next_lsn, scan.salt);
-                segment.bytes = scan.sound_len as u64;
-                if scan.torn_len > 0 {
-                    torn_bytes += scan.torn_len as u64;
-                    truncate(&segment.path, segment.bytes)?;
-                }
-            }
-            // the very first segment, or one begun after `expected - 1` was synced
-            Err(Broken::Unborn) if segment.first_lsn == expected => {
-                torn_bytes += bytes.len() as u64;
-                unborn = true;
-            }
-            Err(Broken::Unborn) => return Err(damaged(segment, "it is truncated")),
-            Err(Broken::Damaged(why)) => return Err(damaged(segment, &why)),
-        }
-    }
-    if unborn && let Some(segment) = segments.pop() {
-        fs::remove_file(&segment.path)?;
-        sync_dir(&layout.log)?;
-    }
-    if expected <= from {
-        let why = format!(
-            "the commit log ends at {} before its checkpoint {from}",
-            expected - 1
-        );
-        return Err(OpenFailure::Log(why));
-    }
-    let log = LogState {
-        segments,
-        salt,
-        next_lsn: expected,
-    };
-    Ok(Replay {
-        log,
-        replayed,
-        changes,
-        torn_bytes,
-    })
-}
-
-/// The last frame may be in the page cache only: its process may have ended before the sync, or the sync
-/// may have failed, after which Linux treats the pages as written. So it is written again and synced
-/// before the table can show it. All earlier frames were synced before the next one was written.
-fn sync_last_frame(
-    disk: &mut dyn LogDisk,
-    path: &Path,
-    bytes: &[u8],
-    first_lsn: u64,
-) -> Result<(), OpenFailure> {
-    let nothing = |_, _| Ok::<_, TableError>(());
-    // the replay reports damage
-    if let Ok(found) = scan(bytes, first_lsn, None, nothing)?
-        && found.last_frame < found.sound_len
-    {
-        let mut file = disk.reopen(path, found.last_frame as u64)?;
-        file.append(&bytes[found.last_frame..found.sound_len])?;
-        file.sync()?;
-    }
-    Ok(())
-}
-
-fn damaged(segment: &Segment, why: &str) -> OpenFailure {
-    let path = segment.path.display();
-    OpenFailure::Log(format!("the commit log segment {path} is damaged: {why}"))
-}
-
-fn truncate(path: &Path, len: u64) -> io::Result<()> {
-    debug_assert!(len >= SEGMENT_HEADER as u64);
-    let file = OpenOptions::new().write(true).open(path)?;
-    file.set_len(len)?;
-    file.sync_all()
 }

@@ -25,7 +25,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
     thread,
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use ringd_base::durable::sync_dir;
@@ -227,6 +227,16 @@ fn note_checksum(name: &[u8], value: &[u8]) -> u32 {
     crc.update(name);
     crc.update(value);
     crc.finalize()
+}
+
+/// When sled's file in `dir` was last written, Unix nanoseconds.
+pub(super) fn modified(dir: &Path) -> Option<u64> {
+    let time = fs::metadata(dir.join("db")).ok()?.modified().ok()?;
+    time.duration_since(UNIX_EPOCH)
+        .ok()?
+        .as_nanos()
+        .try_into()
+        .ok()
 }
 
 /// Moves unfinished snapshots, left by a kill, to where sled ignores them. Returns their new paths.

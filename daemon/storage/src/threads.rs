@@ -18,6 +18,7 @@ use super::{
     },
     compactor::Compactor,
     core::Core,
+    last_entry::Recorder,
     space::guard::{Change, Guard},
 };
 
@@ -28,9 +29,10 @@ pub(super) fn start(
     core: &Arc<Core>,
     guard: &Arc<Guard>,
     log: CommitLog,
-    last_lsn: u64,
+    last_entry: &Arc<Recorder>,
     queue: mpsc::Receiver<Ticket>,
 ) -> io::Result<Vec<JoinHandle<()>>> {
+    let last_lsn = core.last_lsn.load(Ordering::Acquire);
     let applier = Arc::new(Applier::new(Arc::clone(core), Arc::clone(guard), last_lsn));
     let checkpointer = Arc::new(Checkpointer::new(
         Arc::clone(core),
@@ -50,6 +52,7 @@ pub(super) fn start(
         core: Arc::clone(core),
         guard: Arc::clone(guard),
         log,
+        last_entry: Arc::clone(last_entry),
         applier: Arc::clone(&applier),
         checkpointer: Arc::clone(&checkpointer),
         compactor: Arc::clone(&compactor),

@@ -63,7 +63,6 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         quiet: STORE_QUIET,
         jobs: node.jobs.clone(),
     };
-    let dir = config.dir.clone();
     let opened = blocking("opening the store", move || Store::open(config)).await?;
     let (store, report) = opened.map_err(|e| Failure::Failed(e.to_string()))?;
     for aside in &report.set_aside {
@@ -95,9 +94,10 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     }
     // in this order, so that the next start after a crash still detects the loss
     let new = report.lost_data || report.empty;
+    let opened = store.clone();
     on_disk(node, move |identity| {
         let id = identity.own_store(new)?;
-        anyhow::Ok(Store::mark_in_use(&dir, &id)?)
+        anyhow::Ok(opened.mark_in_use(&id)?)
     })
     .await?;
     Ok(store)

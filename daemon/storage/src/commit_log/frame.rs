@@ -16,6 +16,8 @@
 //! the segment's random salt, which is new for each use. So neither a stale frame nor a user's value
 //! with a copy of a log in it passes for a frame.
 
+use std::ops::Range;
+
 use super::{
     LogOp,
     range_crc::{RangeCrc, append},
@@ -48,13 +50,12 @@ pub(super) fn segment_header(first_lsn: u64, salt: u64) -> Vec<u8> {
     bytes
 }
 
-/// `(first lsn, salt)`; `None` if the header is truncated or damaged.
-fn read_header(bytes: &[u8]) -> Option<(u64, u64)> {
-    let header = bytes.get(..SEGMENT_HEADER)?;
-    let sound = header.starts_with(MAGIC)
-        && header[7] == VERSION
-        && u32_at(header, 24) == Some(crc32fast::hash(&header[..24]));
-    sound.then_some((u64_at(header, 8)?, u64_at(header, 16)?))
+/// The salt in a header, which may be damaged. One flipped bit of the salt is corrected.
+fn salt_in(header: &[u8], first_lsn: u64) -> u64 {
+    let stored = u64_at(header, 16).unwrap_or_default();
+    let fits = |salt: &u64| u32_at(&segment_header(first_lsn, *salt), 24) == u32_at(header, 24);
+    let mut flipped = (0..u64::BITS).map(|bit| stored ^ (1 << bit));
+    flipped.find(fits).unwrap_or(stored)
 }
 
 fn checksum(salt: u64, frame: &[u8]) -> u32 {
@@ -100,11 +101,22 @@ fn unchecked_frame_at(bytes: &[u8], at: usize) -> Option<&[u8]> {
     (1..=len).contains(&count).then_some(frame)
 }
 
-/// The valid frame at `at`, if there is one, with its first LSN.
-fn frame_at(bytes: &[u8], at: usize, salt: u64) -> Option<(u64, &[u8])> {
+/// Valid frames that follow each other without a gap.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub lsns: Range<u64>,
+    pub bytes: Range<usize>,
+}
+
+/// The valid frame at `at`, if there is one.
+fn frame_at(bytes: &[u8], at: usize, salt: u64) -> Option<Run> {
     let frame = unchecked_frame_at(bytes, at)?;
-    let sound = u32_at(frame, 4)? == checksum(salt, frame);
-    sound.then_some((u64_at(frame, 8)?, frame))
+    let first = u64_at(frame, 8)?;
+    let run = Run {
+        lsns: first..first.checked_add(u32_at(frame, 16)?.into())?,
+        bytes: at..at + frame.len(),
+    };
+    (u32_at(frame, 4)? == checksum(salt, frame)).then_some(run)
 }
 
 fn entries(frame: &[u8]) -> Option<Vec<LogOp>> {
@@ -128,86 +140,80 @@ fn entries(frame: &[u8]) -> Option<Vec<LogOp>> {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Scan {
     pub salt: u64,
+    pub has_sound_header: bool,
+    /// In order. Damage lies between them.
+    pub runs: Vec<Run>,
     /// The LSN that the next frame must start with.
     pub next_lsn: u64,
-    /// Where the last valid frame begins; equal to `sound_len` if there is none.
+    /// Where the last valid frame begins; 0 if there is none.
     pub last_frame: usize,
-    /// Length of the valid part; the log continues there.
+    /// Where it ends; the log continues there.
     pub sound_len: usize,
     /// Length of an incomplete frame after it.
     pub torn_len: usize,
 }
 
-/// Why a segment is unusable.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Broken {
-    /// The last segment, whose creation was interrupted; it never held entries.
-    Unborn,
-    Damaged(String),
+/// Finds all valid frames of a segment that starts with `first_lsn`, also behind damage. The next segment begins at
+/// `until`; only the last one (`None`) may have a torn tail.
+pub(crate) fn scan(bytes: &[u8], first_lsn: u64, until: Option<u64>) -> Scan {
+    let salt = salt_in(bytes, first_lsn);
+    let mut scan = Scan {
+        salt,
+        has_sound_header: bytes.starts_with(&segment_header(first_lsn, salt)),
+        runs: Vec::new(),
+        next_lsn: first_lsn,
+        last_frame: 0,
+        sound_len: SEGMENT_HEADER,
+        torn_len: 0,
+    };
+    let mut search = Search::new(bytes, salt);
+    let end = until.unwrap_or(u64::MAX);
+    while scan.next_lsn < end {
+        let (at, lsn) = (scan.sound_len, scan.next_lsn);
+        let next = frame_at(bytes, at, salt).filter(|frame| frame.lsns.start == lsn);
+        let next = next.or_else(|| search.later_frame(at, lsn));
+        let Some(frame) = next.filter(|frame| frame.lsns.end <= end) else {
+            break;
+        };
+        (scan.last_frame, scan.sound_len) = (frame.bytes.start, frame.bytes.end);
+        scan.next_lsn = frame.lsns.end;
+        match scan.runs.last_mut() {
+            Some(run) if frame.lsns.start == lsn => {
+                (run.lsns.end, run.bytes.end) = (frame.lsns.end, frame.bytes.end);
+            }
+            _ => scan.runs.push(frame),
+        }
+    }
+    if until.is_none() && scan.has_sound_header {
+        scan.torn_len = torn_len(bytes, scan.sound_len, scan.next_lsn);
+    }
+    scan
 }
 
-/// Reads a segment that must start with LSN `expected`, and passes each entry to `each`. The next
-/// segment begins at `until`; only the last one (`None`) may have a torn tail.
-pub(crate) fn scan<E>(
-    bytes: &[u8],
-    expected: u64,
-    until: Option<u64>,
-    mut each: impl FnMut(u64, LogOp) -> Result<(), E>,
-) -> Result<Result<Scan, Broken>, E> {
-    let damaged = |why: String| Ok(Err(Broken::Damaged(why)));
-    let Some((first_lsn, salt)) = read_header(bytes) else {
-        // A header is synced before the first frame is written.
-        if until.is_none() && bytes.len() <= SEGMENT_HEADER {
-            return Ok(Err(Broken::Unborn));
-        }
-        return damaged("its header is damaged".to_owned());
-    };
-    if first_lsn != expected {
-        return damaged(format!(
-            "it starts with entry {first_lsn} instead of {expected}"
-        ));
-    }
-    let mut at = SEGMENT_HEADER;
-    let mut last_frame = at;
-    let mut lsn = expected;
-    while until.is_none_or(|end| lsn < end) {
-        let frame = match frame_at(bytes, at, salt) {
-            Some((first, frame)) if first == lsn => frame,
-            Some((first, _)) => {
-                return damaged(format!(
-                    "it has entry {first} instead of {lsn} at byte {at}"
-                ));
+/// The entries of each frame in `run` that has any above `after`, with its first LSN. `Err` has the LSN of a frame that
+/// does not decode, or has changed since the scan.
+pub(crate) fn frames_in<'a>(
+    bytes: &'a [u8],
+    salt: u64,
+    run: &'a Run,
+    after: u64,
+) -> impl Iterator<Item = Result<(u64, Vec<LogOp>), u64>> + 'a {
+    let (mut at, mut lsn) = (run.bytes.start, run.lsns.start);
+    std::iter::from_fn(move || {
+        while at < run.bytes.end {
+            let first = lsn;
+            let Some(frame) = frame_at(bytes, at, salt) else {
+                at = run.bytes.end;
+                return Some(Err(first));
+            };
+            (at, lsn) = (frame.bytes.end, frame.lsns.end);
+            if lsn > after + 1 {
+                let ops = entries(&bytes[frame.bytes]);
+                return Some(ops.map(|ops| (first, ops)).ok_or(first));
             }
-            None if until.is_some() || has_later_frame(bytes, at, salt, lsn) => {
-                return damaged(format!("entry {lsn} at byte {at} is damaged"));
-            }
-            None => break,
-        };
-        let Some(ops) = entries(frame) else {
-            return damaged(format!("entry {lsn} at byte {at} does not decode"));
-        };
-        for op in ops {
-            each(lsn, op)?;
-            lsn += 1;
         }
-        last_frame = at;
-        at += frame.len();
-    }
-    if until.is_some_and(|end| lsn != end) {
-        return damaged(format!("its entries overlap the next segment's at {lsn}"));
-    }
-    let torn_len = if until.is_some() {
-        0
-    } else {
-        torn_len(bytes, at, lsn)
-    };
-    Ok(Ok(Scan {
-        salt,
-        next_lsn: lsn,
-        last_frame,
-        sound_len: at,
-        torn_len,
-    }))
+        None
+    })
 }
 
 /// The length of an incomplete frame at the end of the log. A stale frame has a lower LSN,
@@ -223,22 +229,39 @@ fn torn_len(bytes: &[u8], at: usize, lsn: u64) -> usize {
     }
 }
 
-/// Whether any valid frame with an LSN above `lsn` follows the invalid one at `at`.
+/// Finds valid frames behind an invalid one.
 ///
 /// Stale and torn bytes are users' values, so many offsets may look like the start of a long frame.
-fn has_later_frame(bytes: &[u8], at: usize, salt: u64, lsn: u64) -> bool {
-    let last = bytes.len().saturating_sub(FRAME_HEADER);
-    // no frame begins in preallocated space, which is most of the segment after a crash
-    let last = last.min(len_without_zeros(bytes));
-    let mut sums = RangeCrc::new(bytes);
-    let mut is_later_frame = |start: usize| {
-        // the LSN first: it rules out nearly every offset without a checksum
-        u64_at(bytes, start + 8).filter(|n| *n > lsn && n - lsn < LSN_WINDOW)?;
-        let frame = unchecked_frame_at(bytes, start)?;
-        let sum = sums.append(checksum_start(salt, frame), start + 8..start + frame.len());
-        Some(u32_at(frame, 4)? == sum)
-    };
-    (at + 1..last).any(|start| is_later_frame(start) == Some(true))
+struct Search<'a> {
+    bytes: &'a [u8],
+    salt: u64,
+    /// No frame begins in preallocated space, which is most of the segment after a crash.
+    end: usize,
+    sums: RangeCrc<'a>,
+}
+
+impl<'a> Search<'a> {
+    fn new(bytes: &'a [u8], salt: u64) -> Self {
+        Self {
+            bytes,
+            salt,
+            end: len_without_zeros(bytes).min(bytes.len().saturating_sub(FRAME_HEADER)),
+            sums: RangeCrc::new(bytes),
+        }
+    }
+
+    /// The first valid frame from `at` on whose LSN is above `lsn`.
+    fn later_frame(&mut self, at: usize, lsn: u64) -> Option<Run> {
+        let (bytes, salt) = (self.bytes, self.salt);
+        (at..self.end).find_map(|start| {
+            // the LSN first: it rules out nearly every offset without a checksum
+            u64_at(bytes, start + 8).filter(|n| *n > lsn && n - lsn < LSN_WINDOW)?;
+            let frame = unchecked_frame_at(bytes, start)?;
+            let rest = start + 8..start + frame.len();
+            let sum = self.sums.append(checksum_start(salt, frame), rest);
+            (u32_at(frame, 4)? == sum).then(|| frame_at(bytes, start, salt))?
+        })
+    }
 }
 
 /// The length without the blocks at the end that are all zeros.
@@ -251,8 +274,6 @@ fn len_without_zeros(bytes: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
-
     use ringmaster_shared::key::Key;
 
     use super::*;
@@ -283,15 +304,19 @@ mod tests {
         (bytes, marks)
     }
 
-    fn read(bytes: &[u8], is_last: bool) -> (Vec<u64>, Result<Scan, Broken>) {
-        let mut seen = Vec::new();
-        let until = (!is_last).then_some(11);
-        let result = scan(bytes, 5, until, |lsn, _| {
-            seen.push(lsn);
-            Ok::<_, Infallible>(())
-        });
-        let Ok(scan) = result;
-        (seen, scan)
+    #[derive(Debug)]
+    struct Damaged;
+
+    /// The LSNs that can be read, and the scan unless it shows damage.
+    fn read(bytes: &[u8], is_last: bool) -> (Vec<u64>, Result<Scan, Damaged>) {
+        let scan = scan(bytes, 5, (!is_last).then_some(11));
+        let frames = scan.runs.iter();
+        let frames = frames.flat_map(|run| frames_in(bytes, scan.salt, run, 0));
+        let lsns = |(first, ops): (u64, Vec<LogOp>)| first..first + ops.len() as u64;
+        let seen: Vec<u64> = frames.flat_map(|f| lsns(f.expect("decodes"))).collect();
+        let end = if is_last { scan.next_lsn } else { 11 };
+        let is_sound = scan.has_sound_header && seen.iter().copied().eq(5..end);
+        (seen, is_sound.then_some(scan).ok_or(Damaged))
     }
 
     proptest::proptest! {
@@ -317,7 +342,7 @@ mod tests {
             let mut later = Vec::new();
             frame(&mut later, 77, 11, &[put("g", torn * 9)]).expect("encodes");
             bytes.extend(later);
-            assert!(matches!(read(&bytes, true).1, Err(Broken::Damaged(_))));
+            assert!(matches!(read(&bytes, true).1, Err(Damaged)));
         }
     }
 
@@ -339,7 +364,7 @@ mod tests {
             let scan = scan.expect("torn, not damaged");
             assert_eq!((scan.sound_len, scan.torn_len), (marks[2], end - marks[2]));
             assert!(
-                matches!(read(&bytes[..end], false).1, Err(Broken::Damaged(_))),
+                matches!(read(&bytes[..end], false).1, Err(Damaged)),
                 "only the last may be torn"
             );
         }
@@ -355,7 +380,7 @@ mod tests {
             if i >= marks[2] {
                 assert_eq!(scan.expect("torn").sound_len, marks[2], "byte {i}");
             } else {
-                assert!(matches!(scan, Err(Broken::Damaged(_))), "byte {i}");
+                assert!(matches!(scan, Err(Damaged)), "byte {i}");
             }
         }
     }
@@ -423,40 +448,44 @@ mod tests {
             if i >= marks[2] {
                 assert_eq!(scan.expect("torn").sound_len, marks[2], "byte {i}");
             } else {
-                assert!(matches!(scan, Err(Broken::Damaged(_))), "byte {i}");
+                assert!(matches!(scan, Err(Damaged)), "byte {i}");
             }
             // a segment that was followed by another has no torn end
             let scan = read(&edited, false).1;
-            assert!(matches!(scan, Err(Broken::Damaged(_))), "byte {i}");
+            assert!(matches!(scan, Err(Damaged)), "byte {i}");
         }
         for i in 0..SEGMENT_HEADER {
             let mut edited = over_stale(&bytes);
             edited[i] ^= 0x10;
-            assert!(matches!(read(&edited, true).1, Err(Broken::Damaged(_))));
+            assert!(matches!(read(&edited, true).1, Err(Damaged)));
         }
         // a frame that is missing as a whole, with stale bytes in its place
         let mut holed = over_stale(&bytes);
         let stale = over_stale(&[]);
         holed[marks[1]..marks[2]].copy_from_slice(&stale[marks[1]..marks[2]]);
-        assert!(matches!(read(&holed, true).1, Err(Broken::Damaged(_))));
+        assert!(matches!(read(&holed, true).1, Err(Damaged)));
     }
 
     #[test]
-    fn an_incomplete_header_is_damage_except_in_the_last_segment() {
-        let header = segment_header(5, 1);
-        for cut in 0..SEGMENT_HEADER {
-            assert_eq!(read(&header[..cut], true).1, Err(Broken::Unborn));
-            assert!(matches!(
-                read(&header[..cut], false).1,
-                Err(Broken::Damaged(_))
-            ));
+    fn a_flipped_bit_costs_at_most_its_own_frame() {
+        let (bytes, marks) = segment(77);
+        let frames = [5..7, 7..8, 8..11];
+        for (i, bit) in (0..bytes.len()).flat_map(|i| [(i, 1), (i, 0x80)]) {
+            let mut edited = over_stale(&bytes);
+            edited[i] ^= bit;
+            let hit = marks.windows(2).position(|at| (at[0]..at[1]).contains(&i));
+            let is_kept = |lsn: &u64| hit.is_none_or(|frame| !frames[frame].contains(lsn));
+            let kept: Vec<u64> = (5..11).filter(is_kept).collect();
+            assert_eq!(read(&edited, true).0, kept, "byte {i}");
         }
-        assert_eq!(read(&[0; SEGMENT_HEADER], true).1, Err(Broken::Unborn));
-        assert!(matches!(read(&[0; 100], true).1, Err(Broken::Damaged(_))));
-        let other = segment_header(6, 1);
-        assert!(
-            matches!(read(&other, true).1, Err(Broken::Damaged(_))),
-            "a segment is missing"
-        );
+    }
+
+    #[test]
+    fn an_incomplete_or_foreign_header_is_damage() {
+        let header = segment_header(5, 1);
+        let cuts = (0..SEGMENT_HEADER).map(|cut| header[..cut].to_vec());
+        for bytes in cuts.chain([vec![0; 100], segment_header(6, 1)]) {
+            assert!(read(&bytes, true).1.is_err(), "{bytes:?}");
+        }
     }
 }

@@ -93,8 +93,7 @@ impl Core {
     pub fn is_for_memtable(&self, key: &Key, record: &Record, old: Option<Brief>) -> bool {
         let hash = key.hash();
         let admitted = match old {
-            // records in sled are how a start without a checkpoint notices a missing log
-            None => self.records_in(partition_of_hash(hash, self.partition_count)) > 0,
+            None => true,
             // the committer has just read the page of a cold key, and a later flush might have to read it again
             Some(old) => old.is_inline && self.recent_keys.contains(hash),
         };

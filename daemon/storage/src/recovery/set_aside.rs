@@ -9,14 +9,21 @@ use ringd_base::durable::sync_dir;
 
 use super::{Layout, MARKER, take_lock};
 use crate::{
-    StorageError,
+    StorageError, last_entry,
     own_files::{Directory, Own},
 };
 
 /// Damaged stores kept before the operator has to delete some.
 const SET_ASIDE_MAX: u32 = 100;
-/// Everything that belongs to the data, the marker first.
-const DATA: [&str; 5] = [MARKER, "table", "log", "checkpoint", "summary"];
+/// Everything that belongs to the data. The marker is last: after a crash in between, the next start still sees the loss.
+pub(super) const DATA: [&str; 6] = [
+    "table",
+    "log",
+    "checkpoint",
+    "summary",
+    last_entry::NAME,
+    MARKER,
+];
 
 /// Sets the whole store aside, so that it starts empty. No process may have it open.
 pub(crate) fn set_all_aside(dir: &Path) -> Result<PathBuf, StorageError> {

@@ -46,7 +46,7 @@ pub(super) fn item_bytes(key: &[u8], value: &[u8]) -> usize {
 }
 
 pub(crate) struct Database {
-    pub(super) dir: PathBuf,
+    pub dir: PathBuf,
     pub(super) cache_bytes: u64,
     /// sled's writes reach the disk in their order.
     pub is_written_through: bool,

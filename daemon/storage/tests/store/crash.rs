@@ -198,6 +198,8 @@ async fn a_tail_torn_at_any_byte_is_truncated_and_writes_continue() {
     fs::remove_dir_all(dir.path().join("store/table")).expect("removed");
     for end in before as usize..whole.len() {
         fs::write(&segment, &whole[..end]).expect("written");
+        // a torn frame was never synced, so the note would not name it
+        fs::remove_file(dir.path().join("store/last-entry")).expect("removed");
         let (store, report) = reopen(dir.path());
         assert_eq!(report.torn_bytes, end as u64 - before, "cut at {end}");
         assert!(holds(&store, 3));

@@ -77,9 +77,7 @@ pub(super) fn only_segment(dir: &Path) -> std::path::PathBuf {
 pub(super) fn used(segment: &Path) -> (u64, u64) {
     let bytes = fs::read(segment).expect("readable");
     let first = segment.file_stem().and_then(|s| s.to_str()?.parse().ok());
-    let each = |_, _| Ok::<_, std::convert::Infallible>(());
-    let Ok(scan) = frame::scan(&bytes, first.expect("a number"), None, each);
-    let scan = scan.expect("sound");
+    let scan = frame::scan(&bytes, first.expect("a number"), None);
     (scan.sound_len as u64, scan.torn_len as u64)
 }
 
