@@ -47,7 +47,7 @@ use super::{
     own_files::Directory,
     space::{SpaceLimits, guard::Guard},
     summary::{self, Summary},
-    table::{Table, TableError, compaction, set_aside_unfinished_snapshots},
+    table::{self, Table, TableError, compaction, set_aside_unfinished_snapshots},
 };
 
 /// How long to wait for a held lock. A process that is ending may hold it, or a child that was just
@@ -294,6 +294,11 @@ fn try_open(
     let from = checkpoint.max(begin_of(&list_segments(&layout.log)?));
     let from = from.unwrap_or(0);
     let survey = checked_survey(layout, from, last_entry)?;
+    // a clean close has synced the table without an error, so its cached pages can be trusted
+    let closed_at = last_entry.and_then(|last| last.table_modified);
+    if closed_at.is_none() || closed_at != table::modified(&layout.table) {
+        table::drop_cached_pages(&layout.table)?;
+    }
     let table = Table::open(&layout.table, config.cache_bytes)?;
     let marker = table.marker()?.unwrap_or(0);
     if marker < from {

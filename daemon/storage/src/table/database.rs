@@ -134,10 +134,6 @@ impl Instance {
 
 impl Database {
     pub(super) fn open(dir: &Path, cache_bytes: u64) -> Result<Arc<Self>, TableError> {
-        // pages that an earlier process left in the page cache, before sled writes over their old copies
-        if let Ok(file) = File::open(dir.join("db")) {
-            file.sync_all()?;
-        }
         let instance = Instance::open(dir, cache_bytes)?;
         let written_through = write_through(&instance.file);
         if let Err(e) = &written_through {
