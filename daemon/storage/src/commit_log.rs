@@ -12,7 +12,7 @@ pub(super) mod frame;
 mod range_crc;
 pub(super) mod survey;
 
-use std::{fs, io, path::Path, sync::Arc};
+use std::{fs, io, os::unix::fs::FileExt, path::Path, sync::Arc};
 
 use ringmaster_shared::{
     clock::Hlc,
@@ -26,8 +26,9 @@ use serde::{Deserialize, Serialize};
 use self::{
     disk::{LogDisk, LogFile},
     files::{LogFiles, Segment, segment_path, spare_path},
+    frame::FRAME_HEADER,
 };
-use super::{record::Brief, space::guard::is_full};
+use super::{pinned::Pinned, record::Brief, space::guard::is_full};
 
 /// The effect of an entry. Entries hold results, not requests: replaying all of them in order over any
 /// earlier state of the table leads to the same result.
@@ -121,6 +122,30 @@ struct Open {
     segment: Segment,
     file: Box<dyn LogFile>,
     salt: u64,
+    pinned: Pinned,
+    /// The offset and the first bytes of the last frame, or else of the segment's header.
+    last_written: (u64, [u8; FRAME_HEADER]),
+}
+
+impl Open {
+    /// `last_frame` as in [`frame::Scan`].
+    fn new(
+        segment: Segment,
+        file: Box<dyn LogFile>,
+        salt: u64,
+        last_frame: u64,
+    ) -> io::Result<Self> {
+        let pinned = Pinned::open(&segment.path)?;
+        let mut bytes = [0; FRAME_HEADER];
+        pinned.file.read_exact_at(&mut bytes, last_frame)?;
+        Ok(Self {
+            segment,
+            file,
+            salt,
+            pinned,
+            last_written: (last_frame, bytes),
+        })
+    }
 }
 
 /// The writer of the log, owned by the committer thread.
@@ -144,11 +169,8 @@ impl CommitLog {
     ) -> io::Result<Self> {
         let files = LogFiles::new(dir, state.closed, state.next_lsn, spares_max)?;
         let current = if let Some((segment, scan)) = state.current {
-            Open {
-                file: disk.reopen(&segment.path, segment.bytes)?,
-                segment,
-                salt: scan.salt,
-            }
+            let file = disk.reopen(&segment.path, segment.bytes)?;
+            Open::new(segment, file, scan.salt, scan.last_frame as u64)?
         } else {
             start_segment(&files, disk.as_mut(), state.next_lsn).map_err(|e| match e {
                 CommitError::Full(e) | CommitError::Failed(e) => e,
@@ -170,18 +192,44 @@ impl CommitLog {
         Arc::clone(&self.files)
     }
 
+    /// Whether another program has deleted, replaced, truncated or overwritten the current segment.
+    pub fn has_lost_current_segment(&self) -> bool {
+        let Open {
+            segment,
+            pinned,
+            last_written: (at, written),
+            ..
+        } = &self.current;
+        let mut found = [0; FRAME_HEADER];
+        pinned.is_lost(segment.bytes)
+            || pinned.file.read_exact_at(&mut found, *at).is_err()
+            || found != *written
+    }
+
+    /// Closes the current segment, and begins the next.
+    pub fn rotate(&mut self) -> Result<(), CommitError> {
+        let next = start_segment(&self.files, self.disk.as_mut(), self.next_lsn)?;
+        let closed = std::mem::replace(&mut self.current, next).segment;
+        // the new one has taken the name of one without entries
+        if closed.first_lsn < self.next_lsn {
+            self.files.closed(closed, self.next_lsn);
+        }
+        self.files.set_current(&self.current.segment);
+        Ok(())
+    }
+
     /// Appends `ops` as one frame and syncs it. Returns the first LSN.
     pub fn commit(&mut self, ops: &[LogOp]) -> Result<u64, CommitError> {
         if self.current.segment.bytes >= self.segment_bytes {
-            let next = start_segment(&self.files, self.disk.as_mut(), self.next_lsn)?;
-            let full = std::mem::replace(&mut self.current, next);
-            self.files.closed(full.segment, self.next_lsn);
+            self.rotate()?;
         }
         let first = self.next_lsn;
         let Open {
             segment,
             file,
             salt,
+            last_written,
+            ..
         } = &mut self.current;
         frame::frame(&mut self.buffer, *salt, first, ops).map_err(io::Error::other)?;
         match file.append(&self.buffer) {
@@ -195,6 +243,8 @@ impl CommitLog {
         }
         file.sync()?;
         self.next_lsn += ops.len() as u64;
+        last_written.0 = segment.bytes;
+        last_written.1.copy_from_slice(&self.buffer[..FRAME_HEADER]);
         segment.bytes += self.buffer.len() as u64;
         self.files.set_current(segment);
         if self.buffer.capacity() > 4 * 1024 * 1024 {
@@ -236,9 +286,5 @@ fn start_segment(
         path,
         bytes: header.len() as u64,
     };
-    Ok(Open {
-        segment,
-        file,
-        salt,
-    })
+    Ok(Open::new(segment, file, salt, 0)?)
 }

@@ -20,13 +20,14 @@ pub(super) mod checkpointer;
 pub(super) mod commit_queue;
 pub(super) mod flusher;
 mod group_commit_delay;
+mod lost_log;
 pub(super) mod request;
 
 use std::{
     collections::{HashMap, VecDeque},
     path::PathBuf,
     sync::{Arc, atomic::Ordering},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use ringmaster_shared::id::PartitionId;
@@ -36,7 +37,7 @@ use self::{
     applier::{Applier, Sealed, Work},
     batch::{Batch, ReadOnly},
     checkpointer::Checkpointer,
-    commit_queue::CommitQueue,
+    commit_queue::{Abandoned, CommitQueue},
     group_commit_delay::{DelayLimits, GroupCommitDelay},
     request::{Reply, Request, Ticket},
 };
@@ -90,6 +91,8 @@ pub(super) struct Parts {
     pub line: CommitQueue,
     /// Directory of the store, for messages.
     pub dir: PathBuf,
+    /// Between two checks that the files of the log are still there.
+    pub check_interval: Duration,
 }
 
 pub(super) struct Committer {
@@ -98,6 +101,7 @@ pub(super) struct Committer {
     before: Option<Arc<Sealed>>,
     drops: VecDeque<DropJob>,
     gather: GroupCommitDelay,
+    next_check: Instant,
 }
 
 /// Why a batch was not committed.
@@ -119,6 +123,7 @@ enum End {
 impl Committer {
     pub fn new(parts: Parts) -> Self {
         Self {
+            next_check: Instant::now() + parts.check_interval,
             parts,
             before: None,
             drops: VecDeque::new(),
@@ -147,8 +152,19 @@ impl Committer {
 
     fn serve(&mut self) -> End {
         loop {
-            let Ok(first) = self.parts.line.first(self.drops.is_empty()) else {
-                return End::Abandoned;
+            let now = Instant::now();
+            if now >= self.next_check {
+                self.next_check = now + self.parts.check_interval;
+                if let Err(why) = self.check_log_files() {
+                    return End::Poisoned(self.parts.core.poison(&why));
+                }
+            }
+            let is_idle = self.drops.is_empty();
+            let until = if is_idle { self.next_check } else { now };
+            let first = match self.parts.line.first(until) {
+                Ok(None) if is_idle => continue,
+                Ok(first) => first,
+                Err(Abandoned) => return End::Abandoned,
             };
             let closing = match self.turn(first) {
                 Ok(closing) => closing,
@@ -162,7 +178,9 @@ impl Committer {
 
     fn close(&mut self, reply: Reply<()>) -> End {
         self.parts.compactor.end();
-        match self.parts.checkpointer.last() {
+        let checked = self.check_log_files();
+        let checked = checked.map_err(checkpointer::CheckpointFailure::Broken);
+        match checked.and_then(|()| self.parts.checkpointer.now()) {
             Ok(()) => {
                 if let Some(modified) = table::modified(&self.parts.core.table.db.dir) {
                     let lsn = self.parts.applier.applied();
@@ -405,17 +423,9 @@ impl Committer {
     }
 
     fn append(&mut self, ops: &[LogOp]) -> Result<u64, CommitFailure> {
+        self.replace_lost_segment()?;
         let began = Instant::now();
-        let first = match self.parts.log.commit(ops) {
-            Ok(first) => first,
-            Err(CommitError::Full(_)) => return Err(CommitFailure::Full),
-            Err(CommitError::Failed(e)) => {
-                let dir = self.parts.dir.display();
-                return Err(CommitFailure::Broken(format!(
-                    "cannot write the commit log in {dir}: {e}; check the disk, then start the node again"
-                )));
-            }
-        };
+        let first = self.parts.log.commit(ops).map_err(|e| self.log_failed(e))?;
         let last = first + ops.len() as u64 - 1;
         self.parts.last_entry.record(last);
         self.parts.guard.mark_applied(last);
@@ -428,6 +438,16 @@ impl Committer {
         core.log_bytes
             .store(self.parts.log.files().bytes(), Ordering::Relaxed);
         Ok(first)
+    }
+
+    fn log_failed(&self, error: CommitError) -> CommitFailure {
+        let dir = self.parts.dir.display();
+        match error {
+            CommitError::Full(_) => CommitFailure::Full,
+            CommitError::Failed(e) => CommitFailure::Broken(format!(
+                "cannot write the commit log in {dir}: {e}; check the disk, then start the node again"
+            )),
+        }
     }
 
     fn table_failed(&self, e: &TableError) -> String {

@@ -29,8 +29,6 @@ const MIB: u64 = 1 << 20;
 const OVERHEAD: u64 = 2;
 /// Less waste is not worth a compaction.
 const WASTE_MIN: u64 = 16 * MIB;
-/// The file is checked so many times in [`crate::StoreConfig::quiet`].
-const CHECKS: u32 = 10;
 /// Checks that are skipped after a failure. Their number doubles with each further one.
 const PAUSE_MIN: u32 = 10;
 const PAUSE_MAX: u32 = 3600;
@@ -93,12 +91,12 @@ struct Watch {
 }
 
 impl Compactor {
-    pub fn new(core: Arc<Core>, guard: Arc<Guard>, quiet: Duration, jobs: Jobs) -> Self {
+    pub fn new(core: Arc<Core>, guard: Arc<Guard>, interval: Duration, jobs: Jobs) -> Self {
         Self {
             core,
             guard,
             jobs,
-            interval: quiet / CHECKS,
+            interval,
             ended: AtomicBool::new(false),
             sleeping: Mutex::new(()),
             wake: Condvar::new(),

@@ -10,6 +10,7 @@ mod size;
 mod sync_times;
 
 use std::{
+    io,
     path::PathBuf,
     sync::{
         OnceLock,
@@ -36,6 +37,7 @@ use super::{
     filter::Filters,
     gc_watermarks::{self, GcWatermarks},
     hints::{self, HintTotals},
+    pinned::Pinned,
     proposals::Proposals,
     rare_keys::RareKeys,
     record::{Brief, Meta},
@@ -51,6 +53,7 @@ const PARTITION_BYTES: usize = 2;
 pub(super) struct Core {
     /// Directory of the store.
     pub dir: PathBuf,
+    pinned_dir: Pinned,
     pub table: Table,
     pub memtable_bytes_max: usize,
     recent_keys: RecentKeys,
@@ -112,11 +115,12 @@ pub(super) fn split_item_key(item: &[u8]) -> Result<(PartitionId, Key), TableErr
 }
 
 impl Core {
-    pub fn new(table: Table, config: &StoreConfig) -> Self {
+    pub fn new(table: Table, config: &StoreConfig) -> io::Result<Self> {
         let partition_count = config.partition_count;
         let memtable_bytes_max = records::memtable_bytes_max(config);
-        Self {
+        Ok(Self {
             dir: config.dir.clone(),
+            pinned_dir: Pinned::open(&config.dir)?,
             table,
             memtable_bytes_max,
             recent_keys: RecentKeys::new(memtable_bytes_max),
@@ -147,7 +151,12 @@ impl Core {
             damaged: Damaged::default(),
             reported_unreadable: AtomicBool::new(false),
             size: SizeCache::default(),
-        }
+        })
+    }
+
+    /// Whether the whole directory was deleted, moved or replaced. The store then restores no file at its path.
+    pub fn has_lost_directory(&self) -> bool {
+        self.pinned_dir.is_lost(0)
     }
 
     /// Records a failed read of the table. The next start has to scan it.

@@ -27,6 +27,7 @@ mod hinting;
 mod hints;
 mod last_entry;
 mod own_files;
+mod pinned;
 mod proposals;
 mod rare_keys;
 pub mod read_only;
@@ -119,6 +120,13 @@ pub struct StoreConfig {
     pub quiet: Duration,
     /// Paces the compaction.
     pub jobs: Jobs,
+}
+
+impl StoreConfig {
+    /// Between two checks of the store's files.
+    fn check_interval(&self) -> Duration {
+        self.quiet / 10
+    }
 }
 
 /// Requests that may wait for the committer.

@@ -306,7 +306,7 @@ fn try_open(
         let why = format!("the table in {table} has lost entries {next} to {from}");
         return Err(OpenFailure::Table(why));
     }
-    let core = Core::new(table, config);
+    let core = Core::new(table, config)?;
     core.load_proposals_before_replay()?;
     let replay = replay(&core, survey, from, layout, disk)?;
     core.load_proposals()?;

@@ -45,7 +45,7 @@ pub(super) fn start(
     let compactor = Arc::new(Compactor::new(
         Arc::clone(core),
         Arc::clone(guard),
-        config.quiet,
+        config.check_interval(),
         config.jobs.clone(),
     ));
     let committer = Committer::new(Parts {
@@ -58,6 +58,7 @@ pub(super) fn start(
         compactor: Arc::clone(&compactor),
         line: CommitQueue::new(queue),
         dir: config.dir.clone(),
+        check_interval: config.check_interval(),
     });
     let applying = {
         let (work, last) = (Arc::clone(&applier), Arc::clone(&applier));

@@ -7,7 +7,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::{FileExt, MetadataExt},
+    os::unix::fs::FileExt,
     path::Path,
 };
 
@@ -56,8 +56,6 @@ impl FileDisk {
 
 struct Segment {
     file: File,
-    /// Some network file systems report no links for any file.
-    counts_links: bool,
     at: u64,
     /// The file is known to be allocated up to here.
     allocated: u64,
@@ -102,11 +100,7 @@ impl LogFile for Segment {
         if broken("slow-sync") {
             std::thread::sleep(SLOW_SYNC);
         }
-        self.file.sync_data()?;
-        if self.counts_links && self.file.metadata()?.nlink() == 0 {
-            return Err(io::Error::other("it was deleted while the node ran"));
-        }
-        Ok(())
+        self.file.sync_data()
     }
 
     fn cut(&mut self, len: u64) -> io::Result<()> {
@@ -125,10 +119,8 @@ impl LogDisk for FileDisk {
         let mut options = OpenOptions::new();
         options.write(true).create(at == 0).truncate(false);
         let file = options.open(path)?;
-        let metadata = file.metadata()?;
         Ok(Box::new(Segment {
-            allocated: metadata.len(),
-            counts_links: metadata.nlink() > 0,
+            allocated: file.metadata()?.len(),
             file,
             at,
             step: self.step,

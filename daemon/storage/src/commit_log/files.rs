@@ -147,6 +147,15 @@ impl LogFiles {
         self.closed.lock().push_back(Closed { segment, end });
     }
 
+    /// Whether another program has deleted or truncated a closed segment.
+    pub fn has_lost_closed_segment(&self) -> bool {
+        let is_lost = |Closed { segment, .. }: &Closed| match fs::metadata(&segment.path) {
+            Ok(found) => found.len() < segment.bytes,
+            Err(e) => e.kind() == io::ErrorKind::NotFound,
+        };
+        self.closed.lock().iter().any(is_lost)
+    }
+
     pub(super) fn take_spare(&self) -> Option<PathBuf> {
         self.spares.lock().pop()
     }
@@ -172,7 +181,7 @@ impl LogFiles {
             } else {
                 fs::remove_file(path)
             };
-            if let Err(e) = gone {
+            if let Err(e) = unless_missing(gone) {
                 self.closed.lock().push_front(oldest);
                 break Err(e);
             }
@@ -189,8 +198,16 @@ impl LogFiles {
     pub fn drop_spares(&self) -> io::Result<()> {
         let spares = std::mem::take(&mut *self.spares.lock());
         for path in spares {
-            fs::remove_file(path)?;
+            unless_missing(fs::remove_file(path))?;
         }
         Ok(())
+    }
+}
+
+/// A removal has also succeeded if another program came first.
+fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
     }
 }

@@ -231,8 +231,8 @@ impl Checkpointer {
         self.wake.notify_all();
     }
 
-    /// The final checkpoint, after the last commit: it covers everything.
-    pub fn last(&self) -> Result<(), CheckpointFailure> {
+    /// A checkpoint on the committer's thread, so it covers everything.
+    pub fn now(&self) -> Result<(), CheckpointFailure> {
         self.applier.settle();
         // the guard may request one at any moment, and two at once would write the same files
         let running = |s: &mut CheckpointState| !s.ended && s.running;
@@ -364,7 +364,7 @@ mod tests {
                     thread::yield_now();
                 }
             });
-            let done = (0..40).all(|_| checkpointer.last().is_ok());
+            let done = (0..40).all(|_| checkpointer.now().is_ok());
             checkpointer.end();
             asking.join().expect("asked");
             assert!(done, "{:?}", checkpointer.core.poisoned());

@@ -13,7 +13,7 @@ use std::{
 };
 
 use ringd_base::{failpoints::broken, large::LARGE_BYTES};
-use tokio::sync::mpsc::{self, error::TryRecvError};
+use tokio::sync::mpsc;
 
 use super::request::{Request, Ticket};
 
@@ -45,6 +45,8 @@ pub(crate) struct CommitQueue {
     overtaken: VecDeque<Ticket>,
     /// `overtaking` in `RINGD_BREAK` (debug builds): strict order of arrival.
     in_order: bool,
+    /// Of the committer's thread, from its first wait on.
+    waker: Option<Waker>,
 }
 
 impl CommitQueue {
@@ -53,6 +55,7 @@ impl CommitQueue {
             queue,
             overtaken: VecDeque::new(),
             in_order: broken("overtaking"),
+            waker: None,
         }
     }
 
@@ -65,18 +68,11 @@ impl CommitQueue {
         self.queue.len()
     }
 
-    /// The first request of a batch; waits for one if `idle`.
-    pub fn first(&mut self, idle: bool) -> Result<Option<Ticket>, Abandoned> {
-        if let Some(ticket) = self.overtaken.pop_front() {
-            return Ok(Some(ticket));
-        }
-        if idle {
-            return self.queue.blocking_recv().map(Some).ok_or(Abandoned);
-        }
-        match self.queue.try_recv() {
-            Ok(ticket) => Ok(Some(ticket)),
-            Err(TryRecvError::Empty) => Ok(None),
-            Err(TryRecvError::Disconnected) => Err(Abandoned),
+    /// The first request of a batch; waits for one `until` then.
+    pub fn first(&mut self, until: Instant) -> Result<Option<Ticket>, Abandoned> {
+        match self.overtaken.pop_front() {
+            Some(ticket) => Ok(Some(ticket)),
+            None => self.receive(until),
         }
     }
 
@@ -99,20 +95,26 @@ impl CommitQueue {
 
     /// [`Self::next`] that waits up to `time`, but not while overtaken requests are queued.
     pub fn next_within(&mut self, large: usize, time: Duration) -> Option<Ticket> {
-        let waker = Waker::from(Arc::new(Unpark(thread::current())));
-        let mut context = Context::from_waker(&waker);
-        let until = Instant::now() + time;
-        while self.overtaken.is_empty() {
+        if !self.overtaken.is_empty() {
+            return None;
+        }
+        let ticket = self.receive(Instant::now() + time).ok()??;
+        self.admit(ticket, large)
+    }
+
+    fn receive(&mut self, until: Instant) -> Result<Option<Ticket>, Abandoned> {
+        let new = || Waker::from(Arc::new(Unpark(thread::current())));
+        let mut context = Context::from_waker(self.waker.get_or_insert_with(new));
+        loop {
             if let Poll::Ready(ticket) = self.queue.poll_recv(&mut context) {
-                return self.admit(ticket?, large);
+                return ticket.map(Some).ok_or(Abandoned);
             }
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return None;
+                return Ok(None);
             }
             thread::park_timeout(left);
         }
-        None
     }
 
     /// Adds a new request to the batch, or queues it behind the overtaken ones.
