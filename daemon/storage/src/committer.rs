@@ -177,6 +177,9 @@ impl Committer {
     }
 
     fn close(&mut self, reply: Reply<()>) -> End {
+        if let Err(e) = self.parts.compactor.restore_lost_files() {
+            tracing::error!("cannot restore the lost files of the table: {}", e.why());
+        }
         self.parts.compactor.end();
         let checked = self.check_log_files();
         let checked = checked.map_err(checkpointer::CheckpointFailure::Broken);

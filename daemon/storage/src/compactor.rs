@@ -78,6 +78,8 @@ pub(super) struct Compactor {
     jobs: Jobs,
     interval: Duration,
     ended: AtomicBool,
+    /// Held during a compaction.
+    running: Mutex<()>,
     sleeping: Mutex<()>,
     wake: Condvar,
 }
@@ -98,6 +100,7 @@ impl Compactor {
             jobs,
             interval,
             ended: AtomicBool::new(false),
+            running: Mutex::new(()),
             sleeping: Mutex::new(()),
             wake: Condvar::new(),
         }
@@ -166,7 +169,26 @@ impl Compactor {
         Ok(room.saturating_sub(2 * OVERHEAD * memtable))
     }
 
+    /// Writes the table to a new file if the old one or its snapshot is lost. Also called before the store closes.
+    pub fn restore_lost_files(&self) -> Result<(), TableError> {
+        let database = &self.core.table.db;
+        let is_due = || database.has_lost_files() && !self.core.has_lost_directory();
+        // a running compaction may be replacing them
+        if is_due()
+            && let _running = self.running.lock()
+            && is_due()
+            && self.compact()?
+        {
+            tracing::warn!(
+                "another program deleted or changed files of the table in {}; they were restored, but exclude the data directory from cleanup jobs",
+                database.dir.display()
+            );
+        }
+        Ok(())
+    }
+
     fn check(&self, watch: &mut Watch) -> Result<(), TableError> {
+        self.restore_lost_files()?;
         let Some(before) = self.usage()? else {
             return Ok(());
         };
@@ -191,6 +213,7 @@ impl Compactor {
             before.live / MIB,
             before.file / MIB
         );
+        let _running = self.running.lock();
         if self.compact()?
             && let Some(after) = self.usage()?
         {

@@ -15,11 +15,14 @@ use std::{
     fs::{self, File},
     io,
     ops::Bound,
-    os::fd::{AsRawFd, OwnedFd},
+    os::{
+        fd::{AsRawFd, OwnedFd},
+        unix::fs::MetadataExt,
+    },
     path::{Path, PathBuf},
     sync::Arc,
     thread,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use parking_lot::MutexGuard;
@@ -254,6 +257,7 @@ impl<'a> Switched<'a> {
         fs::rename(dir.join(DIRECTORY).join("db"), dir.join(SUCCESSOR))?;
         sync_dir(dir)?;
         install_successor(dir)?;
+        *database.expected_files.lock() = files_of_sled(dir)?;
         *self.in_place = true;
         Ok(Replaced {
             old: self.old,
@@ -273,7 +277,9 @@ impl Replaced<'_> {
             }
             thread::sleep(SCAN_POLL);
         }
-        self.cleanup.unused = self.old.file.try_clone().ok();
+        // an operator may have moved the file, or made a hard link to it
+        let has_no_name = |file: &File| file.metadata().is_ok_and(|found| found.nlink() == 0);
+        self.cleanup.unused = self.old.file.try_clone().ok().filter(has_no_name);
         drop(self.old);
         for name in self.old_blobs {
             // sled may have removed it
@@ -333,6 +339,28 @@ fn install_successor(table: &Path) -> io::Result<()> {
     sync_dir(table)?;
     fs::rename(table.join(SUCCESSOR), table.join("db"))?;
     sync_dir(table)
+}
+
+/// What stays the same about a file while sled is open.
+#[derive(PartialEq, Eq)]
+pub(super) enum FileState {
+    Db { inode: u64 },
+    Snapshot { len: u64, modified: SystemTime },
+}
+
+/// The files without which a start cannot read the table.
+pub(super) fn files_of_sled(table: &Path) -> io::Result<Vec<FileState>> {
+    let mut files = Vec::new();
+    if table.join("db").try_exists()? {
+        let inode = fs::metadata(table.join("db"))?.ino();
+        files.push(FileState::Db { inode });
+    }
+    for name in snapshots(table)? {
+        let found = fs::metadata(table.join(name))?;
+        let (len, modified) = (found.len(), found.modified()?);
+        files.push(FileState::Snapshot { len, modified });
+    }
+    Ok(files)
 }
 
 /// sled's snapshots, the oldest first. Recovery has set the unfinished ones aside.

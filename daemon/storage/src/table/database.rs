@@ -20,7 +20,11 @@ use parking_lot::{Mutex, RwLock};
 use ringd_base::durable::sync_dir;
 use sled::IVec;
 
-use super::{TableError, open_with_retries, write_through};
+use super::{
+    TableError,
+    compaction::{self, FileState},
+    open_with_retries, write_through,
+};
 
 /// The name that stands for sled's default tree.
 pub(super) const DEFAULT_TREE: &str = "";
@@ -56,6 +60,8 @@ pub(crate) struct Database {
     pub(super) changed: Mutex<Option<Changed>>,
     /// Whether a start would open the file of `current`. Held during a sync, and during a switch.
     pub(super) in_place: Mutex<bool>,
+    /// [`compaction::files_of_sled`] since the last open or compaction.
+    pub(super) expected_files: Mutex<Vec<FileState>>,
 }
 
 /// The keys that were written since a compaction last looked, each with the index of its tree.
@@ -148,6 +154,7 @@ impl Database {
             current: RwLock::new(Arc::new(instance)),
             changed: Mutex::new(None),
             in_place: Mutex::new(true),
+            expected_files: Mutex::new(compaction::files_of_sled(dir)?),
         }))
     }
 
@@ -183,6 +190,15 @@ impl Database {
         }
         self.current().sync()?;
         Ok(sync_dir(&self.dir)?)
+    }
+
+    /// Whether another program has deleted or replaced sled's file, or changed its snapshot. sled does not notice
+    /// that until the next start, so a compaction can still restore both.
+    pub fn has_lost_files(&self) -> bool {
+        let found = compaction::files_of_sled(&self.dir);
+        // with its directories, the table has lost more than a compaction copies
+        found.is_ok_and(|found| found != *self.expected_files.lock())
+            && self.dir.join("blobs").is_dir()
     }
 
     /// The length of sled's file.
