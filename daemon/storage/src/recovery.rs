@@ -29,6 +29,7 @@ use std::{
 };
 
 use ringd_base::durable::{self, sync_dir};
+use ringmaster_shared::id::DirectoryId;
 
 use self::{
     replay::{checked_survey, replay},
@@ -102,10 +103,10 @@ pub(super) fn mark(dir: &Path, id: &str) -> io::Result<()> {
     durable::replace(dir, MARKER, &format!("{MARKER}.new"), id.as_bytes())
 }
 
-/// The ID of the store in `dir`. `None`: it is not in use yet, or 0.1.0 marked it.
+/// The ID of the store in `dir`. `None`: it is not in use yet, 0.1.0 marked it, or the file is damaged.
 pub(super) fn marked_id(dir: &Path) -> Option<String> {
     let id = fs::read_to_string(Layout::new(dir).marker).ok()?;
-    Some(id).filter(|id| !id.is_empty())
+    Some(id).filter(|id| id.parse::<DirectoryId>().is_ok())
 }
 
 struct Layout {

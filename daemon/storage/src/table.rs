@@ -108,6 +108,7 @@ pub(super) struct Table {
 impl Table {
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<Self, TableError> {
         compaction::recover_successor(dir)?;
+        remove_damaged_settings(dir)?;
         let db = Database::open(dir, cache_bytes)?;
         Ok(Self {
             records: RecordTree::open(&db, dir, "records")?,
@@ -284,6 +285,18 @@ pub(super) fn set_aside_unfinished_snapshots(dir: &Path, aside: &Path) -> io::Re
         sync_dir(dir)?;
     }
     Ok(moved)
+}
+
+/// sled refuses a damaged `conf`, but writes a missing one again. Its content is the same for every table.
+fn remove_damaged_settings(dir: &Path) -> io::Result<()> {
+    let path = dir.join("conf");
+    let Ok(bytes) = fs::read(&path) else {
+        return Ok(());
+    };
+    match bytes.split_last_chunk() {
+        Some((settings, crc)) if crc32fast::hash(settings).to_le_bytes() == *crc => Ok(()),
+        _ => fs::remove_file(path),
+    }
 }
 
 fn open_with_retries(dir: &Path, cache_bytes: u64) -> Result<Db, TableError> {
