@@ -233,6 +233,16 @@ impl IdentityStore {
         })
     }
 
+    /// Writes the file again if another program has deleted or changed it. Returns whether it had to.
+    pub fn restore_file(&self) -> Result<bool, IdentityError> {
+        let _writing = self.inner.writing.lock();
+        let state = self.state().clone();
+        if matches!(self.inner.file.read(), Ok(Some(found)) if found == state) {
+            return Ok(false);
+        }
+        self.inner.file.write(&state).map(|()| true)
+    }
+
     /// Whether no other handle exists, so that dropping this one unlocks the data directory.
     pub fn is_last_handle(&self) -> bool {
         Arc::strong_count(&self.inner) == 1

@@ -17,6 +17,21 @@ pub(crate) async fn mark_data_lost(node: &Node, why: &str) -> Result<(), Failure
     on_disk(node, IdentityStore::mark_data_lost).await
 }
 
+/// Before a node stops: it has its identity in memory, but the next start has only the file.
+pub async fn restore_identity_file(node: &Node) {
+    // a directory that was deleted or replaced as a whole stays as the operator left it
+    if node.stage().store().is_none_or(Store::has_lost_directory) {
+        return;
+    }
+    match on_disk(node, IdentityStore::restore_file).await {
+        Ok(false) => {}
+        Ok(true) => {
+            tracing::warn!("another program deleted or changed identity.json; it was restored");
+        }
+        Err(why) => tracing::error!("cannot restore the lost identity file: {why}"),
+    }
+}
+
 /// Changes the identity file.
 pub(crate) async fn on_disk<T: Send + 'static, E: Display + Send + 'static>(
     node: &Node,

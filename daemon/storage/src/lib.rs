@@ -467,6 +467,11 @@ impl Store {
         self.inner.guard.times_read_only()
     }
 
+    /// Whether its whole directory was deleted, moved or replaced since it was opened.
+    pub fn has_lost_directory(&self) -> bool {
+        self.inner.core.has_lost_directory()
+    }
+
     /// Why the engine stopped, if it did.
     pub fn poisoned(&self) -> Option<String> {
         self.inner.core.poisoned().map(str::to_owned)

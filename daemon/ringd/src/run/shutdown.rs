@@ -7,6 +7,7 @@ use ringd_base::{failure::Failure, lifecycle::facts::ProcessPhase, plural::plura
 use ringd_gossip::GossipHandle;
 use ringd_node::{
     SharedNode,
+    data_dir::restore_identity_file,
     membership::{duplicates, merge},
     restart::{
         in_process,
@@ -80,6 +81,7 @@ pub async fn shutdown(generation: &mut Generation, server: &Server, cause: Cause
             .await;
     }
     ending.during(load_log::save_at_end(node)).await;
+    ending.during(restore_identity_file(node)).await;
     let kept = stage.store().zip(standby_ticket(&ending.cause));
     let stopped = if let Some((store, ticket)) = kept.filter(|_| keeps_process) {
         server.detach();
