@@ -202,6 +202,11 @@ impl IdentityStore {
         let file = IdentityFile::in_dir(data_dir);
         let mut state = read_own(&file, data_dir, node_id)?
             .unwrap_or_else(|| Persisted::first(node_id.clone(), now));
+        if file.is_behind_spare(&state) {
+            // a reused dot counts as seen, so its write would be acknowledged and dropped
+            state.actor_epoch = now.max(state.actor_epoch.saturating_add(1));
+            state.dots_leased_to = 0;
+        }
         let generation = now.max(state.leased_generation.saturating_add(1));
         state.leased_generation = generation.saturating_add(GENERATIONS_LEASED);
         let next = state.dots_leased_to.saturating_add(1);

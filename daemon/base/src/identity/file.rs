@@ -309,6 +309,17 @@ impl IdentityFile {
         }
     }
 
+    /// Whether the spare shows that this directory has leased later dots than `current` knows of. So `current` is from
+    /// an older copy of the file, or a crash has interrupted its replacement.
+    pub(super) fn is_behind_spare(&self, current: &Persisted) -> bool {
+        let spare = Self {
+            dir: self.dir.clone(),
+            path: self.dir.join(TEMP_NAME),
+        };
+        let lease = |state: &Persisted| (state.actor_epoch, state.dots_leased_to);
+        matches!(spare.read(), Ok(Some(spare)) if lease(&spare) > lease(current))
+    }
+
     fn decode(&self, bytes: &[u8]) -> Result<Persisted, IdentityError> {
         let not_json = |why: serde_json::Error| self.damaged(why.to_string());
         let FormatOnly { format } = serde_json::from_slice(bytes).map_err(not_json)?;

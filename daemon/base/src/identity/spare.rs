@@ -2,7 +2,7 @@
 //! ballots, vote and issue dots.
 //!
 //! The new text overwrites a preallocated spare file, and the two files then exchange their names. A crash leaves the
-//! old text or the new one, and no start reads the spare. Free space is still needed on file systems that copy on
+//! old text or the new one, and no start continues from the spare. Free space is still needed on file systems that copy on
 //! write or cannot exchange names.
 
 use std::{
