@@ -12,6 +12,7 @@ pub mod context;
 pub mod database;
 pub mod error;
 pub mod event;
+pub mod export;
 pub mod feed;
 pub mod folder;
 pub mod id;

@@ -1,25 +1,15 @@
-//! One key with its values, and the line that stores it.
-//!
-//! ```json
-//! {"key": "greeting", "value": "hello"}
-//! {"key": "photo", "base64": "AP8="}
-//! {"key": "user", "value": {"name": "Ada"}, "type": "hash"}
-//! {"key": "cart", "siblings": [{"value": ["tea"]}, {"value": ["milk"]}]}
-//! {"key": "session", "value": 7, "expires_at": "2027-01-05T10:30:00Z"}
-//! ```
-//!
-//! Every release refuses a line with an unknown field, so none restores a value without its deadline or type.
+//! One key with its values, from and to the [line](ringmaster_shared::export) that stores it.
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use ringmaster_client::admin::Content;
 use ringmaster_shared::{
-    collection::{self, CollectionKind},
-    json_text::{JsonText, present},
+    collection,
+    export::{Line, Sibling},
+    json_text::JsonText,
     time,
 };
-use serde::{Deserialize, Serialize};
 
 /// One sibling.
 #[derive(Debug, Clone, PartialEq)]
@@ -73,61 +63,23 @@ pub struct Entry {
     pub values: Vec<Value>,
 }
 
-/// With the fields of [`Sibling`], because flattening them would round numbers.
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Line {
-    key: String,
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
-    value: Option<JsonText>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    base64: Option<String>,
-    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
-    kind: Option<CollectionKind>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    expires_at: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    siblings: Option<Vec<Sibling>>,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Sibling {
-    #[serde(
-        default,
-        deserialize_with = "present",
-        skip_serializing_if = "Option::is_none"
-    )]
-    value: Option<JsonText>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    base64: Option<String>,
-    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
-    kind: Option<CollectionKind>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    expires_at: Option<String>,
-}
-
-impl Sibling {
-    fn of(value: &Value) -> Self {
-        let (json, base64, kind) = match &value.content {
+impl Value {
+    fn to_sibling(&self) -> Sibling {
+        let (json, base64, kind) = match &self.content {
             Content::Json(text) => (Some(text.clone()), None, None),
             Content::Raw(bytes) => (None, Some(STANDARD.encode(bytes)), None),
             Content::Collection(kind, text) => (Some(text.clone()), None, Some(*kind)),
         };
-        Self {
+        Sibling {
             value: json,
             base64,
             kind,
-            expires_at: value.expires_at.map(|deadline| deadline.to_string()),
+            expires_at: self.expires_at.map(|deadline| deadline.to_string()),
         }
     }
 
-    fn into_value(self) -> anyhow::Result<Value> {
-        let content = match (self.value, self.base64, self.kind) {
+    fn from_sibling(sibling: Sibling) -> anyhow::Result<Self> {
+        let content = match (sibling.value, sibling.base64, sibling.kind) {
             (Some(value), None, None) => json(&value)?,
             (Some(value), None, Some(kind)) => {
                 let text = collection::canonical(kind, value.as_str());
@@ -142,9 +94,9 @@ impl Sibling {
             }
             _ => bail!("it needs either \"value\" or \"base64\""),
         };
-        Ok(Value {
+        Ok(Self {
             content,
-            expires_at: self.expires_at.as_deref().map(deadline).transpose()?,
+            expires_at: sibling.expires_at.as_deref().map(deadline).transpose()?,
         })
     }
 }
@@ -166,21 +118,8 @@ fn json(value: &JsonText) -> anyhow::Result<Content> {
 impl Entry {
     /// The line, without its end.
     pub fn to_line(&self) -> serde_json::Result<String> {
-        let (only, siblings) = match self.values.as_slice() {
-            [only] => (Sibling::of(only), None),
-            all => (
-                Sibling::default(),
-                Some(all.iter().map(Sibling::of).collect()),
-            ),
-        };
-        serde_json::to_string(&Line {
-            key: self.key.clone(),
-            value: only.value,
-            base64: only.base64,
-            kind: only.kind,
-            expires_at: only.expires_at,
-            siblings,
-        })
+        let siblings = self.values.iter().map(Value::to_sibling).collect();
+        serde_json::to_string(&Line::new(self.key.clone(), siblings))
     }
 
     pub fn parse(line: &str) -> anyhow::Result<Self> {
@@ -200,7 +139,7 @@ impl Entry {
             _ => bail!("{key:?} has both \"siblings\" and a value"),
         };
         ensure!(!siblings.is_empty(), "{key:?} has no value");
-        let values: anyhow::Result<_> = siblings.into_iter().map(Sibling::into_value).collect();
+        let values: anyhow::Result<_> = siblings.into_iter().map(Value::from_sibling).collect();
         let values = values.with_context(|| format!("{key:?}"))?;
         Ok(Self {
             key,
