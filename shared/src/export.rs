@@ -17,6 +17,10 @@ use crate::{
     json_text::{JsonText, present},
 };
 
+/// Part of every advice to use `ringd --salvage`.
+pub const SALVAGE_WARNING: &str =
+    "One replica may be outdated, so deleted keys and older values can return.";
+
 /// With the fields of [`Sibling`], because flattening them would round numbers.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -8,6 +8,7 @@
 mod arguments;
 mod check;
 mod ready;
+mod salvage;
 
 use std::{io::Write, mem::ManuallyDrop, process::ExitCode};
 
@@ -60,6 +61,11 @@ fn run() -> Result<ExitCode, Failure> {
             let (_, layers) = sources(flags)?;
             ready::check(listens_at(&layers)?)?;
             Ok(print("ready\n"))
+        }
+        Invocation::Salvage(dirs) => {
+            signals::unblock();
+            salvage::salvage(&dirs)?;
+            Ok(ExitCode::SUCCESS)
         }
         Invocation::Run(flags) => {
             let listeners = Listeners::inherited();

@@ -34,6 +34,7 @@ pub mod read_only;
 mod reading;
 mod record;
 mod recovery;
+pub mod salvage;
 mod scan;
 mod sizes;
 mod space;

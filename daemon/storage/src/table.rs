@@ -13,6 +13,7 @@
 //! - It may panic on damaged files, so panics are caught while it opens.
 
 pub(super) mod compaction;
+pub(super) mod copy;
 mod database;
 mod files;
 mod memtable;

@@ -1,6 +1,6 @@
 //! The command line, built from the table of settings; clap's errors become one sentence.
 
-use std::{collections::BTreeMap, ffi::OsString, sync::LazyLock};
+use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, sync::LazyLock};
 
 use clap::{
     Arg, ArgAction, ArgMatches, Command, ValueHint,
@@ -32,6 +32,8 @@ pub enum Invocation {
     Check(Flags),
     /// `--ready`
     Ready(Flags),
+    /// `--salvage`
+    Salvage(Vec<PathBuf>),
     /// `--help`, `--version`, `--completions`.
     Print(String),
 }
@@ -46,6 +48,7 @@ pub struct Flags {
 }
 
 const READY: &str = "ready";
+const SALVAGE: &str = "salvage";
 const COMPLETIONS: &str = "completions";
 /// Not in the help.
 const EXIT_WITH_PARENT: &str = "exit-with-parent";
@@ -130,6 +133,15 @@ fn command() -> Command {
                 .help("Health check: exit with 0 if the running node at --bind and --port is ready for clients, else with 1. Needs no certificate or token"),
         )
         .arg(
+            Arg::new(SALVAGE)
+                .long(SALVAGE)
+                .value_name("DIR")
+                .value_parser(value_parser!(PathBuf))
+                .value_hint(ValueHint::DirPath)
+                .action(ArgAction::Append)
+                .help("Print the keys that a damaged store still holds, for `ringmaster import`, and change nothing. DIR is a store, or a data directory, which stands for the store that it set aside last. Repeat it to merge several replicas"),
+        )
+        .arg(
             Arg::new(COMPLETIONS)
                 .long(COMPLETIONS)
                 .value_name("SHELL")
@@ -183,7 +195,10 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, Fai
             Some(shell) => Invocation::Print(completions(*shell)),
             None if matches.get_flag(CHECK) => Invocation::Check(flags(&matches)),
             None if matches.get_flag(READY) => Invocation::Ready(flags(&matches)),
-            None => Invocation::Run(flags(&matches)),
+            None => match matches.get_many::<PathBuf>(SALVAGE) {
+                Some(dirs) => Invocation::Salvage(dirs.cloned().collect()),
+                None => Invocation::Run(flags(&matches)),
+            },
         }),
         Err(error) => match error.kind() {
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {

@@ -2,6 +2,7 @@
 
 use std::{
     fs, io,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
 
@@ -34,15 +35,33 @@ pub(crate) fn set_all_aside(dir: &Path) -> Result<PathBuf, StorageError> {
     Ok(to.map_or(layout.aside, Path::to_owned))
 }
 
+/// The names of the directories in `aside`, the oldest first.
+fn numbers(aside: &Path) -> Vec<u32> {
+    let entries = fs::read_dir(aside).into_iter().flatten().flatten();
+    let number = |entry: fs::DirEntry| entry.file_name().to_str()?.parse().ok();
+    let mut numbers: Vec<u32> = entries.filter_map(number).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+/// The whole stores that the store in `dir` has set aside, the latest first. A table that was rebuilt has no log.
+pub(crate) fn stores(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let aside = Layout::new(dir).aside;
+    let latest_first = numbers(&aside).into_iter().rev();
+    let paths = latest_first.map(move |number| aside.join(number.to_string()));
+    paths.filter(|path| Layout::new(path).log.is_dir())
+}
+
 /// Moves the named files and directories into a new directory under `set-aside`. After a crash in
 /// between, the rest is as unusable as the whole, and the next start moves it.
 pub(super) fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathBuf>> {
-    let to = (1..=SET_ASIDE_MAX)
-        .map(|n| layout.aside.join(n.to_string()))
-        .find(|path| !path.exists())
-        .ok_or_else(|| {
-            io::Error::other("the directory set-aside is full; delete what you do not need")
-        })?;
+    let earlier = numbers(&layout.aside);
+    if earlier.len() >= SET_ASIDE_MAX as usize {
+        let why = "the directory set-aside is full; delete what you do not need";
+        return Err(io::Error::other(why));
+    }
+    let number = earlier.last().map_or(1, |last| last.saturating_add(1));
+    let to = layout.aside.join(number.to_string());
     fs::create_dir_all(&to)?;
     let mut moved = Vec::new();
     for name in names {
@@ -61,7 +80,7 @@ pub(super) fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathB
 }
 
 /// Moves a directory without the foreign files at its top; returns where it is now. What a link or a mount point holds
-/// stays in its file system, in a directory `set-aside` that the store ignores.
+/// stays in its file system, in a directory `set-aside` that the store ignores; `to` becomes a link to that.
 fn move_directory(directory: Directory, from: &Path, to: &Path) -> io::Result<PathBuf> {
     if !from.is_symlink() {
         // as a whole, so that a crash leaves no part of it
@@ -85,6 +104,8 @@ fn move_directory(directory: Directory, from: &Path, to: &Path) -> io::Result<Pa
     move_entries(directory, from, &inside, |own| own.is_some())?;
     sync_dir(&inside)?;
     sync_dir(from)?;
+    // so that a salvage finds all parts of the store
+    symlink(fs::canonicalize(&inside)?, to)?;
     Ok(inside)
 }
 

@@ -310,3 +310,9 @@ impl Iterator for Items {
         self.items.next()
     }
 }
+
+impl DoubleEndedIterator for Items {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.items.next_back()
+    }
+}

@@ -21,7 +21,7 @@ use sled::IVec;
 
 use super::{
     TableError,
-    database::{Database, Tree},
+    database::{Database, Items, Tree},
     files::Files,
     memtable::Memtable,
 };
@@ -60,6 +60,12 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    pub(super) fn checked(key: IVec, head: IVec) -> Result<Self, TableError> {
+        let meta = checked(&key, &head)?;
+        let key = IVecKey(key);
+        Ok(Self { key, meta, head })
+    }
+
     /// Contains the values of a record without a body.
     pub fn head(&self) -> &[u8] {
         &self.head
@@ -169,9 +175,7 @@ impl RecordTree {
         let Some(head) = head else {
             return Ok(None);
         };
-        let meta = checked(key, &head)?;
-        let key = IVecKey(IVec::from(key));
-        Ok(Some(Row { key, meta, head }))
+        Row::checked(key.into(), head).map(Some)
     }
 
     /// The record of a row, or the one that has replaced it; `None` if it was removed.
@@ -361,12 +365,12 @@ impl RecordTree {
         };
         self.memtable
             .scan(from.as_ref().map(Vec::as_slice), prefix, stored)
-            .map(|item| {
-                let (key, head) = item?;
-                let meta = checked(&key, &head)?;
-                let key = IVecKey(key);
-                Ok(Row { key, meta, head })
-            })
+            .map(|item| item.and_then(|(key, head)| Row::checked(key, head)))
+    }
+
+    /// The unchecked heads in sled, without the memtable.
+    pub(super) fn stored_heads(&self, range: (Bound<IVec>, Bound<IVec>)) -> Items {
+        self.heads.range(range)
     }
 
     /// The heads of a partition, or of the hints for a node: their item keys are `prefix` and a key.

@@ -1,0 +1,198 @@
+//! Reads what the files of damaged stores still hold, and changes none of them.
+//!
+//! All records of the tables and of the logs are merged by their versions in a scratch table. So the order does not
+//! matter, and memory holds only sled's caches and one segment. Entries that remove records are ignored: a collected
+//! tombstone is still needed to supersede what an older entry or another store has.
+
+use std::{
+    fs::{File, TryLockError},
+    io,
+    ops::Bound,
+    path::{Path, PathBuf},
+};
+
+use ringmaster_shared::{
+    key::{Key, PARTITION_COUNT_DEFAULT},
+    version::Record,
+};
+
+use crate::{
+    StorageError, checkpoint,
+    commit_log::{LogOp, survey::Survey},
+    core::{item_key, split_item_key},
+    last_entry,
+    recovery::{log_dir, set_aside},
+    table::{
+        Table, TableError,
+        copy::{Found, TableCopy},
+    },
+};
+
+/// Of the scratch table, and of the table that is read.
+const CACHE_BYTES: u64 = 8 << 20;
+/// sled buffers writes without limit, so the scratch table is flushed after so many bytes.
+const FLUSH_BYTES: u64 = 8 << 20;
+
+/// What a store has lost.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Unreadable {
+    /// Entries that are neither in the log nor in the table. Each was a write, a delete or bookkeeping.
+    pub log_entries: u64,
+    /// The log may have had more entries than its files show.
+    pub is_end_unknown: bool,
+    /// Records of the table that are damaged, and that the log does not have.
+    pub records: u64,
+    /// Pages of the table, each with an unknown number of records.
+    pub pages: u64,
+    /// Why the table does not open at all.
+    pub table: Option<String>,
+}
+
+pub struct Salvage {
+    scratch_dir: PathBuf,
+    merged: Table,
+    /// Names the bodies in `merged`.
+    writes: u64,
+    unflushed: u64,
+}
+
+/// The latest store that the store in `dir` has set aside.
+pub fn latest_set_aside(dir: &Path) -> Option<PathBuf> {
+    set_aside::stores(dir).next()
+}
+
+/// Whether `dir` has the log or the table of a store.
+pub fn is_store(dir: &Path) -> bool {
+    log_dir(dir).is_dir() || dir.join("table").is_dir()
+}
+
+fn failed(dir: &Path, error: &TableError) -> StorageError {
+    let (what, why) = (dir.display().to_string(), error.why());
+    let why = match error {
+        TableError::Full(_) => {
+            format!("{why}; the scratch files need more space, so set TMPDIR to a larger disk")
+        }
+        _ => why.to_owned(),
+    };
+    StorageError::Read { what, why }
+}
+
+impl Salvage {
+    /// `scratch_dir` is an empty directory. The caller removes it.
+    pub fn new(scratch_dir: &Path) -> Result<Self, StorageError> {
+        let merged = Table::open(&scratch_dir.join("merged"), CACHE_BYTES);
+        Ok(Self {
+            scratch_dir: scratch_dir.to_owned(),
+            merged: merged.map_err(|e| failed(scratch_dir, &e))?,
+            writes: 0,
+            unflushed: 0,
+        })
+    }
+
+    /// Adds the records of the store in `dir`. Damage is no error, but a file that the system cannot read is.
+    pub fn add(&mut self, dir: &Path) -> Result<Unreadable, StorageError> {
+        self.try_add(dir).map_err(|e| failed(dir, &e))
+    }
+
+    fn try_add(&mut self, dir: &Path) -> Result<Unreadable, TableError> {
+        let _lock = lock_shared(dir)?;
+        let mut lost = Unreadable::default();
+        let survey = Survey::of(&log_dir(dir), 0)?;
+        survey.each_entry(|_, op| match op {
+            Some(LogOp::Put { key, record } | LogOp::Replace { key, record, .. }) => {
+                self.merge(&key, &record)
+            }
+            Some(_) => Ok(()),
+            None => {
+                lost.log_entries += 1;
+                Ok(())
+            }
+        })?;
+        let in_table = match TableCopy::open(&dir.join("table"), &self.scratch_dir, CACHE_BYTES) {
+            Ok(table) => {
+                table.each(|found| self.add_found(found, &mut lost))?;
+                table.checkpoint_lsn()
+            }
+            Err(TableError::Damaged(why)) => {
+                lost.table = Some(why);
+                0
+            }
+            Err(other) => return Err(other),
+        };
+        let noted = last_entry::read(dir).map(|last| last.lsn);
+        let end = noted.max(checkpoint::read(dir).ok().flatten());
+        for gap in survey.missing(end.unwrap_or(0)) {
+            lost.log_entries += gap.end().saturating_sub(in_table.max(gap.start() - 1));
+        }
+        lost.is_end_unknown = noted.is_none() && !survey.has_end();
+        Ok(lost)
+    }
+
+    fn add_found(&mut self, found: Found, lost: &mut Unreadable) -> Result<(), TableError> {
+        match found {
+            Found::Record(key, record) => self.merge(&key, &record)?,
+            Found::Version(key, clock) => {
+                let logged = self.merged.records.version(&item_of(&key))?;
+                lost.records += u64::from(logged.is_none_or(|v| !v.clock.dominates(&clock)));
+            }
+            Found::DamagedRecord => lost.records += 1,
+            Found::DamagedPage => lost.pages += 1,
+        }
+        Ok(())
+    }
+
+    fn merge(&mut self, key: &Key, record: &Record) -> Result<(), TableError> {
+        let item = item_of(key);
+        let known = self.merged.records.get(&item)?;
+        let merged = known.as_ref().map(|known| known.merge(record));
+        if known.is_some() && merged == known {
+            return Ok(());
+        }
+        self.writes += 1;
+        let record = merged.as_ref().unwrap_or(record);
+        self.unflushed += self
+            .merged
+            .records
+            .put(&item, record, self.writes)?
+            .1
+            .stored_len;
+        if self.unflushed >= FLUSH_BYTES {
+            self.unflushed = 0;
+            self.merged.checkpoint(self.writes)?;
+        }
+        Ok(())
+    }
+
+    /// The merged record of each key, also of deleted ones.
+    pub fn records(&self) -> impl Iterator<Item = Result<(Key, Record), StorageError>> {
+        let records = &self.merged.records;
+        let load = |row: Result<crate::table::Row, TableError>| {
+            let row = row?;
+            let (_, key) = split_item_key(row.key.as_ref())?;
+            Ok((key, records.load(row)?.unwrap_or_default()))
+        };
+        let all = records.range(Bound::Unbounded, &[]).map(load);
+        all.map(|found| found.map_err(|e| failed(&self.scratch_dir, &e)))
+    }
+}
+
+/// In the order of the table that is read, so that neighbours enter sled together.
+fn item_of(key: &Key) -> Vec<u8> {
+    item_key(
+        key.partition(PARTITION_COUNT_DEFAULT),
+        key.as_str().as_bytes(),
+    )
+}
+
+/// Keeps a node from opening the store. One that was set aside has no lock.
+fn lock_shared(dir: &Path) -> io::Result<Option<File>> {
+    let Ok(lock) = File::open(dir.join("lock")) else {
+        return Ok(None);
+    };
+    match lock.try_lock_shared() {
+        Err(TryLockError::WouldBlock) => Err(io::Error::other(
+            "a node is using it; stop that node, or use `ringmaster export`",
+        )),
+        _ => Ok(Some(lock)),
+    }
+}
