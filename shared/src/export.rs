@@ -17,6 +17,8 @@ use crate::{
     json_text::{JsonText, present},
 };
 
+/// Where the advice of nodes and consoles puts the output of `ringd --salvage`.
+pub const SALVAGE_FILE: &str = "salvaged.jsonl";
 /// Part of every advice to use `ringd --salvage`.
 pub const SALVAGE_WARNING: &str =
     "One replica may be outdated, so deleted keys and older values can return.";

@@ -12,7 +12,8 @@ use crate::Node;
 pub const STORE_DIR: &str = "store";
 
 pub(crate) async fn mark_data_lost(node: &Node, why: &str) -> Result<(), Failure> {
-    let message = format!("{why}; its data is copied back from the other replicas");
+    let message =
+        format!("{why}; its data is copied back from the other replicas, if there are any");
     node.warn(EventCode::StorageRecovered, message);
     on_disk(node, IdentityStore::mark_data_lost).await
 }

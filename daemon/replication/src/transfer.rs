@@ -296,22 +296,24 @@ async fn recover(
         let is_listed = topology.lists(ctx.me(), identity.directory());
         require_later_epoch(topology, identity.lost_through(), is_listed)?;
     }
-    let incomplete = partitions
+    let sources = |p: &PartitionId| Sources::of(topology, *p, ctx.me(), true).without(&lost);
+    let incomplete = partitions.iter().filter(|p| !sources(p).possible()).count();
+    let lacks_any_copy = partitions
         .iter()
-        .map(|p| Sources::of(topology, *p, ctx.me(), true).without(&lost))
-        .filter(|sources| !sources.possible())
-        .count();
+        .any(|p| sources(p).candidates().is_empty());
     let wanted = partitions.len();
     let keys = scan_all(ctx, topology, partitions, Some(&lost), scans).await?;
     if incomplete > 0 {
-        ctx.events.error(
-            EventCode::StorageRecovered,
-            None,
-            format!(
-                "{incomplete} of {wanted} partitions have too few other replicas to recover all data of \
-                 this node: writes that existed only here are lost"
-            ),
+        let mut message = format!(
+            "{incomplete} of {wanted} partitions have too few other replicas to recover all data of \
+             this node: writes that existed only here are lost"
         );
+        if lacks_any_copy {
+            let store = ctx.replica.store.clone();
+            let marked = tokio::task::spawn_blocking(move || store.mark_only_copy()).await;
+            message += &data_recovery::way_out(marked.ok().flatten().as_deref());
+        }
+        ctx.events.error(EventCode::StorageRecovered, None, message);
     }
     let identity = ctx.replica.identity.clone();
     let votes = accepted && data_recovery::needs_my_vote(topology, ctx.me(), &lost);

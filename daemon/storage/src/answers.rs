@@ -1,5 +1,7 @@
 //! The result types of the engine.
 
+use std::path::PathBuf;
+
 use ringmaster_shared::{clock::Hlc, key::Key, version::Record};
 use thiserror::Error;
 
@@ -57,6 +59,8 @@ pub struct StoreStats {
     pub data_bytes: u64,
     /// Disk space that the store takes, with spare segments and the ballast.
     pub bytes_on_disk: u64,
+    /// See [`Store::mark_only_copy`].
+    pub only_copy: Option<PathBuf>,
     /// The limit of the table's page cache.
     pub cache_bytes: u64,
     /// Syncs of the commit log so far.

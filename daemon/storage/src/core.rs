@@ -451,6 +451,7 @@ impl Core {
             tombstones_forgotten: get(&self.forgotten),
             data_bytes: get(&self.log_bytes) + size.table,
             bytes_on_disk: size.taken,
+            only_copy: size.only_copy,
             cache_bytes: self.table.cache_bytes(),
             log_syncs: get(&self.log_syncs),
             log_sync_us: self.sync_times.total_us(),

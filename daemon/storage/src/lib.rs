@@ -501,6 +501,12 @@ impl Store {
         recovery::set_aside::set_all_aside(dir)
     }
 
+    /// Records that no replica could restore the data that this store has lost. Returns the store that it has set
+    /// aside last, if any. The statistics name that until the operator removes it. Blocking.
+    pub fn mark_only_copy(&self) -> Option<PathBuf> {
+        recovery::set_aside::mark_only_copy(&self.inner.core.dir)
+    }
+
     /// Deletes the data of a store that is not open. Foreign files and what was set aside stay. Blocking.
     pub fn wipe(dir: &std::path::Path) -> io::Result<()> {
         Directory::Store.wipe(dir)

@@ -404,6 +404,10 @@ pub struct StorageStatus {
     /// When the node will refuse writes. Absent unless free space has shrunk steadily for ten minutes or more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_in_seconds: Option<u64>,
+    /// A store that the node has set aside, and whose data no replica could restore. `ringd --salvage` reads it.
+    /// Absent once the operator has removed that directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
     /// Pending hints on this node, by target node.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub hints_owed: BTreeMap<NodeId, u64>,

@@ -59,7 +59,7 @@ impl Diagnosis {
     /// endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
         let collector = Collector::new(client).with_timeout(ANSWER_TIMEOUT);
-        let survey = collector.survey(Probes::OpenToAnyToken).await?;
+        let survey = Box::pin(collector.survey(Probes::OpenToAnyToken)).await?;
         let mut diagnosis = Self {
             cluster: Cluster::default(),
             findings: Vec::new(),
@@ -76,7 +76,7 @@ impl Diagnosis {
                 utc: Timestamp::now(),
             },
         };
-        diagnosis.judge(survey).await;
+        Box::pin(diagnosis.judge(survey)).await;
         Ok(diagnosis)
     }
 

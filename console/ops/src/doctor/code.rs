@@ -17,6 +17,7 @@ pub enum Code {
     ConsoleFallback,
     ConsoleSeesOne,
     ConsoleTunnelled,
+    DataSetAside,
     DiskFilling,
     DiskNearlyFull,
     DiskSlow,
@@ -147,7 +148,9 @@ impl Code {
                 Check::AccessEnforced
             }
             Self::AccessDiffers | Self::SettingsDiffer => Check::SettingsAgree,
-            Self::ClockSkew | Self::DiskNearlyFull | Self::SiblingsMany => Check::NoOtherProblem,
+            Self::ClockSkew | Self::DataSetAside | Self::DiskNearlyFull | Self::SiblingsMany => {
+                Check::NoOtherProblem
+            }
             Self::AccessNotEnforced
             | Self::CandidateWaiting
             | Self::ConsoleDisconnected

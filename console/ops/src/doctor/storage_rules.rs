@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use ringmaster_shared::{
     api::health::StorageStatus,
     event::{Event, EventCode},
+    export::{SALVAGE_FILE, SALVAGE_WARNING},
     id::NodeId,
 };
 
@@ -32,6 +33,10 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             .filter_map(|(id, s)| disk(case, id, &s.storage)),
     );
     found.extend(case.answering().filter_map(|(id, _)| slow_disk(case, id)));
+    found.extend(
+        case.answering()
+            .filter_map(|(id, s)| set_aside(case, id, &s.storage)),
+    );
     blocked_recovery(case, found);
     found.extend(siblings(case));
     found.extend(no_room_to_remove(case));
@@ -178,6 +183,24 @@ fn slow_disk(case: &Case, id: &NodeId) -> Option<Finding> {
     Some(finding.shell("iostat -x 1 3").advise(replace))
 }
 
+/// Lasts until the operator removes the directory, because the node cannot know when its keys are back.
+fn set_aside(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
+    let store = storage.set_aside.as_ref()?;
+    let title = format!("{id} set its damaged store aside, and no replica had the data");
+    let finding = Finding::error(Code::DataSetAside, title)
+        .explain(format!(
+            "Its keys read as absent, but the store's files may still hold most of them. {SALVAGE_WARNING}"
+        ))
+        .evidence([format!("the store is in {store}")])
+        .step(case.on_machine(id, ", save the keys that can be read:"))
+        .shell(format!("ringd --salvage {} > {SALVAGE_FILE}", format::shell_word(store)))
+        .advise("Import them. Keys that were written since keep their values:")
+        .step(case.run(Operation::ImportSalvage))
+        .advise("Do the same on each node that lost its data with it.")
+        .advise("Then move that directory away or delete it, which ends this finding.");
+    Some(finding)
+}
+
 /// One decision for all of them: once one has recovered, the others copy its data.
 fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let blocked = case.blocked_recoveries();
@@ -196,6 +219,13 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     };
     let down = case.unavailable(case.ring_members().filter(|id| !ids.contains(id)));
     let how = "Start all other members first, because they may have the data:";
+    let lacks_any_copy = report.details["on_no_replica"].as_u64() > Some(0);
+    let salvage = lacks_any_copy.then(|| {
+        Fix::advice(format!(
+            "No replica has some keys. Afterwards, run `ringd --salvage DATA_DIR` on each of these machines, and \
+             import its output. {SALVAGE_WARNING}"
+        ))
+    });
     let title = format!("{nodes} lost their data; recovery needs your decision");
     let finding = Finding::error(Code::RefillBlocked, title)
         .explain(format!(
@@ -211,6 +241,7 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
         )
         .advise("Otherwise accept the loss on one of them; the others follow:")
         .step(case.run(Operation::AcceptLoss(first.clone())))
+        .steps(salvage)
         .steps(case.way_out(down));
     found.push(finding.since(blocked.values().map(|event| event.time).min()));
 }

@@ -236,7 +236,7 @@ fn a_console_without_a_feed() {
 #[test]
 fn each_problem_has_one_finding() {
     type Change = fn(&mut Scene);
-    let cases: [(Code, Change); 33] = [
+    let cases: [(Code, Change); 34] = [
         (Code::MemberSuspected, |scene| {
             status_of(scene, "node-2", MemberStatus::Suspected);
         }),
@@ -259,6 +259,12 @@ fn each_problem_has_one_finding() {
             m.ring_epoch = 4;
             m.ring_digest = "old".to_owned();
             change_status(scene, "node-2", |own| own.cluster.ring_epoch = 4);
+        }),
+        (Code::DataSetAside, |scene| {
+            let store = "/var/lib/ringd/store/set-aside/1".to_owned();
+            change_status(scene, "node-2", |s| {
+                s.storage.set_aside = Some(store.clone());
+            });
         }),
         (Code::RingFork, |scene| {
             let members = &mut scene.cluster.members.as_mut().expect("members").value;

@@ -35,8 +35,8 @@ pub enum IdentityError {
     )]
     NotADataDir { dir: PathBuf, found: String },
     #[error(
-        "the identity file {} is invalid: {why}; restore it from a backup, or move the whole data directory away and let the node rejoin under its ID",
-        .file.display()
+        "the identity file {} is invalid: {why}; restore it from a backup, or move the whole data directory away and let the node rejoin under its ID. If no other replica has its keys, import what `ringd --salvage {}` prints",
+        .file.display(), .file.with_file_name("store").display()
     )]
     Damaged { file: PathBuf, why: String },
     #[error(

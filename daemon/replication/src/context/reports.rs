@@ -160,7 +160,8 @@ impl UnrepairedRecords {
             let nowhere = format!(
                 " {} of them cannot be repaired: all other replicas answered, and none has the whole record. \
                  Let a client write or delete each such key through this node, without a context; data \
-                 that only the damaged record held is then lost",
+                 that only the damaged record held is then lost. Before that, `ringd --salvage DATA_DIR/store` on the \
+                 stopped node may find it in the log, and `ringmaster restore DIR` in a backup",
                 self.nowhere
             );
             text.push_str(&nowhere);

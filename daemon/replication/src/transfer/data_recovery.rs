@@ -8,13 +8,14 @@
 //! [`DataRecovery`] shows the blocked recovery and takes the decision. It is not kept across a restart,
 //! because the decision is about the state of the cluster at that time.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
 use ringd_base::list;
 use ringd_gossip::recovering::RecoveringMembers;
 use ringmaster_shared::{
     event::{EventCode, Severity},
+    export::{SALVAGE_FILE, SALVAGE_WARNING},
     id::{NodeId, PartitionId},
     member::MemberStatus,
     topology::Topology,
@@ -43,14 +44,33 @@ impl BlockedRecovery {
             0 => String::new(),
             n => format!("; {n} of them have no intact replica"),
         };
+        let salvage = match self.empty {
+            0 => String::new(),
+            _ => format!(
+                "; then import what `ringd --salvage DATA_DIR` can still read on each of them. {SALVAGE_WARNING}"
+            ),
+        };
         format!(
             "{me} and {} lost their data and block each other's recovery in {} partitions{gone}. Writes \
              that existed only on them are lost. To continue with the data of the other replicas: \
-             ringmaster refill {me} --accept-loss --yes",
+             ringmaster refill {me} --accept-loss --yes{salvage}",
             list::with_commas(&self.with),
             self.partitions
         )
     }
+}
+
+/// The end of the message about data that no replica has. `set_aside`: the store that had it.
+pub(super) fn way_out(set_aside: Option<&Path>) -> String {
+    let salvage = set_aside.map(|store| {
+        format!(
+            ". To get back what the damaged store still holds, run `ringd --salvage {} > {SALVAGE_FILE}` and \
+             `ringmaster import {SALVAGE_FILE} --yes`. {SALVAGE_WARNING}",
+            store.display()
+        )
+    });
+    let salvage = salvage.unwrap_or_else(|| ".".to_owned());
+    format!("{salvage} If you have a backup, `ringmaster restore DIR` adds the missing keys")
 }
 
 /// Cheap to clone.

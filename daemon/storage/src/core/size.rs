@@ -1,27 +1,31 @@
-//! How much disk space the store takes, measured at most once a second.
+//! How much disk space the store takes and what it has set aside, measured at most once a second.
 
 use std::{
     fs, io,
     os::unix::fs::MetadataExt,
-    path::Path,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 
-use crate::table::{Table, compaction};
+use crate::{
+    recovery::set_aside::only_copy,
+    table::{Table, compaction},
+};
 
 const TTL: Duration = Duration::from_secs(1);
 /// Unit of `st_blocks`, whatever the file system's own.
 const BLOCK_BYTES: u64 = 512;
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Size {
     /// Bytes of the table.
     pub table: u64,
     /// Space of all files, also of what is only allocated: spare segments and the ballast. Without
     /// `set-aside`, which is not part of the store.
     pub taken: u64,
+    pub only_copy: Option<PathBuf>,
 }
 
 #[derive(Default)]
@@ -31,15 +35,16 @@ impl SizeCache {
     /// The size of the store in `dir`. What cannot be measured keeps its last value.
     pub fn get(&self, dir: &Path, table: &Table) -> Size {
         let mut cached = self.0.lock();
-        let last = match *cached {
+        let last = match cached.clone() {
             Some((at, size)) if at.elapsed() < TTL => return size,
             stale => stale.map(|(_, size)| size).unwrap_or_default(),
         };
         let size = Size {
             table: table.size_on_disk().unwrap_or(last.table),
             taken: taken(dir, table).unwrap_or(last.taken),
+            only_copy: only_copy(dir),
         };
-        *cached = Some((Instant::now(), size));
+        *cached = Some((Instant::now(), size.clone()));
         size
     }
 }

@@ -14,6 +14,8 @@ use crate::{
     own_files::{Directory, Own},
 };
 
+/// In a store that was set aside: no replica could restore its data.
+const ONLY_COPY: &str = "only-copy";
 /// Damaged stores kept before the operator has to delete some.
 const SET_ASIDE_MAX: u32 = 100;
 /// Everything that belongs to the data. The marker is last: after a crash in between, the next start still sees the loss.
@@ -50,6 +52,24 @@ pub(crate) fn stores(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let latest_first = numbers(&aside).into_iter().rev();
     let paths = latest_first.map(move |number| aside.join(number.to_string()));
     paths.filter(|path| Layout::new(path).log.is_dir())
+}
+
+/// Records that the latest of [`stores`] has data that no replica could restore, and returns it.
+pub(crate) fn mark_only_copy(dir: &Path) -> Option<PathBuf> {
+    let store = stores(dir).next()?;
+    if let Err(e) = fs::write(store.join(ONLY_COPY), "") {
+        tracing::warn!(
+            "cannot mark {} as the only copy of its data: {e}",
+            store.display()
+        );
+    }
+    std::path::absolute(store).ok()
+}
+
+/// The latest store with [that mark](mark_only_copy).
+pub(crate) fn only_copy(dir: &Path) -> Option<PathBuf> {
+    let store = stores(dir).find(|store| store.join(ONLY_COPY).exists())?;
+    std::path::absolute(store).ok()
 }
 
 /// Moves the named files and directories into a new directory under `set-aside`. After a crash in
