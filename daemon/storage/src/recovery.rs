@@ -48,7 +48,7 @@ use super::{
     own_files::Directory,
     space::{SpaceLimits, guard::Guard},
     summary::{self, Summary},
-    table::{self, Table, TableError, compaction, set_aside_unfinished_snapshots},
+    table::{self, Table, TableError, compaction, set_aside_unusable_snapshots},
 };
 
 /// How long to wait for a held lock. A process that is ending may hold it, or a child that was just
@@ -159,9 +159,9 @@ pub(super) fn recover(
     let guard = Guard::new(&layout.dir, limits(config));
     // opening the table and replaying the log write, and must not find a full disk
     let room = guard.make_room();
-    let moved = set_aside_unfinished_snapshots(&layout.table, &layout.aside)
+    let moved = set_aside_unusable_snapshots(&layout.table, &layout.aside)
         .map_err(|e| layout.error(e.to_string()))?;
-    note(&mut report, &moved, "an unfinished snapshot");
+    note(&mut report, &moved, "an unfinished or damaged snapshot");
     // at most three attempts: as it is, with a rebuilt table, empty
     let mut rebuilt = false;
     loop {

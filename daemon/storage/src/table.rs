@@ -263,22 +263,18 @@ pub(super) fn modified(dir: &Path) -> Option<u64> {
         .ok()
 }
 
-/// Moves unfinished snapshots, left by a kill, to where sled ignores them. Returns their new paths.
-pub(super) fn set_aside_unfinished_snapshots(dir: &Path, aside: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(e) => return Err(e),
-    };
+/// Moves the snapshots that sled would refuse to where it ignores them: those that a kill left unfinished, and damaged
+/// ones. Returns their new paths. Without a snapshot, sled reads its file up to the first cleared segment.
+pub(super) fn set_aside_unusable_snapshots(dir: &Path, aside: &Path) -> io::Result<Vec<PathBuf>> {
     let mut moved = Vec::new();
-    for entry in entries {
-        let entry = entry?;
-        let name = entry.file_name();
-        let text = name.to_string_lossy();
-        if text.starts_with("snap.") && text.ends_with(".generating") {
+    for (path, own) in Directory::Table.entries(dir)? {
+        if let Some(name) = own.and(path.file_name())
+            && name.as_encoded_bytes().starts_with(b"snap.")
+            && !is_whole_snapshot(&path)?
+        {
             fs::create_dir_all(aside)?;
-            let to = aside.join(&name);
-            fs::rename(entry.path(), &to)?;
+            let to = aside.join(name);
+            fs::rename(&path, &to)?;
             moved.push(to);
         }
     }
@@ -286,6 +282,18 @@ pub(super) fn set_aside_unfinished_snapshots(dir: &Path, aside: &Path) -> io::Re
         sync_dir(dir)?;
     }
     Ok(moved)
+}
+
+/// A snapshot ends with its length (u64) and the checksum of what comes before that.
+fn is_whole_snapshot(path: &Path) -> io::Result<bool> {
+    if path.extension().is_some_and(|e| e == "generating") {
+        return Ok(false);
+    }
+    let bytes = fs::read(path)?;
+    let matches = |(pages, end): (&[u8], &[u8; 12])| {
+        !pages.is_empty() && end.ends_with(&crc32fast::hash(pages).to_le_bytes())
+    };
+    Ok(bytes.split_last_chunk().is_some_and(matches))
 }
 
 /// sled refuses a damaged `conf`, but writes a missing one again. Its content is the same for every table.

@@ -16,7 +16,7 @@ use ringmaster_shared::{
 };
 use sled::IVec;
 
-use super::{Table, TableError, rows::Row};
+use super::{Table, TableError, rows::Row, set_aside_unusable_snapshots};
 use crate::{
     core::split_item_key,
     own_files::{Directory, Own},
@@ -51,6 +51,7 @@ impl TableCopy {
         let copy = Scratch(scratch.join(format!("table-{:016x}", rand::random::<u64>())));
         copy_files(Directory::Table, dir, &copy.0)?;
         copy_files(Directory::Blobs, &dir.join("blobs"), &copy.0.join("blobs"))?;
+        set_aside_unusable_snapshots(&copy.0, &copy.0.join("set-aside"))?;
         let bodies = dir.join("bodies/records");
         if bodies.is_dir() {
             fs::create_dir(copy.0.join("bodies"))?;
@@ -141,10 +142,7 @@ fn without_panic<T>(read: impl FnOnce() -> Result<T, TableError>) -> Result<T, T
 fn copy_files(directory: Directory, from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for (path, own) in directory.entries(from)? {
-        let is_unfinished_snapshot = path.extension().is_some_and(|e| e == "generating");
-        if let (Some(Own::File(_)), Some(name)) = (own, path.file_name())
-            && !is_unfinished_snapshot
-        {
+        if let (Some(Own::File(_)), Some(name)) = (own, path.file_name()) {
             io::copy(&mut File::open(&path)?, &mut File::create(to.join(name))?)?;
         }
     }
