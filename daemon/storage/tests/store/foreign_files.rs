@@ -38,7 +38,7 @@ enum Action {
     Wipe,
     SetAside,
     /// The next start sets the table aside.
-    DamageCheckpoint,
+    DamageTable,
 }
 
 /// Returns a file that can be read through the new entry.
@@ -93,7 +93,7 @@ proptest! {
             4..12,
         ),
         is_linked: [bool; 2],
-        action in select(vec![Action::Restart, Action::Wipe, Action::SetAside, Action::DamageCheckpoint]),
+        action in select(vec![Action::Restart, Action::Wipe, Action::SetAside, Action::DamageTable]),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let root = tempfile::tempdir().expect("temp dir");
@@ -126,8 +126,8 @@ proptest! {
                 Store::set_aside(&dir).expect("set aside");
                 reopen(root.path()).0
             }
-            Action::DamageCheckpoint => {
-                fs::write(dir.join("checkpoint"), "damaged").expect("written");
+            Action::DamageTable => {
+                fs::write(dir.join("table/db"), "damaged").expect("written");
                 open(root.path()).0
             }
         };

@@ -12,6 +12,7 @@ pub(super) mod disk_full;
 mod foreign_files;
 mod forgetting;
 mod kill;
+mod lost_log;
 mod memtable;
 mod model;
 mod power_failure;

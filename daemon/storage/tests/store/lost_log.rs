@@ -1,0 +1,184 @@
+//! Other programs delete or change the files of the log. The table of accidents in the workspace's `tests/faults` has
+//! the common cases with real nodes.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use super::{
+    config,
+    crash::{fill, holds, picture},
+    disk_full::until,
+    only_segment, open, reopen, used,
+};
+use crate::{
+    StorageError, Store, StoreConfig,
+    commit_log::files::list_segments,
+    testing::{key, record},
+};
+
+const ID: &str = "00000000000000aa";
+
+fn segments(dir: &Path) -> Vec<PathBuf> {
+    let all = list_segments(&dir.join("store/log")).expect("listed");
+    all.into_iter().map(|segment| segment.path).collect()
+}
+
+fn flip(file: &Path, at: usize) {
+    let mut bytes = fs::read(file).expect("readable");
+    bytes[at] ^= 1;
+    fs::write(file, bytes).expect("written");
+}
+
+type Accident = fn(&Path);
+
+/// To the only segment.
+const ACCIDENTS: [Accident; 6] = [
+    |segment| fs::remove_file(segment).expect("removed"),
+    |segment| fs::remove_dir_all(segment.parent().expect("the log")).expect("removed"),
+    // NFS does this to a deleted file that is open
+    |segment| fs::rename(segment, segment.with_file_name(".nfs0001")).expect("renamed"),
+    |segment| fs::write(segment, "").expect("truncated"),
+    |segment| fs::write(segment, vec![0; 1 << 20]).expect("zeroed"),
+    |segment| {
+        let bytes = fs::read(segment).expect("readable");
+        fs::write(segment, &bytes[..used(segment).0 as usize - 1]).expect("truncated");
+    },
+];
+
+#[tokio::test]
+async fn the_next_write_replaces_a_lost_segment() {
+    for (n, accident) in ACCIDENTS.into_iter().enumerate() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (store, _) = open(dir.path());
+        fill(&store, 20).await;
+        accident(&only_segment(dir.path()));
+        fill(&store, 25).await;
+        let before = picture(&store);
+        drop(store);
+        let (store, _) = reopen(dir.path());
+        assert!(
+            holds(&store, 25) && picture(&store) == before,
+            "accident {n}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_start_reports_a_lost_segment_unless_the_table_has_all_its_entries() {
+    let cases = [true, false].map(|is_closed| ACCIDENTS.map(|accident| (is_closed, accident)));
+    for (n, (is_closed, accident)) in cases.into_iter().flatten().enumerate() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (store, _) = open(dir.path());
+        store.mark_in_use(ID).expect("marked");
+        fill(&store, 20).await;
+        if is_closed {
+            store.close().await.expect("closed");
+        }
+        drop(store);
+        accident(&only_segment(dir.path()));
+        let (store, report) = open(dir.path());
+        assert_eq!(
+            (report.lost_data, holds(&store, 20)),
+            (!is_closed, is_closed),
+            "case {n}"
+        );
+        fill(&store, 25).await;
+        drop(store);
+        assert!(holds(&reopen(dir.path()).0, 25), "case {n}");
+    }
+}
+
+/// As after a power failure, or an upgrade.
+#[tokio::test]
+async fn without_the_note_a_log_with_no_visible_end_is_a_loss() {
+    for (n, accident) in ACCIDENTS[..5].iter().enumerate() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (store, _) = open(dir.path());
+        store.mark_in_use(ID).expect("marked");
+        fill(&store, 1).await;
+        drop(store);
+        accident(&only_segment(dir.path()));
+        fs::remove_file(dir.path().join("store/last-entry")).expect("removed");
+        assert!(open(dir.path()).1.lost_data, "accident {n}");
+    }
+}
+
+#[tokio::test]
+async fn damage_that_costs_no_entry_after_the_checkpoint_is_left_behind() {
+    // the magic, the salt, and two frames
+    for at in [3, 20, 60, 400] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (store, _) = open(dir.path());
+        fill(&store, 20).await;
+        store.close().await.expect("closed");
+        drop(store);
+        fill(&reopen(dir.path()).0, 30).await;
+        let damaged = only_segment(dir.path());
+        flip(&damaged, at);
+        let (store, report) = reopen(dir.path());
+        assert!(report.replayed == 10 && holds(&store, 30), "byte {at}");
+        fill(&store, 35).await;
+        store.close().await.expect("closed");
+        assert!(!damaged.exists(), "a release would set the store aside");
+    }
+}
+
+/// As `find -mtime +7 -delete` does.
+#[tokio::test]
+async fn an_idle_store_notices_the_loss_of_a_closed_segment() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let config = StoreConfig {
+        quiet: Duration::from_secs(10),
+        ..config(dir.path())
+    };
+    let (store, _) = Store::open(config).expect("opens");
+    let large = record("a", 1, 1, 1 << 20);
+    store
+        .merge(key("large"), large.clone())
+        .await
+        .expect("stored");
+    fill(&store, 5).await;
+    let [closed, _] = &segments(dir.path())[..] else {
+        panic!("not two segments");
+    };
+    fs::remove_file(closed).expect("removed");
+    until("the log forgets the segment", async || {
+        store
+            .inner
+            .core
+            .log_bytes
+            .load(std::sync::atomic::Ordering::Relaxed)
+            < 1 << 20
+    })
+    .await;
+    drop(store);
+    let (store, _) = reopen(dir.path());
+    assert!(holds(&store, 5) && store.get(&key("large")) == Ok(Some(large)));
+}
+
+#[tokio::test]
+async fn a_store_without_its_directory_acknowledges_no_write_and_creates_no_file() {
+    let accidents: [Accident; 2] = [
+        |store| fs::remove_dir_all(store).expect("removed"),
+        |store| fs::rename(store, store.with_file_name("moved")).expect("moved"),
+    ];
+    for accident in accidents {
+        let dir = tempfile::tempdir().expect("temp dir");
+        // a new ballast could get in the way of the removal
+        let config = StoreConfig {
+            reserve_bytes: 0,
+            ..config(dir.path())
+        };
+        let (store, _) = Store::open(config).expect("opens");
+        accident(&dir.path().join("store"));
+        let written = store.merge(key("k"), record("a", 1, 1, 10)).await;
+        assert!(
+            matches!(written, Err(StorageError::Poisoned(_))),
+            "{written:?}"
+        );
+        assert!(!dir.path().join("store").exists());
+    }
+}
