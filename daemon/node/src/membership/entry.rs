@@ -12,6 +12,7 @@ use ringd_gossip::claim;
 use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
     event::EventCode,
+    export::SALVAGE_WARNING,
     id::Generation,
     key::PARTITION_COUNT_DEFAULT,
     topology::{RingMember, Topology},
@@ -33,7 +34,7 @@ use crate::{
 pub enum Entered {
     /// Joined; these are the members that the seed named.
     With(Vec<MemberState>),
-    /// Only a new process with a higher generation can join.
+    /// Only a new process can join: with a higher generation, or without the store.
     Again { why: String },
 }
 
@@ -143,6 +144,10 @@ pub async fn join(
     if let Some(earlier) = generation_to_exceed(&node.member_state(), &welcome.members, unix_ms()) {
         return restart_with_higher_generation(node, earlier, welcome).await;
     }
+    let is_new = node.identity.cluster_id().is_none() && !welcome.topology.contains(&node.facts.id);
+    if is_new && opened.store.stats().keys > 0 {
+        return restart_without_store(node, welcome).await;
+    }
     let remembered = to_remember(&welcome, node);
     let (cluster_id, topology) = (welcome.cluster_id, welcome.topology);
     if topology.contains(&node.facts.id) {
@@ -203,6 +208,30 @@ async fn restart_with_higher_generation(
     on_disk(node, move |identity| {
         identity.start_above(earlier)?;
         // the next process joins, even if a start order named the seeds of this one
+        identity.enter_cluster(welcome.cluster_id, remembered, None)
+    })
+    .await?;
+    Ok(Entered::Again { why })
+}
+
+/// A new member deletes what it has of each partition that it gains. So a store whose identity file was lost is set
+/// aside first: it may have the only copy of some keys.
+async fn restart_without_store(node: &SharedNode, welcome: Welcome) -> Result<Entered, Failure> {
+    let dir = node.config.data_dir.display();
+    let why = format!(
+        "{dir} has keys but had no identity.json, and cluster {} does not know {}; its store is set aside, and it joins as a new node",
+        welcome.cluster_id, node.facts.id
+    );
+    let advice =
+        format!("If no other node has these keys, import what `ringd --salvage {dir}` prints");
+    node.warn(
+        EventCode::StorageRecovered,
+        format!("{why}. {advice}. {SALVAGE_WARNING}"),
+    );
+    let remembered = to_remember(&welcome, node);
+    on_disk(node, move |identity| {
+        // the next process sets a store with another ID aside
+        identity.own_store(true)?;
         identity.enter_cluster(welcome.cluster_id, remembered, None)
     })
     .await?;
