@@ -31,6 +31,7 @@ mod progress;
 mod recipes;
 mod resurrection;
 mod returning;
+mod salvage;
 mod signals;
 mod space;
 mod stale_tags;

@@ -19,6 +19,7 @@ mod power_failure;
 mod proposals;
 mod rare_keys;
 mod read_only;
+mod salvage;
 
 use std::{fs, path::Path, time::Duration};
 
