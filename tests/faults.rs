@@ -1,5 +1,6 @@
 //! The guarantees of `docs/guarantees.md` under process kills, pauses and network partitions.
 
+mod accidents;
 mod adopt;
 #[cfg(debug_assertions)]
 mod bites;

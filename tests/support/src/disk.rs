@@ -1,4 +1,4 @@
-//! A small file system that a test can fill.
+//! A small file system that a test can fill, and thin volumes that have it as their pool.
 
 use std::{
     fs::{self, File},
@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::statvfs;
+use rustix::fs::{FallocateFlags, fallocate, statvfs, syncfs};
 
 use crate::{
     node::copy_dir,
@@ -95,10 +95,76 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // lazily: the nodes may still run
-        let _ = process::command("umount")
-            .arg("-l")
-            .arg(&self.path)
-            .status();
+        unmount_lazily(&self.path);
     }
+}
+
+/// An ext4 file system whose data blocks take space in a pool only when they are written back. So with a full pool,
+/// writes succeed and their write-back fails. Unmounted when dropped.
+pub struct ThinVolume {
+    pub path: PathBuf,
+    image: PathBuf,
+}
+
+impl ThinVolume {
+    const BLOCK: u64 = 4096;
+
+    pub fn create(pool: &SmallDisk, path: PathBuf, mib: u64) -> Self {
+        let image = pool.path.join(path.file_name().expect("a name"));
+        let file = File::create(&image).expect("created");
+        file.set_len(mib * MIB).expect("sparse");
+        let eagerly = "nodiscard,lazy_itable_init=0,lazy_journal_init=0";
+        run("mkfs.ext4", &["-q", "-b", "4096", "-E", eagerly], &[&image]);
+        // the metadata gets its space at once, or the file system would turn read-only
+        let groups = run("dumpe2fs", &[], &[&image]);
+        let free = groups
+            .lines()
+            .filter_map(|line| line.strip_prefix("  Free blocks: "));
+        let mut used_from = 0;
+        for range in free.flat_map(|ranges| ranges.split(", ")) {
+            let Some((first, last)) = range.split_once('-') else {
+                continue;
+            };
+            let [first, last] = [first, last].map(|block| block.parse::<u64>().expect("a block"));
+            let (at, len) = (
+                used_from * Self::BLOCK,
+                (first - used_from).max(1) * Self::BLOCK,
+            );
+            fallocate(&file, FallocateFlags::empty(), at, len).expect("allocated");
+            used_from = last + 1;
+        }
+        fs::create_dir_all(&path).expect("created");
+        run("mount", &["-o", "loop"], &[&image, &path]);
+        Self { path, image }
+    }
+
+    /// Has the kernel write all dirty pages back, as it would within a minute. That may fail.
+    pub fn write_back(&self) {
+        let _ = syncfs(File::open(&self.path).expect("mounted"));
+    }
+
+    /// Empties its page cache, as a reboot does.
+    pub fn remount(&self) {
+        run("umount", &[], &[&self.path]);
+        run("mount", &["-o", "loop"], &[&self.image, &self.path]);
+    }
+}
+
+impl Drop for ThinVolume {
+    fn drop(&mut self) {
+        unmount_lazily(&self.path);
+    }
+}
+
+/// The nodes may still run.
+fn unmount_lazily(path: &Path) {
+    let _ = process::command("umount").arg("-l").arg(path).status();
+}
+
+/// Returns its output.
+fn run(program: &str, flags: &[&str], paths: &[&Path]) -> String {
+    let done = process::command(program).args(flags).args(paths).output();
+    let done = done.unwrap_or_else(|why| panic!("{program}: {why}"));
+    assert!(done.status.success(), "{program}: {done:?}");
+    String::from_utf8_lossy(&done.stdout).into_owned()
 }

@@ -152,6 +152,10 @@ impl Node {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
+    pub fn clear_log(&self) {
+        std::fs::write(self.log_path(), "").expect("emptied");
+    }
+
     /// The lines of its log that report this event.
     pub fn logged(&self, code: EventCode) -> Vec<String> {
         let name = serde_json::to_value(code).expect("a code");
