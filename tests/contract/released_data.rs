@@ -1,8 +1,8 @@
 //! Nodes open the data directories of all releases, and the console opens their backup and bundle.
 //!
 //! Each `format-N.tar.xz` contains the data of three nodes, of which node-3 had missed the last 40 writes.
-//! In format 1, node-1 was stopped and the others were killed. Each `files-VERSION.tar.xz` has a backup and a
-//! bundle of the cluster of that version's format.
+//! In format 1, node-1 was stopped and the others were killed. A later release with the same format has
+//! `format-N-by-VERSION.tar.xz`. Each `files-VERSION.tar.xz` has a backup and a bundle of that version's cluster.
 
 use std::path::Path;
 
@@ -185,7 +185,17 @@ async fn data_directories_of_format_5_are_complete() {
 
 #[tokio::test]
 async fn data_directories_of_format_6_are_complete() {
-    let cluster = open("format-6.tar.xz").await;
+    open_format_6("format-6.tar.xz").await;
+}
+
+/// Its log frames have a trailer, which those of 0.5.0 lack.
+#[tokio::test]
+async fn data_directories_of_0_6_0_are_complete() {
+    open_format_6("format-6-by-0.6.0.tar.xz").await;
+}
+
+async fn open_format_6(archive: &str) {
+    let cluster = open(archive).await;
     check_counter(&cluster.api(2)).await;
     check_sessions(&cluster.api(2)).await;
     check_redis_keys(&cluster).await;
@@ -215,6 +225,13 @@ async fn the_backup_of_0_5_0_restores() {
     check_redis_keys(&cluster).await;
 }
 
+#[tokio::test]
+async fn the_backup_of_0_6_0_restores() {
+    let cluster = restore("files-0.6.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+    check_redis_keys(&cluster).await;
+}
+
 async fn restore(archive: &str) -> Cluster {
     let files = unpack(archive);
     let backups = files.path().join("backups").display().to_string();
@@ -234,6 +251,7 @@ fn the_released_bundles_open() {
     open_bundle("files-0.3.0.tar.xz");
     open_bundle("files-0.4.0.tar.xz");
     open_bundle("files-0.5.0.tar.xz");
+    open_bundle("files-0.6.0.tar.xz");
 }
 
 fn open_bundle(archive: &str) {

@@ -143,7 +143,12 @@ async fn by_the_changelog_under_load(release: Release, programs: &Binaries) {
     contend_during(&cluster.apis(), release.holds_elections, upgrade).await;
     let tally = load.stop().await;
     eprintln!("{tally:?}");
-    tally.assert_retried_without_loss();
+    if release.keeps_port_open {
+        // the clients may not notice the restarts at all
+        tally.assert_none_failed();
+    } else {
+        tally.assert_retried_without_loss();
+    }
     restarted_with_data(&mut cluster, &before).await;
     all_run(&cluster, &binaries().ringd).await;
 }

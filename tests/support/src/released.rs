@@ -18,6 +18,8 @@ pub struct Release {
     pub has_deadlines: bool,
     /// Whether a cluster that it founds uses data format 6.
     pub has_format_6: bool,
+    /// Whether its HTTP port stays open while it restarts with a later binary.
+    pub keeps_port_open: bool,
 }
 
 /// The first build of 0.1.0.
@@ -26,6 +28,7 @@ pub const FIRST: Release = Release {
     holds_elections: false,
     has_deadlines: false,
     has_format_6: false,
+    keeps_port_open: false,
 };
 /// The second build of 0.1.0.
 pub const SECOND: Release = Release {
@@ -33,18 +36,21 @@ pub const SECOND: Release = Release {
     holds_elections: false,
     has_deadlines: false,
     has_format_6: false,
+    keeps_port_open: false,
 };
 pub const V0_2_0: Release = Release {
     commit: "e74669e",
     holds_elections: true,
     has_deadlines: false,
     has_format_6: false,
+    keeps_port_open: false,
 };
 pub const V0_3_0: Release = Release {
     commit: "97328c3",
     holds_elections: true,
     has_deadlines: true,
     has_format_6: false,
+    keeps_port_open: false,
 };
 pub const V0_4_0: Release = Release {
     commit: "e7772f5",
@@ -55,9 +61,14 @@ pub const V0_5_0: Release = Release {
     has_format_6: true,
     ..V0_4_0
 };
+pub const V0_6_0: Release = Release {
+    commit: "1fbf5f6",
+    keeps_port_open: true,
+    ..V0_5_0
+};
 
-pub const EARLIER: [Release; 5] = [FIRST, SECOND, V0_2_0, V0_3_0, V0_4_0];
-pub const LATEST: Release = V0_5_0;
+pub const EARLIER: [Release; 6] = [FIRST, SECOND, V0_2_0, V0_3_0, V0_4_0, V0_5_0];
+pub const LATEST: Release = V0_6_0;
 
 impl Release {
     pub fn programs(self) -> Binaries {
@@ -88,7 +99,7 @@ macro_rules! with_each_release {
     ($($test:ident),+) => {
         $($crate::with_releases!($test: earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND,
             earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0, earlier_release_e7772f5 V0_4_0,
-            latest_release LATEST);)+
+            earlier_release_03f41c4 V0_5_0, latest_release LATEST);)+
     };
 }
 
