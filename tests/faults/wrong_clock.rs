@@ -1,6 +1,7 @@
 //! Clocks that are days off, for a while.
 
 use reqwest::Method;
+use ringmaster_shared::event::EventCode;
 use serde_json::{Value, json};
 use test_support::{
     cluster::Cluster,
@@ -116,4 +117,31 @@ async fn the_doctor_names_timestamps_that_no_other_clock_could_prevent() {
     for part in ["ahead of the clocks until 20", "tombstones"] {
         assert!(doctor.out.contains(part), "{}", doctor.out);
     }
+}
+
+#[tokio::test]
+async fn a_restart_of_all_nodes_lets_no_fast_clock_in() {
+    let mut cluster = with_movable_clocks(3).await;
+    let before = fencing_token(&cluster, 0).await;
+    for node in &mut cluster.nodes {
+        node.kill9();
+    }
+    cluster.nodes[2].set_clock(TWO_DAYS_MS);
+    // shorter than the wait for a third clock, so the write cannot outlast that
+    let impatient = ["--limits-request-timeout=2s".to_owned()];
+    cluster.run(0, &[]).await;
+    cluster.run(2, &impatient).await;
+    cluster.nodes[2].serves().await;
+    cluster.sees_quorum(2, true).await;
+    let early = cluster.api(2).put("early", &json!(0)).await;
+    let early = early.expect("a response");
+    assert_ne!(early.status, 200, "{}", early.text());
+
+    cluster.run(1, &[]).await;
+    cluster.agree().await;
+    // it has read three clocks
+    cluster.nodes[2].logs(EventCode::ClockSkew).await;
+    cluster.write(2, "early", &json!(1), GENEROUS).await;
+    let after = fencing_token(&cluster, 0).await;
+    assert!(after - before < TWO_DAYS_MS.unsigned_abs() / 2);
 }

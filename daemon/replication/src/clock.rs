@@ -47,7 +47,7 @@ pub struct HybridClock {
     started: Instant,
     /// Milliseconds added to the wall clock; only test builds set it.
     skew_ms: i64,
-    /// Fires when the first check has ended, with any result.
+    /// Fires when the clock is checked, or cannot be because the node stops or has no topology.
     pub(crate) first_check: CancellationToken,
 }
 
@@ -126,6 +126,7 @@ impl HybridClock {
         change(&mut state.time);
         if let Some(started) = state.time.origin().filter(|_| is_first) {
             state.last = state.last.max(first_of_process(started, 0));
+            self.first_check.cancel();
         }
     }
 

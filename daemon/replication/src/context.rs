@@ -88,6 +88,7 @@ impl ReplicationContext {
             Some(dot) => dot,
             None => self.lease_dots(dots).await?,
         };
+        // still unchecked only if the write found no other member, and needs none
         clock.trust_if_unchecked();
         let (issued, now_ms) = (self.stamp_above(seen), clock.now_ms());
         let needed = || bound_to_store(issued, now_ms, identity.clock_bound());

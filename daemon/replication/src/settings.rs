@@ -12,6 +12,9 @@ pub struct RepairSettings {
     pub tombstone_grace: Duration,
     /// Older hints are dropped.
     pub hint_max_age: Duration,
+    /// How long a starting node waits for other members to confirm or refute its clock. It is shorter than the
+    /// default request timeout, so that the waiting write still succeeds. Only tests change it.
+    pub clock_check_wait: Duration,
     /// The jobs that run. Only tests leave some out.
     pub jobs: &'static [Job],
 }
@@ -21,6 +24,7 @@ impl Default for RepairSettings {
         Self {
             tombstone_grace: Duration::from_secs(600),
             hint_max_age: Duration::from_secs(3 * 3600),
+            clock_check_wait: Duration::from_secs(3),
             jobs: Job::ALL,
         }
     }

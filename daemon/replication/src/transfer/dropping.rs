@@ -5,6 +5,7 @@ use ringd_base::{jobs::Job, plural::plural, time::unix_ms};
 use ringd_storage::Store;
 use ringd_topology::BeforeGaining;
 use ringmaster_shared::{id::PartitionId, topology::Topology};
+use tokio::time::timeout;
 
 use crate::{clock::HybridClock, replica::LocalReplica, settings::RepairSettings};
 
@@ -19,7 +20,8 @@ pub fn drop_old_copies(
     Box::new(move |partitions| {
         let (store, clock) = (store.clone(), clock.clone());
         Box::pin(async move {
-            clock.first_check.cancelled().await;
+            // timestamps follow the watermark, so it must not come from a clock that is ahead
+            let _ = timeout(settings.clock_check_wait, clock.first_check.cancelled()).await;
             // too low a watermark is unsafe, so a doubt is not enough
             let now_ms = if clock.time().is_refuted() {
                 clock.now_ms()

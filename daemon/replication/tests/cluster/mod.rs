@@ -3,6 +3,7 @@
 
 mod batches;
 mod bulk_reads;
+mod clock_at_start;
 mod coalescing;
 mod damage;
 mod distance;

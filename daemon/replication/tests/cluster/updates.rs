@@ -20,7 +20,7 @@ use crate::{
 const THREE: [&str; 3] = ["a", "b", "c"];
 
 #[derive(Debug)]
-struct Add(u64);
+pub(super) struct Add(pub u64);
 
 fn count(value: Option<&Value>) -> u64 {
     let parse = |value: &Value| String::from_utf8_lossy(value.bytes()).parse();

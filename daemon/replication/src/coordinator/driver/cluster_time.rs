@@ -2,7 +2,7 @@
 //!
 //! [`Readings`] decides, and is pure. Each reading is taken after the question was asked and before it is answered.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use ringd_rpc::{
 };
 use ringmaster_shared::clock::Now;
 use ringmaster_shared::{event::EventCode, id::NodeId};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::coordinator::{
     Inner, ReplicationError, names_with_reasons,
@@ -26,11 +26,19 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 const THIRD_CLOCK_WAIT: Duration = Duration::from_secs(1);
 /// How often the wall clock is checked for a jump, and how long that may wait for other members.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How often a starting node repeats the check while a write waits for it.
+const RECHECK_EVERY: Duration = Duration::from_millis(25);
 /// A clock that is further from two others is reported, in milliseconds.
 const SKEW_REPORTED: u64 = 1000;
 
 #[derive(Default)]
-pub struct ClusterTime(Mutex<Option<Answer>>);
+pub struct ClusterTime {
+    last: Mutex<Option<Answer>>,
+    /// When this node stops waiting for other clocks after its start. The first write that has to wait sets it.
+    wait_ends: OnceLock<Instant>,
+    /// Held by the one waiting write that repeats the check for all.
+    rechecking: tokio::sync::Mutex<()>,
+}
 
 #[derive(Clone, Copy)]
 struct Answer {
@@ -48,7 +56,12 @@ impl Answer {
 
 impl ClusterTime {
     fn last(&self) -> Option<Answer> {
-        *self.0.lock()
+        *self.last.lock()
+    }
+
+    #[cfg(test)]
+    pub fn has_waiting_write(&self) -> bool {
+        self.rechecking.try_lock().is_err()
     }
 
     /// The time nearest to `own` that the last readings allow. One other clock cannot outvote this one.
@@ -97,6 +110,9 @@ impl Inner {
 
     /// The moment from which a `ttl` counts.
     pub async fn time_for_deadlines(&self, until: Instant) -> Result<Now, ReplicationError> {
+        if !self.ctx.replica.clock.is_checked() {
+            self.resolve_clock_doubt(until).await?;
+        }
         let time = for_deadlines(self.ask_time(until).await?)?;
         Ok(Now {
             ms: time.later,
@@ -113,17 +129,74 @@ impl Inner {
     }
 
     pub async fn keep_checking_clock(&self) {
+        let clock = &self.ctx.replica.clock;
         // also if the node stops first
-        let _ended = self.ctx.replica.clock.first_check.clone().drop_guard();
+        let _ended = clock.first_check.clone().drop_guard();
+        let mut members = self.ctx.client.network.watch();
         loop {
             self.check_clock(Instant::now() + CHECK_EVERY).await;
-            self.ctx.replica.clock.first_check.cancel();
-            sleep(CHECK_EVERY).await;
+            if self.topology().is_err() {
+                clock.first_check.cancel();
+            }
+            tokio::select! {
+                () = sleep(CHECK_EVERY) => {}
+                Ok(()) = members.changed(), if !clock.is_checked() => {}
+            }
         }
     }
 
+    /// Checks a clock that is in doubt, before a write takes a timestamp, a round or a deadline from it.
+    ///
+    /// After a start, one contradicting member proves nothing, and the third may be about to start. So writes wait
+    /// for it, once and for at most `clock_check_wait`. Then the node trusts its own clock: with the time of a slow
+    /// member, its timestamps could be below those of its previous process.
+    pub async fn resolve_clock_doubt(&self, deadline: Instant) -> Result<(), ReplicationError> {
+        let (clock, wait) = (&self.ctx.replica.clock, self.ctx.settings.clock_check_wait);
+        // Without other members, a write that needs a quorum fails at once. It must not use up the wait.
+        let may_wait = !clock.is_checked() && self.reaches_another_member();
+        let wait_ends =
+            may_wait.then(|| *self.time.wait_ends.get_or_init(|| Instant::now() + wait));
+        self.check_clock(deadline).await;
+        let Some(until) = wait_ends.map(|ends| ends.min(deadline)) else {
+            return Ok(());
+        };
+        let rechecking = async {
+            let _turn = self.time.rechecking.lock().await;
+            while !clock.is_checked() {
+                sleep(RECHECK_EVERY).await;
+                self.check_clock(until).await;
+            }
+        };
+        let _ = timeout_at(until, rechecking).await;
+        if clock.is_checked() {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(ReplicationError::NoTime(format!(
+                "{} has just started, and waits for other members to confirm its clock; retry, or use another node",
+                self.ctx.me()
+            )));
+        }
+        clock.trust_if_unchecked();
+        tracing::warn!(
+            "no other member confirmed this node's clock within {wait:?}; using it for timestamps. Check the clocks of all members"
+        );
+        Ok(())
+    }
+
+    fn reaches_another_member(&self) -> bool {
+        self.topology().is_ok_and(|ring| {
+            let others = ring.members.iter().map(|member| member.id.clone());
+            let reach = self.reach_of(others.filter(|id| id != self.ctx.me()).collect());
+            reach
+                .order
+                .iter()
+                .any(|id| !reach.unreachable.contains_key(id))
+        })
+    }
+
     /// Updates the [trusted time](crate::clock::trusted). It asks other members only after a start or a jump.
-    pub async fn check_clock(&self, deadline: Instant) {
+    async fn check_clock(&self, deadline: Instant) {
         let (clock, Ok(ring)) = (&self.ctx.replica.clock, self.topology()) else {
             return;
         };
@@ -222,7 +295,7 @@ impl Inner {
             asked_at,
             own,
         };
-        *self.time.0.lock() = Some(answer);
+        *self.time.last.lock() = Some(answer);
         if let Some((id, offset)) = readings.outlier(SKEW_REPORTED + answer.age_ms()) {
             self.report_skew(id, offset);
         }

@@ -188,8 +188,17 @@ impl Writes {
 
     /// Runs until it is done with all keys, and reports each one by its index as soon as it is.
     pub async fn run(&mut self, mut report: impl FnMut(usize, Ending)) {
-        if self.driver.inner.ctx.replica.clock.is_in_doubt() {
-            Box::pin(self.driver.inner.check_clock(self.driver.deadline)).await;
+        let inner = &self.driver.inner;
+        // a resumed write has passed this, and may have sent a record
+        if self.resumes_with.is_none()
+            && inner.ctx.replica.clock.is_in_doubt()
+            && let Err(error) = Box::pin(inner.resolve_clock_doubt(self.driver.deadline)).await
+        {
+            for at in 0..self.keys.len() {
+                self.keys[at].lock = None;
+                report(at, Ending::Ended(Err(error.clone())));
+            }
+            return;
         }
         let least = self.driver.least_ballot();
         for at in 0..self.keys.len() {

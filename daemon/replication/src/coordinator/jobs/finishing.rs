@@ -61,7 +61,7 @@ async fn run(inner: &Arc<Inner>) {
 }
 
 /// Finishes the open proposal of a key, and repairs this node's copy.
-async fn finish(inner: &Arc<Inner>, key: Key) -> Result<(), ReplicationError> {
+pub(super) async fn finish(inner: &Arc<Inner>, key: Key) -> Result<(), ReplicationError> {
     let request = WriteRequest::without_client(key);
     let locked = inner
         .lock(request, Purpose::Finish, Instant::now() + TIMEOUT)

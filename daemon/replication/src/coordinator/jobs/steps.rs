@@ -4,7 +4,7 @@ use ringd_base::time::unix_ms;
 use ringmaster_shared::key::Key;
 use tokio::time::Instant;
 
-use super::sweep::Sweep;
+use super::{finishing, sweep::Sweep};
 use crate::{
     anti_entropy,
     coordinator::{
@@ -18,6 +18,15 @@ impl Coordinator {
     /// `false`: a replay has stopped before its end.
     pub(crate) async fn replay_hints_once(&self) -> bool {
         self.inner.hints.replay_once().await
+    }
+
+    pub(crate) async fn finish_proposal(&self, key: Key) -> Result<(), ReplicationError> {
+        finishing::finish(&self.inner, key).await
+    }
+
+    /// Whether a write waits for other members to check this node's clock.
+    pub(crate) fn waits_for_clock_check(&self) -> bool {
+        self.inner.time.has_waiting_write()
     }
 
     pub(crate) async fn repair_once(&self) {
