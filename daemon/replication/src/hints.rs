@@ -210,6 +210,10 @@ impl Hints {
     /// Drops expired hints. Checks a bounded number per target, and continues there the next time.
     async fn drop_expired(&self, after: &mut BTreeMap<NodeId, Key>) {
         let ctx = &self.ctx;
+        // by a clock that is far ahead, all hints would look expired
+        if !ctx.replica.clock.is_checked() {
+            return;
+        }
         let max_age = u64::try_from(ctx.settings.hint_max_age.as_millis()).unwrap_or(u64::MAX);
         let before = Hlc::from_parts(ctx.replica.clock.now_ms().saturating_sub(max_age), 0);
         for target in ctx.replica.store.pending_hints().into_keys() {
@@ -255,6 +259,11 @@ impl Hints {
             is_complete &= self.replay_or_drop(&target, None).await.is_ok();
         }
         is_complete
+    }
+
+    #[cfg(test)]
+    pub(crate) async fn drop_expired_once(&self) {
+        self.drop_expired(&mut BTreeMap::new()).await;
     }
 
     async fn replay_all(self) {

@@ -15,7 +15,7 @@ use crate::{
     coordinator::{Condition, ReplicationError, WriteRequest},
     settings::RepairSettings,
     testing::{
-        key,
+        id, key,
         lab::{PATIENCE, TestCluster, Wire, plain, settled, until},
         number,
     },
@@ -270,4 +270,17 @@ async fn no_other_start_waits() {
             ended.unwrap_or_else(|error| panic!("{case}, {issuer:?}: {error}"));
         }
     }
+}
+
+#[tokio::test]
+async fn an_unchecked_clock_expires_no_hint() {
+    let mut lab = cluster(&THREE, -DAY_MS, ENDLESS).await;
+    set_running(&lab, "c", false);
+    lab.put("a", "k", 1).await.expect("written");
+    let store = lab.node("a").replica.store.clone();
+    let has_hint = || store.pending_hints().get(&id("c")).is_some_and(|n| *n > 0);
+    until("the hint is stored", has_hint).await;
+    start_a(&mut lab);
+    lab.node("a").coordinator.drop_expired_hints_once().await;
+    assert!(has_hint());
 }

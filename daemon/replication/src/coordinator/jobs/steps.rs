@@ -20,6 +20,10 @@ impl Coordinator {
         self.inner.hints.replay_once().await
     }
 
+    pub(crate) async fn drop_expired_hints_once(&self) {
+        self.inner.hints.drop_expired_once().await;
+    }
+
     pub(crate) async fn finish_proposal(&self, key: Key) -> Result<(), ReplicationError> {
         finishing::finish(&self.inner, key).await
     }
