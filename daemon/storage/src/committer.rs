@@ -48,7 +48,7 @@ use super::{
     core::{Core, split_item_key},
     last_entry::Recorder,
     space::guard::{Change, Guard},
-    table::{self, TableError},
+    table::{TableError, TableStamp},
 };
 
 /// Maximum number of requests in a batch.
@@ -185,9 +185,9 @@ impl Committer {
         let checked = checked.map_err(checkpointer::CheckpointFailure::Broken);
         match checked.and_then(|()| self.parts.checkpointer.now()) {
             Ok(()) => {
-                if let Some(modified) = table::modified(&self.parts.core.table.db.dir) {
+                if let Some(table) = TableStamp::of(&self.parts.core.table.db.dir) {
                     let lsn = self.parts.applier.applied();
-                    self.parts.last_entry.close(lsn, modified);
+                    self.parts.last_entry.close(lsn, table);
                 }
                 End::Closed(reply)
             }

@@ -3,12 +3,15 @@
 //! A log that was truncated, deleted or replaced by an older copy looks like one that ends earlier. With this note, a
 //! start can tell whether that has cost any entry.
 //!
-//! The committer overwrites the note after each sync of the log, but does not sync it. So it counts only in the same
-//! boot, or after a clean close. A failed write leaves an earlier note, which never claims an entry that was not synced.
+//! The committer overwrites the note after each sync of the log, but does not sync it. So it is a lower bound: a failed
+//! write leaves an earlier note, and releases up to 0.6.0 leave it as it is. Only the note of a clean close is exact, and
+//! only until sled opens the table again.
 //!
 //! ```text
-//! note = lsn u64 | modification time of the closed table u64, or 0 | store u32 | boot u32 | crc u32
+//! note = lsn u64 | store u32 | boot u32 | table modified u64 | table snapshots u32 | crc u32
 //! ```
+//!
+//! The fields of the table are 0 while the store is open.
 
 use std::{
     fs::{self, File},
@@ -22,17 +25,27 @@ use crate::{
     commit_log::frame::{u32_at, u64_at},
     recovery::marked_id,
     summary::boot,
+    table::TableStamp,
 };
 
 pub(crate) const NAME: &str = "last-entry";
-const LEN: usize = 8 + 8 + 4 + 4 + 4;
+const LEN: usize = 8 + 4 + 4 + 8 + 4 + 4;
 
 /// What the last process has recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LastEntry {
-    pub lsn: u64,
-    /// After a clean close: [`crate::table::modified`] at that moment.
-    pub table_modified: Option<u64>,
+pub(crate) enum LastEntry {
+    /// The log ends here, and a checkpoint covers it. `is_synced`: sled has not written since.
+    Closed { lsn: u64, is_synced: bool },
+    /// The log reaches at least this far.
+    Open { lsn: u64, is_same_boot: bool },
+}
+
+impl LastEntry {
+    pub fn lsn(self) -> u64 {
+        match self {
+            Self::Closed { lsn, .. } | Self::Open { lsn, .. } => lsn,
+        }
+    }
 }
 
 /// Stands for an ID in the note.
@@ -45,19 +58,22 @@ fn store_tag(dir: &Path) -> u32 {
     tag(&marked_id(dir).unwrap_or_default())
 }
 
-/// `None` unless the note is intact, current, and of the store in `dir`.
+/// `None` unless the note is intact, and describes the store in `dir` as it is.
 pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     let bytes = fs::read(dir.join(NAME)).ok()?;
     let is_intact = u32_at(&bytes, LEN - 4)? == crc32fast::hash(&bytes[..LEN - 4]);
-    let table_modified = u64_at(&bytes, 8).filter(|time| *time != 0);
-    let boot = boot();
-    let is_same_boot = !boot.is_empty() && u32_at(&bytes, 20)? == tag(&boot);
-    let is_current = table_modified.is_some() || is_same_boot;
-    let note = LastEntry {
-        lsn: u64_at(&bytes, 0)?,
-        table_modified,
-    };
-    (is_intact && is_current && u32_at(&bytes, 16)? == store_tag(dir)).then_some(note)
+    if !is_intact || u32_at(&bytes, 8)? != store_tag(dir) {
+        return None;
+    }
+    let (lsn, modified) = (u64_at(&bytes, 0)?, u64_at(&bytes, 16)?);
+    if modified == 0 {
+        let is_same_boot = !boot().is_empty() && u32_at(&bytes, 12)? == tag(&boot());
+        return Some(LastEntry::Open { lsn, is_same_boot });
+    }
+    // with other snapshots, a release has run since, or the operator has restored a copy
+    let table = TableStamp::of(&dir.join("table"))?;
+    let is_synced = table.modified == modified;
+    (table.snapshots == u32_at(&bytes, 24)?).then_some(LastEntry::Closed { lsn, is_synced })
 }
 
 /// Keeps the note current while the store is open.
@@ -80,7 +96,7 @@ impl Recorder {
             boot: tag(&boot()),
         };
         let write = |file: &File| {
-            file.write_all_at(&recorder.encode(lsn, 0), 0)?;
+            file.write_all_at(&recorder.encode(lsn, TableStamp::default()), 0)?;
             file.sync_data()
         };
         if recorder
@@ -101,23 +117,24 @@ impl Recorder {
     /// The entries up to `lsn` are synced.
     pub fn record(&self, lsn: u64) {
         if let Some(file) = &self.file {
-            drop(file.write_all_at(&self.encode(lsn, 0), 0));
+            drop(file.write_all_at(&self.encode(lsn, TableStamp::default()), 0));
         }
     }
 
     /// A checkpoint covers the whole log, which ends at `lsn`.
-    pub fn close(&self, lsn: u64, table_modified: u64) {
+    pub fn close(&self, lsn: u64, table: TableStamp) {
         // by its name, in case it was deleted
-        let note = self.encode(lsn, table_modified);
+        let note = self.encode(lsn, table);
         drop(open(&self.path).and_then(|file| file.write_all_at(&note, 0)));
     }
 
-    fn encode(&self, lsn: u64, table_modified: u64) -> [u8; LEN] {
+    fn encode(&self, lsn: u64, table: TableStamp) -> [u8; LEN] {
         let mut note = [0; LEN];
         note[..8].copy_from_slice(&lsn.to_le_bytes());
-        note[8..16].copy_from_slice(&table_modified.to_le_bytes());
-        note[16..20].copy_from_slice(&self.store.load(Ordering::Relaxed).to_le_bytes());
-        note[20..24].copy_from_slice(&self.boot.to_le_bytes());
+        note[8..12].copy_from_slice(&self.store.load(Ordering::Relaxed).to_le_bytes());
+        note[12..16].copy_from_slice(&self.boot.to_le_bytes());
+        note[16..24].copy_from_slice(&table.modified.to_le_bytes());
+        note[24..28].copy_from_slice(&table.snapshots.to_le_bytes());
         let crc = crc32fast::hash(&note[..LEN - 4]);
         note[LEN - 4..].copy_from_slice(&crc.to_le_bytes());
         note
@@ -135,26 +152,33 @@ mod tests {
     use crate::recovery::mark;
 
     #[test]
-    fn a_note_counts_in_its_own_boot_or_after_a_clean_close_and_only_for_its_store() {
+    fn a_note_counts_only_for_its_store_and_is_exact_only_until_the_table_opens_again() {
         let dir = tempfile::tempdir().expect("temp dir");
-        let lsn = || read(dir.path()).map(|note| note.lsn);
+        let table = dir.path().join("table");
+        fs::create_dir(&table).expect("made");
+        let db = File::create(table.join("db")).expect("created");
+        let note = || read(dir.path());
+        let open = |lsn, is_same_boot| Some(LastEntry::Open { lsn, is_same_boot });
+        let closed = |lsn, is_synced| Some(LastEntry::Closed { lsn, is_synced });
         let mut recorder = Recorder::open(dir.path(), 3);
-        assert_eq!(lsn(), Some(3));
-        recorder.record(5);
-        assert_eq!(lsn(), Some(5));
-
+        assert_eq!(note(), open(3, true));
         recorder.boot = tag("an earlier boot");
         recorder.record(6);
-        assert_eq!(lsn(), None, "a power failure may have kept later ones back");
-        recorder.close(7, 99);
-        let closed = read(dir.path()).expect("a note");
-        assert_eq!((closed.lsn, closed.table_modified), (7, Some(99)));
+        assert_eq!(note(), open(6, false));
 
+        recorder.close(7, TableStamp::of(&table).expect("a table"));
+        assert_eq!(note(), closed(7, true));
+        db.set_modified(std::time::UNIX_EPOCH).expect("set");
+        assert_eq!(note(), closed(7, false));
+        fs::write(table.join("snap.0000000000000060"), "").expect("written");
+        assert_eq!(note(), None, "opened since");
+
+        recorder.record(8);
         mark(dir.path(), "00000000000000aa").expect("marked");
-        assert_eq!(lsn(), None, "of another store");
+        assert_eq!(note(), None, "of another store");
         recorder.set_store("00000000000000aa");
-        recorder.close(8, 99);
-        assert_eq!(lsn(), Some(8));
+        recorder.record(9);
+        assert_eq!(note(), open(9, false));
 
         let path = dir.path().join(NAME);
         let good = fs::read(&path).expect("readable");
@@ -163,7 +187,7 @@ mod tests {
             bad[i] ^= 1;
             for bytes in [&bad[..], &good[..i]] {
                 fs::write(&path, bytes).expect("written");
-                assert_eq!(lsn(), None, "byte {i}");
+                assert_eq!(note(), None, "byte {i}");
             }
         }
     }

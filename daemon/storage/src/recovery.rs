@@ -42,6 +42,7 @@ use super::{
         LogState,
         disk::LogDisk,
         files::{Segment, list_segments},
+        survey::Survey,
     },
     core::{Core, counting::Changes},
     last_entry::{self, LastEntry},
@@ -251,7 +252,9 @@ fn take_lock(layout: &Layout) -> Result<File, StorageError> {
 /// Whether the log still has every entry ever written.
 fn has_whole_log(layout: &Layout, last_entry: Option<LastEntry>) -> bool {
     let begins_at_1 = list_segments(&layout.log).is_ok_and(|all| begin_of(&all) == Some(0));
-    begins_at_1 && checked_survey(layout, 0, last_entry).is_ok()
+    let checkpoint = checkpoint::read(&layout.dir).ok().flatten();
+    let reaches_checkpoint = |survey: Survey| Some(survey.last_lsn()) >= checkpoint;
+    begins_at_1 && checked_survey(layout, 0, last_entry).is_ok_and(reaches_checkpoint)
 }
 
 /// The last entry before the log.
@@ -296,15 +299,25 @@ fn try_open(
     let from = from.unwrap_or(0);
     let survey = checked_survey(layout, from, last_entry)?;
     // a clean close has synced the table without an error, so its cached pages can be trusted
-    let closed_at = last_entry.and_then(|last| last.table_modified);
-    if closed_at.is_none() || closed_at != table::modified(&layout.table) {
+    if !matches!(
+        last_entry,
+        Some(LastEntry::Closed {
+            is_synced: true,
+            ..
+        })
+    ) {
         table::drop_cached_pages(&layout.table)?;
     }
     let table = Table::open(&layout.table, config.cache_bytes)?;
     let marker = table.marker()?.unwrap_or(0);
     if marker < from {
-        let (table, next) = (layout.table.display(), marker + 1);
-        let why = format!("the table in {table} has lost entries {next} to {from}");
+        let (dir, next) = (layout.dir.display(), marker + 1);
+        let part = if checkpoint == Some(from) {
+            "table"
+        } else {
+            "commit log"
+        };
+        let why = format!("the {part} in {dir} has lost entries {next} to {from}");
         return Err(OpenFailure::Table(why));
     }
     let core = Core::new(table, config)?;

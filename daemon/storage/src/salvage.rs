@@ -20,7 +20,7 @@ use crate::{
     StorageError, checkpoint,
     commit_log::{LogOp, survey::Survey},
     core::{item_key, split_item_key},
-    last_entry,
+    last_entry::{self, LastEntry},
     recovery::{log_dir, set_aside},
     table::{
         Table, TableError,
@@ -119,12 +119,14 @@ impl Salvage {
             }
             Err(other) => return Err(other),
         };
-        let noted = last_entry::read(dir).map(|last| last.lsn);
-        let end = noted.max(checkpoint::read(dir).ok().flatten());
+        let note = last_entry::read(dir);
+        let end = note
+            .map(LastEntry::lsn)
+            .max(checkpoint::read(dir).ok().flatten());
         for gap in survey.missing(end.unwrap_or(0)) {
             lost.log_entries += gap.end().saturating_sub(in_table.max(gap.start() - 1));
         }
-        lost.is_end_unknown = noted.is_none() && !survey.has_end();
+        lost.is_end_unknown = !survey.has_end() && !matches!(note, Some(LastEntry::Closed { .. }));
         Ok(lost)
     }
 

@@ -253,14 +253,27 @@ pub(super) fn drop_cached_pages(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// When sled's file in `dir` was last written, Unix nanoseconds.
-pub(super) fn modified(dir: &Path) -> Option<u64> {
-    let time = fs::metadata(dir.join("db")).ok()?.modified().ok()?;
-    time.duration_since(UNIX_EPOCH)
-        .ok()?
-        .as_nanos()
-        .try_into()
-        .ok()
+/// Shows whether a table has been used since the stamp was taken.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct TableStamp {
+    /// When sled's file was last written, Unix nanoseconds. sled may write for a moment after the store has closed.
+    pub modified: u64,
+    /// The checksum of the names of its snapshots. sled writes a new one when it opens a table that has changed.
+    pub snapshots: u32,
+}
+
+impl TableStamp {
+    pub fn of(dir: &Path) -> Option<Self> {
+        let modified = fs::metadata(dir.join("db")).ok()?.modified().ok()?;
+        let mut names = crc32fast::Hasher::new();
+        for name in compaction::snapshots(dir).ok()? {
+            names.update(name.as_encoded_bytes());
+        }
+        Some(Self {
+            modified: modified.duration_since(UNIX_EPOCH).ok()?.as_nanos() as u64,
+            snapshots: names.finalize(),
+        })
+    }
 }
 
 /// Moves the snapshots that sled would refuse to where it ignores them: those that a kill left unfinished, and damaged

@@ -35,19 +35,26 @@ pub(super) fn checked_survey(
     last_entry: Option<LastEntry>,
 ) -> Result<Survey, OpenFailure> {
     let survey = Survey::of(&layout.log, from)?;
-    let end = last_entry.map(|last| last.lsn);
+    let noted = match last_entry {
+        // a disk that ignores syncs would fail this check after most power failures
+        None
+        | Some(LastEntry::Open {
+            is_same_boot: false,
+            ..
+        }) => 0,
+        Some(note) => note.lsn(),
+    };
     let last = survey.last_lsn().max(from);
+    let was_closed = matches!(last_entry, Some(LastEntry::Closed { lsn, .. }) if lsn == last);
     let is_new = from == 0 && survey.scanned.is_empty() && !layout.marker.exists();
-    let what = match survey.missing(end.unwrap_or(0)).first() {
-        Some(gap) if gap.start() == gap.end() => format!("entry {}", gap.start()),
-        Some(gap) => format!("entries {} to {}", gap.start(), gap.end()),
-        None if survey.has_end() || end == Some(last) || is_new => return Ok(survey),
-        None => format!("any entries after {last}"),
+    let what = match survey.missing(noted).first() {
+        Some(gap) if gap.start() == gap.end() => format!("has lost entry {}", gap.start()),
+        Some(gap) => format!("has lost entries {} to {}", gap.start(), gap.end()),
+        None if survey.has_end() || was_closed || is_new => return Ok(survey),
+        None => format!("is missing or damaged from entry {} on", last + 1),
     };
     let log = layout.log.display();
-    Err(OpenFailure::Log(format!(
-        "the commit log in {log} has lost {what}"
-    )))
+    Err(OpenFailure::Log(format!("the commit log in {log} {what}")))
 }
 
 /// Applies the entries after `from`, and truncates the torn tail.

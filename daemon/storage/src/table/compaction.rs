@@ -364,7 +364,7 @@ pub(super) fn files_of_sled(table: &Path) -> io::Result<Vec<FileState>> {
 }
 
 /// sled's snapshots, the oldest first. Recovery has set the unfinished ones aside.
-fn snapshots(table: &Path) -> io::Result<BTreeSet<OsString>> {
+pub(super) fn snapshots(table: &Path) -> io::Result<BTreeSet<OsString>> {
     let mut names = own_names(Directory::Table, table)?;
     names.retain(|name| name.as_encoded_bytes().starts_with(b"snap."));
     Ok(names)

@@ -219,6 +219,7 @@ async fn an_incomplete_new_segment_is_recreated() {
         let dir = tempfile::tempdir().expect("temp dir");
         let (store, _) = open(dir.path());
         fill(&store, 4).await;
+        store.close().await.expect("closed");
         drop(store);
         let next = dir.path().join("store/log/00000000000000000005.log");
         fs::write(&next, content).expect("written");

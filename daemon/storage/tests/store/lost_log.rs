@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    config,
+    config, copy_dir,
     crash::{fill, holds, picture},
     disk_full::until,
     only_segment, open, reopen, used,
@@ -104,6 +104,44 @@ async fn without_the_note_a_log_with_no_visible_end_is_a_loss() {
         fs::remove_file(dir.path().join("store/last-entry")).expect("removed");
         assert!(open(dir.path()).1.lost_data, "accident {n}");
     }
+}
+
+/// Releases up to 0.6.0 leave the note as they find it.
+#[tokio::test]
+async fn the_note_of_an_earlier_close_proves_nothing() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let note = dir.path().join("store/last-entry");
+    let (store, _) = open(dir.path());
+    fill(&store, 5).await;
+    store.close().await.expect("closed");
+    drop(store);
+    let earlier = fs::read(&note).expect("readable");
+    fill(&reopen(dir.path()).0, 10).await;
+    fs::write(&note, earlier).expect("written");
+    fs::remove_file(only_segment(dir.path())).expect("removed");
+    assert!(open(dir.path()).1.lost_data);
+}
+
+/// A copy from such a release has no note, so that of the later store remains.
+#[tokio::test]
+async fn a_copy_that_is_restored_over_a_later_store_opens() {
+    let (dir, copy) = (
+        tempfile::tempdir().expect("temp dir"),
+        tempfile::tempdir().expect("temp dir"),
+    );
+    for keys in [5, 10] {
+        let (store, _) = reopen(dir.path());
+        fill(&store, keys).await;
+        store.close().await.expect("closed");
+        drop(store);
+        if keys == 5 {
+            copy_dir(dir.path(), copy.path());
+        }
+    }
+    fs::remove_file(copy.path().join("store/last-entry")).expect("removed");
+    fs::remove_dir_all(dir.path().join("store/table")).expect("removed");
+    copy_dir(copy.path(), dir.path());
+    assert_eq!(reopen(dir.path()).0.stats().keys, 5);
 }
 
 #[tokio::test]
