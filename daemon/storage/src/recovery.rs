@@ -33,7 +33,7 @@ use ringmaster_shared::id::DirectoryId;
 
 use self::{
     replay::{checked_survey, replay},
-    set_aside::set_aside,
+    set_aside::{set_store_aside, set_table_aside},
 };
 use super::{
     RecoveryReport, StorageError, StoreConfig,
@@ -160,6 +160,11 @@ pub(super) fn recover(
     let guard = Guard::new(&layout.dir, limits(config));
     // opening the table and replaying the log write, and must not find a full disk
     let room = guard.make_room();
+    if set_aside::unfinished(&layout).is_some() {
+        report.lost_data = true;
+        let moved = set_store_aside(&layout).map_err(|e| layout.error(e.to_string()))?;
+        note(&mut report, &moved, "a damaged file or directory");
+    }
     let moved = set_aside_unusable_snapshots(&layout.table, &layout.aside)
         .map_err(|e| layout.error(e.to_string()))?;
     note(&mut report, &moved, "an unfinished or damaged snapshot");
@@ -195,12 +200,12 @@ pub(super) fn recover(
             OpenFailure::Table(why) if !rebuilt && has_whole_log(&layout, last_entry) => {
                 rebuilt = true;
                 tracing::warn!("{why}; it is set aside and rebuilt from the commit log");
-                set_aside(&layout, &["table", "checkpoint"])
+                set_table_aside(&layout)
             }
             OpenFailure::Table(why) | OpenFailure::Log(why) if !report.lost_data => {
                 report.lost_data = true;
                 tracing::error!("{why}; the store is set aside and starts empty");
-                set_aside(&layout, &set_aside::DATA)
+                set_store_aside(&layout)
             }
             OpenFailure::Failed(why) | OpenFailure::Table(why) | OpenFailure::Log(why) => {
                 return Err(layout.error(why));

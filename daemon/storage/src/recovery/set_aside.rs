@@ -16,10 +16,12 @@ use crate::{
 
 /// In a store that was set aside: no replica could restore its data.
 const ONLY_COPY: &str = "only-copy";
+/// In a store that is being set aside, until all its parts are there.
+const UNFINISHED: &str = "unfinished";
 /// Damaged stores kept before the operator has to delete some.
 const SET_ASIDE_MAX: u32 = 100;
-/// Everything that belongs to the data. The marker is last: after a crash in between, the next start still sees the loss.
-pub(super) const DATA: [&str; 6] = [
+/// Everything that belongs to the data.
+const DATA: [&str; 6] = [
     "table",
     "log",
     "checkpoint",
@@ -32,7 +34,7 @@ pub(super) const DATA: [&str; 6] = [
 pub(crate) fn set_all_aside(dir: &Path) -> Result<PathBuf, StorageError> {
     let layout = Layout::new(dir);
     let _lock = take_lock(&layout)?;
-    let moved = set_aside(&layout, &DATA).map_err(|e| layout.error(e.to_string()))?;
+    let moved = set_store_aside(&layout).map_err(|e| layout.error(e.to_string()))?;
     let to = moved.first().and_then(|path| path.parent());
     Ok(to.map_or(layout.aside, Path::to_owned))
 }
@@ -72,9 +74,31 @@ pub(crate) fn only_copy(dir: &Path) -> Option<PathBuf> {
     std::path::absolute(store).ok()
 }
 
-/// Moves the named files and directories into a new directory under `set-aside`. After a crash in
-/// between, the rest is as unusable as the whole, and the next start moves it.
-pub(super) fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathBuf>> {
+/// The directory of a [`set_store_aside`] that a crash has interrupted.
+pub(super) fn unfinished(layout: &Layout) -> Option<PathBuf> {
+    let latest = layout
+        .aside
+        .join(numbers(&layout.aside).last()?.to_string());
+    latest.join(UNFINISHED).exists().then_some(latest)
+}
+
+/// Moves all data to one directory, also across crashes: a salvage needs the parts together.
+pub(super) fn set_store_aside(layout: &Layout) -> io::Result<Vec<PathBuf>> {
+    let to = unfinished(layout).map_or_else(|| new_directory(layout), Ok)?;
+    fs::write(to.join(UNFINISHED), "")?;
+    sync_dir(&to)?;
+    let moved = move_parts(layout, &DATA, &to)?;
+    fs::remove_file(to.join(UNFINISHED))?;
+    sync_dir(&to)?;
+    Ok(moved)
+}
+
+/// For a rebuild. After a crash in between, the checkpoint is as unusable as before, and the next start moves it.
+pub(super) fn set_table_aside(layout: &Layout) -> io::Result<Vec<PathBuf>> {
+    move_parts(layout, &["table", "checkpoint"], &new_directory(layout)?)
+}
+
+fn new_directory(layout: &Layout) -> io::Result<PathBuf> {
     let earlier = numbers(&layout.aside);
     if earlier.len() >= SET_ASIDE_MAX as usize {
         let why = "the directory set-aside is full; delete what you do not need";
@@ -83,10 +107,16 @@ pub(super) fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathB
     let number = earlier.last().map_or(1, |last| last.saturating_add(1));
     let to = layout.aside.join(number.to_string());
     fs::create_dir_all(&to)?;
+    sync_dir(&layout.aside)?;
+    Ok(to)
+}
+
+fn move_parts(layout: &Layout, names: &[&str], to: &Path) -> io::Result<Vec<PathBuf>> {
     let mut moved = Vec::new();
     for name in names {
         let from = layout.dir.join(name);
-        if from.exists() {
+        // a linked directory stays in its place
+        if from.exists() && !to.join(name).exists() {
             let to = to.join(name);
             moved.push(match Directory::Store.own(name) {
                 Some(Own::Directory(directory)) => move_directory(directory, &from, &to)?,
@@ -95,7 +125,7 @@ pub(super) fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathB
             sync_dir(&layout.dir)?;
         }
     }
-    sync_dir(&to)?;
+    sync_dir(to)?;
     Ok(moved)
 }
 

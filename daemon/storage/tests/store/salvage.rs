@@ -184,3 +184,28 @@ async fn a_store_in_use_is_refused_and_one_with_linked_directories_is_found() {
     let aside = latest_set_aside(&place).expect("a store");
     assert_eq!(salvage(&[aside]).0.len(), 5);
 }
+
+#[tokio::test]
+async fn a_crash_while_a_store_is_set_aside_leaves_it_in_one_piece() {
+    let parts = ["table", "log", "checkpoint", "summary", "last-entry"];
+    for moved in 0..=parts.len() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (store, _) = open(dir.path());
+        fill(&store, 5).await;
+        store.close().await.expect("closed");
+        await_sled(store, dir.path());
+        let (place, aside) = (
+            dir.path().join("store"),
+            dir.path().join("store/set-aside/1"),
+        );
+        fs::create_dir_all(&aside).expect("made");
+        fs::write(aside.join("unfinished"), "").expect("written");
+        for part in &parts[..moved] {
+            fs::rename(place.join(part), aside.join(part)).expect("moved");
+        }
+        assert!(open(dir.path()).1.lost_data, "after {moved} parts");
+        assert_eq!(latest_set_aside(&place), Some(aside.clone()));
+        assert!(parts.iter().all(|part| aside.join(part).exists()));
+        assert!(!open(dir.path()).1.lost_data, "only once");
+    }
+}
