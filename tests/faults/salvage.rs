@@ -113,7 +113,7 @@ async fn a_lone_node_gets_back_every_key_but_those_of_the_damaged_frame() {
     let salvaged = salvage(&[&aside]);
     let report = String::from_utf8_lossy(&salvaged.stderr);
     assert!(
-        salvaged.status.success() && report.contains("could not read 1 log entry\n"),
+        salvaged.status.success() && report.contains("could not read 1 log entry ("),
         "{report}"
     );
     assert_eq!(salvage(&[&dir]).stdout, salvaged.stdout);

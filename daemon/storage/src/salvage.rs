@@ -44,7 +44,7 @@ pub struct Unreadable {
     pub records: u64,
     /// Pages of the table, each with an unknown number of records.
     pub pages: u64,
-    /// Why the table does not open at all.
+    /// Why the table does not open as it is. An earlier state of it may still have been read.
     pub table: Option<String>,
 }
 
@@ -68,11 +68,11 @@ pub fn is_store(dir: &Path) -> bool {
 
 fn failed(dir: &Path, error: &TableError) -> StorageError {
     let (what, why) = (dir.display().to_string(), error.why());
-    let why = match error {
-        TableError::Full(_) => {
-            format!("{why}; the scratch files need more space, so set TMPDIR to a larger disk")
-        }
-        _ => why.to_owned(),
+    // sled passes some errors on as text
+    let why = if matches!(error, TableError::Full(_)) || why.contains("StorageFull") {
+        "no space for the scratch files; set TMPDIR to a larger disk".to_owned()
+    } else {
+        why.to_owned()
     };
     StorageError::Read { what, why }
 }
@@ -108,26 +108,43 @@ impl Salvage {
                 Ok(())
             }
         })?;
-        let in_table = match TableCopy::open(&dir.join("table"), &self.scratch_dir, CACHE_BYTES) {
-            Ok(table) => {
-                table.each(|found| self.add_found(found, &mut lost))?;
-                table.checkpoint_lsn()
-            }
-            Err(TableError::Damaged(why)) => {
-                lost.table = Some(why);
-                0
-            }
-            Err(other) => return Err(other),
-        };
+        let in_table = self.add_table(dir, true, &mut lost)?;
+        let checkpoint = checkpoint::read(dir).ok().flatten();
+        if lost.table.is_some() || lost.pages > 0 || checkpoint > Some(in_table) {
+            self.add_table(dir, false, &mut Unreadable::default())?;
+        }
         let note = last_entry::read(dir);
-        let end = note
-            .map(LastEntry::lsn)
-            .max(checkpoint::read(dir).ok().flatten());
+        let end = note.map(LastEntry::lsn).max(checkpoint);
         for gap in survey.missing(end.unwrap_or(0)) {
             lost.log_entries += gap.end().saturating_sub(in_table.max(gap.start() - 1));
         }
         lost.is_end_unknown = !survey.has_end() && !matches!(note, Some(LastEntry::Closed { .. }));
         Ok(lost)
+    }
+
+    /// Returns the LSN up to which the table has all entries.
+    fn add_table(
+        &mut self,
+        dir: &Path,
+        with_snapshot: bool,
+        lost: &mut Unreadable,
+    ) -> Result<u64, TableError> {
+        match TableCopy::open(
+            &dir.join("table"),
+            &self.scratch_dir,
+            CACHE_BYTES,
+            with_snapshot,
+        ) {
+            Ok(table) => {
+                table.each(|found| self.add_found(found, lost))?;
+                Ok(table.checkpoint_lsn())
+            }
+            Err(TableError::Damaged(why)) => {
+                lost.table = Some(why);
+                Ok(0)
+            }
+            Err(other) => Err(other),
+        }
     }
 
     fn add_found(&mut self, found: Found, lost: &mut Unreadable) -> Result<(), TableError> {

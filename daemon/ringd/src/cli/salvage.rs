@@ -84,7 +84,7 @@ fn store_in(dir: &Path) -> Result<PathBuf, Failure> {
     let found = [own, dir.to_owned()].into_iter().find(|dir| is_store(dir));
     found.ok_or_else(|| {
         Failure::Usage(format!(
-            "--salvage: {} has no store that this user can read; name a data directory, or a directory in its store/set-aside",
+            "--salvage: {} is not a readable data directory or store, such as DATA_DIR/store/set-aside/1",
             dir.display()
         ))
     })
@@ -101,7 +101,11 @@ fn report(text: impl Display) {
 
 fn losses(lost: &Unreadable) -> String {
     let counts = [
-        (lost.log_entries, "log entry", "log entries"),
+        (
+            lost.log_entries,
+            "log entry (a write, a delete or bookkeeping)",
+            "log entries (writes, deletes or bookkeeping)",
+        ),
         (lost.records, "record of the table", "records of the table"),
         (
             lost.pages,
@@ -113,7 +117,11 @@ fn losses(lost: &Unreadable) -> String {
     let mut parts: Vec<String> = counts
         .map(|(n, one, many)| plural_of(n, one, many))
         .collect();
-    parts.extend(lost.table.as_ref().map(|why| format!("the table ({why})")));
+    parts.extend(
+        lost.table
+            .as_ref()
+            .map(|why| format!("the latest state of the table ({why})")),
+    );
     parts.extend(lost.is_end_unknown.then(|| "the end of the log".to_owned()));
     if parts.is_empty() {
         return "read completely".to_owned();

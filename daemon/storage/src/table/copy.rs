@@ -16,7 +16,7 @@ use ringmaster_shared::{
 };
 use sled::IVec;
 
-use super::{Table, TableError, rows::Row, set_aside_unusable_snapshots};
+use super::{Table, TableError, compaction::snapshots, rows::Row, set_aside_unusable_snapshots};
 use crate::{
     core::split_item_key,
     own_files::{Directory, Own},
@@ -46,12 +46,23 @@ impl Drop for Scratch {
 }
 
 impl TableCopy {
-    /// Copies the table in `dir` to a new directory in `scratch`.
-    pub fn open(dir: &Path, scratch: &Path, cache_bytes: u64) -> Result<Self, TableError> {
+    /// Copies the table in `dir` to a new directory in `scratch`. Without its snapshot, sled finds whichever versions
+    /// of the pages are intact, so it may get past damage, but may show an earlier state.
+    pub fn open(
+        dir: &Path,
+        scratch: &Path,
+        cache_bytes: u64,
+        with_snapshot: bool,
+    ) -> Result<Self, TableError> {
         let copy = Scratch(scratch.join(format!("table-{:016x}", rand::random::<u64>())));
         copy_files(Directory::Table, dir, &copy.0)?;
         copy_files(Directory::Blobs, &dir.join("blobs"), &copy.0.join("blobs"))?;
         set_aside_unusable_snapshots(&copy.0, &copy.0.join("set-aside"))?;
+        if !with_snapshot {
+            for name in snapshots(&copy.0)? {
+                fs::remove_file(copy.0.join(name))?;
+            }
+        }
         let bodies = dir.join("bodies/records");
         if bodies.is_dir() {
             fs::create_dir(copy.0.join("bodies"))?;

@@ -145,7 +145,8 @@ async fn damage_in_the_table_is_counted_and_hides_no_other_records() {
     drop(crate::table::Table::open(&place.join("table"), 1 << 20).expect("opens"));
     let file = fs::File::open(place.join("table/db")).expect("opens");
     file.lock().expect("locked");
-    let mut bytes = fs::read(place.join("table/db")).expect("readable");
+    let good = fs::read(place.join("table/db")).expect("readable");
+    let mut bytes = good.clone();
     let stored = crate::core::item_key(key("k77").partition(PARTITIONS), b"k77");
     let head = crate::record::encode(&stored, &record("a", 1, 1, 100), 0)
         .expect("encodes")
@@ -157,12 +158,22 @@ async fn damage_in_the_table_is_counted_and_hides_no_other_records() {
         bytes[at] ^= 1;
     }
     fs::write(place.join("table/db"), bytes).expect("written");
-    let (found, lost) = salvage(&[place]);
+    let (found, lost) = salvage(std::slice::from_ref(&place));
     assert!(
         lost.pages > 0 && !found.contains_key(&key("k77")),
         "{lost:?}"
     );
     assert!(found.len() > KEYS - 50, "{} records", found.len());
+
+    // the snapshot points behind the end of the file
+    let used = good.iter().rposition(|byte| *byte != 0).expect("data");
+    fs::write(place.join("table/db"), &good[..used * 3 / 4]).expect("written");
+    let (found, lost) = salvage(&[place]);
+    assert!(
+        found.len() > KEYS / 10 && lost != Unreadable::default(),
+        "{}: {lost:?}",
+        found.len()
+    );
 }
 
 #[tokio::test]
