@@ -177,11 +177,10 @@ impl Committer {
     }
 
     fn close(&mut self, reply: Reply<()>) -> End {
-        if let Err(e) = self.parts.compactor.restore_lost_files() {
-            tracing::error!("cannot restore the lost files of the table: {}", e.why());
-        }
+        let restored = self.parts.compactor.restore_lost_files();
         self.parts.compactor.end();
-        let checked = self.check_log_files();
+        let restored = restored.map_err(|e| format!("the table has lost files: {}", e.why()));
+        let checked = restored.and(self.check_log_files());
         let checked = checked.map_err(checkpointer::CheckpointFailure::Broken);
         match checked.and_then(|()| self.parts.checkpointer.now()) {
             Ok(()) => {

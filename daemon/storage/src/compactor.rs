@@ -173,18 +173,32 @@ impl Compactor {
     pub fn restore_lost_files(&self) -> Result<(), TableError> {
         let database = &self.core.table.db;
         let is_due = || database.has_lost_files() && !self.core.has_lost_directory();
-        // a running compaction may be replacing them
-        if is_due()
-            && let _running = self.running.lock()
-            && is_due()
-            && self.compact()?
-        {
-            tracing::warn!(
-                "another program deleted or changed files of the table in {}; they were restored, but exclude the data directory from cleanup jobs",
-                database.dir.display()
-            );
+        if !is_due() {
+            return Ok(());
         }
-        Ok(())
+        // a running compaction may be replacing them
+        let _running = self.running.lock();
+        if !is_due() {
+            return Ok(());
+        }
+        let dir = database.dir.display();
+        // without its directories, the table has lost more than a compaction copies
+        let restored = if database.dir.join("blobs").is_dir() {
+            self.compact()
+        } else {
+            Err(TableError::Failed(format!("{dir} was deleted")))
+        };
+        match &restored {
+            Ok(true) => tracing::warn!(
+                "another program deleted or changed files of the table in {dir}; they were restored, but exclude the data directory from cleanup jobs"
+            ),
+            Ok(false) => {}
+            Err(e) => tracing::error!(
+                "the table has lost files and cannot restore them ({}), so its keys are lost when this node stops; if no other replica has them, run `ringmaster export` first",
+                e.why()
+            ),
+        }
+        restored.map(drop)
     }
 
     fn check(&self, watch: &mut Watch) -> Result<(), TableError> {

@@ -350,7 +350,7 @@ async fn close_store(store: &Store) -> Result<(), Failure> {
         Err(_) => "it took too long".to_owned(),
     };
     let message = format!(
-        "the store did not close cleanly: {failed}; acknowledged writes are in its log and are replayed at the next start"
+        "the store did not close cleanly: {failed}; the next start replays its log, and reports any loss"
     );
     tracing::error!("{message}");
     Err(Failure::Failed(message))

@@ -196,9 +196,7 @@ impl Database {
     /// that until the next start, so a compaction can still restore both.
     pub fn has_lost_files(&self) -> bool {
         let found = compaction::files_of_sled(&self.dir);
-        // with its directories, the table has lost more than a compaction copies
         found.is_ok_and(|found| found != *self.expected_files.lock())
-            && self.dir.join("blobs").is_dir()
     }
 
     /// The length of sled's file.
