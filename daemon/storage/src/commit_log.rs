@@ -155,6 +155,8 @@ pub(super) struct CommitLog {
     segment_bytes: u64,
     current: Open,
     next_lsn: u64,
+    /// The start has left a damaged segment behind.
+    pub follows_damage: bool,
     buffer: Vec<u8>,
 }
 
@@ -167,6 +169,7 @@ impl CommitLog {
         spares_max: usize,
         state: LogState,
     ) -> io::Result<Self> {
+        let follows_damage = state.current.is_none() && !state.closed.is_empty();
         let files = LogFiles::new(dir, state.closed, state.next_lsn, spares_max)?;
         let current = if let Some((segment, scan)) = state.current {
             let file = disk.reopen(&segment.path, segment.bytes)?;
@@ -183,6 +186,7 @@ impl CommitLog {
             segment_bytes,
             current,
             next_lsn: state.next_lsn,
+            follows_damage,
             buffer: Vec::new(),
         })
     }

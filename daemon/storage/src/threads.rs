@@ -41,6 +41,10 @@ pub(super) fn start(
         Arc::clone(&applier),
         config,
     ));
+    // a checkpoint removes the damaged segment, for which a release would set the store aside
+    if log.follows_damage {
+        checkpointer.ask();
+    }
     core.log_bytes.store(log.files().bytes(), Ordering::Relaxed);
     let compactor = Arc::new(Compactor::new(
         Arc::clone(core),

@@ -16,36 +16,38 @@ impl Committer {
         if !self.parts.log.has_lost_current_segment() {
             return Ok(());
         }
-        self.begin_segment().map_err(|e| self.log_failed(e))?;
-        self.cover_lost_segments().map_err(CommitFailure::Broken)
+        let begun = self
+            .replace_current_segment()
+            .map_err(CommitFailure::Broken)?;
+        begun.map_err(|e| self.log_failed(e))
     }
 
     /// Called periodically and before the store closes. An error stops the engine.
     pub(super) fn check_log_files(&mut self) -> Result<(), String> {
-        // only a write is a reason to stop: the operator may be about to restart the node
-        if self.parts.core.has_lost_directory() {
-            return Ok(());
-        }
-        match self.replace_lost_segment() {
-            Err(CommitFailure::Broken(why)) => Err(why),
-            // a checkpoint needs no new segment
-            Err(CommitFailure::Full) => {
-                self.parts.checkpointer.ask();
-                Ok(())
-            }
-            Ok(()) if self.parts.log.files().has_lost_closed_segment() => {
-                self.cover_lost_segments()
-            }
-            Ok(()) => Ok(()),
+        if self.parts.log.has_lost_current_segment() {
+            // only a write needs the new segment, and the operator may be about to restart the node
+            self.replace_current_segment().map(drop)
+        } else if self.parts.log.files().has_lost_closed_segment() {
+            self.cover_lost_segments()
+        } else {
+            Ok(())
         }
     }
 
-    fn begin_segment(&mut self) -> Result<(), CommitError> {
+    /// Returns whether a new segment has begun. The checkpoint saves the memtable even if none has.
+    fn replace_current_segment(&mut self) -> Result<Result<(), CommitError>, String> {
         if self.parts.core.has_lost_directory() {
-            return Err(
-                io::Error::other("its directory was deleted or moved while the node ran").into(),
-            );
+            let why = "its directory was deleted or moved while the node ran";
+            return Ok(Err(io::Error::other(why).into()));
         }
+        let begun = self.begin_segment();
+        if begun.is_ok() || self.parts.guard.is_dirty() {
+            self.cover_lost_segments()?;
+        }
+        Ok(begun)
+    }
+
+    fn begin_segment(&mut self) -> Result<(), CommitError> {
         let files = self.parts.log.files();
         if !files.dir().exists() {
             fs::create_dir(files.dir())?;

@@ -158,9 +158,10 @@ async fn damage_that_costs_no_entry_after_the_checkpoint_is_left_behind() {
         flip(&damaged, at);
         let (store, report) = reopen(dir.path());
         assert!(report.replayed == 10 && holds(&store, 30), "byte {at}");
+        until("the segment is removed", async || !damaged.exists()).await;
         fill(&store, 35).await;
-        store.close().await.expect("closed");
-        assert!(!damaged.exists(), "a release would set the store aside");
+        drop(store);
+        assert!(holds(&reopen(dir.path()).0, 35), "byte {at}");
     }
 }
 
@@ -195,6 +196,22 @@ async fn an_idle_store_notices_the_loss_of_a_closed_segment() {
     drop(store);
     let (store, _) = reopen(dir.path());
     assert!(holds(&store, 5) && store.get(&key("large")) == Ok(Some(large)));
+}
+
+#[tokio::test]
+async fn a_store_whose_log_disk_is_gone_still_closes_with_all_its_data() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let disk = dir.path().join("disk");
+    fs::create_dir(&disk).expect("made");
+    fs::create_dir(dir.path().join("store")).expect("made");
+    std::os::unix::fs::symlink(&disk, dir.path().join("store/log")).expect("linked");
+    let (store, _) = open(dir.path());
+    fill(&store, 5).await;
+    fs::remove_dir_all(&disk).expect("removed");
+    store.close().await.expect("closed");
+    drop(store);
+    fs::create_dir(&disk).expect("made");
+    assert!(holds(&reopen(dir.path()).0, 5));
 }
 
 #[tokio::test]
