@@ -44,7 +44,6 @@ fn every_operation() -> Vec<Operation> {
         Operation::EnableDatabases,
         Operation::SaveRing,
         Operation::Repair,
-        Operation::ImportSalvage,
         Operation::AcceptLoss(id("n1")),
         Operation::CleanRestart,
         Operation::RollingRestart,

@@ -20,8 +20,7 @@ use crate::{
 /// Where the advice of nodes and consoles puts the output of `ringd --salvage`.
 pub const SALVAGE_FILE: &str = "salvaged.jsonl";
 /// Part of every advice to use `ringd --salvage`.
-pub const SALVAGE_WARNING: &str =
-    "One replica may be outdated, so deleted keys and older values can return.";
+pub const SALVAGE_WARNING: &str = "The files of one replica may be outdated or incomplete, so deleted keys and older values can return.";
 
 /// With the fields of [`Sibling`], because flattening them would round numbers.
 #[derive(Serialize, Deserialize)]

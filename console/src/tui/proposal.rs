@@ -120,10 +120,6 @@ impl Proposal {
                 "plan to enable databases".to_owned(),
                 run(None, Some("databases".to_owned())),
             ),
-            Operation::ImportSalvage => (
-                "plan to import the salvaged keys".to_owned(),
-                run(None, Some("import".to_owned())),
-            ),
             Operation::AcceptLoss(node) => (
                 "plan to accept the loss".to_owned(),
                 run(None, Some(node.to_string())),

@@ -3,7 +3,7 @@
 use std::{fmt, path::Path};
 
 use ringmaster_client::admin::Access;
-use ringmaster_shared::{export::SALVAGE_FILE, id::NodeId};
+use ringmaster_shared::id::NodeId;
 use serde::{Serialize, Serializer};
 use strum::EnumCount;
 
@@ -99,8 +99,6 @@ pub enum Operation {
     SaveRing,
     EnableDatabases,
     Repair,
-    /// Import the output of `ringd --salvage`.
-    ImportSalvage,
     AcceptLoss(NodeId),
     CleanRestart,
     RollingRestart,
@@ -166,7 +164,6 @@ impl Operation {
             Self::ListSiblings => "list --siblings".to_owned(),
             Self::ReadSiblings => "get KEY --output json".to_owned(),
             Self::SaveRing => "ring --output json".to_owned(),
-            Self::ImportSalvage => format!("import {SALVAGE_FILE}"),
             Self::Repair => "repair".to_owned(),
             Self::EnableDatabases => "enable-databases".to_owned(),
             Self::AcceptLoss(node) => format!("refill {node} --accept-loss"),

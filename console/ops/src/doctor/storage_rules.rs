@@ -194,9 +194,13 @@ fn set_aside(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Findin
         .evidence([format!("the store is in {store}")])
         .step(case.on_machine(id, ", save the keys that can be read:"))
         .shell(format!("ringd --salvage {} > {SALVAGE_FILE}", format::shell_word(store)))
-        .advise("Import them. Keys that were written since keep their values:")
-        .step(case.run(Operation::ImportSalvage))
-        .advise("Do the same on each node that lost its data with it.")
+        .advise(
+            "If other nodes lost their stores too, copy those to that machine, and add a --salvage for each. \
+             Only one salvage of all can choose the latest values.",
+        )
+        .advise(format!(
+            "Import the file with `ringmaster import {SALVAGE_FILE} --yes`. Keys that were written since keep their values."
+        ))
         .advise("Then move that directory away or delete it, which ends this finding.");
     Some(finding)
 }
@@ -222,8 +226,8 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let lacks_any_copy = report.details["on_no_replica"].as_u64() > Some(0);
     let salvage = lacks_any_copy.then(|| {
         Fix::advice(format!(
-            "No replica has some keys. Afterwards, run `ringd --salvage DATA_DIR` on each of these machines, and \
-             import its output. {SALVAGE_WARNING}"
+            "Some keys are on no replica. Afterwards, copy the stores that these nodes have set aside to one machine, \
+             and import the output of `ringd --salvage DIR --salvage DIR…`. {SALVAGE_WARNING}"
         ))
     });
     let title = format!("{nodes} lost their data; recovery needs your decision");
@@ -239,7 +243,11 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
             "If the old data directory of one of them still exists, stop that node and start it \
              there.",
         )
-        .advise("Otherwise accept the loss on one of them; the others follow:")
+        .advise(if ids.len() > 2 {
+            "Otherwise accept the loss on one of them, and then on another if this finding remains:"
+        } else {
+            "Otherwise accept the loss on one of them; the others follow:"
+        })
         .step(case.run(Operation::AcceptLoss(first.clone())))
         .steps(salvage)
         .steps(case.way_out(down));

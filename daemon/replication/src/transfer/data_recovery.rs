@@ -47,7 +47,8 @@ impl BlockedRecovery {
         let salvage = match self.empty {
             0 => String::new(),
             _ => format!(
-                "; then import what `ringd --salvage DATA_DIR` can still read on each of them. {SALVAGE_WARNING}"
+                "; then copy the stores that they have set aside to one machine, and import the output of \
+                 `ringd --salvage DIR --salvage DIR…`. {SALVAGE_WARNING}"
             ),
         };
         format!(
