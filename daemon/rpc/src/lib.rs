@@ -3,6 +3,7 @@
 pub mod accept;
 mod codec;
 pub mod frames;
+pub mod lineage;
 pub mod names;
 mod outbox;
 pub mod peers;

@@ -5,6 +5,7 @@ use ringmaster_shared::{
     topology::Topology,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{IdentityError, IdentityStore, RememberedMember, file::random_directory};
 
@@ -70,6 +71,15 @@ impl IdentityStore {
         self.update(|state| state.moved_to = Some(address))
     }
 
+    /// The histories of this data directory and those of other nodes; null if none are stored. See `rpc/src/lineage.rs`.
+    pub fn lineage(&self) -> Value {
+        self.state().lineage.clone()
+    }
+
+    pub fn save_lineage(&self, lineage: Value) -> Result<(), IdentityError> {
+        self.update(|state| state.lineage = lineage)
+    }
+
     /// Turns a copied data directory into one of a cluster of its own, called `name`. It forgets all
     /// addresses, so that it contacts no node of the original. Returns the new cluster; `None` if there
     /// was nothing to do.
@@ -95,6 +105,7 @@ impl IdentityStore {
             state.previous_cluster = None;
             state.adopting = None;
             (state.moves, state.moved_to) = (Vec::new(), None);
+            state.lineage = Value::Null;
             state.successor = None;
             state.cluster_id = Some(cluster.clone());
             state.copy = Some(name.to_owned());
@@ -175,6 +186,10 @@ mod tests {
         assert_eq!(identity.remembered()[0].address, "b:1");
 
         identity.save_topology(&ring).expect("writes");
+        identity.save_lineage("known".into()).expect("writes");
+        drop(identity);
+        let identity = open();
+        assert_eq!(identity.lineage(), "known");
         let copy = cluster.of_copy("trial");
         let made = |name| identity.become_copy(name).expect("writes");
         assert_eq!(made("trial"), Some(copy.clone()));
@@ -182,6 +197,6 @@ mod tests {
         let detached = identity.topology().expect("kept");
         assert_eq!((&detached.cluster_id, detached.epoch), (&copy, ring.epoch));
         assert!(detached.members.iter().all(|m| m.address.is_empty()));
-        assert!(identity.remembered().is_empty());
+        assert!(identity.remembered().is_empty() && identity.lineage().is_null());
     }
 }

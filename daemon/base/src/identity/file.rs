@@ -15,7 +15,7 @@ use ringmaster_shared::{
     topology::{ChangeKind, Topology, Transition},
 };
 use serde::{Deserialize, Serialize, Serializer, ser};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::{RawValue, Value, to_raw_value};
 
 use super::{
     AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, Move, REMEMBERED_MAX,
@@ -56,6 +56,13 @@ pub(super) struct Persisted {
     /// Where a later copy of this directory was found running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<String>,
+    /// See `rpc/src/lineage.rs`. 0.6.0 and earlier drop the field.
+    #[serde(
+        default,
+        skip_serializing_if = "Value::is_null",
+        serialize_with = "one_line"
+    )]
+    pub lineage: Value,
     /// No process of this node has used a higher generation.
     #[serde(rename = "generation")]
     pub leased_generation: Generation,
@@ -135,6 +142,7 @@ impl Persisted {
             successor: None,
             moves: Vec::new(),
             moved_to: None,
+            lineage: Value::Null,
             leased_generation: 0,
             cluster_id: None,
             actor_epoch: if broken("reuse-actor") { 1 } else { now_ms },

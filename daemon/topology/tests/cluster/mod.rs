@@ -2,6 +2,7 @@
 //! nodes and records the topologies of each. Time is paused.
 
 mod campaign;
+mod copies;
 mod data_loss;
 mod simulated;
 mod unadmitted;

@@ -40,9 +40,11 @@ use crate::{
 };
 
 mod data;
+mod machines;
 mod node;
 
 pub(super) use data::{Checks, Filling};
+pub(super) use machines::Machines;
 
 /// A handle with its own data directory and a known cluster ID, without a driver.
 pub(super) fn quiet_handle(name: &str, cluster: &ClusterId) -> (TopologyHandle, TempDir) {
@@ -107,6 +109,16 @@ pub(super) struct SimulatedNode {
 fn is_locked(data_dir: &Path) -> bool {
     let lock = File::open(data_dir.join("lock")).expect("made by the previous process");
     lock.try_lock().is_err()
+}
+
+fn view_of(state: MemberState) -> MemberView {
+    MemberView {
+        state: state.into(),
+        last_seen: Timestamp::UNIX_EPOCH,
+        status_since: Timestamp::UNIX_EPOCH,
+        heartbeat_seq: 0,
+        evidence: ringd_gossip::Evidence::default(),
+    }
 }
 
 impl Cluster {
@@ -413,13 +425,7 @@ impl Cluster {
                     if blind && state.id != *viewer {
                         state.status = MemberStatus::Dead;
                     }
-                    MemberView {
-                        state: state.into(),
-                        last_seen: Timestamp::UNIX_EPOCH,
-                        status_since: Timestamp::UNIX_EPOCH,
-                        heartbeat_seq: 0,
-                        evidence: ringd_gossip::Evidence::default(),
-                    }
+                    view_of(state)
                 })
                 .collect();
             view.send_if_modified(|now| {

@@ -123,7 +123,7 @@ impl SimulatedNode {
     }
 
     /// Handles a request at the receiver.
-    async fn answer(handle: &TopologyHandle, request: Request) -> Response {
+    pub(super) async fn answer(handle: &TopologyHandle, request: Request) -> Response {
         match request {
             Request::Register(request) => Response::Register(handle.register(request).await),
             Request::FetchTopology => Response::Topology {
