@@ -65,6 +65,10 @@ impl FakeTcp {
 impl Exchange for FakeTcp {
     type Visit = ();
 
+    fn has_forked(&self, node: &NodeId, _generation: u64) -> bool {
+        *node == id("forked")
+    }
+
     async fn ping(&self, address: &str, _timeout: Duration) -> Result<NodeId, PeerError> {
         self.at(address).map(|(node, _)| node)
     }
@@ -405,6 +409,29 @@ async fn a_refused_connection_from_another_cluster_is_counted_and_reported() {
         message.starts_with("z belongs to cluster 9b9c7c1e"),
         "{message}"
     );
+}
+
+#[tokio::test]
+async fn packets_of_another_copy_of_the_cluster_change_nothing() {
+    let a = engine(&FakeTcp::default(), "a", &[]);
+    let to = a.address.replace("localhost", "127.0.0.1");
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    for name in ["forked", "z"] {
+        let packet = Packet {
+            cluster: cluster(),
+            to: id("a"),
+            from: codec::Brief::of(&member(name)),
+            intro: Some(member(name).into()),
+            ask: false,
+            body: Body::Gossip,
+            claims: vec![],
+        };
+        let bytes = codec::encode(&packet).expect("encodes");
+        socket.send_to(&bytes, &to).expect("sent");
+    }
+    let lists = |members: &Members, name| members.iter().any(|m| m.state.id == id(name));
+    a.until("the later packet is read", |m| lists(m, "z")).await;
+    assert!(!lists(&a.handle.members(), "forked"));
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use ringd_rpc::{
     frames::{RefusalCode, Request, Response},
     peers::{Fault, PeerError, Peers, Visit, fault},
 };
-use ringmaster_shared::id::{ClusterId, NodeId};
+use ringmaster_shared::id::{ClusterId, Generation, NodeId};
 use tokio::time::Instant;
 
 /// How often a connection that is only watched carries a ping, so that neither side closes it as
@@ -19,6 +19,11 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(5);
 pub trait Exchange: Clone + Send + Sync + 'static {
     /// A connection, reused for all messages of one exchange.
     type Visit: Send + 'static;
+
+    /// Whether a handshake has shown that this process belongs to another copy of the cluster.
+    fn has_forked(&self, _node: &NodeId, _generation: Generation) -> bool {
+        false
+    }
 
     /// The ID of the node that answers at the address.
     fn ping(
@@ -87,6 +92,11 @@ impl OverPeers {
 
 impl Exchange for OverPeers {
     type Visit = Visit;
+
+    fn has_forked(&self, node: &NodeId, generation: Generation) -> bool {
+        let forks = self.peers.fork_guard();
+        forks.is_some_and(|forks| forks.refuses(node, generation))
+    }
 
     async fn ping(&self, address: &str, timeout: Duration) -> Result<NodeId, PeerError> {
         let deadline = Instant::now() + timeout;

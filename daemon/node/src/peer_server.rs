@@ -1,7 +1,7 @@
 //! The server for other nodes. [`ringd_rpc::accept`] checks the handshake and carries the frames;
 //! `dispatch` routes requests to gossip, topology and replica.
 //!
-//! Nodes of other clusters are refused, and every request gets exactly one response.
+//! Nodes of other clusters, and of other copies of this one, are refused, and every request gets exactly one response.
 
 mod dispatch;
 mod formation;
@@ -19,6 +19,7 @@ use ringd_gossip::{GossipHandle, encryption::Encryption};
 use ringd_replication::replica::LocalReplica;
 use ringd_rpc::{
     accept::{accept, handshake::Handshake},
+    lineage::ForkGuard,
     peers::handshake::{HEADER_NODE, HEADER_TARGET},
     tls::Tls,
     written::{Written, WrittenMarks},
@@ -42,6 +43,8 @@ pub struct PeerServer {
     pub events: Events,
     /// What other members have written.
     pub marks: Arc<WrittenMarks>,
+    /// Refuses other copies of the cluster; `None` only in tests.
+    pub forks: Option<ForkGuard>,
     /// `None` until this node has a cluster. Connections from before that stay open.
     pub gossip: watch::Receiver<Option<GossipHandle>>,
     pub formation: FormationParts,
@@ -79,6 +82,7 @@ impl PeerServer {
             ring: self.replica.topology.current(),
             written: written(&self.replica.identity, &self.replica.store),
             marks: Arc::clone(&self.marks),
+            forks: self.forks.clone(),
             process: Some(Arc::clone(&self.process)),
         };
         // gossip sees no message of a node that is refused here, so count it here

@@ -33,7 +33,7 @@ use crate::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
         entry::{self, Entered, addresses, ring_members},
-        former_address, merge,
+        forks, former_address, merge,
         next_step::{Known, StartRefusal, Step, next_step},
         remembered,
         seed_contact::contact_seeds,
@@ -84,6 +84,7 @@ pub async fn start(
         return merge::push(node, &store, route).await;
     }
     former_address::record(node, &store, known.listed_at.clone()).await?;
+    forks::record_start(node, &store).await?;
     let seeds = known.seeds().to_vec();
     node.seeds.send_replace(seeds.clone());
     let lookup = seed_refresh::spawn(node, seeds.clone())?;
@@ -230,6 +231,7 @@ pub fn accept_peers(
     }
     let own = (node.identity.clone(), store.clone());
     peers.set_written(Arc::new(move || written(&own.0, &own.1)));
+    peers.set_fork_guard(forks::guard(node, store));
     let replica = LocalReplica {
         node_id: node.facts.id.clone(),
         identity: node.identity.clone(),
@@ -247,6 +249,7 @@ pub fn accept_peers(
     let server = PeerServer {
         replica,
         marks: peers.marks(),
+        forks: peers.fork_guard(),
         process: Arc::new(node.facts.process()),
         node: Arc::downgrade(node),
         encryption: node.encryption.clone(),
@@ -332,6 +335,8 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     workers.spawn("introduction", duplicates::keep_introducing);
     workers.spawn("duplicate_names", duplicates::resolve_contests);
     node.spawn_worker("former_address", former_address::watch(node.clone()));
+    workers.spawn("lineage", forks::keep_stored);
+    workers.spawn("forks", forks::watch);
     workers.spawn("remembered_members", remembered::persist);
     workers.spawn("figures", figures::keep_current);
     workers.spawn("path_probes", prober::run);

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::handshake::{Handshake, HandshakeRefusal};
-use crate::tls::Admitted;
+use crate::{peers::handshake::HEADER_LINEAGE, tls::Admitted};
 
 pub use self::session::Handler;
 
@@ -77,13 +77,26 @@ pub fn accept<H: Handler>(
     };
     let handler = Arc::new(handler());
     let admitted = request.extensions().get::<Arc<Admitted>>().cloned();
+    // a refused process may still connect without a lineage, to report its move
+    let has_lineage = request.headers().contains_key(HEADER_LINEAGE);
+    let forks = handshake.forks.clone().filter(|_| has_lineage);
     let upgrade = hyper::upgrade::on(request);
     tokio::spawn(async move {
         let _slot = slot;
         match timeout(SWITCH, upgrade).await {
             Ok(Ok(stream)) => {
-                let node = caller.node_id.clone();
+                let (node, generation) = (caller.node_id.clone(), caller.generation);
                 let session = session::run(TokioIo::new(stream), caller, handler, stop);
+                // two connected nodes can later meet different copies of a third
+                let session = async {
+                    let Some(forks) = forks else {
+                        return session.await;
+                    };
+                    tokio::select! {
+                        () = session => {}
+                        () = forks.until_refused(&node, generation) => {}
+                    }
+                };
                 let Some(admitted) = admitted else {
                     return session.await;
                 };

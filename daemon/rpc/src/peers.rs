@@ -3,7 +3,7 @@
 //! The pool keeps at most one connection per node and [`Class`], opened on demand.
 //! - Every call ends by its timeout.
 //! - No request is sent twice; retries are up to the caller.
-//! - A connection to the wrong node or cluster is never used.
+//! - A connection to the wrong node, cluster or copy of the cluster is never used.
 
 mod connection;
 mod error;
@@ -39,6 +39,7 @@ use tokio::{
 use self::{connection::Connection, handshake::Hello, pool::Slot};
 use super::{
     frames::{Request, Response},
+    lineage::ForkGuard,
     tls::Tls,
     written::{Written, WrittenMarks},
 };
@@ -174,6 +175,7 @@ struct Inner {
     not_connected: Mutex<HashSet<NodeId>>,
     written: RwLock<Option<OwnWritten>>,
     marks: Arc<WrittenMarks>,
+    forks: RwLock<Option<ForkGuard>>,
     /// Another node refused this one because its store was set back.
     set_back: watch::Sender<Option<SetBack>>,
     /// Request IDs are unique across connections.
@@ -206,6 +208,7 @@ impl Peers {
                 not_connected: Mutex::default(),
                 written: RwLock::default(),
                 marks: Arc::default(),
+                forks: RwLock::default(),
                 set_back: watch::Sender::new(None),
                 next_id: AtomicU64::new(1),
             }),
@@ -253,6 +256,14 @@ impl Peers {
     /// What other members have written; shared with the server.
     pub fn marks(&self) -> Arc<WrittenMarks> {
         Arc::clone(&self.inner.marks)
+    }
+
+    pub fn set_fork_guard(&self, forks: Option<ForkGuard>) {
+        *self.inner.forks.write() = forks;
+    }
+
+    pub fn fork_guard(&self) -> Option<ForkGuard> {
+        self.inner.forks.read().clone()
     }
 
     /// Set when this node's store turns out to be set back.
@@ -478,6 +489,7 @@ impl Peers {
                 let written = self.inner.written.read();
                 written.as_ref().and_then(|own| own())
             },
+            forks: self.fork_guard(),
         }
     }
 

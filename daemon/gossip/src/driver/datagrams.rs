@@ -56,6 +56,13 @@ impl<E: Exchange> Driver<E> {
         drop(traffic);
         let now = self.clock.now();
         match self.wire.read(now.unix_ms, bytes) {
+            Ok(Datagram::Packet(packet))
+                if self
+                    .exchange
+                    .has_forked(&packet.from.id, packet.from.generation) =>
+            {
+                self.core.count_rejected(Rejected::OtherCluster);
+            }
             Ok(Datagram::Packet(packet)) => {
                 if let Body::Ack { seq } = packet.body
                     && let Some(us) = state.stats.ping_answered(seq, self.clock.us())

@@ -1,7 +1,7 @@
 //! Other processes and data directories with this node's ID: replaced disks, copies, backups.
 //!
 //! Guarantees: a process that runs at the address and with the data directory that its topology lists goes
-//! on, whatever is started beside it. An outdated data directory serves nothing: its node copies the data
+//! on, unless the members have accepted a copy as its move. An outdated data directory serves nothing: its node copies the data
 //! anew, or exits with 2 if the member runs elsewhere, because no restart can change that.
 
 use std::{
@@ -24,6 +24,7 @@ use ringmaster_shared::{
 
 use tokio::time::timeout;
 
+use super::forks;
 use crate::{
     Node, SharedNode,
     data_dir::{on_disk, set_store_aside},
@@ -198,7 +199,9 @@ pub(crate) async fn resolve_contests(node: SharedNode, running: Arc<Running>) {
             };
             let facts = &node.facts;
             let ring = node.topology.current();
-            if !goes_on(ring.as_deref(), &facts.id, &facts.address, contest) {
+            if !goes_on(ring.as_deref(), &facts.id, &facts.address, contest)
+                || forks::has_moved_away(&node, &running.peers).await
+            {
                 return stop(&node, &address, generation).await;
             }
             outrank(&node, gossip, &address, generation).await;

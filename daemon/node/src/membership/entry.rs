@@ -24,6 +24,7 @@ use crate::{
     config::{Config, seeds::without_self},
     data_dir::{mark_data_lost, on_disk},
     membership::{
+        forks,
         formation::{self, Formed, new_cluster_id},
         seeds::{self, WaitMode, Welcome},
     },
@@ -168,6 +169,7 @@ pub async fn join(
     })
     .await?;
     opened.peers.set_cluster(cluster_id.clone());
+    forks::follow_seed(&opened.peers, &welcome.seed).await;
     apply_ring(node, topology).await?;
     let message = format!("joined cluster {cluster_id} through {}", welcome.seed);
     node.info(EventCode::ClusterJoined, message);

@@ -196,6 +196,7 @@ async fn start_node_in(
         process: Arc::default(),
         node: std::sync::Weak::new(),
         marks: Arc::default(),
+        forks: None,
         encryption: encryption.clone(),
         events: events.clone(),
         gossip: watch::channel(Some(handle.clone())).1,

@@ -60,6 +60,7 @@ impl TestServer {
             process: Arc::default(),
             node: std::sync::Weak::new(),
             marks: Arc::default(),
+            forks: None,
             encryption: (!keys.is_empty()).then(|| Encryption::for_tests(keys, on, 1)),
             events: events.clone(),
             gossip: tokio::sync::watch::channel(None).1,

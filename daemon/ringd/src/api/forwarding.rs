@@ -272,6 +272,7 @@ fn remembered(node: &Node) -> Vec<Target> {
             cluster: Some(cluster.clone()),
             target: Some(m.id.clone()),
             written: None,
+            forks: None,
         }),
         id: m.id,
         address: m.address,

@@ -21,10 +21,11 @@ use serde_json::{Value, json};
 
 use crate::{
     frames::PROTOCOL,
+    lineage::{ForkGuard, Forked},
     peers::handshake::{
         HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_READ_ONLY,
-        HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_process_header,
-        add_state_headers, record_format,
+        HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_lineage_header,
+        add_process_header, add_state_headers, lineage_of, record_format,
     },
     written::{Written, WrittenMarks},
 };
@@ -55,6 +56,7 @@ pub struct Handshake {
     pub written: Option<Written>,
     /// What other members have written.
     pub marks: Arc<WrittenMarks>,
+    pub forks: Option<ForkGuard>,
     /// How this process was started, for when it is down.
     pub process: Option<Arc<ProcessInfo>>,
 }
@@ -82,6 +84,12 @@ impl HandshakeRefusal {
 
     pub fn stopping() -> Self {
         Self::new(ErrorCode::NotServing, "this node is stopping")
+    }
+}
+
+impl From<Forked> for HandshakeRefusal {
+    fn from(forked: Forked) -> Self {
+        Self::new(ErrorCode::WrongCluster, forked.to_string())
     }
 }
 
@@ -134,23 +142,44 @@ impl Handshake {
             let sentence = too_old(&caller.node_id, format);
             return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
         }
-        match text(headers, HEADER_TARGET) {
-            Some(target) if target != self.node_id.as_str() => {
-                let sentence = format!("this is {}, not {target:?}", self.node_id);
-                Err(self.misdirected(sentence))
-            }
-            _ if !self.marks.accept(&caller.node_id, caller.written) => {
-                let sentence = format!(
-                    "the data of {} was set back to an earlier state",
-                    caller.node_id
-                );
-                let mut refusal = HandshakeRefusal::new(ErrorCode::Conflict, sentence);
-                let listed = ring.and_then(|ring| ring.member(&caller.node_id));
-                refusal.details = json!({ "address": listed.map(|member| &member.address) });
-                Err(refusal)
-            }
-            _ => Ok(caller),
+        if let Some(target) = text(headers, HEADER_TARGET)
+            && target != self.node_id.as_str()
+        {
+            return Err(self.misdirected(format!("this is {}, not {target:?}", self.node_id)));
         }
+        self.check_data(&caller, headers)?;
+        Ok(caller)
+    }
+
+    /// Refuses a caller of another copy of the cluster, or with a store that was set back.
+    fn check_data(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), HandshakeRefusal> {
+        let lineages = self.fork_guard().zip(lineage_of(headers));
+        // first, because the log positions of two copies say nothing about each other
+        if let Some((forks, theirs)) = &lineages {
+            forks.check(&caller.node_id, theirs)?;
+        }
+        if !self.marks.accept(&caller.node_id, caller.written) {
+            let sentence = format!(
+                "the data of {} was set back to an earlier state",
+                caller.node_id
+            );
+            let mut refusal = HandshakeRefusal::new(ErrorCode::Conflict, sentence);
+            let listed = self
+                .ring
+                .as_ref()
+                .and_then(|ring| ring.member(&caller.node_id));
+            refusal.details = json!({ "address": listed.map(|member| &member.address) });
+            return Err(refusal);
+        }
+        // last, or a refused snapshot would count as a move of its original
+        if let Some((forks, theirs)) = &lineages {
+            forks.accept(&caller.node_id, theirs)?;
+        }
+        Ok(())
+    }
+
+    fn fork_guard(&self) -> Option<&ForkGuard> {
+        self.cluster.as_ref().and(self.forks.as_ref())
     }
 
     /// The node ID and cluster of a caller from another cluster.
@@ -177,6 +206,9 @@ impl Handshake {
         if let Some(process) = &self.process {
             add_process_header(headers, process);
         }
+        if let Some(forks) = self.fork_guard() {
+            add_lineage_header(headers, forks);
+        }
         response
     }
 
@@ -187,6 +219,10 @@ impl Handshake {
             .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let listed_at = refusal.details["address"].as_str().unwrap_or("");
         let listed_at = HeaderValue::from_str(listed_at);
+        // the caller learns from the lineage whether a move has left it behind
+        let forks = self
+            .fork_guard()
+            .filter(|_| refusal.code == ErrorCode::WrongCluster);
         let body = ErrorBody {
             error: refusal.message,
             code: refusal.code,
@@ -198,6 +234,9 @@ impl Handshake {
         let mut response = (status, Json(body)).into_response();
         let headers = response.headers_mut();
         add_identity_headers(headers, &self.node_id, self.cluster.as_ref());
+        if let Some(forks) = forks {
+            add_lineage_header(headers, forks);
+        }
         match status {
             StatusCode::CONFLICT => {
                 let listed_at = listed_at.unwrap_or(HeaderValue::from_static(""));
@@ -308,6 +347,7 @@ mod tests {
             ring: None,
             written: None,
             marks: Arc::default(),
+            forks: None,
             process: None,
         };
         handshake.check(method, &headers(edit)).map_err(|refusal| {
@@ -375,6 +415,7 @@ mod tests {
                 ring: Some(Arc::new(ring)),
                 written: None,
                 marks: Arc::default(),
+                forks: None,
                 process: None,
             };
             let checked = handshake.check(&Method::GET, &headers((HEADER_DIRECTORY, directory)));
@@ -397,6 +438,7 @@ mod tests {
                 ring: None,
                 written: None,
                 marks: Arc::default(),
+                forks: None,
                 process: None,
             };
             handshake.caller_of_other_cluster(&headers(edit))

@@ -35,7 +35,13 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{LocalPeer, PeerError, RemotePeer};
-use crate::{accept::PEER_PATH, frames::PROTOCOL, names, tls, written::Written};
+use crate::{
+    accept::PEER_PATH,
+    frames::PROTOCOL,
+    lineage::{ForkGuard, Lineage},
+    names, tls,
+    written::Written,
+};
 
 /// The cluster of the sender or responder; absent while it has none.
 pub const HEADER_CLUSTER: &str = "x-ring-cluster";
@@ -50,6 +56,8 @@ pub const HEADER_DIRECTORY: &str = "x-ring-directory";
 pub const HEADER_TIME: &str = "x-ring-time";
 /// How far the log of the sender or responder is on disk; see `written`.
 pub const HEADER_WRITTEN: &str = "x-ring-written";
+/// The [`Lineage`] of the sender or responder, in JSON; 0.6.0 and earlier send none.
+pub const HEADER_LINEAGE: &str = "x-ring-lineage";
 /// How the process of the responder was started, in JSON; 0.1.0 sends none.
 pub const HEADER_PROCESS: &str = "x-ring-process";
 /// The responder answers `Request::Echo`; 0.2.0 and earlier would close the connection.
@@ -92,9 +100,16 @@ pub struct Hello {
     pub cluster: Option<ClusterId>,
     pub target: Option<NodeId>,
     pub written: Option<Written>,
+    /// `None` for a connection that carries no gossip, votes or records of this cluster.
+    pub forks: Option<ForkGuard>,
 }
 
 impl Hello {
+    /// Lineages are compared only within a cluster: one made with `--copy` has the same data directory IDs.
+    fn fork_guard(&self) -> Option<&ForkGuard> {
+        self.cluster.as_ref().and(self.forks.as_ref())
+    }
+
     /// Whether the node has reached itself without a specific target.
     fn is_self(&self, peer: &RemotePeer) -> bool {
         self.target.is_none() && peer.node_id == self.local.node_id
@@ -267,6 +282,9 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
     if let Some(written) = hello.written {
         builder = builder.header(HEADER_WRITTEN, written.to_string());
     }
+    if let (Some(forks), Some(headers)) = (hello.fork_guard(), builder.headers_mut()) {
+        add_lineage_header(headers, forks);
+    }
     builder
         .body(Empty::new())
         .map_err(|_| PeerError::unreachable(address, PathFault::Name, "invalid address"))
@@ -315,6 +333,11 @@ fn check_response(
             found: peer.node_id,
             wanted: wanted.clone(),
         });
+    }
+    if let (Some(forks), Some(theirs)) = (hello.fork_guard(), lineage_of(headers)) {
+        let accepted = forks.accept(&peer.node_id, &theirs);
+        accepted
+            .map_err(|why| PeerError::unreachable(address, PathFault::Rejected, why.to_string()))?;
     }
     if let Some(listed_at) = headers.get(HEADER_SET_BACK) {
         let listed_at = listed_at.to_str().ok().filter(|at| at.contains(':'));
@@ -366,6 +389,17 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
 pub fn record_format(headers: &HeaderMap) -> RecordFormat {
     let has = |name| headers.contains_key(name);
     RecordFormat::with([HEADER_DEADLINES, HEADER_ANCHORS, HEADER_FORMAT_6].map(has))
+}
+
+pub(crate) fn lineage_of(headers: &HeaderMap) -> Option<Lineage> {
+    serde_json::from_slice(headers.get(HEADER_LINEAGE)?.as_bytes()).ok()
+}
+
+pub(crate) fn add_lineage_header(headers: &mut HeaderMap, forks: &ForkGuard) {
+    let text = serde_json::to_vec(&forks.lineage()).unwrap_or_default();
+    if let Ok(value) = HeaderValue::from_bytes(&text) {
+        headers.insert(HEADER_LINEAGE, value);
+    }
 }
 
 fn process_of(headers: &HeaderMap) -> Option<Box<ProcessInfo>> {
@@ -476,6 +510,7 @@ mod tests {
             cluster: Some(ClusterId::new(OURS).expect("valid")),
             target: Some(NodeId::new("node-2").expect("valid")),
             written: None,
+            forks: None,
         };
         let mut map = HeaderMap::new();
         for (name, value) in headers {

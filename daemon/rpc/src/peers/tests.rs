@@ -19,9 +19,12 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::*;
-use crate::accept::{
-    Handler, PEER_PATH, accept,
-    handshake::{Caller, Handshake},
+use crate::{
+    accept::{
+        Handler, PEER_PATH, accept,
+        handshake::{Caller, Handshake},
+    },
+    lineage::{Lineage, Start},
 };
 
 const OURS: &str = "0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111";
@@ -83,6 +86,15 @@ async fn start(name: &str, cluster_id: Option<&str>) -> Node {
 }
 
 async fn start_at(name: &str, cluster_id: Option<&str>, address: &str) -> Node {
+    start_guarded(name, cluster_id, address, None).await
+}
+
+async fn start_guarded(
+    name: &str,
+    cluster_id: Option<&str>,
+    address: &str,
+    forks: Option<ForkGuard>,
+) -> Node {
     let listener = TcpListener::bind(address).await.expect("free");
     let address = listener.local_addr().expect("bound");
     let (fake, stop) = (Fake::default(), CancellationToken::new());
@@ -94,6 +106,7 @@ async fn start_at(name: &str, cluster_id: Option<&str>, address: &str) -> Node {
         ring: None,
         written: None,
         marks: Arc::default(),
+        forks,
         process: Some(Arc::new(process(name))),
     };
     let (handler, ended, count) = (fake.clone(), stop.clone(), Arc::clone(&upgrades));
@@ -449,6 +462,7 @@ async fn other_nodes_behind_a_name_are_preferred_to_this_node() {
             },
             cluster: Some(cluster(OURS)),
             written: None,
+            forks: None,
             target: None,
         };
         let text = format!("{resolved:?}");
@@ -502,4 +516,40 @@ async fn a_probe_tells_when_only_new_connections_fail() {
         (failure.cause, failure.pooled),
         (PathFault::Refused, Pooled::Small)
     );
+}
+
+#[tokio::test]
+async fn open_connections_end_when_their_nodes_have_met_different_copies() {
+    let lineage = |stored, directory, address, generation: u32| {
+        let start = Start {
+            directory: DirectoryId::new(directory),
+            address,
+            generation: generation.into(),
+            lsn: 0,
+            random: generation,
+        };
+        Lineage::at_start(stored, start)
+    };
+    let [ours, theirs] = [1, 2].map(|n| ForkGuard::new(lineage(None, n, "h:1", 1), 0));
+    let address = format!("127.0.0.1:{}", test_base::port::free_port());
+    let _b = start_guarded("b", Some(OURS), &address, Some(theirs.clone())).await;
+    let peers = peers(quick(), &[("b", address.clone())]);
+    peers.set_fork_guard(Some(ours.clone()));
+    let open = peers.visit(&address, GENEROUS).await.expect("connects");
+
+    let third = lineage(None, 3, "old:1", 1);
+    for (node, at) in [(&ours, "old:1"), (&theirs, "new:1")] {
+        let copy = lineage(Some(third.clone()), 3, at, 2);
+        node.accept(&id("c"), &copy).expect("the first copy");
+    }
+    let refused = peers.introduce(&id("b")).await.expect_err("forked");
+    assert_eq!(refused.cause(), PathFault::Rejected, "{refused}");
+    assert!(ours.refuses(&id("b"), 1) && theirs.refuses(&id("asker"), 1));
+    // an idle connection would stay open for longer
+    timeout(GENEROUS, open.closed()).await.expect("closed");
+
+    // as for `Request::Moved`
+    peers.set_fork_guard(None);
+    let visit = peers.call_address(&address, Request::Ping, GENEROUS).await;
+    visit.expect("a response");
 }

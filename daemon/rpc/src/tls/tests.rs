@@ -231,6 +231,7 @@ async fn a_node_that_refuses_plain_connections_is_asked_for_tls_at_once() {
         cluster: None,
         target: None,
         written: None,
+        forks: None,
     };
     let refuse = async {
         let (mut stream, _) = listener.accept().await.expect("a connection");

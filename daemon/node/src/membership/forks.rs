@@ -1,0 +1,116 @@
+//! Stores this node's [`Lineage`], and acts on the forks that handshakes find.
+//!
+//! Guarantees: a process is in the history on disk before its first handshake. A refusal stops only a process that has met
+//! no other node, on a data directory that a move has left behind and that has stored nothing since.
+
+use std::{sync::Arc, time::Duration};
+
+use ringd_base::failure::Failure;
+use ringd_rpc::{
+    lineage::{ForkGuard, Lineage, Start},
+    peers::Peers,
+};
+use ringd_storage::Store;
+use ringmaster_shared::event::EventCode;
+use tokio::time::timeout;
+
+use super::duplicates::introduce;
+use crate::{Node, SharedNode, data_dir::on_disk, restart::orders::Order, stage::Running};
+
+/// For a handshake that another step waits for. Well below the time after which a copy's address is committed.
+const ANSWER_TIME: Duration = Duration::from_millis(300);
+
+fn stored(node: &Node) -> Option<Lineage> {
+    serde_json::from_value(node.identity.lineage()).ok()
+}
+
+async fn save(node: &Node, lineage: &Lineage) -> Result<(), Failure> {
+    let json = serde_json::to_value(lineage).unwrap_or_default();
+    on_disk(node, move |identity| identity.save_lineage(json)).await
+}
+
+/// Adds this process to the history of its data directory.
+pub(crate) async fn record_start(node: &Node, store: &Store) -> Result<(), Failure> {
+    let start = Start {
+        directory: node.identity.directory(),
+        address: &node.facts.address,
+        generation: node.facts.generation,
+        lsn: store.last_lsn(),
+        random: rand::random(),
+    };
+    // a node without a topology has no data of any copy
+    let stored = stored(node).filter(|_| node.topology.current().is_some());
+    save(node, &Lineage::at_start(stored, start)).await
+}
+
+/// `None` before [`record_start`].
+pub(crate) fn guard(node: &Node, store: &Store) -> Option<ForkGuard> {
+    Some(ForkGuard::new(stored(node)?, store.last_lsn()))
+}
+
+/// Takes the lineage of the seed that admitted this node, before gossip can reach a seed of another copy.
+pub(crate) async fn follow_seed(peers: &Peers, seed: &str) {
+    // after a failure, the first push/pull decides
+    let _ = peers.visit(seed, ANSWER_TIME).await;
+}
+
+/// Asks the voters whether they have accepted a copy of this data directory as its move.
+pub(crate) async fn has_moved_away(node: &Node, peers: &Peers) -> bool {
+    let _ = timeout(ANSWER_TIME, introduce(node, peers)).await;
+    let forks = peers.fork_guard();
+    forks.is_some_and(|forks| forks.watch().borrow().moved_away_at.is_some())
+}
+
+/// Writes the lineage whenever a handshake has extended it. Handshakes do not wait for the disk.
+pub(crate) async fn keep_stored(node: SharedNode, running: Arc<Running>) {
+    let Some(mut standing) = running.peers.fork_guard().map(|forks| forks.watch()) else {
+        return;
+    };
+    loop {
+        let lineage = standing.borrow_and_update().lineage.clone();
+        if let Err(why) = save(&node, &lineage).await {
+            tracing::warn!("cannot write the histories of the members: {why}");
+        }
+        if standing.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reports each refused process, passes the lineage on, and stops a node that a move has left behind.
+pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
+    let Some(mut standing) = running.peers.fork_guard().map(|forks| forks.watch()) else {
+        return;
+    };
+    let (mut reported, mut passed_on) = (Vec::new(), standing.borrow().lineage.clone());
+    loop {
+        let now = standing.borrow_and_update().clone();
+        if now.is_left_behind() {
+            let failure = left_behind(&node);
+            node.error(EventCode::DuplicateNodeId, failure.to_string());
+            return node.order(Order::Fail(failure)).await;
+        }
+        for forked in now.refused.values().filter(|f| !reported.contains(*f)) {
+            let message = format!("{forked}; this node refuses it. See `ringmaster doctor`");
+            node.error(EventCode::DuplicateNodeId, message);
+        }
+        reported = now.refused.into_values().collect();
+        // open connections exchange no lineages, so only a new handshake shows that a voter has met the other copy
+        if passed_on != now.lineage {
+            passed_on = now.lineage;
+            introduce(&node, &running.peers).await;
+        }
+        if standing.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn left_behind(node: &Node) -> Failure {
+    Failure::Usage(format!(
+        "{} was moved to another address, so {} is a copy or outdated. To move the node back, copy its current data \
+         directory here, or start with an empty --data-dir. To go back with all nodes, stop the moved ones first",
+        node.facts.id,
+        node.config.data_dir.display()
+    ))
+}
