@@ -105,8 +105,10 @@ pub struct GossipParts {
     /// The UDP socket on the node's port.
     pub socket: std::net::UdpSocket,
     pub seeds: Vec<String>,
-    /// Addresses of members that earlier processes of this node knew; retried until they answer.
+    /// Addresses of members that earlier processes of this node knew; retried until all `ring_members` are found.
     pub remembered: Vec<String>,
+    /// The members of the ring, without this node.
+    pub ring_members: Vec<NodeId>,
     pub peers: Peers,
     pub events: Events,
     /// Records the round trips of pings, in seconds.
@@ -181,6 +183,7 @@ impl GossipHandle {
             now,
         );
         core.remember(parts.remembered);
+        core.seek(parts.ring_members);
         core.welcome(now, members.into_iter().map(Arc::new).collect());
         let (local, local_seen) = watch::channel(local);
         let (commands, commands_taken) = mpsc::channel(COMMANDS_MAX);

@@ -274,9 +274,9 @@ pub fn gossip_parts(
     known: &Known,
 ) -> GossipParts {
     let mut remembered = known.remembered.clone();
-    if let Some(topology) = node.topology.current() {
-        remembered.extend(addresses(&ring_members(&topology, node)));
-    }
+    let ring = node.topology.current();
+    let members = ring.map_or_else(Vec::new, |ring| ring_members(&ring, node));
+    remembered.extend(addresses(&members));
     remembered.sort();
     remembered.dedup();
     GossipParts {
@@ -286,6 +286,7 @@ pub fn gossip_parts(
         socket,
         seeds: known.seeds().to_vec(),
         remembered,
+        ring_members: members.into_iter().map(|m| m.id).collect(),
         peers: opened.peers.clone(),
         events: node.events.clone(),
         round_trips: node.metrics.round_trips.clone(),

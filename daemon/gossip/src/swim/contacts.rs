@@ -1,5 +1,5 @@
 //! Which unreachable addresses to retry: gone members, seeds, and members remembered from earlier
-//! processes. They are retried forever, in turn.
+//! processes. They are retried in turn: remembered ones until all members of the ring are found, the others forever.
 //!
 //! Guarantees: within a kind, every address is tried once before any is tried again, and the kinds
 //! alternate. So however many dead addresses there are, each address is tried within a known number
@@ -50,6 +50,8 @@ pub struct Contacts {
     rounds: [Vec<Turn>; KINDS.len()],
     next_kind: usize,
     postponed: VecDeque<String>,
+    /// The other members of the ring, until all of them have been reachable at once.
+    sought: Vec<NodeId>,
 }
 
 impl Contacts {
@@ -65,6 +67,27 @@ impl Contacts {
                     answered_by: None,
                 });
             }
+        }
+    }
+
+    pub fn seek(&mut self, members: Vec<NodeId>) {
+        self.sought = members;
+    }
+
+    /// Drops the remembered addresses once the member list replaces them. After a move they lead to the old machines,
+    /// which a handshake cannot recognise if they run 0.6.0 or earlier.
+    fn forget_remembered(&mut self, members: &MemberList) {
+        let is_found = |id| {
+            members
+                .get(id)
+                .is_some_and(|m| m.state.status.is_reachable())
+        };
+        if !self.sought.is_empty() && self.sought.iter().all(is_found) {
+            self.sought.clear();
+            self.all.retain(|contact| contact.seed);
+            self.known = self.all.iter().map(|c| c.address.clone()).collect();
+            // their turns are indexes
+            self.rounds = Default::default();
         }
     }
 
@@ -98,6 +121,7 @@ impl Contacts {
         members: &MemberList,
         rng: &mut impl Rng,
     ) -> Vec<String> {
+        self.forget_remembered(members);
         let mut chosen: Vec<String> = Vec::new();
         while chosen.len() < attempts
             && let Some(address) = self.postponed.pop_front()
@@ -281,6 +305,25 @@ mod tests {
             let gaps = attempts.windows(2).map(|w| w[1] - w[0]);
             assert!(gaps.max() <= Some(gap), "{address}: {attempts:?}");
         }
+    }
+
+    #[test]
+    fn remembered_addresses_are_retried_until_all_members_are_reachable() {
+        let (mut contacts, mut members) = (Contacts::default(), list(1));
+        contacts.add(["old:1".to_owned()], false, "me:1");
+        contacts.add(["seed:1".to_owned()], true, "me:1");
+        contacts.seek(vec![id("gone0")]);
+        let mut rng = SmallRng::seed_from_u64(1);
+        let mut tried = |members: &MemberList| {
+            let mut chosen = contacts.next(4, &id("me"), members, &mut rng);
+            chosen.sort();
+            chosen
+        };
+        assert_eq!(tried(&members), ["gone0:1", "old:1", "seed:1"]);
+        let now = Now { ms: 0, unix_ms: 0 };
+        members.put(Arc::new(member("gone0")), now, None);
+        assert_eq!(tried(&members), ["seed:1"]);
+        assert_eq!(tried(&list(1)), ["gone0:1", "seed:1"], "it is down again");
     }
 
     #[test]

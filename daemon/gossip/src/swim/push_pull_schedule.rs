@@ -39,6 +39,11 @@ impl Core {
         self.contacts.add(addresses, false, &self.local.address);
     }
 
+    /// Names the other members of the ring. Remembered addresses are retried until all of them are reachable.
+    pub fn seek(&mut self, members: Vec<NodeId>) {
+        self.contacts.seek(members);
+    }
+
     pub(super) fn exchange_when_due(&mut self, now: Now) {
         if now.ms >= self.due.exchange {
             let interval = self.exchange_interval_ms().min(self.exchange_gap_ms);

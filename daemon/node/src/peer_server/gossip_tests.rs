@@ -167,6 +167,7 @@ async fn start_node_in(
         socket,
         seeds: Vec::new(),
         remembered: Vec::new(),
+        ring_members: Vec::new(),
         peers: peers.clone(),
         events: events.clone(),
         round_trips: Histogram::new([1.0]),
