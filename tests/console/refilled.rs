@@ -7,9 +7,13 @@ use test_support::{
     restarts::{restarted_with_data, same_cluster_with_data, start_with_keys},
 };
 
-/// Inverts some bytes in the log of the store.
+/// Zeroes the table, and inverts some bytes in the log, so that neither can make up for the other.
 fn damage(data_dir: &Path) {
     const AT: u64 = 200;
+    let table = data_dir.join("store/table/db");
+    let table = OpenOptions::new().write(true).open(table).expect("opened");
+    let zeros = vec![0; table.metadata().expect("its length").len() as usize];
+    table.write_all_at(&zeros, 0).expect("written");
     let log = std::fs::read_dir(data_dir.join("store/log")).expect("a log");
     let mut segments: Vec<_> = log
         .map(|entry| entry.expect("an entry").path())
