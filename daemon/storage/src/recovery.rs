@@ -49,7 +49,7 @@ use super::{
     own_files::Directory,
     space::{SpaceLimits, guard::Guard},
     summary::{self, Summary},
-    table::{self, Table, TableError, compaction, set_aside_unusable_snapshots},
+    table::{Table, TableError, compaction, page_cache, set_aside_unusable_snapshots},
 };
 
 /// How long to wait for a held lock. A process that is ending may hold it, or a child that was just
@@ -311,7 +311,7 @@ fn try_open(
             ..
         })
     ) {
-        table::drop_cached_pages(&layout.table)?;
+        page_cache::drop_cached_pages(&layout.table)?;
     }
     let table = Table::open(&layout.table, config.cache_bytes)?;
     let marker = table.marker()?.unwrap_or(0);

@@ -17,6 +17,7 @@ pub(super) mod copy;
 mod database;
 mod files;
 mod memtable;
+pub(super) mod page_cache;
 mod rows;
 
 use std::{
@@ -30,17 +31,14 @@ use std::{
 };
 
 use ringd_base::durable::sync_dir;
-use rustix::fs::{Advice, IFlags, fadvise, ioctl_getflags, ioctl_setflags};
+use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use sled::Db;
 
 use self::{
     database::{DEFAULT_TREE, Database, Tree},
     rows::RecordTree,
 };
-use super::{
-    own_files::{Directory, Own},
-    space::guard::is_full,
-};
+use super::{own_files::Directory, space::guard::is_full};
 
 pub use self::database::KeptTable;
 pub(super) use self::rows::Row;
@@ -232,25 +230,6 @@ fn note_checksum(name: &[u8], value: &[u8]) -> u32 {
     crc.update(name);
     crc.update(value);
     crc.finalize()
-}
-
-/// Makes sled read what is on the disk, and not what an earlier process left in the page cache.
-///
-/// After a failed write-back, Linux keeps the pages and considers them clean. sled would build on them, a checkpoint
-/// would remove the log, and the next reboot would lose both. Large bodies need none of this: the replay rewrites those
-/// that no checkpoint has synced.
-pub(super) fn drop_cached_pages(dir: &Path) -> io::Result<()> {
-    let blobs = Directory::Blobs.entries(&dir.join("blobs"))?;
-    for (path, own) in Directory::Table.entries(dir)?.into_iter().chain(blobs) {
-        if let Some(Own::File(_)) = own {
-            let file = File::open(path)?;
-            // the first call may report a failure from the time of the earlier process
-            file.sync_all().or_else(|_| file.sync_all())?;
-            // a file system that refuses this advice has no such cache
-            let _ = fadvise(&file, 0, None, Advice::DontNeed);
-        }
-    }
-    Ok(())
 }
 
 /// Shows whether a table has been used since the stamp was taken.
