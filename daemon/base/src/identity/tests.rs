@@ -534,3 +534,25 @@ fn a_temporary_file_left_by_a_crash_is_ignored() {
     fs::write(dir.path().join("identity.json.tmp"), b"half").expect("writes");
     assert_eq!(open(&dir).actor(), actor);
 }
+
+#[test]
+fn an_older_copy_of_the_file_leads_to_no_reused_dot() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (own, path) = (
+        NodeId::new("a").expect("valid"),
+        dir.path().join(file::FILE_NAME),
+    );
+    let first_dot = || {
+        let identity = IdentityStore::open(dir.path(), &own).expect("opens");
+        let dot = identity.next_dots(1).expect("leased");
+        // the spare is one write behind, and a node writes the file several times at each start
+        identity.mark_writes_resolved().expect("writes");
+        dot
+    };
+    let first = first_dot();
+    let older = std::fs::read(&path).expect("readable");
+    let second = first_dot();
+    assert_eq!(first.actor, second.actor);
+    std::fs::write(&path, older).expect("written");
+    assert_ne!(first_dot().actor, second.actor);
+}
