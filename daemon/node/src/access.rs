@@ -5,13 +5,13 @@
 mod expiry;
 pub mod refusals;
 mod renewal;
+pub(crate) mod summary;
 pub mod tokens;
 
 use std::{
     net::IpAddr,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -19,14 +19,9 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use ringd_base::{failure::Failure, identity::IdentityStore};
 use ringd_rpc::tls::{Certificates, Tls, TlsFiles};
-use ringmaster_shared::{
-    api::health::AccessStatus,
-    event::{Details, Severity},
-    text,
-};
-use tokio::{sync::watch, time::sleep};
+use ringmaster_shared::{api::health::AccessStatus, text};
 
-use crate::{SharedNode, config::Config};
+use crate::config::Config;
 use expiry::Lapse;
 use refusals::{Missing, Refusals};
 use renewal::Renewal;
@@ -34,8 +29,6 @@ use tokens::{Token, Tokens};
 
 pub use renewal::NotLoaded;
 
-/// Between two looks at the files.
-const EVERY: Duration = Duration::from_secs(8);
 const CLIENTS_REFUSE: &str = "clients such as curl may refuse this node";
 
 /// The access rules of this process.
@@ -204,7 +197,7 @@ impl Access {
     }
 
     /// Looks at the certificates once. Returns when new ones expire, if they are in use from now on.
-    fn look_at_certificates(&self, at_once: bool) -> Option<Timestamp> {
+    pub(crate) fn look_at_certificates(&self, at_once: bool) -> Option<Timestamp> {
         let (tls, watched) = (self.tls.as_ref()?, self.certificates.as_ref()?);
         let read = TlsFiles::read(&watched.path).map_err(|e| e.to_string());
         let load = |files: &TlsFiles| better(tls, files);
@@ -220,7 +213,7 @@ impl Access {
         Some(expires)
     }
 
-    fn look_at_tokens(&self, at_once: bool) {
+    pub(crate) fn look_at_tokens(&self, at_once: bool) {
         let Some(login) = &self.login else { return };
         login.tokens.load().revoke_expired(Timestamp::now());
         let read = ringd_base::permissions::read(&login.file.path).map_err(|e| {
@@ -324,38 +317,6 @@ fn splits_cluster(old: &Certificates, new: &Certificates) -> Option<String> {
              add the old and the new issuing CA to ca.crt of all nodes"
         )
     })
-}
-
-/// Loads new files while the node runs; at once after `reload`.
-pub(crate) async fn watch(node: SharedNode, mut reload: watch::Receiver<()>) {
-    if node.access.tls.is_none() {
-        return;
-    }
-    loop {
-        let at_once = tokio::select! {
-            () = sleep(EVERY) => false,
-            Ok(()) = reload.changed() => true,
-        };
-        let looking = node.clone();
-        let look = move || {
-            looking.access.look_at_tokens(at_once);
-            looking.access.look_at_certificates(at_once)
-        };
-        let loaded = tokio::task::spawn_blocking(look).await.ok().flatten();
-        let retries = node.access.tls.as_ref().is_some_and(Tls::retries);
-        if let Some(opened) = node
-            .stage()
-            .opened()
-            .filter(|_| retries || loaded.is_some())
-        {
-            opened.peers.reconnect();
-        }
-        if let Some(expires) = loaded {
-            let message = format!("new certificates are in use, valid until {expires}");
-            let details = Details::CertificateLoaded { expires };
-            node.events.report(&details, Severity::Info, None, message);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -279,7 +279,7 @@ mod tests {
         };
         let admission = Admission::new(bounds, Events::new(id("a")));
         let of = |agent, may_keep_lock, key| {
-            let client = crate::usage::Client {
+            let client = crate::client::Client {
                 token: "",
                 address: [10, 0, 0, 1].into(),
                 agent,

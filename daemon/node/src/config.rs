@@ -3,6 +3,7 @@
 //! Every setting is defined once, in [`settings::SETTINGS`]; this file turns the winning texts into a
 //! [`Config`] of checked types. Errors name the source of the invalid text. It writes no file.
 
+pub(crate) mod cache_size;
 mod data_dir;
 mod environment;
 mod file;
@@ -13,6 +14,7 @@ mod path;
 #[cfg(test)]
 mod reference;
 pub mod seeds;
+pub mod service;
 mod spelling;
 mod start_flags;
 pub mod warnings;
@@ -29,10 +31,10 @@ use ringd_replication::watch::WatchLimits;
 use ringmaster_shared::id::NodeId;
 use tracing::Level;
 
-use crate::discovery::Service;
+use service::Service;
 use spelling::{boolean, bytes, whole};
 
-pub use environment::Environment;
+pub use environment::{Environment, STANDBY_VARIABLE};
 pub use file::ConfigFile;
 pub use layers::Layers;
 pub use ringmaster_shared::settings;

@@ -14,7 +14,6 @@ mod etcd;
 mod http;
 pub mod lookup;
 mod registration;
-pub mod service;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -32,7 +31,7 @@ use consul::Consul;
 use dns::Dns;
 use etcd::Etcd;
 
-pub use service::Service;
+pub use crate::config::service::Service;
 
 /// A registration expires after this time without a heartbeat. Tests wait for it.
 const TTL: Duration = Duration::from_secs(if cfg!(test) { 9 } else { 15 });

@@ -9,6 +9,7 @@ extern crate self as ringd_node; // the fixtures name this crate as other crates
 pub mod access;
 pub mod admission;
 mod build_info;
+mod client;
 pub mod config;
 pub mod container;
 pub mod data_dir;
@@ -20,6 +21,8 @@ mod file_version;
 mod fixtures;
 mod handle;
 pub mod keys;
+#[cfg(test)]
+mod layers;
 pub mod membership;
 pub mod peer_server;
 mod process;

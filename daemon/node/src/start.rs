@@ -1,6 +1,6 @@
 //! From an open port to a running member: store, cluster, gossip, coordinator.
 
-pub(crate) mod cache_size;
+mod access_files;
 mod first_quorum;
 pub(crate) mod store;
 
@@ -28,7 +28,7 @@ use tokio::{runtime::Handle, sync::watch};
 
 use self::store::{open_store, repair_settings};
 use crate::{
-    SharedNode, access,
+    SharedNode,
     membership::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
@@ -56,7 +56,7 @@ pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
     node.spawn_worker("status", poller::run(node.clone()));
     node.spawn_worker("load_history", load_log::keep_saving(node.clone()));
     node.spawn_worker("lifecycle", announce::lifecycle(node.clone()));
-    node.spawn_worker("access_files", access::watch(node.clone(), reloads));
+    node.spawn_worker("access_files", access_files::watch(node.clone(), reloads));
 }
 
 pub async fn start(

@@ -15,7 +15,7 @@ pub mod sizes;
 pub mod top;
 mod watchers;
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use ringmaster_shared::{
@@ -33,23 +33,7 @@ pub use request_sample::Access;
 use request_sample::RequestSample;
 pub use watchers::Watching;
 
-/// A client as its request names it; see [`ClientId`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Client<'a> {
-    pub token: &'a str,
-    pub address: IpAddr,
-    pub agent: &'a str,
-}
-
-impl Client<'_> {
-    pub fn id(&self) -> ClientId {
-        ClientId {
-            token: self.token.to_owned(),
-            address: self.address.to_string(),
-            agent: self.agent.to_owned(),
-        }
-    }
-}
+pub use crate::client::Client;
 
 /// The record of one node.
 pub struct Recorder {

@@ -19,10 +19,10 @@ use std::{
 use parking_lot::Mutex;
 use ringd_base::identity;
 use ringd_node::{
-    config::Config,
+    config::{Config, STANDBY_VARIABLE},
     restart::{
         next_start::{Approval, RestartKind, Start, Stopped},
-        ticket::{self, StandbyTicket},
+        ticket::StandbyTicket,
     },
 };
 use tokio::{io::AsyncReadExt, time::timeout};
@@ -95,7 +95,7 @@ impl Program {
 
     fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
-        command.arg0(&self.arg0).env_remove(ticket::VARIABLE);
+        command.arg0(&self.arg0).env_remove(STANDBY_VARIABLE);
         user::restore_in(&mut command);
         command
     }
@@ -135,7 +135,7 @@ impl Program {
         let mut command = self.command();
         command.args(&self.args).env(HANDOVER, signals.handover());
         if let Some(ticket) = standby {
-            command.env(ticket::VARIABLE, ticket.to_text());
+            command.env(STANDBY_VARIABLE, ticket.to_text());
         }
         if !checked.unblocks_signals {
             signals::unblock();

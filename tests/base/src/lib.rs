@@ -8,4 +8,5 @@ pub mod pages;
 pub mod port;
 pub mod process;
 pub mod registry;
+pub mod sources;
 pub mod wait;

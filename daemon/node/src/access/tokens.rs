@@ -18,7 +18,7 @@ use ringmaster_shared::{
 use tokio_util::sync::CancellationToken;
 
 use super::expiry::is_token_reported;
-use crate::status::uniform::{fingerprint, set};
+use super::summary::{fingerprint, set};
 
 /// The summary of more tokens names none of them, as it is part of every status.
 const NAMED_MAX: usize = 32;

@@ -4,7 +4,7 @@
 
 use ringmaster_shared::database::RESERVED_PREFIX;
 
-use crate::usage::Client;
+use crate::client::Client;
 
 const PARTS: usize = 4096;
 

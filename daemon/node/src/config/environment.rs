@@ -13,8 +13,9 @@ use super::{
     layers::{Given, Layer, Origin},
     settings::{self, IN_IMAGE, SETTINGS, Setting},
 };
-use crate::restart::ticket::VARIABLE as STANDBY_VARIABLE;
 
+/// Carries the ticket of a standby across one `exec`.
+pub const STANDBY_VARIABLE: &str = "RINGD_STANDBY";
 const PREFIX: &str = "RINGD_";
 const CONFIG: &str = "RINGD_CONFIG";
 /// Read elsewhere, and by tests.

@@ -7,10 +7,10 @@ use ringd_base::duration::{self, in_words};
 use super::{
     Config,
     layers::{Given, Layers, Origin},
+    service::Service,
     settings::{SETTINGS, Setting},
     spelling::{boolean, size},
 };
-use crate::discovery::Service;
 
 /// The config file, and settings from all other sources: a flag would win over later changes of the file. Paths are
 /// absolute, so that the flags work in any directory. Seeds and `--adopt` are left out: the node knows its members by

@@ -9,8 +9,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Config, settings};
-use crate::start::cache_size::usable_memory;
+use super::{Config, cache_size::usable_memory, settings};
 
 /// A start does not wait longer for DNS.
 const LOOKUP_TIME: Duration = Duration::from_millis(300);

@@ -15,10 +15,10 @@ use serde_json::json;
 use super::{
     Candidate, FOUNDING_KEY, Founding, Problem, Registration, TTL, Variables,
     http::{Call, Client, HttpResponse, secret},
-    service::escaped,
     switch,
     tls::{self, Tls},
 };
+use crate::config::service::escaped;
 
 const TLS: tls::Names = tls::Names {
     ca: "CONSUL_CACERT",

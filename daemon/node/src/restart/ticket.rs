@@ -3,10 +3,7 @@
 use ringmaster_shared::api::admin::{STANDBY_SECONDS_DEFAULT, STANDBY_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
-use crate::restart::procedure::CarriedLease;
-
-/// Carries the ticket across one `exec`.
-pub const VARIABLE: &str = "RINGD_STANDBY";
+use crate::{config::STANDBY_VARIABLE, restart::procedure::CarriedLease};
 
 /// Stay in standby until a start order or `hold_until`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +31,10 @@ impl StandbyTicket {
     }
 
     pub fn from_environment() -> Option<Self> {
-        Self::parse(&std::env::var(VARIABLE).ok()?, ringd_base::time::unix_ms())
+        Self::parse(
+            &std::env::var(STANDBY_VARIABLE).ok()?,
+            ringd_base::time::unix_ms(),
+        )
     }
 
     /// An unreadable ticket still means standby: waiting is safer than joining a cluster that is being
@@ -45,7 +45,7 @@ impl StandbyTicket {
         }
         let ticket = serde_json::from_str(text).unwrap_or_else(|e| {
             tracing::warn!(
-                "{VARIABLE} cannot be read ({e}); staying in standby for the default time"
+                "{STANDBY_VARIABLE} cannot be read ({e}); staying in standby for the default time"
             );
             Self::new(now_ms, None, None)
         });

@@ -9,9 +9,9 @@ use ringd_replication::{
 use ringd_storage::{Store, StoreConfig};
 use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
 
-use super::cache_size;
 use crate::{
     SharedNode,
+    config::cache_size,
     data_dir::{STORE_DIR, blocking, mark_data_lost, on_disk, set_store_aside},
 };
 

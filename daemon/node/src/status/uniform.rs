@@ -3,18 +3,18 @@
 //! A value follows what the node uses at this moment, not how its files spell it, and reveals no secret.
 //! Names and values are compared between releases, so their form never changes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write,
-};
+use std::collections::BTreeMap;
 
-use ring::digest::{SHA256, digest};
 use ringd_base::duration::in_words;
 use ringd_gossip::encryption::Encryption;
 
-use crate::{access::Access, config::Config};
-
-const FINGERPRINT_BYTES: usize = 6;
+use crate::{
+    access::{
+        Access,
+        summary::{fingerprint, set},
+    },
+    config::Config,
+};
 
 /// What the node does not use is absent: tokens, TLS and gossip keys are introduced one node at a time.
 pub fn of(
@@ -60,21 +60,6 @@ fn settings(config: &Config) -> [(&'static str, String); 7] {
             gossip.suspicion_max_mult.to_string(),
         ),
     ]
-}
-
-/// The items in order and each once, separated by spaces.
-pub fn set(items: impl Iterator<Item = String>) -> String {
-    Vec::from_iter(items.collect::<BTreeSet<_>>()).join(" ")
-}
-
-/// The beginning of the SHA-256, in hexadecimal digits.
-pub fn fingerprint(bytes: &[u8]) -> String {
-    let hash = digest(&SHA256, bytes);
-    let bytes = hash.as_ref().iter().take(FINGERPRINT_BYTES);
-    bytes.fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 #[cfg(test)]
