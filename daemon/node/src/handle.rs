@@ -44,15 +44,15 @@ use crate::{
     admission::{Admission, Bounds},
     config::{Config, JoinMode, warnings},
     container,
-    membership::former_address::Duplicate,
-    redis::RedisState,
-    restart::{
+    lifecycle::{
+        binary::{self, BinaryFile},
         hold::Hold,
         in_process,
+        lease::Leases,
         orders::{Order, OrderSender},
-        procedure::Leases,
-        program::{self, Program},
     },
+    membership::former_address::Duplicate,
+    redis::RedisState,
     stage::{Running, Stage},
     status::{
         backlog::Backlogs,
@@ -115,7 +115,7 @@ pub struct Node {
     pub(crate) is_forming: AtomicBool,
     /// How the other members were started, as far as this node knows.
     pub processes: watch::Sender<Arc<BTreeMap<NodeId, ProcessInfo>>>,
-    pub(crate) program: Arc<Program>,
+    pub(crate) program: Arc<BinaryFile>,
     pub(crate) restarted: Restarted,
     /// Ends background work and feeds.
     pub stop: CancellationToken,
@@ -146,7 +146,7 @@ impl Node {
             start_time: Timestamp::now(),
             replication_factor: config.replication_factor,
             start_flags: config.start_flags.clone(),
-            unit: program::systemd_unit(),
+            unit: binary::systemd_unit(),
             container: config.is_in_image.then(container::of_this_process),
             program: program.path(),
             build: process.build,

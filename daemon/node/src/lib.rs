@@ -23,11 +23,11 @@ mod handle;
 pub mod keys;
 #[cfg(test)]
 mod layers;
+pub mod lifecycle;
 pub mod membership;
 pub mod peer_server;
 mod process;
 pub mod redis;
-pub mod restart;
 pub mod stage;
 pub mod start;
 pub mod status;

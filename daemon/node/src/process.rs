@@ -8,7 +8,7 @@ use ringd_redis::Scripts;
 use crate::{
     Build,
     config::Config,
-    restart::{hold::Hold, program::Program},
+    lifecycle::{binary::BinaryFile, hold::Hold},
     status::metrics::Metrics,
     usage::Recorder,
 };
@@ -33,7 +33,7 @@ pub struct ProcessParts {
     pub(crate) recorder: Arc<Recorder>,
     /// The open store paces its compaction with them.
     pub(crate) jobs: Jobs,
-    pub(crate) program: Arc<Program>,
+    pub(crate) program: Arc<BinaryFile>,
 }
 
 impl ProcessParts {
@@ -47,7 +47,7 @@ impl ProcessParts {
             scripts: Arc::default(),
             recorder: Arc::default(),
             jobs: Jobs::default(),
-            program: Arc::new(Program::at(binary)),
+            program: Arc::new(BinaryFile::at(binary)),
         }
     }
 }

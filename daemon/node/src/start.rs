@@ -29,6 +29,7 @@ use tokio::{runtime::Handle, sync::watch};
 use self::store::{open_store, repair_settings};
 use crate::{
     SharedNode,
+    lifecycle::shutdown_cause::Started,
     membership::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
@@ -40,7 +41,6 @@ use crate::{
         seed_refresh,
     },
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
-    restart::shutdown_cause::Started,
     stage::{Opened, Running, Stage},
     status::{
         announce, figures, formed, load_log,

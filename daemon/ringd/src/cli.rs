@@ -16,8 +16,8 @@ use ringd_base::failure::Failure;
 use ringd_node::{
     config::{Config, Environment, Layers, LogConfig, image, listens_at},
     container,
+    lifecycle::{next_start::Stopped, shutdown_cause::End, ticket::StandbyTicket},
     membership::merge,
-    restart::{next_start::Stopped, shutdown_cause::End, ticket::StandbyTicket},
 };
 
 use crate::{

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use ringd_base::identity;
 use ringd_node::{
     config::{Config, STANDBY_VARIABLE},
-    restart::{
+    lifecycle::{
         next_start::{Approval, RestartKind, Start, Stopped},
         ticket::StandbyTicket,
     },

@@ -10,7 +10,7 @@ use ringd_base::{failpoints, failure::Failure};
 use ringd_node::{
     Build, ProcessParts, Restarted,
     config::{Config, warnings},
-    restart::{
+    lifecycle::{
         shutdown_cause::{Cause, End},
         ticket::StandbyTicket,
     },

@@ -17,7 +17,7 @@ use std::{
     time::Instant,
 };
 
-use ringd_node::restart::orders::{Order, OrderSender};
+use ringd_node::lifecycle::orders::{Order, OrderSender};
 use ringmaster_shared::signals::{is_ignored, is_new_request};
 use signal_hook::{
     consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM},

@@ -18,11 +18,11 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{
     SharedNode,
+    lifecycle::orders::Order,
     membership::{
         formation::{agreed, formation, signed, standing},
         merge,
     },
-    restart::orders::Order,
     stage::Running,
     status::health::SETTLE_MS,
 };

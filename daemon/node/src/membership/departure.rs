@@ -11,7 +11,7 @@ use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
 use ringmaster_shared::{event::EventCode, id::NodeId, member::HAS_LEFT, topology::Topology};
 
-use crate::{Node, SharedNode, restart::orders::Order, stage::Running};
+use crate::{Node, SharedNode, lifecycle::orders::Order, stage::Running};
 
 /// For sending the new ring to each member; gossip reaches those that miss it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);

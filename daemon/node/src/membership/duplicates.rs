@@ -28,7 +28,7 @@ use super::forks;
 use crate::{
     Node, SharedNode,
     data_dir::{on_disk, set_store_aside},
-    restart::{orders::Order, shutdown_cause::Started},
+    lifecycle::{orders::Order, shutdown_cause::Started},
     stage::Running,
 };
 

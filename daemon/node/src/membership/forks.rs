@@ -15,7 +15,7 @@ use ringmaster_shared::event::EventCode;
 use tokio::time::timeout;
 
 use super::duplicates::introduce;
-use crate::{Node, SharedNode, data_dir::on_disk, restart::orders::Order, stage::Running};
+use crate::{Node, SharedNode, data_dir::on_disk, lifecycle::orders::Order, stage::Running};
 
 /// For a handshake that another step waits for. Well below the time after which a copy's address is committed.
 const ANSWER_TIME: Duration = Duration::from_millis(300);

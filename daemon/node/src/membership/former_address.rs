@@ -18,7 +18,7 @@ use ringmaster_shared::{event::EventCode, id::Epoch};
 use tokio::time::{Instant, sleep};
 
 use super::duplicates;
-use crate::{SharedNode, data_dir::on_disk, restart::orders::Order};
+use crate::{SharedNode, data_dir::on_disk, lifecycle::orders::Order};
 
 const VISIT_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_TIME: Duration = Duration::from_secs(2);

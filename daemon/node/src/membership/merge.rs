@@ -35,8 +35,8 @@ use self::{
 use crate::{
     SharedNode,
     data_dir::{STORE_DIR, blocking, on_disk},
+    lifecycle::{orders::Order, shutdown_cause::Started},
     membership::seeds::{BACKOFF, WaitReporter},
-    restart::{orders::Order, shutdown_cause::Started},
     start,
 };
 

@@ -15,7 +15,7 @@ use super::{
     seed_step::{Comparison, ForeignSeed, SeedStep, seed_step},
     seeds::{Foreign, JoinRefused, WaitMode, Welcome, join_through},
 };
-use crate::{SharedNode, restart::orders::Order, stage::Running};
+use crate::{SharedNode, lifecycle::orders::Order, stage::Running};
 
 /// Between two requests to a seed of another cluster.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use ringd_rpc::frames::{
 use tokio::sync::watch;
 
 use super::{PeerServer, reachability_check::ReceivedDatagrams};
-use crate::restart::orders::{Order, OrderSender};
+use crate::lifecycle::orders::{Order, OrderSender};
 
 /// Maximum number of seeds in a merge request.
 const MERGE_SEEDS_MAX: usize = 16;
@@ -29,7 +29,7 @@ impl FormationParts {
     pub fn for_tests() -> Self {
         Self {
             seeds: Arc::new(watch::Sender::new(Vec::new())),
-            orders: crate::restart::orders::channel().0,
+            orders: crate::lifecycle::orders::channel().0,
             arrived: ReceivedDatagrams::default(),
         }
     }

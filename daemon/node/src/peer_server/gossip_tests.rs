@@ -44,8 +44,8 @@ use crate::{
     Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
+    lifecycle::orders,
     membership::seeds::{WaitMode, join_through},
-    restart::orders,
     stage::{Opened, Running, Stage},
 };
 

@@ -21,7 +21,7 @@ use super::{
     view::{Views, same_members, same_status},
     wrong_clock,
 };
-use crate::{SharedNode, restart::orders::Order, stage::Running};
+use crate::{SharedNode, lifecycle::orders::Order, stage::Running};
 
 /// Poll interval while the live feed has readers.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);

@@ -10,13 +10,13 @@ use ringd_node::membership::formation;
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
-    membership::departure,
-    membership::merge::{self, Declined},
-    restart::{
+    lifecycle::{
         next_start::{Approval, RestartKind, Start},
         orders::Order,
         ticket::StandbyTicket,
     },
+    membership::departure,
+    membership::merge::{self, Declined},
 };
 use ringmaster_shared::{
     api::admin::{

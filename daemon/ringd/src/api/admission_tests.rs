@@ -9,7 +9,7 @@ use ringd_node::{
     Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
-    restart::orders,
+    lifecycle::orders,
 };
 use ringmaster_shared::member::Lifecycle;
 use tempfile::TempDir;

@@ -126,7 +126,7 @@ mod tests {
         Node,
         access::Access,
         config::{Config, layers::Layers},
-        restart::orders,
+        lifecycle::orders,
     };
     use ringmaster_shared::api::keys::KeyringInfo;
     use test_base::ids::id;

@@ -1,10 +1,10 @@
-//! The lease of a restart procedure on this node. `daemon/node/src/restart/procedure.rs` decides what it allows.
+//! The lease of a restart procedure on this node. `daemon/node/src/lifecycle/lease.rs` decides what it allows.
 
 use std::time::{Duration, Instant};
 
 use axum::{Json, extract::State, http::HeaderMap};
 use ringd_base::events::Cause;
-use ringd_node::{Node, SharedNode, restart::procedure::LeaseRefusal};
+use ringd_node::{Node, SharedNode, lifecycle::lease::LeaseRefusal};
 use ringmaster_shared::{
     api::procedure::{
         HEADER_PROCEDURE, LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, LeaseResponse, Procedure,

@@ -31,7 +31,7 @@ use axum::{
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use ringd_node::{admission::CALLER, restart::hold::Hold, status::metrics::Metrics};
+use ringd_node::{admission::CALLER, lifecycle::hold::Hold, status::metrics::Metrics};
 use ringd_rpc::{accept::PEER_PATH, tls::Accepted};
 use ringmaster_shared::{
     api::{HEADER_ENCODED_SLASH, HEADER_REQUEST_ID, watch::WATCH_PATH},

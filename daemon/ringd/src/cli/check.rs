@@ -20,8 +20,8 @@ use ringd_node::{
     config::{Config, warnings},
     data_dir::STORE_DIR,
     discovery::Discovery,
+    lifecycle::next_start::Start,
     membership::{departure, duplicates},
-    restart::next_start::Start,
 };
 use ringd_storage::{Store, free_bytes};
 

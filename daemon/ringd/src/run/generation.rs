@@ -10,14 +10,14 @@ use ringd_node::{
     access::Access,
     config::{Config, image, warnings},
     data_dir::STORE_DIR,
-    membership::entry,
-    restart::{
+    lifecycle::{
         hold, in_process,
         orders::{self, OrderReceiver},
         shutdown_cause::{Cause, NextProcess, Started},
         standby::{self, StandbyEnd},
         ticket::StandbyTicket,
     },
+    membership::entry,
     start,
 };
 use ringd_storage::Store;

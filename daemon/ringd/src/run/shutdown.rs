@@ -8,13 +8,13 @@ use ringd_gossip::GossipHandle;
 use ringd_node::{
     SharedNode,
     data_dir::restore_identity_file,
-    membership::{duplicates, merge},
-    restart::{
+    lifecycle::{
         in_process,
         orders::{Order, OrderReceiver},
         shutdown_cause::{Cause, End, NextProcess},
         ticket::StandbyTicket,
     },
+    membership::{duplicates, merge},
     status::load_log,
 };
 use ringd_replication::coordinator::Coordinator;

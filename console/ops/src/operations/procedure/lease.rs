@@ -1,7 +1,7 @@
 //! The lease that this console holds on every node while its procedure runs.
 //!
 //! The procedure's own task renews it, whatever the procedure waits for. If that task hangs or this console dies, the
-//! lease expires, and the nodes serve again automatically. `daemon/node/src/restart/procedure.rs` has the rules by which a node
+//! lease expires, and the nodes serve again automatically. `daemon/node/src/lifecycle/lease.rs` has the rules by which a node
 //! grants and refuses it. A node of an older release does not know leases; it is asked again each time,
 //! because the restart may have given it a newer binary.
 

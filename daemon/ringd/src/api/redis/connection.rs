@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use ringd_node::{redis::scripts, restart::hold::Pass};
+use ringd_node::{lifecycle::hold::Pass, redis::scripts};
 use ringd_redis::{Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, Work};
 use ringd_rpc::tls::Tls;
 use ringmaster_shared::{clock::Now, error::ErrorCode, member::Lifecycle};

@@ -1,7 +1,7 @@
 //! A connection apart from any generation: before its first command, and during a clean restart.
 
 use bytes::Bytes;
-use ringd_node::restart::hold::{Hold, Pass};
+use ringd_node::lifecycle::hold::{Hold, Pass};
 use ringd_redis::{Decoder, Port, Reply, Session};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use zeroize::Zeroizing;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ringd_node::restart::hold::Hold;
+use ringd_node::lifecycle::hold::Hold;
 use ringd_rpc::tls::Tls;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;

@@ -173,8 +173,8 @@ mod tests {
         Node,
         access::Access,
         config::{Config, layers::Layers},
+        lifecycle::orders,
         membership::merge::plan::Seen,
-        restart::orders,
     };
 
     /// A node that was removed from its cluster, of which no member answers.

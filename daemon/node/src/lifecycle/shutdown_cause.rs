@@ -2,7 +2,7 @@
 
 use ringd_base::failure::Failure;
 
-use crate::restart::{orders::Order, ticket::StandbyTicket};
+use crate::lifecycle::{orders::Order, ticket::StandbyTicket};
 
 /// How the node ended without failure.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,12 +5,12 @@ use std::{fs, path::PathBuf};
 use crate::file_version::FileVersion;
 
 /// Notices when the program file is replaced, as by an upgrade that waits for a restart.
-pub struct Program {
+pub struct BinaryFile {
     /// The running binary, and the path that a restart executes: that may be a symlink or a wrapper script.
     files: [(PathBuf, Option<FileVersion>); 2],
 }
 
-impl Program {
+impl BinaryFile {
     pub fn at(executed: PathBuf) -> Self {
         let paths = [std::env::current_exe().unwrap_or_default(), executed];
         Self {
@@ -58,7 +58,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("ringd");
         fs::write(&path, "old").expect("written");
-        let now = || Program::at(path.clone());
+        let now = || BinaryFile::at(path.clone());
         let program = now();
         assert!(!program.is_replaced());
         fs::remove_file(&path).expect("removed");
@@ -77,7 +77,7 @@ mod tests {
             std::os::unix::fs::symlink(name, &link).expect("linked");
         };
         point_to("old");
-        let program = Program::at(link.clone());
+        let program = BinaryFile::at(link.clone());
         fs::remove_file(&link).expect("removed");
         point_to("new");
         assert!(program.is_replaced());

@@ -23,7 +23,7 @@
 //!   expire at different times, so nodes start in any order, with the topology on disk. A node that kept its
 //!   gossip state passes it on to the others: the restart is then not clean, but loses nothing.
 //! - **A node is slow to stop.** Its lease is still renewed, and passed on to the next process image
-//!   ([`crate::restart::ticket::StandbyTicket`]). If it expires on the way, the node starts without entering standby.
+//!   ([`crate::lifecycle::ticket::StandbyTicket`]). If it expires on the way, the node starts without entering standby.
 //! - **A paused console resumes.** Its renewals and orders are refused, whether its lease expired or
 //!   another operator took over.
 //! - **Clocks differ.** A lease is a duration on this node's monotonic clock. Only across `exec` it is

@@ -9,7 +9,7 @@ use ringd_base::time;
 
 use crate::{
     SharedNode,
-    restart::{
+    lifecycle::{
         orders::{Order, OrderReceiver},
         shutdown_cause::Cause,
         ticket::StandbyTicket,

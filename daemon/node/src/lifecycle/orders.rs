@@ -3,7 +3,7 @@
 use ringd_base::failure::Failure;
 use tokio::sync::mpsc;
 
-use crate::restart::ticket::StandbyTicket;
+use crate::lifecycle::ticket::StandbyTicket;
 
 /// More are refused; each order ends or restarts the node anyway.
 const QUEUE: usize = 16;

@@ -3,7 +3,7 @@
 use ringmaster_shared::api::admin::{STANDBY_SECONDS_DEFAULT, STANDBY_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
-use crate::{config::STANDBY_VARIABLE, restart::procedure::CarriedLease};
+use crate::{config::STANDBY_VARIABLE, lifecycle::lease::CarriedLease};
 
 /// Stay in standby until a start order or `hold_until`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
