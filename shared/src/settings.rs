@@ -1,7 +1,25 @@
-//! The table of a node's settings: the one place that names a flag, its variable, its key and its default.
+//! The table of a node's settings: the one place that names a flag, its variable, its key and its default, and says
+//! when a change takes effect.
+
+use TakesEffect::{Alone, AnyRestart, ColdStart, Founding, WithData};
 
 /// The container image sets this variable to 1.
 pub const IN_IMAGE: &str = "RINGD_IN_IMAGE";
+
+/// When a change of a setting takes effect. A cold start applies every change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TakesEffect {
+    /// At every restart, and at the end of a standby.
+    AnyRestart,
+    /// It can move the node's listener, so only a restart or standby of that node alone may apply it.
+    Alone,
+    /// At a restart that loses no data by it.
+    WithData,
+    /// It makes the node another one, so a restart refuses a new value.
+    ColdStart,
+    /// Only when the node founds a cluster.
+    Founding,
+}
 
 /// One setting, whatever source it comes from.
 #[derive(Debug)]
@@ -11,6 +29,7 @@ pub struct Setting {
     /// For the help. Values of settings with the same name have the same form, see `plain` in the
     /// node's `start_flags.rs`.
     pub value_name: &'static str,
+    pub takes_effect: TakesEffect,
     pub default: Option<&'static str>,
     pub repeatable: bool,
     /// `--flag` alone means true.
@@ -62,6 +81,7 @@ pub fn of_flag(word: &str) -> Option<&'static Setting> {
 const fn setting(
     heading: &'static str,
     key: &'static str,
+    takes_effect: TakesEffect,
     value_name: &'static str,
     default: Option<&'static str>,
     help: &'static str,
@@ -69,6 +89,7 @@ const fn setting(
     Setting {
         key,
         value_name,
+        takes_effect,
         default,
         repeatable: false,
         switch: false,
@@ -102,6 +123,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         NODE,
         "node_id",
+        ColdStart,
         "NAME",
         None,
         "Name of this node, unique in the cluster and the same at every start; letters, digits, '-', '_' and '.' [required]",
@@ -109,6 +131,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         NODE,
         "port",
+        Alone,
         "PORT",
         Some("8081"),
         "Port for HTTP, WebSocket, gossip (UDP) and the other nodes",
@@ -116,6 +139,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         NODE,
         "redis_port",
+        AnyRestart,
         "PORT",
         None,
         "Port for clients of the Redis protocol: sessions, locks and rate limits [default: none]",
@@ -123,6 +147,7 @@ pub static SETTINGS: &[Setting] = &[
     switch(setting(
         NODE,
         "redis_overlap",
+        AnyRestart,
         "BOOL",
         Some("false"),
         "Run the commands of one Redis connection at the same time if their keys differ; they may then take effect in another order",
@@ -130,6 +155,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         NODE,
         "data_dir",
+        WithData,
         "DIR",
         None,
         "Data directory; belongs to one node and one process [default: data/NAME]",
@@ -137,6 +163,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         NODE,
         "bind",
+        Alone,
         "IP",
         Some("127.0.0.1"),
         "Address to listen on",
@@ -145,6 +172,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         NODE,
         "advertise",
+        AnyRestart,
         "HOST:PORT",
         None,
         "Address at which others reach this node [default: localhost:PORT when bound to 127.0.0.1, else BIND:PORT]",
@@ -152,6 +180,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         NODE,
         "zone",
+        AnyRestart,
         "NAME",
         Some("default"),
         "Failure zone; replicas of a partition are spread over zones",
@@ -159,6 +188,7 @@ pub static SETTINGS: &[Setting] = &[
     repeatable(setting(
         NODE,
         "allowed_hosts",
+        AnyRestart,
         "HOST,...",
         None,
         "More host names under which clients reach this node, such as that of a reverse proxy; requests for unknown names get 403",
@@ -166,6 +196,7 @@ pub static SETTINGS: &[Setting] = &[
     repeatable(setting(
         CLUSTER,
         "seed_node",
+        AnyRestart,
         "HOST:PORT",
         None,
         "A node to join the cluster through; may be repeated. Without seeds an empty node founds a new cluster",
@@ -173,6 +204,7 @@ pub static SETTINGS: &[Setting] = &[
     repeatable(setting(
         CLUSTER,
         "seed_nodes",
+        AnyRestart,
         "HOST:PORT,...",
         None,
         "The same, separated by commas",
@@ -181,6 +213,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         CLUSTER,
         "discovery_service",
+        AnyRestart,
         "URL",
         None,
         "Registry that lists the other nodes: consul://HOST:PORT/NAME, etcd://HOST:PORT/NAME or dns://NAME[:PORT]; this node registers there too. What it finds counts as seeds",
@@ -188,6 +221,7 @@ pub static SETTINGS: &[Setting] = &[
     switch(setting(
         CLUSTER,
         "adopt",
+        AnyRestart,
         "BOOL",
         Some("false"),
         "If a seed belongs to another cluster: leave this node's cluster, copy all its data into the other one, and join it",
@@ -195,6 +229,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         CLUSTER,
         "copy",
+        ColdStart,
         "NAME",
         None,
         "For copied data directories: start them as a cluster of its own, beside the original. The same NAME on all copies, with the other copies as seeds",
@@ -202,6 +237,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         CLUSTER,
         "join",
+        AnyRestart,
         "WAY",
         Some("auto"),
         "auto: the members admit this node automatically; manual: it waits as a candidate for an operator's plan (join, or replace a dead node)",
@@ -209,6 +245,7 @@ pub static SETTINGS: &[Setting] = &[
     switch(setting(
         CLUSTER,
         "existing_cluster",
+        AnyRestart,
         "BOOL",
         Some("false"),
         "Never found a cluster: with an empty data directory, wait until a seed belongs to one",
@@ -216,6 +253,7 @@ pub static SETTINGS: &[Setting] = &[
     switch(setting(
         CLUSTER,
         "wait_after_leave",
+        AnyRestart,
         "BOOL",
         Some("false"),
         "If this node has left the ring or was removed: wait without serving, instead of exiting with 2. For Kubernetes, which restarts after every exit",
@@ -223,6 +261,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         CLUSTER,
         "replication_factor",
+        Founding,
         "N",
         Some("3"),
         "Replicas of each key; used only when this node founds a cluster",
@@ -231,6 +270,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         ACCESS,
         "tls_dir",
+        AnyRestart,
         "DIR",
         None,
         "Directory with tls.crt, tls.key (mode 600) and ca.crt: encrypts all TCP connections, and only nodes with a certificate of this CA can act as nodes",
@@ -239,6 +279,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         ACCESS,
         "tokens_file",
+        AnyRestart,
         "FILE",
         None,
         "With --tls-dir: the tokens of clients and their permissions, as `ringmaster token create` writes them",
@@ -246,6 +287,7 @@ pub static SETTINGS: &[Setting] = &[
     switch(setting(
         ACCESS,
         "enforce_access",
+        AnyRestart,
         "BOOL",
         None,
         "With --tls-dir: refuse connections without TLS, and requests without a sufficient token; false only while both are introduced [default: true]",
@@ -254,6 +296,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LOGS,
         "log_format",
+        AnyRestart,
         "FORMAT",
         Some("text"),
         "text for people, json for machines",
@@ -261,6 +304,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LOGS,
         "log_level",
+        AnyRestart,
         "LEVEL",
         Some("info"),
         "error, warn, info, debug or trace",
@@ -268,6 +312,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.connections",
+        AnyRestart,
         "N",
         Some("16384"),
         "Open connections; more are refused with 503",
@@ -276,6 +321,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.requests",
+        AnyRestart,
         "N",
         Some("512"),
         "Data requests in flight at once; more get 429",
@@ -284,6 +330,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.feeds",
+        AnyRestart,
         "N",
         Some("256"),
         "Open live feeds (/ws); more get 429",
@@ -291,6 +338,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.watchers",
+        AnyRestart,
         "N",
         Some("12288"),
         "Open watches and blocking reads; more get 429",
@@ -299,6 +347,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.watch_bytes",
+        AnyRestart,
         "BYTES",
         Some("268435456"),
         "Memory for watched keys; beyond it the largest watch ends with TOO_LARGE",
@@ -306,6 +355,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.threads",
+        AnyRestart,
         "N",
         None,
         "Threads that serve requests [default: one fewer than the processors, at least 2]",
@@ -314,6 +364,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.background_share",
+        AnyRestart,
         "N",
         Some("10"),
         "Percent of the time for background jobs while clients keep the node busy",
@@ -322,6 +373,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.value_bytes",
+        AnyRestart,
         "BYTES",
         Some("1048576"),
         "Largest value, 4194304 at most",
@@ -330,6 +382,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.body_bytes_total",
+        AnyRestart,
         "BYTES",
         Some("268435456"),
         "Request bodies in memory at once, and as much again for values on their way to clients; more get 429",
@@ -337,6 +390,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.header_timeout",
+        AnyRestart,
         "TIME",
         Some("15s"),
         "For the head of a request to arrive",
@@ -344,6 +398,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.body_timeout",
+        AnyRestart,
         "TIME",
         Some("30s"),
         "For the whole body of a request to arrive",
@@ -351,6 +406,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.request_timeout",
+        AnyRestart,
         "TIME",
         Some("5s"),
         "For enough replicas to answer",
@@ -358,6 +414,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         LIMITS,
         "limits.drain_timeout",
+        AnyRestart,
         "TIME",
         Some("10s"),
         "For requests in flight to finish when the node stops",
@@ -365,6 +422,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         STORAGE,
         "storage.cache_bytes",
+        AnyRestart,
         "BYTES",
         None,
         "Page cache of the table [default: an eighth of the memory, at least 64 MiB]",
@@ -373,6 +431,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         STORAGE,
         "storage.segment_bytes",
+        AnyRestart,
         "BYTES",
         Some("67108864"),
         "Size at which a commit log segment is closed",
@@ -381,6 +440,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         STORAGE,
         "storage.hint_bytes",
+        AnyRestart,
         "BYTES",
         Some("268435456"),
         "Hints stored for one unreachable node",
@@ -388,6 +448,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         STORAGE,
         "storage.reserve_bytes",
+        AnyRestart,
         "BYTES",
         Some("67108864"),
         "Disk space kept in reserve, so that the node can start and clean up on a full disk",
@@ -395,6 +456,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         STORAGE,
         "storage.min_free_bytes",
+        AnyRestart,
         "BYTES",
         Some("268435456"),
         "With less free disk space than this, writes are refused until a quarter more is free",
@@ -403,6 +465,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         STORAGE,
         "storage.hint_max_age",
+        AnyRestart,
         "TIME",
         Some("180m"),
         "Older hints are dropped, and their partitions are compared instead",
@@ -410,6 +473,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         STORAGE,
         "storage.tombstone_grace",
+        AnyRestart,
         "TIME",
         Some("10m"),
         "How long tombstones are kept at least; the same on all nodes",
@@ -418,6 +482,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.interval",
+        AnyRestart,
         "TIME",
         Some("200ms"),
         "Between rounds of gossip",
@@ -425,6 +490,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.fanout",
+        AnyRestart,
         "N",
         Some("3"),
         "Members contacted in each round",
@@ -432,6 +498,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.probe_interval",
+        AnyRestart,
         "TIME",
         Some("1s"),
         "Between probes",
@@ -439,6 +506,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.probe_timeout",
+        AnyRestart,
         "TIME",
         Some("500ms"),
         "For the answer to a direct probe",
@@ -446,6 +514,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.indirect_probes",
+        AnyRestart,
         "N",
         Some("3"),
         "Members asked for an indirect probe",
@@ -453,6 +522,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.suspicion_mult",
+        AnyRestart,
         "N",
         Some("4"),
         "A confirmed suspicion lasts this, times log10(members), times the probe interval",
@@ -461,6 +531,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.suspicion_max_mult",
+        AnyRestart,
         "N",
         Some("6"),
         "An unconfirmed suspicion lasts this many times longer",
@@ -469,6 +540,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.awareness_max",
+        AnyRestart,
         "N",
         Some("8"),
         "A node that is slow itself waits up to this many times longer for others; 1: never",
@@ -476,6 +548,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.retransmit_mult",
+        AnyRestart,
         "N",
         Some("4"),
         "A rumor is sent this many times log10(members + 1)",
@@ -484,6 +557,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.push_pull_interval",
+        AnyRestart,
         "TIME",
         Some("30s"),
         "Between push/pull exchanges with one member",
@@ -492,6 +566,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.reconnect_interval",
+        AnyRestart,
         "TIME",
         Some("5s"),
         "Between attempts to reach dead members, seeds and remembered members",
@@ -499,6 +574,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.packet_bytes",
+        AnyRestart,
         "BYTES",
         Some("1400"),
         "Largest UDP packet",
@@ -506,6 +582,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(
         GOSSIP,
         "gossip.keyring_file",
+        AnyRestart,
         "FILE",
         None,
         "Pre-shared keys that encrypt gossip: one base64 key a line, the primary first; mode 600",
@@ -513,6 +590,7 @@ pub static SETTINGS: &[Setting] = &[
     switch(setting(
         GOSSIP,
         "gossip.verify_incoming",
+        AnyRestart,
         "BOOL",
         Some("true"),
         "With keys: refuse gossip that is not encrypted; false only while keys are introduced",
@@ -520,6 +598,7 @@ pub static SETTINGS: &[Setting] = &[
     switch(setting(
         GOSSIP,
         "gossip.verify_outgoing",
+        AnyRestart,
         "BOOL",
         Some("true"),
         "With keys: encrypt outgoing gossip; false only while keys are introduced",
