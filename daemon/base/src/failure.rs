@@ -3,7 +3,7 @@
 use thiserror::Error;
 
 /// One sentence each.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Error)]
 pub enum Failure {
     /// The operator asked for something impossible: exit code 2.
     #[error("{0}")]

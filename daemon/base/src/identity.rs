@@ -15,6 +15,7 @@ mod dots;
 mod error;
 mod file;
 mod founding;
+mod recorded;
 mod spare;
 #[cfg(test)]
 mod tests;
@@ -51,6 +52,7 @@ pub use directory::{Move, Successor};
 pub use error::IdentityError;
 pub use file::format_of;
 pub use founding::FoundingClaim;
+pub use recorded::Recorded;
 pub use turn::Turn;
 
 /// [`IdentityStore::abstains_through`] when no vote is safe.
@@ -124,18 +126,6 @@ pub struct Departure {
     pub as_asked: bool,
 }
 
-/// What decides, before a start, whether the node may start.
-#[derive(Debug, Default)]
-pub struct Recorded {
-    /// Another directory has taken the place of this one.
-    pub successor: Option<Successor>,
-    /// The node is out of the ring, and is not merging into a cluster.
-    pub departure: Option<Departure>,
-    pub access_enforced: bool,
-    /// Every start raises it.
-    pub leased_generation: Generation,
-}
-
 /// Cheap handle of the identity file. Setters block until the file is durable, and write nothing if
 /// nothing changed.
 #[derive(Clone)]
@@ -181,19 +171,6 @@ impl IdentityStore {
     /// generation above all earlier ones, and leases further generations and dot counters.
     pub fn open(data_dir: &Path, node_id: &NodeId) -> Result<Self, IdentityError> {
         Self::open_at(data_dir, node_id, unix_ms())
-    }
-
-    /// Checks what [`Self::open`] needs, and changes nothing. Another process may be using the
-    /// directory.
-    pub fn check(data_dir: &Path, node_id: &NodeId) -> Result<Recorded, IdentityError> {
-        data_dir::check(data_dir)?;
-        let found = read_own(&IdentityFile::in_dir(data_dir), data_dir, node_id)?;
-        Ok(found.map_or_else(Recorded::default, |found| Recorded {
-            departure: found.departure().filter(|_| found.adopting.is_none()),
-            successor: found.successor,
-            access_enforced: found.access_enforced,
-            leased_generation: found.leased_generation,
-        }))
     }
 
     fn open_at(data_dir: &Path, node_id: &NodeId, now: u64) -> Result<Self, IdentityError> {

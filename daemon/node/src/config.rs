@@ -47,7 +47,9 @@ pub struct Config {
     pub redis_port: Option<u16>,
     pub redis_overlap: bool,
     pub data_dir: PathBuf,
-    /// For the log and `--check`; the running node is well.
+    /// As the settings name it. 0.5.0 and earlier take a relative path from the working directory.
+    pub data_dir_as_given: PathBuf,
+    /// Warning about the data directory's location; not part of the status.
     pub data_dir_warning: Option<String>,
     /// See [`warnings::all`].
     warnings: std::sync::OnceLock<Vec<String>>,
@@ -82,7 +84,8 @@ pub struct Config {
     pub start_flags: Vec<String>,
     /// The process runs in the container image.
     pub is_in_image: bool,
-    pub file: Option<ConfigFile>,
+    /// The sources of all these values.
+    pub layers: Layers,
 }
 
 /// How a node that is not in the ring gets into it.
@@ -168,6 +171,19 @@ impl Config {
         seeds::without_self(&self.seeds, &self.advertise, self.bind, self.port)
     }
 
+    pub fn file(&self) -> Option<&ConfigFile> {
+        self.layers.file.as_ref()
+    }
+
+    pub fn absolute_data_dir(&self) -> String {
+        start_flags::absolute(&self.data_dir)
+    }
+
+    /// What a new process of this version would read.
+    pub fn reloaded(&self) -> Result<Self, Failure> {
+        Self::resolve(&self.layers.reloaded()?)
+    }
+
     pub fn resolve(layers: &Layers) -> Result<Self, Failure> {
         let node_id: NodeId = layers
             .optional("node_id", |t| NodeId::new(t).map_err(|e| e.to_string()))?
@@ -196,12 +212,12 @@ impl Config {
         let mut config = Self {
             start_flags: Vec::new(),
             is_in_image: layers.is_in_image,
-            file: layers.file.clone(),
-            node_id,
+            layers: layers.clone(),
             port,
             redis_port,
             redis_overlap: layers.required("redis_overlap", boolean)?,
             data_dir,
+            data_dir_as_given: data_dir::as_given(layers, &node_id)?,
             data_dir_warning,
             warnings: std::sync::OnceLock::new(),
             bind,
@@ -233,6 +249,7 @@ impl Config {
             },
             limits: limits(layers)?,
             storage: storage(layers)?,
+            node_id,
         };
         config.start_flags = start_flags::of(layers, &config);
         Ok(config)

@@ -17,10 +17,7 @@ use ringd_base::{
     failure::Failure,
     identity::IdentityStore,
     jobs::Jobs,
-    lifecycle::{
-        Control, LifecycleHandle,
-        facts::{ProcessPhase, introduced},
-    },
+    lifecycle::{Control, LifecycleHandle, facts::introduced},
     time::unix_ms,
 };
 use ringd_gossip::encryption::Encryption;
@@ -46,10 +43,13 @@ use crate::{
     container,
     lifecycle::{
         binary::{self, BinaryFile},
+        driver::{self, Driver},
         hold::Hold,
-        in_process,
+        inspect,
         lease::Leases,
-        orders::{Order, OrderSender},
+        preflight,
+        start_report::Start,
+        state::{Input, Order, State},
     },
     membership::former_address::Duplicate,
     redis::RedisState,
@@ -93,7 +93,9 @@ pub struct Node {
     /// Of what clients do on this node.
     pub recorder: Arc<Recorder>,
     pub redis: RedisState,
-    pub orders: OrderSender,
+    pub driver: Driver,
+    /// How this generation has started, for a comparison with the next start.
+    pub start: Start,
     /// Of data requests.
     pub admission: Arc<Admission>,
     /// The seeds in use, without this node.
@@ -132,8 +134,7 @@ impl Node {
         identity: IdentityStore,
         encryption: Option<Encryption>,
         access: Access,
-        orders: OrderSender,
-        phase: ProcessPhase,
+        state: State,
         process: &ProcessParts,
     ) -> Result<SharedNode, Failure> {
         let program = process.program.clone();
@@ -154,7 +155,7 @@ impl Node {
         let events = Events::stored(config.node_id.clone(), &config.data_dir);
         let topology = TopologyHandle::new(identity.clone(), events.clone())
             .map_err(|e| Failure::Failed(format!("{e:#}")))?;
-        let control = Control::new(phase);
+        let control = Control::new(state.phase());
         control.update(|facts| facts.waits_for_plan = config.join == JoinMode::Manual);
         let lifecycle = control.lifecycle();
         let limits = &config.limits;
@@ -185,6 +186,8 @@ impl Node {
         Ok(Arc::new(Self {
             is_forming: AtomicBool::new(has_seeds && topology.current().is_none()),
             reached: Mutex::new(Reached::at_start(&facts.address)),
+            driver: Driver::new(state, process.restarted.seeds.clone()),
+            start: Start::of(&config),
             facts,
             config,
             identity,
@@ -199,7 +202,6 @@ impl Node {
             hold: process.hold.clone(),
             restarted: process.restarted.clone(),
             metrics: process.metrics.clone(),
-            orders,
             admission,
             seeds: Arc::new(watch::Sender::new(Vec::new())),
             stage: ArcSwap::default(),
@@ -245,9 +247,8 @@ impl Node {
             .spawn_worker(name, async { task.await.unwrap_or_default() });
     }
 
-    /// Gives this process an order. That fails only when the node has stopped already.
-    pub(crate) async fn order(&self, order: Order) {
-        let _ = self.orders.send(order).await;
+    pub fn order(&self, order: Order) {
+        driver::notify(self, Input::Order(order));
     }
 
     /// A snapshot of all parts.
@@ -307,7 +308,10 @@ impl Node {
             clock_lead: running
                 .map(|r| r.coordinator.clock_lead())
                 .unwrap_or_default(),
-            clean_restart: Some(self.hold.status(in_process::obstacle(self))),
+            clean_restart: Some(
+                self.hold
+                    .status(preflight::new_process(inspect::changes(self))),
+            ),
             setting_warnings: factor
                 .into_iter()
                 .chain(warnings::all(&self.config).iter().cloned())

@@ -1,11 +1,12 @@
-//! How a process stops or restarts: the orders that it takes, the lease of a restart procedure, and standby.
+//! How a node starts, stops and restarts. [`state`] and [`preflight`] decide, and [`driver`] carries that out.
 
 pub(crate) mod binary;
+pub mod driver;
 pub mod hold;
 pub mod in_process;
+pub mod inspect;
 pub mod lease;
-pub mod next_start;
-pub mod orders;
-pub mod shutdown_cause;
-pub mod standby;
+pub mod preflight;
+pub mod start_report;
+pub mod state;
 pub mod ticket;

@@ -16,10 +16,19 @@ use crate::{
 /// What is known of the restart that began this process.
 #[derive(Debug, Clone, Default)]
 pub struct Restarted {
-    /// It is part of a clean restart. So its cluster exists, even if its data directory is empty.
-    pub was_member: bool,
+    /// The addresses of some other members, if the node had a cluster before.
+    pub members: Option<Vec<String>>,
+    /// The seeds of the order that has ended a standby.
+    pub seeds: Option<Vec<String>>,
     /// What the restart could not apply, and why.
     pub failure: Option<String>,
+}
+
+impl Restarted {
+    /// Whether its cluster exists, even if its data directory is empty.
+    pub fn was_member(&self) -> bool {
+        self.members.is_some()
+    }
 }
 
 /// None of them may refer to a generation.

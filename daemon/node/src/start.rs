@@ -9,7 +9,6 @@ use std::{net::UdpSocket, sync::Arc};
 use ringd_base::{
     failpoints::broken,
     failure::Failure,
-    lifecycle::facts::ProcessPhase,
     time::{WRITTEN_UNIX_MS, unix_ms},
 };
 use ringd_gossip::{GossipHandle, GossipParts, claim};
@@ -17,7 +16,7 @@ use ringd_replication::{
     clock::HybridClock, coordinator::Coordinator, incoming_hints::IncomingHints,
     network::LiveNetwork, promises::Promises, replica::LocalReplica, watched_keys::WatchedKeys,
 };
-use ringd_rpc::{names, peers::Peers};
+use ringd_rpc::peers::Peers;
 use ringd_storage::Store;
 use ringd_topology::DriverParts;
 use ringmaster_shared::{
@@ -29,13 +28,13 @@ use tokio::{runtime::Handle, sync::watch};
 use self::store::{open_store, repair_settings};
 use crate::{
     SharedNode,
-    lifecycle::shutdown_cause::Started,
+    lifecycle::preflight,
     membership::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
         entry::{self, Entered, addresses, ring_members},
         forks, former_address, merge,
-        next_step::{Known, StartRefusal, Step, next_step},
+        next_step::{Known, Step},
         remembered,
         seed_contact::contact_seeds,
         seed_refresh,
@@ -51,6 +50,16 @@ use crate::{
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
+/// How a start ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Started {
+    Runs,
+    /// A step is done; the next one needs a new process.
+    Again {
+        why: String,
+    },
+}
+
 /// Starts the tasks that run in every stage, in standby too. `reloads`: requests to read certificates and tokens again.
 pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
     node.spawn_worker("status", poller::run(node.clone()));
@@ -65,14 +74,9 @@ pub async fn start(
     gossip_runtime: &Handle,
     seeds: Vec<String>,
 ) -> Result<Started, Failure> {
-    node.control
-        .update(|facts| facts.phase = ProcessPhase::Starting);
     if let Some(message) = clock_warning(node.facts.generation, unix_ms()) {
         node.events
             .warn(EventCode::ClockSkew, Some(&node.facts.id), message);
-    }
-    for member in node.identity.remembered() {
-        names::restore(&member.address, member.resolved);
     }
     let (known, step) = match prepare(node, seeds).await? {
         Prepared::Enters(known, step) => (known, step),
@@ -156,12 +160,13 @@ enum Prepared {
 async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Failure> {
     let (mut namesake, mut stays) = (None, false);
     loop {
+        let (recorded, was_member) = (node.identity.recorded(), node.restarted.was_member());
         let known = Known {
             namesake,
             stays,
-            ..known(node, seeds.clone())
+            ..Known::new(&node.config, recorded, seeds.clone(), was_member)
         };
-        match next_step(&known) {
+        match preflight::start(&known).map_err(|refusal| refusal.failure(&node.config))? {
             Step::SetAside => return duplicates::set_aside(node).await.map(Prepared::Ends),
             Step::AskNamesake(address) => {
                 namesake = Some(duplicates::answers_at(node, &address).await);
@@ -175,45 +180,11 @@ async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Fail
                 None => stays = true,
             },
             Step::Wipe(route) => merge::wipe(node, &route).await?,
-            Step::Refuse(StartRefusal::Departed(departure)) if node.config.wait_after_leave => {
-                return departure::wait(node, &departure).await;
-            }
-            Step::Refuse(refusal) => {
-                let id = &node.facts.id;
-                return Err(match refusal {
-                    StartRefusal::Outdated(successor) => duplicates::outdated(id, &successor),
-                    StartRefusal::Copy(original) => duplicates::copied(node, &original),
-                    StartRefusal::Departed(departure) => departure::refusal(id, &departure),
-                });
-            }
+            Step::Wait(departure) => return departure::wait(node, &departure).await,
             step @ (Step::Push(_) | Step::Return | Step::Join(_) | Step::Found) => {
                 return Ok(Prepared::Enters(Box::new(known), step));
             }
         }
-    }
-}
-
-fn known(node: &SharedNode, seeds: Vec<String>) -> Known {
-    let identity = &node.identity;
-    let ring = identity.topology();
-    let founder = identity
-        .founding_claim()
-        .filter(|claim| claim.founder != node.facts.id);
-    Known {
-        address: node.facts.address.clone(),
-        seeds,
-        adopt: node.config.adopt,
-        discovers: node.config.discovery.is_some(),
-        successor: identity.successor(),
-        merge: identity.adopting(),
-        departure: identity.departure(),
-        has_cluster: identity.cluster_id().is_some(),
-        has_ring: ring.is_some(),
-        listed_at: ring.and_then(|ring| Some(ring.member(&node.facts.id)?.address.clone())),
-        moved_to: identity.moved_to(),
-        remembered: addresses(&identity.remembered()),
-        founder: founder.map(|claim| claim.address),
-        ..Known::default()
     }
 }
 
@@ -257,7 +228,6 @@ pub fn accept_peers(
         gossip,
         formation: FormationParts {
             seeds: node.seeds.clone(),
-            orders: node.orders.clone(),
             arrived: arrived.clone(),
         },
         tls: node.access.tls.clone(),

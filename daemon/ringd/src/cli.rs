@@ -16,7 +16,11 @@ use ringd_base::failure::Failure;
 use ringd_node::{
     config::{Config, Environment, Layers, LogConfig, image, listens_at},
     container,
-    lifecycle::{next_start::Stopped, shutdown_cause::End, ticket::StandbyTicket},
+    lifecycle::{
+        inspect,
+        state::{Effect, Input, Order, State},
+        ticket::{Handover, StandbyTicket},
+    },
     membership::merge,
 };
 
@@ -24,7 +28,7 @@ use crate::{
     exec::Program,
     listeners::Listeners,
     logging, parent_watch,
-    run::{self, Leftovers},
+    run::{self, End, Leftovers},
     signals::{self, Signals},
     user,
 };
@@ -77,7 +81,7 @@ fn run() -> Result<ExitCode, Failure> {
             let settings = Settings::load(flags)?;
             let _log = logging::start(&settings.log)?;
             settings.environment.log_remarks();
-            keep_running(&settings.node, &program, signals, listeners)
+            keep_running(settings.node, &program, signals, listeners)
         }
     }
 }
@@ -122,43 +126,40 @@ fn cannot_listen(error: &std::io::Error) -> Failure {
 }
 
 fn keep_running(
-    config: &Config,
+    mut config: Config,
     program: &Program,
     mut signals: Signals,
     listeners: Listeners,
 ) -> Result<ExitCode, Failure> {
-    let mut ticket = StandbyTicket::from_environment();
     let mut left = ManuallyDrop::new(Leftovers {
         table: None,
-        failure: None,
         listeners,
+        ticket: StandbyTicket::from_environment(),
+        handover: Handover::from_environment(),
+        failure: None,
     });
     loop {
-        let node = || run::run(config, program, ticket.take(), &signals, &mut left);
-        let End::Replace { standby, adopts } = user::for_owner(&config.data_dir, node)? else {
+        let node = || run::run(&config, program, &signals, &mut left);
+        let End::Restart { mut state, start } = user::for_owner(&config.data_dir, node)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let stopped = Stopped {
-            adopts,
-            has_opened_store: left.table.is_some(),
-        };
-        let checked = program.check_again(config, stopped);
+        let checked = program.check_again(&config);
         logging::flush();
         // a later signal is for the next program
         signals.pause();
         if let Some(why) = signals.asked() {
-            tracing::info!("does not start again: {why}");
-            if adopts {
-                user::for_owner(&config.data_dir, || {
-                    merge::cancel_after_exit(&config.data_dir, &config.node_id);
-                    Ok(())
-                })?;
-            }
-            return Ok(ExitCode::SUCCESS);
+            cancel_restart(&config, &mut state, why)?;
         }
-        let why = match checked {
-            Ok(checked) => program.replace(&checked, standby.as_ref(), &signals, &left.listeners),
-            Err(why) => why,
+        let next = checked.clone().map(|checked| checked.start);
+        let check = inspect::check_of_files(&start, &config, next);
+        let mut effect = state.on(Input::Checked(Box::new(check)));
+        if let (Ok(Effect::Exec), Ok(checked)) = (&effect, &checked) {
+            let (ticket, listeners) = (left.ticket.as_ref(), &left.listeners);
+            let why = program.replace(checked, ticket, &left.handover, &signals, listeners);
+            effect = state.on(Input::ExecFailed(why));
+        }
+        let Ok(Effect::StartAgain { why, data_dir }) = effect else {
+            return Ok(ExitCode::SUCCESS);
         };
         signals.resume().map_err(|e| cannot_listen(&e))?;
         logging::begin_generation();
@@ -166,7 +167,29 @@ fn keep_running(
         left.failure = Some(format!(
             "its restart kept the old binary and settings: {why}; correct that, and restart it again"
         ));
-        ticket = standby;
         left.table = None;
+        if let Some(moved) = data_dir {
+            config.data_dir = moved.into();
+        }
     }
+}
+
+/// For a signal that has come after the shutdown.
+fn cancel_restart(config: &Config, state: &mut State, why: &str) -> Result<(), Failure> {
+    tracing::info!("does not start again: {why}");
+    let why = why.to_owned();
+    let effect = state.on(Input::Order(Order::Stop { why }));
+    if !matches!(
+        effect,
+        Ok(Effect::CancelRestart {
+            was_merge: true,
+            ..
+        })
+    ) {
+        return Ok(());
+    }
+    user::for_owner(&config.data_dir, || {
+        merge::cancel_after_exit(&config.data_dir, &config.node_id);
+        Ok(())
+    })
 }

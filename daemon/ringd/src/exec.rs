@@ -12,17 +12,17 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::Arc,
     time::Duration,
 };
 
-use parking_lot::Mutex;
+use futures_util::future::BoxFuture;
 use ringd_base::identity;
 use ringd_node::{
     config::{Config, STANDBY_VARIABLE},
     lifecycle::{
-        next_start::{Approval, RestartKind, Start, Stopped},
-        ticket::StandbyTicket,
+        inspect::NextBinary,
+        start_report::Start,
+        ticket::{HANDOVER_VARIABLE, Handover, StandbyTicket},
     },
 };
 use tokio::{io::AsyncReadExt, time::timeout};
@@ -59,8 +59,6 @@ pub struct Program {
     path: PathBuf,
     arg0: OsString,
     args: Vec<OsString>,
-    /// For the shutdown that an order has begun.
-    approval: Arc<Mutex<Option<Approval>>>,
 }
 
 /// A program that has passed its check.
@@ -68,8 +66,7 @@ pub struct Program {
 pub struct Checked {
     unblocks_signals: bool,
     adopts_listeners: bool,
-    /// Earlier versions do not report it.
-    pub start: Option<Start>,
+    pub start: Start,
 }
 
 impl Program {
@@ -85,7 +82,6 @@ impl Program {
             path,
             arg0,
             args: words.collect(),
-            approval: Arc::default(),
         }
     }
 
@@ -96,32 +92,18 @@ impl Program {
     fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         command.arg0(&self.arg0).env_remove(STANDBY_VARIABLE);
+        command.env_remove(HANDOVER_VARIABLE);
         user::restore_in(&mut command);
         command
     }
 
-    /// Call it only after the order is given, or it would apply to some later restart.
-    pub fn approve(&self, approval: Approval) {
-        *self.approval.lock() = Some(approval);
-    }
-
-    /// [`Self::check`] for a node that has stopped, outside a runtime. Settings that were not approved get the strictest
-    /// rule: they were edited during the shutdown, or the node restarts automatically.
-    pub fn check_again(&self, config: &Config, stopped: Stopped) -> Result<Checked, String> {
-        let approval = self.approval.lock().take();
+    /// [`Self::run_check`] for a node that has stopped, outside a runtime.
+    pub fn check_again(&self, config: &Config) -> Result<Checked, String> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
-        let checked = runtime
-            .map_err(|error| error.to_string())?
-            .block_on(self.check(config))?;
-        if let Some(next) = &checked.start
-            && !approval.is_some_and(|approval| approval.covers(next, stopped))
-            && let Some(why) = Start::of(config).refusal(next, RestartKind::Clean, false)
-        {
-            return Err(why.to_owned());
-        }
-        Ok(checked)
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        runtime.block_on(self.run_check(config))
     }
 
     /// Returns only on failure, with the reason. `signals` are paused.
@@ -129,6 +111,7 @@ impl Program {
         &self,
         checked: &Checked,
         standby: Option<&StandbyTicket>,
+        handover: &Handover,
         signals: &Signals,
         listeners: &Listeners,
     ) -> String {
@@ -136,6 +119,10 @@ impl Program {
         command.args(&self.args).env(HANDOVER, signals.handover());
         if let Some(ticket) = standby {
             command.env(STANDBY_VARIABLE, ticket.to_text());
+        }
+        // an earlier version would pass it on unchanged, to some later restart
+        if checked.start.takes_handover {
+            command.env(HANDOVER_VARIABLE, handover.to_text());
         }
         if !checked.unblocks_signals {
             signals::unblock();
@@ -150,7 +137,7 @@ impl Program {
     }
 
     /// Fails with the reason why this program, started again as it was, would end at once.
-    pub async fn check(&self, config: &Config) -> Result<Checked, String> {
+    async fn run_check(&self, config: &Config) -> Result<Checked, String> {
         let data_dir = &config.data_dir;
         let program = self.path.display();
         is_executable_format(&self.path)
@@ -164,21 +151,22 @@ impl Program {
             format!("{} {} {redis_port}", config.bind, config.port),
         );
         let (printed, complaint) = self.output(command).await?;
+        match verdict(&printed, &complaint) {
+            Verdict::Passes => {}
+            Verdict::HasNoCheck => self.reads(data_dir).await?,
+            Verdict::Fails("") => return Err(format!("{program} ends without a message")),
+            Verdict::Fails(why) => return Err(why.to_owned()),
+        }
         let adopts = format!("{ADOPTS_LISTENERS} {}", std::process::id());
         let start = printed
             .lines()
             .find_map(|line| line.strip_prefix(STARTS_AS));
-        let checked = Checked {
+        let start = start.and_then(|json| serde_json::from_str(json).ok());
+        Ok(Checked {
             unblocks_signals: printed.lines().any(|line| line == UNBLOCKS_SIGNALS),
             adopts_listeners: printed.lines().any(|line| line == adopts),
-            start: start.and_then(|json| serde_json::from_str(json).ok()),
-        };
-        match verdict(&printed, &complaint) {
-            Verdict::Passes => Ok(checked),
-            Verdict::HasNoCheck => self.reads(data_dir).await.map(|()| checked),
-            Verdict::Fails("") => Err(format!("{program} ends without a message")),
-            Verdict::Fails(why) => Err(why.to_owned()),
-        }
+            start: Start::of_next(config, start)?,
+        })
     }
 
     /// Both builds of 0.1.0 end at once when the data directory has a later format.
@@ -229,6 +217,12 @@ impl Program {
             ));
         }
         Ok((printed, complaint))
+    }
+}
+
+impl NextBinary for Program {
+    fn check<'a>(&'a self, config: &'a Config) -> BoxFuture<'a, Result<Start, String>> {
+        Box::pin(async { Ok(self.run_check(config).await?.start) })
     }
 }
 

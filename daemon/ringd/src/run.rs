@@ -8,11 +8,13 @@ mod shutdown;
 
 use ringd_base::{failpoints, failure::Failure};
 use ringd_node::{
-    Build, ProcessParts, Restarted,
+    Build, Node, ProcessParts, Restarted,
     config::{Config, warnings},
     lifecycle::{
-        shutdown_cause::{Cause, End},
-        ticket::StandbyTicket,
+        inspect,
+        start_report::Start,
+        state::{Order, State},
+        ticket::{Handover, StandbyTicket},
     },
 };
 use ringd_rpc::accept::limit_connections;
@@ -37,27 +39,42 @@ const BUILD: Build = Build {
     commit: env!("RINGD_COMMIT"),
 };
 
-/// What stays open when [`run`] returns.
+/// Enough to find the cluster again, and few enough for an environment variable.
+const HANDED_MEMBERS_MAX: usize = 16;
+
+/// How a run ended without a failure.
+pub enum End {
+    Stopped,
+    /// The node has stopped, and needs a new process.
+    Restart {
+        state: State,
+        /// How its last generation had started.
+        start: Box<Start>,
+    },
+}
+
+/// What one [`run`] passes to the next, or to the next process.
 pub struct Leftovers {
     pub table: Option<KeptTable>,
-    /// For the next run or the next process.
     pub listeners: Listeners,
+    /// With a ticket, the node begins in standby.
+    pub ticket: Option<StandbyTicket>,
+    pub handover: Handover,
     /// Why the next run is in the old process.
     pub failure: Option<String>,
 }
 
-/// Runs the node until it stops, or needs a new process. With a ticket it begins in standby.
+/// Runs the node until it stops, or needs a new process.
 pub fn run(
     config: &Config,
     program: &Program,
-    ticket: Option<StandbyTicket>,
     signals: &Signals,
     left: &mut Leftovers,
 ) -> Result<End, Failure> {
     let runtimes = Runtimes::start(config.limits.threads)
         .map_err(|e| Failure::Failed(format!("cannot create threads: {e}")))?;
     let gossip = runtimes.gossip.handle();
-    let node = run_node(config, program, ticket, signals, gossip, left);
+    let node = run_node(config, program, signals, gossip, left);
     let end = runtimes.requests.block_on(node);
     runtimes.shut_down();
     end
@@ -66,7 +83,6 @@ pub fn run(
 async fn run_node(
     config: &Config,
     program: &Program,
-    ticket: Option<StandbyTicket>,
     signals: &Signals,
     gossip_runtime: &Handle,
     left: &mut Leftovers,
@@ -75,19 +91,28 @@ async fn run_node(
     for warning in warnings::all(config).iter().chain(&config.data_dir_warning) {
         tracing::warn!("{warning}");
     }
+    let ticket = left.ticket.take();
+    let mut restarted = restarted(left, ticket.as_ref());
+    // before anything is bound or created; a standby gets its seeds later
+    if ticket.is_none() {
+        let known = restarted
+            .seeds
+            .iter()
+            .chain(&restarted.members)
+            .flatten()
+            .cloned();
+        let seeds = known.chain(config.other_seeds()).collect();
+        inspect::first_step(config, seeds, restarted.was_member())?;
+    }
     let inherited = std::mem::take(&mut left.listeners);
     let sockets = bind::bind(config.bind, config.port, inherited).await?;
     left.listeners = Listeners::of(&sockets.tcp)
         .map_err(|e| Failure::Failed(format!("cannot listen on port {}: {e}", config.port)))?;
-    let mut restarted = Restarted {
-        was_member: ticket.as_ref().is_some_and(|ticket| ticket.lease.is_some()),
-        failure: left.failure.take(),
-    };
     let mut config = config.clone();
     let redis = open_redis_port(&mut config, &mut restarted).await?;
     let config = &config;
     let process = ProcessParts::new(config, BUILD, program.path().to_owned(), restarted);
-    let mut generation = Generation::open(config, &process, signals, ticket.as_ref())?;
+    let mut generation = Generation::open(config, &process, signals, ticket, false)?;
     let connections = descriptors::connections(config.limits.connections);
     limit_connections(connections.nodes);
     let limits = ServerLimits {
@@ -108,34 +133,87 @@ async fn run_node(
     loop {
         let state = ApiState::new(generation.node.clone(), program.clone());
         server.attach(api::backend(state));
-        let cause = generation.run(&sockets.udp, gossip_runtime).await;
-        if !matches!(cause, Cause::Replace(_)) {
-            tell_supervisor(NotifyState::Stopping);
-            left.listeners = Listeners::default();
+        let node = generation.node.clone();
+        let live = async {
+            generation.run(&sockets.udp, gossip_runtime, program).await;
+            if node.driver.cause().await.restart().is_none() {
+                tell_supervisor(NotifyState::Stopping);
+                left.listeners = Listeners::default();
+            }
+            let stopped = shutdown::shutdown(&node, &server).await;
+            if !matches!(
+                stopped,
+                Ok(Stopped {
+                    kept_store: Some(_),
+                    ..
+                })
+            ) {
+                left.table = node.stage().store().map(Store::keep_table);
+            }
+            stopped
+        };
+        let stop_on_signal = async {
+            let why = signals.until_asked().await.to_owned();
+            node.order(Order::Stop { why });
+            std::future::pending().await
+        };
+        let Stopped {
+            cause,
+            ticket,
+            kept_store,
+        } = tokio::select! {
+            biased;
+            never = stop_on_signal => never,
+            stopped = live => stopped,
+        }?;
+        let Some(restart) = cause.restart() else {
+            return Ok(End::Stopped);
+        };
+        left.handover = handover(&node, restart.seeds.clone(), left.handover.members.take());
+        let start = Box::new(node.start.clone());
+        if let Some(store) = kept_store {
+            drop(node);
+            let open = || Generation::open(config, &process, signals, ticket.clone(), true);
+            match generation.hand_over(&store, &server, open).await {
+                Ok(next) => {
+                    generation = next;
+                    continue;
+                }
+                Err(why) => tracing::warn!("replacing the process, because {why}"),
+            }
+            process.hold.release(config.limits.requests);
+            shutdown::close_remains(&server, &store).await;
+            left.table = Some(store.keep_table());
         }
-        let stopped = shutdown::shutdown(&mut generation, &server, cause).await;
-        let (store, ticket) = match stopped {
-            Stopped::Generation(store, ticket) => (store, ticket),
-            Stopped::Process(end) => {
-                left.table = generation.node.stage().store().map(Store::keep_table);
-                return end;
-            }
-        };
-        let open = || Generation::open(config, &process, signals, Some(&ticket));
-        generation = match generation.hand_over(&store, &server, open).await {
-            Ok(next) => next,
-            Err(why) => {
-                tracing::warn!("replacing the process, because {why}");
-                process.hold.release(config.limits.requests);
-                shutdown::close_remains(&server, &store).await;
-                left.table = Some(store.keep_table());
-                return Ok(End::Replace {
-                    standby: Some(ticket),
-                    adopts: false,
-                });
-            }
-        };
+        left.ticket = ticket;
+        let state = State::Stopping(cause);
+        return Ok(End::Restart { state, start });
     }
+}
+
+fn restarted(left: &mut Leftovers, ticket: Option<&StandbyTicket>) -> Restarted {
+    // an earlier version hands nothing over, but a procedure restarts only members
+    if ticket.is_some_and(|ticket| ticket.lease.is_some()) {
+        left.handover.members.get_or_insert_default();
+    }
+    Restarted {
+        members: left.handover.members.clone(),
+        seeds: left.handover.seeds.take(),
+        failure: left.failure.take(),
+    }
+}
+
+/// `earlier_members` are those of the previous handover, for a node that has not found its cluster again.
+fn handover(
+    node: &Node,
+    seeds: Option<Vec<String>>,
+    earlier_members: Option<Vec<String>>,
+) -> Handover {
+    let mut others = inspect::other_members(node);
+    others.retain(|address| !address.is_empty());
+    others.truncate(HANDED_MEMBERS_MAX);
+    let members = node.topology.current().map(|_| others).or(earlier_members);
+    Handover { members, seeds }
 }
 
 /// Another node may have taken the port since the check before a restart. The cluster should not lose a member for

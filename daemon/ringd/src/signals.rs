@@ -17,7 +17,6 @@ use std::{
     time::Instant,
 };
 
-use ringd_node::lifecycle::orders::{Order, OrderSender};
 use ringmaster_shared::signals::{is_ignored, is_new_request};
 use signal_hook::{
     consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM},
@@ -170,19 +169,15 @@ impl Signals {
         self.actions.stop.borrow().map(|stop| stop.why)
     }
 
-    /// Sends a stop order when the first signal arrives, or at once if it has.
-    pub fn stop(&self, orders: OrderSender) {
+    /// Waits for the first signal that asks this process to stop; returns at once if it has come.
+    pub async fn until_asked(&self) -> &'static str {
         let mut first = self.actions.stop.subscribe();
-        tokio::spawn(async move {
-            let stop = tokio::select! {
-                asked = first.wait_for(Option::is_some) => asked.ok().and_then(|stop| *stop),
-                () = orders.closed() => None,
-            };
-            if let Some(stop) = stop {
-                let why = stop.why.to_owned();
-                // fails if the node has ended; `asked` is checked before it would start again
-                let _ = orders.send(Order::Stop { why }).await;
+        loop {
+            if let Some(stop) = *first.borrow_and_update() {
+                return stop.why;
             }
-        });
+            // `self` has the sender, so this cannot fail
+            let _ = first.changed().await;
+        }
     }
 }

@@ -52,7 +52,7 @@ impl fmt::Display for ProcedureKind {
 }
 
 /// A restart procedure, as described by its console.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 pub struct Procedure {
     /// Unique to this run.
     pub id: String,

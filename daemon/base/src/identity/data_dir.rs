@@ -106,6 +106,11 @@ pub(super) fn check(dir: &Path) -> Result<(), IdentityError> {
             why,
         })
     };
+    let is_broken_link = |path: &&Path| path.is_symlink() && !path.exists();
+    if let Some(link) = dir.ancestors().find(is_broken_link) {
+        let (dir, link) = (dir.to_owned(), link.to_owned());
+        return Err(IdentityError::BrokenLink { dir, link });
+    }
     if !dir.try_exists().map_err(unusable)? {
         let dir = std::path::absolute(dir).map_err(unusable)?;
         return dir

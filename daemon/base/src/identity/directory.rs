@@ -7,7 +7,10 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{IdentityError, IdentityStore, RememberedMember, file::random_directory};
+use super::{
+    IdentityError, IdentityStore, RememberedMember,
+    file::{Persisted, random_directory},
+};
 
 /// The data directory that counts as this member instead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +29,34 @@ pub struct Move {
     pub from: String,
     /// The last entry in the log of that copy.
     pub lsn: u64,
+}
+
+impl Persisted {
+    /// `None` without a cluster, and if this is that copy already.
+    pub(super) fn cluster_of_copy(&self, name: &str) -> Option<ClusterId> {
+        let original = self.cluster_id.as_ref()?;
+        (self.copy.as_deref() != Some(name)).then(|| original.of_copy(name))
+    }
+
+    pub(super) fn become_copy(&mut self, name: &str, cluster: &ClusterId) {
+        let detach = |ring: &mut Topology| {
+            ring.cluster_id = cluster.clone();
+            for member in &mut ring.members {
+                member.address.clear();
+            }
+        };
+        self.topology.iter_mut().for_each(detach);
+        let accepted = self.acceptor.iter_mut().flat_map(|a| &mut a.accepted);
+        accepted.for_each(|(_, ring)| detach(ring));
+        self.remembered.clear();
+        self.previous_cluster = None;
+        self.adopting = None;
+        (self.moves, self.moved_to) = (Vec::new(), None);
+        self.lineage = Value::Null;
+        self.successor = None;
+        self.cluster_id = Some(cluster.clone());
+        self.copy = Some(name.to_owned());
+    }
 }
 
 impl IdentityStore {
@@ -84,32 +115,11 @@ impl IdentityStore {
     /// addresses, so that it contacts no node of the original. Returns the new cluster; `None` if there
     /// was nothing to do.
     pub fn become_copy(&self, name: &str) -> Result<Option<ClusterId>, IdentityError> {
-        let original = self.cluster_id();
-        let done = self.state().copy.as_deref() == Some(name);
-        let Some(original) = original.filter(|_| !done) else {
+        let Some(cluster) = self.state().cluster_of_copy(name) else {
             return Ok(None);
         };
-        let cluster = original.of_copy(name);
-        let detach = |ring: &mut Topology| {
-            ring.cluster_id = cluster.clone();
-            for member in &mut ring.members {
-                member.address.clear();
-            }
-        };
         // with a new actor, or values of both clusters could not be told apart after a merge
-        self.update_as_new_actor(|state| {
-            state.topology.iter_mut().for_each(detach);
-            let accepted = state.acceptor.iter_mut().flat_map(|a| &mut a.accepted);
-            accepted.for_each(|(_, ring)| detach(ring));
-            state.remembered.clear();
-            state.previous_cluster = None;
-            state.adopting = None;
-            (state.moves, state.moved_to) = (Vec::new(), None);
-            state.lineage = Value::Null;
-            state.successor = None;
-            state.cluster_id = Some(cluster.clone());
-            state.copy = Some(name.to_owned());
-        })?;
+        self.update_as_new_actor(|state| state.become_copy(name, &cluster))?;
         Ok(Some(cluster))
     }
 

@@ -16,6 +16,11 @@ pub enum IdentityError {
     )]
     Unusable { dir: PathBuf, why: io::Error },
     #[error(
+        "cannot use the data directory {}: {} is a link to a missing directory",
+        .dir.display(), .link.display()
+    )]
+    BrokenLink { dir: PathBuf, link: PathBuf },
+    #[error(
         "the data directory {} is in use by another ringd{}; stop that one or choose another directory with --data-dir",
         .dir.display(), in_process(*.pid)
     )]
@@ -69,7 +74,10 @@ impl IdentityError {
     /// Whether only other flags can fix it: exit code 2.
     pub fn is_usage(&self) -> bool {
         match self {
-            Self::Unusable { .. } | Self::OtherNode { .. } | Self::NotADataDir { .. } => true,
+            Self::Unusable { .. }
+            | Self::BrokenLink { .. }
+            | Self::OtherNode { .. }
+            | Self::NotADataDir { .. } => true,
             // the other process may be about to end
             Self::Locked { .. }
             | Self::Damaged { .. }

@@ -47,7 +47,9 @@ pub struct Facts {
     pub broken: Option<String>,
     /// An orderly shutdown waits for the requests in flight.
     pub awaits_requests: bool,
-    /// What the current phase waits for.
+    /// Why the node stops.
+    pub stop_reason: Option<String>,
+    /// What the node waits for in its standby or its start.
     pub waiting_for: Option<String>,
 }
 
@@ -64,6 +66,7 @@ impl Facts {
             broken: None,
             awaits_requests: false,
             lingers: false,
+            stop_reason: None,
             waiting_for: None,
         }
     }
@@ -72,7 +75,7 @@ impl Facts {
 pub fn decide(facts: &Facts) -> LifecycleState {
     let (lifecycle, waiting_for) = match facts.phase {
         ProcessPhase::Standby => (Lifecycle::Standby, facts.waiting_for.clone()),
-        ProcessPhase::Stopping => (Lifecycle::Draining, facts.waiting_for.clone()),
+        ProcessPhase::Stopping => (Lifecycle::Draining, facts.stop_reason.clone()),
         ProcessPhase::Starting => (Lifecycle::Joining, facts.waiting_for.clone()),
         ProcessPhase::Running => running(facts),
     };

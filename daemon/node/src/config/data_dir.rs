@@ -14,10 +14,14 @@ use rustix::fs::{Access, access};
 
 use super::layers::{Layers, Origin};
 
+pub(super) fn as_given(layers: &Layers, id: &NodeId) -> Result<PathBuf, Failure> {
+    let given = layers.optional("data_dir", |text| layers.path(text))?;
+    Ok(given.unwrap_or_else(|| Path::new("data").join(id.as_str())))
+}
+
 /// The directory, and a warning if it still depends on the working directory.
 pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Option<String>), Failure> {
-    let given = layers.optional("data_dir", |text| layers.path(text))?;
-    let here = given.unwrap_or_else(|| Path::new("data").join(id.as_str()));
+    let here = as_given(layers, id)?;
     let origin = layers.all(&["data_dir"]).pop().map(|given| given.origin);
     let is_in_file = matches!(origin, Some(Origin::File { .. }));
     let file = layers
@@ -41,7 +45,7 @@ pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Option<S
         false
     } else if format_of(&beside).is_some() {
         !matches!(
-            IdentityStore::check(&beside, id),
+            IdentityStore::check(&beside, id, None),
             Err(IdentityError::OtherNode { .. })
         )
     } else {

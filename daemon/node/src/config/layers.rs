@@ -74,8 +74,17 @@ pub fn checked_parts(
     Ok(distinct(parts))
 }
 
+/// The texts as one list.
+pub(super) fn joined(given: &[Given]) -> String {
+    let texts: Vec<&str> = given.iter().map(|given| given.text.trim()).collect();
+    texts.join(",")
+}
+
 /// Texts by setting key, as they came from one source.
 pub type Layer = BTreeMap<String, Vec<Given>>;
+
+/// The place of the config file among the sources, after flags and variables.
+const FILE: usize = 2;
 
 /// All sources, strongest first.
 #[derive(Debug, Clone, Default)]
@@ -109,6 +118,23 @@ impl Layers {
         }
         environment.check_seeds(|key| !this.all(&[key]).is_empty())?;
         Ok(this)
+    }
+
+    /// With the present content of the config file.
+    pub(super) fn reloaded(&self) -> Result<Self, Failure> {
+        let mut this = self.clone();
+        if let Some(file) = &mut this.file {
+            *file = ConfigFile::read(file.path.clone())?;
+            this.sources[FILE].clone_from(&file.layer);
+        }
+        Ok(this)
+    }
+
+    /// The text of each setting that a source gives, with lists separated by commas.
+    pub fn given(&self) -> BTreeMap<String, String> {
+        let keys = self.sources.iter().flat_map(Layer::keys);
+        keys.map(|key| (key.clone(), joined(&self.all(&[key]))))
+            .collect()
     }
 
     /// See [`path::expand`]. A path that exists under exactly this name is used as it is: earlier

@@ -74,7 +74,7 @@ fn plain(setting: &Setting, text: String) -> String {
     plain.unwrap_or(text)
 }
 
-fn absolute(path: &Path) -> String {
+pub(super) fn absolute(path: &Path) -> String {
     let whole = std::path::absolute(path);
     whole
         .unwrap_or_else(|_| path.to_owned())

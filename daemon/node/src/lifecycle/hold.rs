@@ -94,7 +94,7 @@ impl Hold {
 
     /// `None` if the request has to [`wait`](Self::wait).
     pub fn try_pass(&self) -> Option<Pass<'_>> {
-        // counted first, so that `quiesce` cannot miss it
+        // counted first, so that `finish_running` cannot miss it
         let pass = self.pass(None);
         (!self.is_active()).then_some(pass)
     }
@@ -126,10 +126,13 @@ impl Hold {
         drop(phases.wait_for(|_| !self.is_active()).await);
     }
 
-    /// Begins a hold, and waits for the running requests. Returns how many did not end in time.
-    pub async fn quiesce(&self) -> usize {
+    pub(super) fn begin(&self) {
         self.longest_ms.store(0, SeqCst);
         self.enter(Phase::Quiesced);
+    }
+
+    /// Waits for the requests that began before the hold. Returns how many did not end in time.
+    pub async fn finish_running(&self) -> usize {
         let until = Instant::now() + self.wait_max / 2;
         while self.running.load(SeqCst) > 0 && Instant::now() < until {
             sleep(POLL_EVERY).await;
@@ -186,16 +189,15 @@ impl Hold {
     }
 }
 
-/// Ends each hold when its phase is over. The caller drops this as soon as the node has a reason to stop.
-pub async fn release_when_due(node: &Node) -> std::convert::Infallible {
+/// Ends the hold of a restart when the node serves again. The caller drops this as soon as the node has a reason to stop.
+pub(super) async fn release_after_restart(node: &Node) -> std::convert::Infallible {
     let mut phases = node.hold.phase.subscribe();
     loop {
         let phase = phases.borrow_and_update().clone();
         let is_over = async {
             match phase {
-                Phase::Quiesced(_) => node.leases.ended().await,
                 Phase::Restarting(_) => serves_again(node).await,
-                Phase::Unused | Phase::Released { .. } => std::future::pending().await,
+                _ => std::future::pending().await,
             }
         };
         tokio::select! {
@@ -234,19 +236,20 @@ mod tests {
     async fn quiescing_waits_for_running_requests_but_not_forever() {
         let hold = hold();
         let running = hold.try_pass().expect("no hold");
-        assert_eq!(hold.quiesce().await, 1);
+        hold.begin();
+        assert_eq!(hold.finish_running().await, 1);
         assert!(hold.try_pass().is_none());
         let ends = async {
             sleep(Duration::from_secs(1)).await;
             drop(running);
         };
-        assert_eq!(tokio::join!(hold.quiesce(), ends).0, 0);
+        assert_eq!(tokio::join!(hold.finish_running(), ends).0, 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_request_keeps_a_fifth_of_its_timeout_and_the_status_reports_the_excess() {
         let (hold, began) = (hold(), Instant::now());
-        hold.quiesce().await;
+        hold.begin();
         drop(hold.wait(began, 0).await);
         assert_eq!(began.elapsed(), Duration::from_secs(4));
         hold.keep_for_restart();
@@ -262,7 +265,7 @@ mod tests {
     async fn held_requests_continue_in_turns_by_their_size() {
         for (bytes, at_once) in [(0, 4), (RELEASED_BYTES / 2, 2), (usize::MAX, 1)] {
             let hold = hold();
-            hold.quiesce().await;
+            hold.begin();
             let pass = |_| hold.wait(Instant::now(), bytes).now_or_never();
             assert!(pass(0).is_none());
             hold.release(8);

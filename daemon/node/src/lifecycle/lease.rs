@@ -151,7 +151,7 @@ fn missed(last: Option<&Lease>, me: &NodeId, now: Instant) -> bool {
 }
 
 /// A lease as it is passed to the next process image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CarriedLease {
     procedure: Procedure,
     since: Timestamp,

@@ -1,12 +1,36 @@
-//! Passes a standby order to the next process image.
+//! What a process passes to the next one: the order to wait in standby, and what it knew of its cluster.
 
 use ringmaster_shared::api::admin::{STANDBY_SECONDS_DEFAULT, STANDBY_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::{config::STANDBY_VARIABLE, lifecycle::lease::CarriedLease};
 
+/// Carries a [`Handover`] across one `exec`. Earlier versions would report an unknown `RINGD_` variable.
+pub const HANDOVER_VARIABLE: &str = "_RINGD_PREVIOUS";
+
+/// What the next process needs if it finds its data directory empty, or follows an order to start.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Handover {
+    /// The addresses of some other members; `None` if the node had no cluster.
+    pub members: Option<Vec<String>>,
+    /// The seeds of the order that has ended a standby.
+    pub seeds: Option<Vec<String>>,
+}
+
+impl Handover {
+    pub fn from_environment() -> Self {
+        let text = std::env::var(HANDOVER_VARIABLE).unwrap_or_default();
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    pub fn to_text(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+}
+
 /// Stay in standby until a start order or `hold_until`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StandbyTicket {
     /// Unix milliseconds.
     pub hold_until: u64,

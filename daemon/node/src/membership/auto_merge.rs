@@ -18,7 +18,7 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{
     SharedNode,
-    lifecycle::orders::Order,
+    lifecycle::state::Order,
     membership::{
         formation::{agreed, formation, signed, standing},
         merge,
@@ -142,7 +142,7 @@ pub async fn merge_ours(node: &SharedNode, address: &str) -> Result<(), String> 
     }
     let why = format!("it is alone and holds no data: it joins the cluster of {address}");
     let adopt = Some(seeds);
-    node.order(Order::Restart { why, adopt }).await;
+    node.order(Order::Restart { why, adopt });
     Ok(())
 }
 

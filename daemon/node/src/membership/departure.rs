@@ -11,7 +11,7 @@ use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
 use ringmaster_shared::{event::EventCode, id::NodeId, member::HAS_LEFT, topology::Topology};
 
-use crate::{Node, SharedNode, lifecycle::orders::Order, stage::Running};
+use crate::{Node, SharedNode, lifecycle::state::Order, stage::Running};
 
 /// For sending the new ring to each member; gossip reaches those that miss it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -115,7 +115,7 @@ async fn end(node: &Node, departure: &Departure) {
             "{reason}; an operator removed or replaced it while it was down; {REJOIN}"
         )))
     };
-    node.order(order).await;
+    node.order(order);
 }
 
 /// Sends the ring to all reachable members, in case this node is among the first to have it.

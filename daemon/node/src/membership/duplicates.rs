@@ -27,9 +27,11 @@ use tokio::time::timeout;
 use super::forks;
 use crate::{
     Node, SharedNode,
+    config::Config,
     data_dir::{on_disk, set_store_aside},
-    lifecycle::{orders::Order, shutdown_cause::Started},
+    lifecycle::state::Order,
     stage::Running,
+    start::Started,
 };
 
 /// For an answer at the address where the cluster last knew this node.
@@ -43,22 +45,27 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CONTEST_MAX: Duration = Duration::from_secs(20);
 
 /// Whether another process with this node's ID answers at the address where the cluster knows it.
-pub async fn answers_at(node: &SharedNode, address: &str) -> bool {
+pub async fn answers_at(node: &Node, address: &str) -> bool {
+    node_at(node, address).await.as_ref() == Some(&node.facts.id)
+}
+
+/// The node of this cluster that answers there. It needs no open store on this side.
+pub async fn node_at(node: &Node, address: &str) -> Option<NodeId> {
     let peers = Peers::new(node.local_peer());
     if let Some(cluster) = node.identity.cluster_id() {
         peers.set_cluster(cluster);
     }
-    let visit = peers.visit(address, ANSWER_TIME).await;
-    visit.is_ok_and(|visit| visit.peer().node_id == node.facts.id)
+    let visit = peers.visit(address, ANSWER_TIME).await.ok()?;
+    Some(visit.peer().node_id.clone())
 }
 
 /// `original`: the address at which the node runs.
-pub fn copied(node: &SharedNode, original: &str) -> Failure {
+pub fn copied(config: &Config, original: &str) -> Failure {
     Failure::Usage(format!(
         "{} runs at {original}, so {} is a copy or outdated. To try a backup, start all copies with \
          --copy=NAME; to move the node, stop that process first",
-        node.facts.id,
-        node.config.data_dir.display()
+        config.node_id,
+        config.data_dir.display()
     ))
 }
 
@@ -162,7 +169,7 @@ pub(crate) fn watch_directory(node: SharedNode, running: Arc<Running>) -> impl F
             node.error(EventCode::DuplicateNodeId, failure.to_string());
             Order::Fail(failure)
         };
-        node.order(order).await;
+        node.order(order);
     }
 }
 
@@ -202,7 +209,7 @@ pub(crate) async fn resolve_contests(node: SharedNode, running: Arc<Running>) {
             if !goes_on(ring.as_deref(), &facts.id, &facts.address, contest)
                 || forks::has_moved_away(&node, &running.peers).await
             {
-                return stop(&node, &address, generation).await;
+                return stop(&node, &address, generation);
             }
             outrank(&node, gossip, &address, generation).await;
         }
@@ -225,13 +232,13 @@ async fn outrank(node: &SharedNode, gossip: &GossipHandle, address: &str, genera
     tokio::time::sleep(PAUSE).await;
 }
 
-async fn stop(node: &SharedNode, address: &str, generation: Generation) {
+fn stop(node: &SharedNode, address: &str, generation: Generation) {
     let message = format!(
         "another ringd at {address} runs as {} (generation {generation}), and the cluster knows that one; two nodes may not share an id, so this one stops",
         node.facts.id
     );
     node.error(EventCode::DuplicateNodeId, message.clone());
-    node.order(Order::Fail(Failure::Usage(message))).await;
+    node.order(Order::Fail(Failure::Usage(message)));
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use ringmaster_shared::{
 
 use crate::{
     SharedNode,
-    config::{Config, seeds::without_self},
+    config::seeds::without_self,
     data_dir::{mark_data_lost, on_disk},
     membership::{
         forks,
@@ -39,24 +39,14 @@ pub enum Entered {
     Again { why: String },
 }
 
-/// `--adopt` needs a seed that is not this node.
-pub fn check_seeds(config: &Config, identity: &IdentityStore) -> Result<(), Failure> {
-    if identity.adopting().is_some() {
-        return Ok(()); // a merge that is under way has its own seeds
-    }
-    if config.adopt && config.other_seeds().is_empty() {
-        return Err(Failure::Usage(
-            "--adopt needs a node of the cluster to join: name it with --seed-node HOST:PORT"
-                .into(),
-        ));
-    }
-    Ok(())
-}
-
-/// The configured seeds, unless an order names others.
+/// The configured seeds, unless an order names others. A node that has lost its data directory in a restart asks the
+/// members that it knew before.
 pub fn seeds_to_use(node: &SharedNode, ordered: Option<Vec<String>>) -> Vec<String> {
     let config = &node.config;
-    let configured = config.other_seeds();
+    let mut configured = config.other_seeds();
+    if configured.is_empty() && node.identity.cluster_id().is_none() {
+        configured = node.restarted.members.clone().unwrap_or_default();
+    }
     let Some(ordered) = ordered else {
         return configured;
     };
@@ -77,14 +67,6 @@ pub async fn found(
     opened: &Opened,
     claim: Option<FoundingClaim>,
 ) -> Result<Vec<MemberState>, Failure> {
-    if node.restarted.was_member {
-        let why = "the data directory is empty since the restart; check data_dir, or name a seed";
-        return Err(Failure::Usage(why.into()));
-    }
-    if node.config.existing_cluster {
-        let why = "existing_cluster is set, but the data directory has no cluster; name a seed";
-        return Err(Failure::Usage(why.into()));
-    }
     let why = match (&claim, &opened.lookup) {
         (None, _) => "no seed was given and there was no cluster in the data directory",
         (Some(_), Some(lookup)) if lookup.decides() => {

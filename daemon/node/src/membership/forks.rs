@@ -15,7 +15,7 @@ use ringmaster_shared::event::EventCode;
 use tokio::time::timeout;
 
 use super::duplicates::introduce;
-use crate::{Node, SharedNode, data_dir::on_disk, lifecycle::orders::Order, stage::Running};
+use crate::{Node, SharedNode, data_dir::on_disk, lifecycle::state::Order, stage::Running};
 
 /// For a handshake that another step waits for. Well below the time after which a copy's address is committed.
 const ANSWER_TIME: Duration = Duration::from_millis(300);
@@ -88,7 +88,7 @@ pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
         if now.is_left_behind() {
             let failure = left_behind(&node);
             node.error(EventCode::DuplicateNodeId, failure.to_string());
-            return node.order(Order::Fail(failure)).await;
+            return node.order(Order::Fail(failure));
         }
         for forked in now.refused.values().filter(|f| !reported.contains(*f)) {
             let message = format!("{forked}; this node refuses it. See `ringmaster doctor`");

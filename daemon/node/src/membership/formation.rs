@@ -33,6 +33,7 @@ use crate::{
     config::{Config, seeds::leads_here},
     data_dir::on_disk,
     discovery::lookup::{Decision, Lookup},
+    lifecycle::preflight,
     membership::{
         join_refusal::{IdConflict, JoinRefusal},
         seeds::{self, BACKOFF, NotAdmitted, WaitReporter, Welcome},
@@ -96,16 +97,10 @@ async fn decide(
     claim: Option<FoundingClaim>,
     answers: &BTreeMap<String, SeedAnswer>,
 ) -> Result<Decided, Failure> {
-    if node.restarted.was_member {
-        let what = "a seed of the cluster that it had before its restart; check its data_dir";
-        return Ok(Err(what.into()));
-    }
-    if node.config.existing_cluster {
-        return Ok(Err(
-            "a seed that belongs to a cluster, because existing_cluster is set; \
-             in Kubernetes, see \"Lost claims\" in docs/operations/kubernetes.md"
-                .into(),
-        ));
+    if let Err(refusal) =
+        preflight::founding(node.restarted.was_member(), node.config.existing_cluster)
+    {
+        return Ok(Err(refusal.awaited().to_owned()));
     }
     let follows = claim
         .as_ref()

@@ -18,7 +18,7 @@ use ringmaster_shared::{event::EventCode, id::Epoch};
 use tokio::time::{Instant, sleep};
 
 use super::duplicates;
-use crate::{SharedNode, data_dir::on_disk, lifecycle::orders::Order};
+use crate::{SharedNode, data_dir::on_disk, lifecycle::state::Order};
 
 const VISIT_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_TIME: Duration = Duration::from_secs(2);
@@ -115,11 +115,11 @@ pub(crate) async fn respond(
         let reason = "this data directory may be the later one".to_owned();
         return Response::NotReady { reason };
     }
-    let failure = duplicates::copied(&node, &address);
+    let failure = duplicates::copied(&node.config, &address);
     node.error(EventCode::DuplicateNodeId, failure.to_string());
     if let Err(why) = on_disk(&node, move |identity| identity.set_moved_to(address)).await {
         tracing::warn!("cannot record where this node has moved: {why}");
     }
-    node.order(Order::Fail(failure)).await;
+    node.order(Order::Fail(failure));
     Response::Done
 }

@@ -33,11 +33,11 @@ use self::{
     plan::{Seen, Us, Verdict, judge},
 };
 use crate::{
-    SharedNode,
+    Node, SharedNode,
     data_dir::{STORE_DIR, blocking, on_disk},
-    lifecycle::{orders::Order, shutdown_cause::Started},
+    lifecycle::state::Order,
     membership::seeds::{BACKOFF, WaitReporter},
-    start,
+    start::{self, Started},
 };
 
 /// How long an operator's request waits for the seeds.
@@ -181,7 +181,7 @@ pub fn log_pending_request(node: &SharedNode) {
 }
 
 /// Reports that a requested merge was cancelled.
-pub fn report_cancelled(node: &SharedNode, why: &str) {
+pub fn report_cancelled(node: &Node, why: &str) {
     let message =
         format!("the requested merge was cancelled, and this node stays in its own cluster: {why}");
     node.error(EventCode::SeedRefused, message);

@@ -1,15 +1,17 @@
 //! What a start does next: the one decision on how this node gets into a cluster. Pure.
 //!
 //! [`crate::start`] collects what is known, takes the step, and asks again until the node can open its store
-//! for good. Which of several new nodes founds a cluster is decided in [`crate::membership::formation::rules`].
+//! for good. [`crate::lifecycle::preflight`] may refuse the step. Which of several new nodes founds a cluster is decided
+//! in [`crate::membership::formation::rules`].
 //!
 //! Guarantees: a node that belongs to a cluster returns to it, and asks no other node for that unless its
-//! address has changed. An outdated data directory, a copy, or one of a removed node never serves. A merge
-//! that has begun is continued, whatever the flags say.
+//! address has changed. A merge that has begun is continued, whatever the flags say.
 
 use std::time::Duration;
 
-use ringd_base::identity::{ClusterMerge, Departure, MergeRoute, Successor};
+use ringd_base::identity::{ClusterMerge, Departure, MergeRoute, Recorded, Successor};
+
+use crate::config::Config;
 
 /// How long a node that could serve asks the seeds before it serves.
 const ADOPT_FLAG_SEED_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,6 +29,12 @@ pub struct Known {
     pub adopt: bool,
     /// A discovery service may name further nodes.
     pub discovers: bool,
+    /// The settings name a seed. An order to start may have replaced it in `seeds`.
+    pub has_configured_seed: bool,
+    pub existing_cluster: bool,
+    pub wait_after_leave: bool,
+    /// The node had a cluster before the restart that led to this start.
+    pub was_member: bool,
 
     // from the identity file
     pub successor: Option<Successor>,
@@ -71,19 +79,42 @@ pub enum Step {
     Join(Vec<String>),
     /// No other node is known: found a cluster at once.
     Found,
-    Refuse(StartRefusal),
-}
-
-/// Why this data directory does not start.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StartRefusal {
-    Outdated(Successor),
-    /// The original runs there.
-    Copy(String),
-    Departed(Departure),
+    /// Serve nothing until an operator acts.
+    Wait(Departure),
 }
 
 impl Known {
+    /// Before any other node was asked.
+    pub fn new(config: &Config, recorded: Recorded, seeds: Vec<String>, was_member: bool) -> Self {
+        Self {
+            address: config.advertise.clone(),
+            seeds,
+            adopt: config.adopt,
+            discovers: config.discovery.is_some(),
+            has_configured_seed: !config.other_seeds().is_empty(),
+            existing_cluster: config.existing_cluster,
+            wait_after_leave: config.wait_after_leave,
+            was_member,
+            successor: recorded.successor,
+            merge: recorded.merge,
+            departure: recorded.departure,
+            has_cluster: recorded.cluster.is_some(),
+            has_ring: recorded.has_ring,
+            listed_at: recorded.listed_at,
+            moved_to: recorded.moved_to,
+            remembered: recorded.remembered,
+            founder: recorded.founder,
+            namesake: None,
+            stays: false,
+        }
+    }
+
+    /// Another address at which a process with this node's ID may still run.
+    pub fn other_address(&self) -> Option<&String> {
+        let mut known = self.listed_at.iter().chain(&self.moved_to);
+        known.find(|at| !at.is_empty() && **at != self.address)
+    }
+
     /// The seeds in effect: a merge has its own.
     pub fn seeds(&self) -> &[String] {
         match &self.merge {
@@ -94,35 +125,11 @@ impl Known {
 }
 
 pub fn next_step(known: &Known) -> Step {
-    let is_elsewhere = |at: &&String| !at.is_empty() && **at != known.address;
-    match &known.successor {
-        Some(successor) if successor.address == known.address => return Step::SetAside,
-        Some(_) => {} // only a merge can save what it has
-        None => {
-            if let Some(at) = known
-                .listed_at
-                .iter()
-                .chain(&known.moved_to)
-                .find(is_elsewhere)
-            {
-                match known.namesake {
-                    None => return Step::AskNamesake(at.clone()),
-                    Some(true) => return Step::Refuse(StartRefusal::Copy(at.clone())),
-                    Some(false) => {} // the node has moved
-                }
-            }
-        }
+    match (&known.successor, known.other_address()) {
+        (Some(successor), _) if successor.address == known.address => Step::SetAside,
+        (None, Some(at)) if known.namesake.is_none() => Step::AskNamesake(at.clone()),
+        _ => merge(known).unwrap_or_else(|| enter(known)),
     }
-    if let Some(step) = merge(known) {
-        return step;
-    }
-    if let Some(departure) = &known.departure {
-        return Step::Refuse(StartRefusal::Departed(departure.clone()));
-    }
-    if let Some(successor) = &known.successor {
-        return Step::Refuse(StartRefusal::Outdated(successor.clone()));
-    }
-    enter(known)
 }
 
 fn merge(known: &Known) -> Option<Step> {
@@ -266,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_returns_unless_its_data_directory_is_outdated_or_a_copy() {
+    fn a_member_returns_unless_its_data_directory_is_outdated() {
         let moved = |namesake| Known {
             listed_at: Some("old:1".into()),
             namesake,
@@ -276,21 +283,10 @@ mod tests {
             successor: Some(successor(address)),
             ..member()
         };
-        let out = Departure {
-            cluster_id: route().into,
-            epoch: 4,
-            as_asked: false,
-        };
-        let removed = Known {
-            departure: Some(out.clone()),
-            listed_at: None,
-            ..member()
-        };
         let copied = Known {
             listed_at: Some(String::new()),
             ..member()
         };
-        let refuse = Step::Refuse;
         check([
             ("as before", member(), Step::Return),
             (
@@ -299,19 +295,8 @@ mod tests {
                 Step::AskNamesake("old:1".into()),
             ),
             ("it has moved", moved(Some(false)), Step::Return),
-            (
-                "a copy",
-                moved(Some(true)),
-                refuse(StartRefusal::Copy("old:1".into())),
-            ),
             ("--copy forgets the addresses", copied, Step::Return),
             ("an old disk", replaced(HERE), Step::SetAside),
-            (
-                "an old machine",
-                replaced("new:1"),
-                refuse(StartRefusal::Outdated(successor("new:1"))),
-            ),
-            ("removed", removed, refuse(StartRefusal::Departed(out))),
         ]);
     }
 
@@ -369,12 +354,7 @@ mod tests {
             ("by flag", flag(member()), ask("s:1", Some(10), false)),
             ("nothing to merge", asked(flag(member())), Step::Return),
             ("no cluster yet", flag(empty()), Step::Join(list(&["s:1"]))),
-            ("an old machine", outdated.clone(), ask("s:1", None, false)),
-            (
-                "whose seed is of its own cluster",
-                asked(outdated),
-                Step::Refuse(StartRefusal::Outdated(successor("new:1"))),
-            ),
+            ("an old machine", outdated, ask("s:1", None, false)),
         ]);
     }
 }

@@ -15,7 +15,7 @@ use super::{
     seed_step::{Comparison, ForeignSeed, SeedStep, seed_step},
     seeds::{Foreign, JoinRefused, WaitMode, Welcome, join_through},
 };
-use crate::{SharedNode, lifecycle::orders::Order, stage::Running};
+use crate::{SharedNode, lifecycle::state::Order, stage::Running};
 
 /// Between two requests to a seed of another cluster.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
         let foreign = match join_through(node, &running.peers, &seeds, WaitMode::Serves).await {
             Ok(welcome) => return on_welcome(node, &running, welcome).await,
             Err(JoinRefused::Foreign(foreign)) => foreign,
-            Err(JoinRefused::Broken(failure)) => return refuse(node, failure).await,
+            Err(JoinRefused::Broken(failure)) => return refuse(node, failure),
         };
         let seed = &foreign.seed;
         let mut comparison = Comparison::Pending;
@@ -47,11 +47,11 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
                     break;
                 }
                 SeedStep::MergeByFlag => {
-                    return node.order(merge::restart_to_merge(node, seed).await).await;
+                    return node.order(merge::restart_to_merge(node, seed).await);
                 }
                 SeedStep::MergeOurs => {
                     if let Err(why) = auto_merge::merge_ours(node, seed).await {
-                        refuse(node, Failure::Failed(why)).await;
+                        refuse(node, Failure::Failed(why));
                     }
                     return;
                 }
@@ -69,7 +69,7 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
                     seeds.retain(|other| other != seed);
                 }
                 SeedStep::Refuse => {
-                    return refuse(node, JoinRefused::Foreign(foreign).failure(node)).await;
+                    return refuse(node, JoinRefused::Foreign(foreign).failure(node));
                 }
             }
             sleep(RETRY_PAUSE).await;
@@ -100,9 +100,9 @@ fn known(
     }
 }
 
-async fn refuse(node: &SharedNode, failure: Failure) {
+fn refuse(node: &SharedNode, failure: Failure) {
     node.error(EventCode::SeedRefused, failure.to_string());
-    node.order(Order::Fail(failure)).await;
+    node.order(Order::Fail(failure));
 }
 
 async fn on_welcome(node: &SharedNode, running: &Running, welcome: Welcome) {

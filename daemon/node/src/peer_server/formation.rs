@@ -11,7 +11,7 @@ use ringd_rpc::frames::{
 use tokio::sync::watch;
 
 use super::{PeerServer, reachability_check::ReceivedDatagrams};
-use crate::lifecycle::orders::{Order, OrderSender};
+use crate::lifecycle::state::Order;
 
 /// Maximum number of seeds in a merge request.
 const MERGE_SEEDS_MAX: usize = 16;
@@ -20,7 +20,6 @@ const MERGE_SEEDS_MAX: usize = 16;
 pub struct FormationParts {
     /// The seeds in use, without this node.
     pub seeds: Arc<watch::Sender<Vec<String>>>,
-    pub orders: OrderSender,
     pub arrived: ReceivedDatagrams,
 }
 
@@ -29,7 +28,6 @@ impl FormationParts {
     pub fn for_tests() -> Self {
         Self {
             seeds: Arc::new(watch::Sender::new(Vec::new())),
-            orders: crate::lifecycle::orders::channel().0,
             arrived: ReceivedDatagrams::default(),
         }
     }
@@ -137,7 +135,11 @@ impl PeerServer {
             ),
             adopt: Some(seeds),
         };
-        let sent = self.formation.orders.try_send(order);
-        sent.map_err(|_| format!("{id} is busy with another order"))
+        let node = self
+            .node
+            .upgrade()
+            .ok_or_else(|| format!("{id} is stopping"))?;
+        node.order(order);
+        Ok(())
     }
 }

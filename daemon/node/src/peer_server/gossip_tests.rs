@@ -7,11 +7,7 @@ use crate::fixtures::replication::lab::{TestCluster, settled};
 use axum::{Router, extract::Request as HttpRequest, routing::any};
 use prometheus_client::metrics::histogram::Histogram;
 use ringd_base::{
-    events::Events,
-    identity::IdentityStore,
-    jobs::Jobs,
-    lifecycle::{LifecycleHandle, facts::ProcessPhase},
-    time::unix_ms,
+    events::Events, identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle, time::unix_ms,
 };
 use ringd_gossip::{
     GossipHandle, GossipParts,
@@ -44,7 +40,7 @@ use crate::{
     Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
-    lifecycle::orders,
+    lifecycle::state::State,
     membership::seeds::{WaitMode, join_through},
     stage::{Opened, Running, Stage},
 };
@@ -89,7 +85,6 @@ impl TestNode {
         ];
         let flags = flags.map(|(flag, value)| (flag.to_owned(), vec![value]));
         let config = Config::resolve(&Layers::of_flags(flags.into())).expect("valid");
-        let (orders, _) = orders::channel();
         let (identity, encryption) = (self.identity.clone(), self.encryption.clone());
         let process = crate::testing::process(&config);
         let node = Node::new(
@@ -97,8 +92,7 @@ impl TestNode {
             identity,
             encryption,
             Access::default(),
-            orders,
-            ProcessPhase::Running,
+            State::Running,
             &process,
         )
         .expect("starts");

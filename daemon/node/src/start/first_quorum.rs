@@ -3,21 +3,24 @@
 
 use std::time::Duration;
 
-use ringd_base::lifecycle::{Control, facts::ProcessPhase};
+use ringd_base::lifecycle::Control;
 use ringd_gossip::Members;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{SharedNode, stage::Running, status::health::SETTLE_MS};
+use crate::{
+    SharedNode,
+    lifecycle::{driver, state::Input},
+    stage::Running,
+    status::health::SETTLE_MS,
+};
 
 /// The node runs, and serves as soon as it knows a quorum. If there is none, it serves after a moment and
 /// reports that: clients then get the reason, and this node takes part in the cluster like any other.
 pub fn spawn(node: &SharedNode, running: &Running) {
     let members = running.gossip.watch();
     let missing = node.views().quorum.awaited();
-    node.control.update(|facts| {
-        facts.phase = ProcessPhase::Running;
-        facts.waiting_for = missing;
-    });
+    node.control.update(|facts| facts.waiting_for = missing);
+    driver::notify(node, Input::Started);
     let shared = node.clone();
     node.spawn_worker("first_quorum", async move {
         find(&shared.control, members, || shared.views().quorum.awaited()).await;
@@ -30,14 +33,7 @@ async fn find(
     mut members: watch::Receiver<Members>,
     missing: impl Fn() -> Option<String>,
 ) {
-    let waits_for = |missing: Option<String>| {
-        control.update(|facts| {
-            // a node that stops has its own reason
-            if facts.phase == ProcessPhase::Running {
-                facts.waiting_for = missing;
-            }
-        });
-    };
+    let waits_for = |missing| control.update(|facts| facts.waiting_for = missing);
     let found = async {
         while let Some(names) = missing() {
             waits_for(Some(names));
@@ -56,7 +52,7 @@ mod tests {
     use std::sync::Arc;
 
     use crate::fixtures::gossip::member_view;
-    use ringd_base::lifecycle::facts::RingPlace;
+    use ringd_base::lifecycle::facts::{ProcessPhase, RingPlace};
     use ringmaster_shared::member::{Lifecycle, MemberStatus};
     use tokio::time::Instant;
 
@@ -104,7 +100,7 @@ mod tests {
         let (_sender, members) = watch::channel(Members::default());
         control.update(|facts| {
             facts.phase = ProcessPhase::Stopping;
-            facts.waiting_for = Some("stopping".to_owned());
+            facts.stop_reason = Some("stopping".to_owned());
         });
         find(&control, members, || Some("b".to_owned())).await;
         let why = control.lifecycle().state().waiting_for;

@@ -21,7 +21,7 @@ use super::{
     view::{Views, same_members, same_status},
     wrong_clock,
 };
-use crate::{SharedNode, lifecycle::orders::Order, stage::Running};
+use crate::{SharedNode, lifecycle::state::Order, stage::Running};
 
 /// Poll interval while the live feed has readers.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
@@ -173,9 +173,7 @@ impl Poller {
             facts.broken = Some(message.clone());
         });
         self.node.error(EventCode::StoragePoisoned, message.clone());
-        let failure = Failure::Failed(message);
-        // a full queue holds orders that end this node as well
-        let _ = self.node.orders.try_send(Order::Fail(failure));
+        self.node.order(Order::Fail(Failure::Failed(message)));
     }
 
     /// A finished restart releases its lease, so an expired lease means a lost console.

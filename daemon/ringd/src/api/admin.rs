@@ -1,18 +1,18 @@
-//! Commands of the operator. `lifecycle` and `node` decide what they lead to.
+//! Commands of the operator. The life cycle of the node decides what they lead to.
 
 use axum::{
     Json,
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use ringd_base::{lifecycle::facts::ProcessPhase, list, plural::plural, time};
+use ringd_base::{list, plural::plural, time};
 use ringd_node::membership::formation;
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
     lifecycle::{
-        next_start::{Approval, RestartKind, Start},
-        orders::Order,
+        driver,
+        state::{Command, Effect, Refusal},
         ticket::StandbyTicket,
     },
     membership::departure,
@@ -25,7 +25,6 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     event::AdminCommand,
-    member::Lifecycle,
 };
 
 use super::{
@@ -41,7 +40,6 @@ type Accepted = ApiResult<(StatusCode, Json<OrderResponse>)>;
 
 /// Seeds that one merge request may name.
 const ADOPT_SEEDS_MAX: usize = 16;
-const STOPPING: &str = "is stopping already";
 
 /// Forwards client requests to other nodes; replicas are still served.
 #[utoipa::path(post, path = "/api/v1/admin/drain", tag = "operating", security(("token" = ["operate"])), request_body = Option<DrainOrder>,
@@ -88,24 +86,22 @@ pub async fn restart(
     headers: HeaderMap,
     OptionalBody(order): OptionalBody<RestartOrder>,
 ) -> Accepted {
-    let kind = match (procedure::admit(&node, &headers)?, node.lifecycle.get()) {
-        (true, _) => RestartKind::Rolling,
-        (false, Lifecycle::Standby) => RestartKind::FromStandby,
-        (false, _) => RestartKind::Single,
-    };
-    let approval = starts_again(&node, &api, kind).await?;
-    // a standby is allowed, because in a clean restart all nodes change their certificates together
-    if let Some(why) = node.access.restart_would_cut_off() {
-        return Err(conflict(&node, &format!("keeps running: {why}")));
-    }
+    let is_of_procedure = procedure::admit(&node, &headers)?;
     if order.check_only {
+        let tested = driver::command(
+            &node,
+            &api.program,
+            Command::TestRestart,
+            is_of_procedure,
+            &|| {},
+        );
+        tested.await.map_err(|refusal| conflict(&node, refusal))?;
         return Ok(done(&node, StatusCode::OK, "could restart"));
     }
     let why = reason(order.reason.as_deref());
-    log_request(&node, AdminCommand::Restart, &format!("restart ({why})"));
-    give(&node, Order::Restart { why, adopt: None })?;
-    let message = "restarts with the binary on disk";
-    Ok(restarting(&node, &api, message, approval))
+    let event = (AdminCommand::Restart, format!("restart ({why})"));
+    let (command, effect) = (Command::Restart { why }, "restarts with the binary on disk");
+    give(&node, &api, command, is_of_procedure, event, effect).await
 }
 
 /// Holds new requests for keys until a clean restart has ended; responds when those in flight have ended.
@@ -118,20 +114,14 @@ pub async fn quiesce(
     _: NoQuery,
     headers: HeaderMap,
 ) -> Accepted {
-    if !procedure::admit(&node, &headers)? {
-        return Err(conflict(
-            &node,
-            "holds requests only for a restart procedure that has its lease",
-        ));
+    let is_of_procedure = procedure::admit(&node, &headers)?;
+    let log = || log_request(&node, AdminCommand::Quiesce, "hold new requests");
+    let effect =
+        driver::command(&node, &api.program, Command::Quiesce, is_of_procedure, &log).await;
+    if effect.map_err(|refusal| conflict(&node, refusal))? != Effect::HoldRequests {
+        return Ok(done(&node, StatusCode::OK, "is in standby already"));
     }
-    starts_again(&node, &api, RestartKind::Clean).await?;
-    match node.control.facts().phase {
-        ProcessPhase::Stopping => return Err(conflict(&node, STOPPING)),
-        ProcessPhase::Standby => return Ok(done(&node, StatusCode::OK, "is in standby already")),
-        ProcessPhase::Starting | ProcessPhase::Running => {}
-    }
-    log_request(&node, AdminCommand::Quiesce, "hold new requests");
-    let message = match node.hold.quiesce().await {
+    let message = match node.hold.finish_running().await {
         0 => "holds new requests".to_owned(),
         n => format!(
             "holds new requests; {} did not end in time, and may fail",
@@ -157,14 +147,6 @@ pub async fn standby(
         )));
     }
     let is_of_procedure = procedure::admit(&node, &headers)?;
-    // a quiesced node has passed the check, and its clients are waiting
-    let approval = if node.lifecycle.get() == Lifecycle::Standby || node.hold.is_active() {
-        None
-    } else if is_of_procedure {
-        starts_again(&node, &api, RestartKind::Clean).await?
-    } else {
-        starts_again(&node, &api, RestartKind::Single).await?
-    };
     let why = reason(order.reason.as_deref());
     let now = time::unix_ms();
     let ticket = StandbyTicket {
@@ -172,18 +154,24 @@ pub async fn standby(
         ..StandbyTicket::new(now, order.hold_seconds, Some(&why))
     };
     let seconds = ticket.remaining_ms(time::unix_ms()).div_ceil(1000);
-    log_request(
-        &node,
+    let event = (
         AdminCommand::Standby,
-        &format!("standby for {seconds} s ({why})"),
+        format!("standby for {seconds} s ({why})"),
     );
-    give(&node, Order::Standby(ticket))?;
     let message = if is_of_procedure {
         "holds until it is told to start, or until the lease of the procedure expires".to_owned()
     } else {
         format!("holds for {seconds} s, or until it is told to start")
     };
-    Ok(restarting(&node, &api, &message, approval))
+    give(
+        &node,
+        &api,
+        Command::Standby(ticket),
+        is_of_procedure,
+        event,
+        &message,
+    )
+    .await
 }
 
 /// Ends standby, or gives further seeds to a new node that waits for one.
@@ -192,32 +180,35 @@ pub async fn standby(
     responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
 pub async fn start(
     State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
     headers: HeaderMap,
     OptionalBody(order): OptionalBody<StartOrder>,
 ) -> Accepted {
     check_seeds(order.seeds.as_deref().unwrap_or_default())?;
-    procedure::admit(&node, &headers)?;
+    let is_of_procedure = procedure::admit(&node, &headers)?;
     let further = order
         .seeds
         .clone()
         .filter(|seeds| !seeds.is_empty() && formation::takes_seeds(&node));
-    if further.is_none() {
-        standby_only(&node, "told to start")?;
-    }
     let how = match &order.seeds {
         Some(seeds) if seeds.is_empty() => "without seeds".to_owned(),
         Some(seeds) => format!("through {}", seeds.join(", ")),
         None => "through its own seeds".to_owned(),
     };
-    log_request(&node, AdminCommand::Start, &format!("start {how}"));
-    match further {
-        Some(further) => node.seeds.send_modify(|seeds| {
-            seeds.retain(|seed| !further.contains(seed));
-            seeds.extend(further);
-        }),
-        None => give(&node, Order::Start { seeds: order.seeds })?,
-    }
-    Ok(done(&node, StatusCode::ACCEPTED, &format!("starts {how}")))
+    let (summary, effect) = (format!("start {how}"), format!("starts {how}"));
+    let Some(further) = further else {
+        let (command, event) = (
+            Command::Start { seeds: order.seeds },
+            (AdminCommand::Start, summary),
+        );
+        return give(&node, &api, command, is_of_procedure, event, &effect).await;
+    };
+    log_request(&node, AdminCommand::Start, &summary);
+    node.seeds.send_modify(|seeds| {
+        seeds.retain(|seed| !further.contains(seed));
+        seeds.extend(further);
+    });
+    Ok(done(&node, StatusCode::ACCEPTED, &effect))
 }
 
 /// Merges this node into the cluster of the seeds: copies all its data there, then joins.
@@ -238,8 +229,10 @@ pub async fn adopt(
             "seeds: name 1 to {ADOPT_SEEDS_MAX} nodes of the cluster to join, and not this one"
         )));
     }
-    procedure::admit(&node, &headers)?;
-    if !departure::waits_after_removal(&node) {
+    let is_of_procedure = procedure::admit(&node, &headers)?;
+    let is_removed = departure::waits_after_removal(&node);
+    // before the seeds are asked, which may take seconds
+    if !is_removed {
         running_only(&node, "merged into another cluster")?;
     }
     let why = format!(
@@ -250,7 +243,7 @@ pub async fn adopt(
     let checked = tokio::select! {
         checked = merge::check_request(&node, &others) => checked,
         // a stopping node refuses the request anyway, and waiting for seeds would delay its exit
-        () = stops(&node) => return Err(conflict(&node, STOPPING)),
+        _ = node.driver.cause() => return Err(conflict(&node, Refusal::Stopping)),
     };
     checked.map_err(|declined| match declined {
         Declined::No(why) => ApiError::conflict(why),
@@ -259,13 +252,14 @@ pub async fn adopt(
             ApiError::conflict(sentence).retry_after(5)
         }
     })?;
-    starts_again(&node, &api, RestartKind::Merge).await?;
-    // nothing is awaited from here on, so a client that disconnects leaves nothing half done
-    log_request(&node, AdminCommand::Merge, &why);
     let message = format!("restarts {why}; it does not serve until it is a member there");
-    let adopt = Some(others);
-    give(&node, Order::Restart { why, adopt })?;
-    Ok(done(&node, StatusCode::ACCEPTED, &message))
+    let event = (AdminCommand::Merge, why.clone());
+    let command = Command::Merge {
+        why,
+        seeds: others,
+        is_removed,
+    };
+    give(&node, &api, command, is_of_procedure, event, &message).await
 }
 
 fn check_seeds(seeds: &[String]) -> ApiResult<()> {
@@ -274,17 +268,6 @@ fn check_seeds(seeds: &[String]) -> ApiResult<()> {
             .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
     }
     Ok(())
-}
-
-/// Returns when this node begins to stop.
-async fn stops(node: &Node) {
-    let mut states = node.lifecycle.watch();
-    while node.control.facts().phase != ProcessPhase::Stopping {
-        // the sender is part of the node, so it is not gone
-        if states.changed().await.is_err() {
-            return;
-        }
-    }
 }
 
 /// Deletes the remembered members and nothing else.
@@ -297,7 +280,11 @@ pub async fn clear_gossip(
     h: HeaderMap,
 ) -> ApiResult<Json<ClearGossipResponse>> {
     procedure::admit(&node, &h)?;
-    standby_only(&node, "made to forget its members")?;
+    let allowed = node
+        .driver
+        .state()
+        .require_standby("made to forget its members");
+    allowed.map_err(|refusal| conflict(&node, refusal))?;
     log_request(&node, AdminCommand::ClearGossip, "clear gossip");
     let identity = node.identity.clone();
     let (forgotten, left) = tokio::task::spawn_blocking(move || {
@@ -365,53 +352,30 @@ pub async fn refill(
     Ok(done(&node, StatusCode::ACCEPTED, &what))
 }
 
-/// Refuses an order after which this node would not come back. `None` if the binary does not report its start.
-async fn starts_again(node: &Node, api: &Api, kind: RestartKind) -> ApiResult<Option<Approval>> {
-    let checked = api.program.check(&node.config).await.map_err(|why| {
-        let what = format!("keeps running, as it could not start again: {why}");
-        conflict(node, &what)
-    })?;
-    let Some(next) = checked.start else {
-        return Ok(None);
-    };
-    let (own, ring) = (Start::of(&node.config), node.topology.current());
-    let has_replicas = ring.is_none_or(|r| r.members.len() > 1 && r.replication_factor > 1);
-    if let Some(why) = own.refusal(&next, kind, has_replicas) {
-        return Err(conflict(node, &format!("keeps running: {why}")));
+/// Gives a command to the life cycle. If that accepts it, logs the `event`, and responds with the `effect`.
+async fn give(
+    node: &Node,
+    api: &Api,
+    command: Command,
+    is_of_procedure: bool,
+    event: (AdminCommand, String),
+    effect: &str,
+) -> Accepted {
+    let (status, Json(mut response)) = done(node, StatusCode::ACCEPTED, effect);
+    let log = || log_request(node, event.0.clone(), &event.1);
+    let outcome = driver::command(node, &api.program, command, is_of_procedure, &log).await;
+    if let Effect::ShutDown { moves_to } = outcome.map_err(|refusal| conflict(node, refusal))? {
+        response.moves_to = moves_to;
     }
-    Ok(Some(Approval { start: next, kind }))
+    Ok((status, Json(response)))
 }
 
-fn give(node: &Node, order: Order) -> ApiResult<()> {
-    if node.control.facts().phase == ProcessPhase::Stopping {
-        return Err(conflict(node, STOPPING));
-    }
-    node.orders
-        .try_send(order)
-        .map_err(|_| conflict(node, "has earlier requests to carry out first"))
+pub(super) fn running_only(node: &Node, verb: &'static str) -> ApiResult<()> {
+    let allowed = node.driver.state().require_running(verb);
+    allowed.map_err(|refusal| conflict(node, refusal))
 }
 
-pub(super) fn running_only(node: &Node, verb: &str) -> ApiResult<()> {
-    match node.control.facts().phase {
-        ProcessPhase::Running => Ok(()),
-        _ => Err(conflict(
-            node,
-            &format!("is not running and cannot be {verb}"),
-        )),
-    }
-}
-
-fn standby_only(node: &Node, verb: &str) -> ApiResult<()> {
-    if node.lifecycle.get() == Lifecycle::Standby {
-        return Ok(());
-    }
-    Err(conflict(
-        node,
-        &format!("is not in standby and cannot be {verb}"),
-    ))
-}
-
-fn conflict(node: &Node, what: &str) -> ApiError {
+fn conflict(node: &Node, what: impl std::fmt::Display) -> ApiError {
     let lifecycle = node.lifecycle.get().as_str();
     ApiError::conflict(format!("{} {what}", node.facts.id))
         .details(serde_json::json!({"lifecycle": lifecycle}))
@@ -426,20 +390,4 @@ fn done(node: &Node, status: StatusCode, what: &str) -> (StatusCode, Json<OrderR
         moves_to: None,
     };
     (status, Json(body))
-}
-
-/// Records the approval of an order that was given, and responds with the node's new address if it moves.
-fn restarting(
-    node: &Node,
-    api: &Api,
-    what: &str,
-    approval: Option<Approval>,
-) -> (StatusCode, Json<OrderResponse>) {
-    let mut moves_to = None;
-    if let Some(approval) = approval {
-        moves_to = Start::of(&node.config).moves_to(&approval.start);
-        api.program.approve(approval);
-    }
-    let (status, Json(body)) = done(node, StatusCode::ACCEPTED, what);
-    (status, Json(OrderResponse { moves_to, ..body }))
 }

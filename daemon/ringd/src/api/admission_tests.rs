@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::fixtures::replication::lab::{TestCluster, Wire, cluster, settled, until};
 use axum::{body::Body, http::Request};
-use ringd_base::{identity::IdentityStore, lifecycle::facts::ProcessPhase};
+use ringd_base::identity::IdentityStore;
 use ringd_node::{
     Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
-    lifecycle::orders,
+    lifecycle::state::State,
 };
 use ringmaster_shared::member::Lifecycle;
 use tempfile::TempDir;
@@ -49,15 +49,13 @@ impl Front {
         let config = config.unwrap_or_else(|error| panic!("{error}"));
         let identity = IdentityStore::open(temp_dir.path(), &id("a")).expect("identity");
         identity.set_cluster(cluster()).expect("cluster");
-        let (orders, _) = orders::channel();
         let process = crate::fixtures::node::process(&config);
         let node = Node::new(
             config,
             identity,
             None,
             Access::default(),
-            orders,
-            ProcessPhase::Starting,
+            State::Starting,
             &process,
         );
         let node = node.unwrap_or_else(|error| panic!("{error}"));

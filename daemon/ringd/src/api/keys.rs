@@ -126,7 +126,7 @@ mod tests {
         Node,
         access::Access,
         config::{Config, layers::Layers},
-        lifecycle::orders,
+        lifecycle::state::State,
     };
     use ringmaster_shared::api::keys::KeyringInfo;
     use test_base::ids::id;
@@ -146,15 +146,13 @@ mod tests {
         let settings = settings.map(|(key, text)| (key.to_owned(), vec![text.to_owned()]));
         let config = Config::resolve(&Layers::of_flags(settings.into())).expect("valid");
         let identity = IdentityStore::open(dir.path(), &id("a")).expect("opens");
-        let (orders, _) = orders::channel();
         let process = crate::fixtures::node::process(&config);
         let node = Node::new(
             config,
             identity,
             Option::None,
             Access::default(),
-            orders,
-            ProcessPhase::Running,
+            State::Running,
             &process,
         );
         let state = ApiState::new(

@@ -1,4 +1,5 @@
-//! `--check`: everything that a start needs and that shows without changing anything.
+//! `--check`: everything that a start needs and that shows without changing anything. It opens the same files, and asks
+//! the same preflight.
 //!
 //! A running node asks the program on disk this way before it restarts. So the port may be taken, and the
 //! data directory in use. Root checks the node of a service as that service's user. It checks any other node as
@@ -11,7 +12,7 @@ use std::{
 
 use ringd_base::{
     failure::Failure,
-    identity::{IdentityStore, Owner},
+    identity::Owner,
     permissions::{self, Need},
 };
 use ringd_gossip::encryption;
@@ -20,8 +21,8 @@ use ringd_node::{
     config::{Config, warnings},
     data_dir::STORE_DIR,
     discovery::Discovery,
-    lifecycle::next_start::Start,
-    membership::{departure, duplicates},
+    lifecycle::{inspect, start_report::Start},
+    membership::{departure, next_step::Step},
 };
 use ringd_storage::{Store, free_bytes};
 
@@ -82,7 +83,7 @@ fn check_new_ports(config: &Config) -> Result<(), Failure> {
 
 /// `owner`: the user that root has switched to.
 fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
-    if let Some(file) = config.file.as_ref().map(|file| &file.path) {
+    if let Some(file) = config.file().map(|file| &file.path) {
         permissions::check(file, Need::Read)
             .map_err(|why| Failure::Usage(format!("config file {}: {why}", file.display())))?;
     }
@@ -93,29 +94,7 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
             config.bind
         ))
     })?;
-    let dir = &config.data_dir;
-    let is_broken_link = |path: &&Path| path.is_symlink() && !path.exists();
-    if let Some(link) = dir.ancestors().find(is_broken_link) {
-        return Err(Failure::Usage(format!(
-            "cannot use the data directory {}: {} is a link to a missing directory",
-            dir.display(),
-            link.display()
-        )));
-    }
-    if config.adopt && config.other_seeds().is_empty() {
-        let why = "--adopt needs a node of the cluster to join: name it with --seed-node HOST:PORT";
-        return Err(Failure::Usage(why.into()));
-    }
-    let recorded = IdentityStore::check(&config.data_dir, &config.node_id)?;
-    let successor = recorded.successor;
-    if let Some(successor) = successor.filter(|s| s.address != config.advertise && !config.adopt) {
-        return Err(duplicates::outdated(&config.node_id, &successor));
-    }
-    let out = recorded.departure.filter(|_| !config.adopt);
-    let out = out.map(|departure| departure::refusal(&config.node_id, &departure));
-    if let Some(refusal) = out.as_ref().filter(|_| !config.wait_after_leave) {
-        return Err(refusal.clone());
-    }
+    let (recorded, step) = inspect::first_step(config, config.other_seeds(), false)?;
     Store::check_permissions(&config.data_dir.join(STORE_DIR))
         .map_err(|e| Failure::Failed(e.to_string()))?;
     if let Some(service) = &config.discovery {
@@ -139,7 +118,11 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
             .chain(&config.data_dir_warning)
             .cloned(),
     );
-    let warnings = warnings.chain(out.map(|why| format!("the node would only wait: {why}")));
+    let waits = match step {
+        Step::Wait(departure) => Some(departure::refusal(&config.node_id, &departure)),
+        _ => None,
+    };
+    let warnings = warnings.chain(waits.map(|why| format!("the node would only wait: {why}")));
     text.extend(warnings.map(|warning| format!("warning: {warning}\n")));
     Ok(text)
 }

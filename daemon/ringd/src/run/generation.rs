@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{net::UdpSocket, pin::pin, time::Duration};
 
-use ringd_base::{failure::Failure, identity::IdentityStore, lifecycle::facts::ProcessPhase, time};
+use ringd_base::{failure::Failure, identity::IdentityStore, time};
 use ringd_gossip::encryption::Encryption;
 use ringd_node::{
     Node, ProcessParts, SharedNode,
@@ -11,20 +11,18 @@ use ringd_node::{
     config::{Config, image, warnings},
     data_dir::STORE_DIR,
     lifecycle::{
-        hold, in_process,
-        orders::{self, OrderReceiver},
-        shutdown_cause::{Cause, NextProcess, Started},
-        standby::{self, StandbyEnd},
+        driver, in_process,
+        state::{Order, State},
         ticket::StandbyTicket,
     },
-    membership::entry,
     start,
 };
+use ringd_rpc::names;
 use ringd_storage::Store;
 use ringmaster_shared::member::Lifecycle;
 use tokio::{runtime::Handle, sync::watch, time::timeout};
 
-use crate::{api::server::Server, logging, signals::Signals};
+use crate::{api::server::Server, exec::Program, logging, signals::Signals};
 
 /// For clients to read the last responses of a stopped generation. Slower ones are disconnected.
 const LAST_RESPONSES: Duration = Duration::from_millis(200);
@@ -33,18 +31,18 @@ const LAST_TASKS: Duration = Duration::from_secs(2);
 
 pub struct Generation {
     pub node: SharedNode,
-    pub received: OrderReceiver,
     reloads: watch::Receiver<()>,
-    ticket: Option<StandbyTicket>,
 }
 
 impl Generation {
     /// Reads identity, keyring, certificates and tokens. With a ticket it begins in standby.
+    /// `has_store`: it will get the open store of the last generation.
     pub fn open(
         config: &Config,
         process: &ProcessParts,
         signals: &Signals,
-        ticket: Option<&StandbyTicket>,
+        ticket: Option<StandbyTicket>,
+        has_store: bool,
     ) -> Result<Self, Failure> {
         // before the files are read, so that no reload falls in between
         let reloads = signals.reloads();
@@ -61,7 +59,10 @@ impl Generation {
                 tracing::info!("this data directory belongs to the copy {name}, cluster {cluster}");
             }
         }
-        entry::check_seeds(config, &identity)?;
+        // before a standby, in which a clean restart deletes the remembered members
+        for member in identity.remembered() {
+            names::restore(&member.address, member.resolved);
+        }
         let encryption = Encryption::load(
             config.encryption.keyring_file.as_deref(),
             &config.data_dir,
@@ -71,44 +72,33 @@ impl Generation {
         .map_err(|e| Failure::Usage(e.to_string()))?;
         let access = Access::open(config, encryption.is_some(), identity.access_enforced())?;
         access.begin(&identity)?;
-        let (orders, received) = orders::channel();
-        signals.stop(orders.clone());
-        let phase = match ticket {
-            Some(_) => ProcessPhase::Standby,
-            None => ProcessPhase::Starting,
-        };
-        let node = Node::new(
-            config.clone(),
-            identity,
-            encryption,
-            access,
-            orders,
-            phase,
-            process,
-        )?;
-        if let Some(lease) = ticket.and_then(|ticket| ticket.lease.as_ref()) {
-            node.leases.resume(lease, time::unix_ms());
+        let lease = ticket.as_ref().and_then(|ticket| ticket.lease.clone());
+        let state = State::new(ticket, has_store);
+        let node = Node::new(config.clone(), identity, encryption, access, state, process)?;
+        if let Some(lease) = lease {
+            node.leases.resume(&lease, time::unix_ms());
         }
-        Ok(Self {
-            node,
-            received,
-            reloads,
-            ticket: ticket.cloned(),
-        })
+        Ok(Self { node, reloads })
     }
 
-    /// Returns the reason to stop.
-    pub async fn run(&mut self, udp: &UdpSocket, gossip_runtime: &Handle) -> Cause {
-        let (node, ticket) = (&self.node, self.ticket.take());
+    /// Returns when the node has to shut down.
+    pub async fn run(&self, udp: &UdpSocket, gossip_runtime: &Handle, program: &Program) {
+        let node = &self.node;
         let udp = match udp.try_clone() {
             Ok(udp) => udp,
-            Err(e) => return Cause::Fail(Failure::Failed(format!("the UDP socket failed: {e}"))),
+            Err(e) => {
+                return node.order(Order::Fail(Failure::Failed(format!(
+                    "the UDP socket failed: {e}"
+                ))));
+            }
         };
         start::spawn_watchers(node, self.reloads.clone());
+        let start = |seeds| Box::pin(start::start(node, udp, gossip_runtime, seeds));
+        let mut running = pin!(driver::run(node, program, start));
         tokio::select! {
             biased;
-            cause = start_and_wait(node, udp, gossip_runtime, ticket, &mut self.received) => cause,
-            never = hold::release_when_due(node) => match never {},
+            () = &mut running => {}
+            () = log_next_step(node) => running.await,
         }
     }
 
@@ -136,36 +126,6 @@ impl Generation {
     }
 }
 
-/// Starts the node, then waits for a reason to stop.
-async fn start_and_wait(
-    node: &SharedNode,
-    udp: UdpSocket,
-    gossip_runtime: &Handle,
-    ticket: Option<StandbyTicket>,
-    received: &mut OrderReceiver,
-) -> Cause {
-    let mut seeds = None;
-    if let Some(ticket) = ticket {
-        match standby::hold(node, ticket, received).await {
-            StandbyEnd::Start { seeds: given } => seeds = given,
-            StandbyEnd::End(cause) => return cause,
-        }
-    }
-    let seeds = entry::seeds_to_use(node, seeds);
-    let started = tokio::select! {
-        started = start::start(node, udp, gossip_runtime, seeds) => started,
-        cause = next_cause(received) => return cause,
-    };
-    match started {
-        Ok(Started::Runs) => tokio::select! {
-            cause = next_cause(received) => cause,
-            () = log_next_step(node) => next_cause(received).await,
-        },
-        Ok(Started::Again { why }) => Cause::Replace(NextProcess::restart(why)),
-        Err(failure) => Cause::Fail(failure),
-    }
-}
-
 /// Helps an operator with a node that was started by hand; once in a process.
 async fn log_next_step(node: &SharedNode) {
     static IS_LOGGED: AtomicBool = AtomicBool::new(false);
@@ -190,15 +150,4 @@ async fn log_next_step(node: &SharedNode) {
             tracing::info!("Redis clients connect to port {port}");
         }
     }
-}
-
-async fn next_cause(received: &mut OrderReceiver) -> Cause {
-    while let Some(order) = received.recv().await {
-        // a start order that arrives as the standby times out changes nothing
-        if let Some(cause) = Cause::of(order) {
-            return cause;
-        }
-    }
-    let why = "the order channel is closed".to_owned();
-    Cause::Stop { why }
 }

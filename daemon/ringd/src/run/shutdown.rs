@@ -1,28 +1,21 @@
 //! Stops the node step by step, whatever the reason. Every step has a time limit.
-//! An order to stop that arrives during a restart cancels the restart.
+//! An order to stop may cancel a restart at any time, so each step reads the cause again.
 
 use std::time::Duration;
 
-use ringd_base::{failure::Failure, lifecycle::facts::ProcessPhase, plural::plural, time};
+use ringd_base::{failure::Failure, plural::plural, time};
 use ringd_gossip::GossipHandle;
 use ringd_node::{
     SharedNode,
     data_dir::restore_identity_file,
-    lifecycle::{
-        in_process,
-        orders::{Order, OrderReceiver},
-        shutdown_cause::{Cause, End, NextProcess},
-        ticket::StandbyTicket,
-    },
+    lifecycle::{state::Cause, ticket::StandbyTicket},
     membership::{duplicates, merge},
     status::load_log,
 };
 use ringd_replication::coordinator::Coordinator;
 use ringd_storage::Store;
-use ringmaster_shared::{event::EventCode, member::STOPPING_REASON};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::generation::Generation;
 use crate::api::server::{Server, Successor};
 
 /// For the leave message; if it takes longer, the other nodes detect the failure.
@@ -36,90 +29,73 @@ const QUICK_LEAVE_MESSAGE: Duration = Duration::from_millis(20);
 /// How often shutdown polls the count of running requests.
 const POLL_EVERY: Duration = Duration::from_millis(1);
 
-pub enum Stopped {
-    /// The store and the server are open, for a generation that begins in standby.
-    Generation(Store, StandbyTicket),
-    Process(Result<End, Failure>),
+pub struct Stopped {
+    pub cause: Cause,
+    /// For a restart into standby.
+    pub ticket: Option<StandbyTicket>,
+    /// It is open, like the server, for the next generation in this process.
+    pub kept_store: Option<Store>,
 }
 
-pub async fn shutdown(generation: &mut Generation, server: &Server, cause: Cause) -> Stopped {
-    let node = &generation.node;
-    stop_taking(node, &cause);
-    let keeps_process = keeps_process(node, &cause);
-    let mut ending = Ending {
-        node,
-        received: &mut generation.received,
-        cause,
-    };
-    if keeps_process {
+pub async fn shutdown(node: &SharedNode, server: &Server) -> Result<Stopped, Failure> {
+    let keeps_process = |cause: &Cause| cause.restart().is_some_and(|next| next.keeps_process);
+    let first = node.driver.cause().await;
+    if keeps_process(&first) {
         node.hold.keep_for_restart();
-        ending.during(leave_quickly(node)).await;
+        leave_quickly(node).await;
     } else {
-        turn_clients_away(node, server, &ending.cause);
+        turn_clients_away(node, server, &first);
         // during this wait the node is still a replica, and forwards requests; a lone one would refuse them
         let has_others = node
             .topology
             .current()
             .is_some_and(|ring| ring.members.len() > 1);
-        if has_others && matches!(&ending.cause, Cause::Replace(next) if next.standby.is_none()) {
-            ending.during(server.wind_down()).await;
+        if has_others && first.restart().is_some_and(|next| next.standby.is_none()) {
+            server.wind_down().await;
         }
-        ending.during(leave(node)).await;
+        leave(node).await;
     }
     // the start has ended or was dropped, so the stage is final
     let stage = node.stage();
     // a node that restarts keeps its registration
     if let Some(lookup) = stage.opened().and_then(|opened| opened.lookup.as_ref())
-        && !matches!(ending.cause, Cause::Replace(_))
+        && node.driver.cause().await.restart().is_none()
     {
-        ending.during(lookup.remove()).await;
+        lookup.remove().await;
     }
     node.stop.cancel();
     if let Some(running) = stage.running() {
-        ending
-            .during(close_coordinator(running.coordinator.clone()))
-            .await;
+        close_coordinator(running.coordinator.clone()).await;
     }
-    ending.during(load_log::save_at_end(node)).await;
-    ending.during(restore_identity_file(node)).await;
-    let kept = stage.store().zip(standby_ticket(&ending.cause));
-    let stopped = if let Some((store, ticket)) = kept.filter(|_| keeps_process) {
+    load_log::save_at_end(node).await;
+    restore_identity_file(node).await;
+    let cause = node.driver.cause().await;
+    let kept_store = stage.store().filter(|_| keeps_process(&cause)).cloned();
+    let ended = if kept_store.is_some() {
         server.detach();
         if let Some(opened) = stage.opened() {
             opened.peers.close();
         }
         tracing::info!("stopped; the process keeps its store and its clients");
-        Stopped::Generation(store.clone(), with_lease(node, ticket.clone()))
+        Ok(cause)
     } else {
-        Stopped::Process(end_process(ending, server).await)
+        end_process(node, server).await
     };
     node.events.flush();
-    stopped
-}
-
-fn standby_ticket(cause: &Cause) -> Option<&StandbyTicket> {
-    match cause {
-        Cause::Replace(next) if next.adopt.is_none() => next.standby.as_ref(),
-        _ => None,
-    }
-}
-
-/// Only a quiesced node enters standby inside its process.
-fn keeps_process(node: &SharedNode, cause: &Cause) -> bool {
-    if !node.hold.is_active() || standby_ticket(cause).is_none() {
-        return false;
-    }
-    let obstacle = in_process::obstacle(node);
-    if let Some(why) = obstacle {
-        tracing::info!("replacing the process, because {why}");
-    }
-    obstacle.is_none()
+    let cause = ended?;
+    let ticket = cause.restart().and_then(|next| next.standby.clone());
+    let ticket = ticket.map(|ticket| with_lease(node, ticket));
+    Ok(Stopped {
+        cause,
+        ticket,
+        kept_store,
+    })
 }
 
 /// Clients do not wait for a process that ends, and their next requests should take new connections.
 fn turn_clients_away(node: &SharedNode, server: &Server, cause: &Cause) {
     node.hold.release(node.admission.spare_slots(0));
-    if let Cause::Replace(next) = cause {
+    if let Some(next) = cause.restart() {
         server.expect(match next.standby {
             Some(_) => Successor::InStandby,
             None => Successor::Serving,
@@ -145,36 +121,45 @@ async fn leave_quickly(node: &SharedNode) {
     }
 }
 
-/// Closes what a [`Stopped::Generation`] has left open, if no generation can follow it.
+/// Closes what was left open for the next generation, if none can follow.
 pub async fn close_remains(server: &Server, store: &Store) {
     server.expect(Successor::InStandby);
     // a failure is logged, and the next process replays the log
     let _ = tokio::join!(server.close(LAST_ANSWERS), close_store(store));
 }
 
-async fn end_process(mut ending: Ending<'_>, server: &Server) -> Result<End, Failure> {
-    let node = ending.node;
+/// Returns the final cause, unless that is a failure.
+async fn end_process(node: &SharedNode, server: &Server) -> Result<Cause, Failure> {
     // a signal may have cancelled a restart inside the process
-    turn_clients_away(node, server, &ending.cause);
+    turn_clients_away(node, server, &node.driver.cause().await);
     let closed = match node.stage().store() {
-        Some(store) => ending.during(close_store(store)).await,
+        Some(store) => close_store(store).await,
         None => Ok(()),
     };
-    ending.during(close_server(node, server)).await;
-    let end = match ending.decide().await {
-        Cause::Stop { .. } => {
-            closed?;
-            Ok(End::Stopped)
-        }
-        // if the store did not close cleanly, its log is replayed
-        Cause::Replace(NextProcess { standby, adopt, .. }) => Ok(End::Replace {
-            standby: standby.map(|ticket| with_lease(node, ticket)),
-            adopts: adopt.is_some(),
-        }),
-        Cause::Fail(failure) => Err(failure),
-    };
+    close_server(node, server).await;
+    let cause = persist_merge(node).await;
     tracing::info!("stopped");
-    end
+    match cause {
+        Cause::Stop { .. } => closed.map(|()| cause),
+        // if the store did not close cleanly, its log is replayed
+        Cause::Restart(_) => Ok(cause),
+        Cause::Fail(failure) => Err(failure),
+    }
+}
+
+/// A merge request is persisted only after the last step, where nothing can reject it any more. Returns the final cause.
+async fn persist_merge(node: &SharedNode) -> Cause {
+    let cause = node.driver.cause().await;
+    let Some(seeds) = cause.restart().and_then(|next| next.adopt.clone()) else {
+        merge::log_pending_request(node);
+        return cause;
+    };
+    merge::persist_request(node, seeds).await;
+    let cause = node.driver.cause().await;
+    if cause.restart().is_none() {
+        merge::cancel_request(node).await;
+    }
+    cause
 }
 
 /// The lease may have been renewed, taken over or lost since the standby was ordered. If it was lost,
@@ -185,99 +170,6 @@ fn with_lease(node: &SharedNode, ticket: StandbyTicket) -> StandbyTicket {
         held.unwrap_or(ordered.expired())
     });
     StandbyTicket { lease, ..ticket }
-}
-
-/// A shutdown in progress. It still receives orders, because one to stop cancels a pending restart.
-struct Ending<'a> {
-    node: &'a SharedNode,
-    received: &'a mut OrderReceiver,
-    cause: Cause,
-}
-
-impl Ending<'_> {
-    /// Runs a step, and handles orders that arrive during it.
-    async fn during<T>(&mut self, step: impl Future<Output = T>) -> T {
-        tokio::pin!(step);
-        loop {
-            tokio::select! {
-                done = &mut step => return done,
-                Some(order) = self.received.recv() => self.handle_order(order),
-            }
-        }
-    }
-
-    /// The final cause, after the last step. A merge request is persisted only here, where nothing can
-    /// reject it any more.
-    async fn decide(mut self) -> Cause {
-        self.drain_orders();
-        if let Some(seeds) = self.merge_seeds() {
-            let node = self.node;
-            self.during(merge::persist_request(node, seeds)).await;
-            self.drain_orders();
-            if self.merge_seeds().is_none() {
-                merge::cancel_request(self.node).await;
-            }
-        } else {
-            merge::log_pending_request(self.node);
-        }
-        self.cause
-    }
-
-    fn drain_orders(&mut self) {
-        while let Ok(order) = self.received.try_recv() {
-            self.handle_order(order);
-        }
-    }
-
-    fn merge_seeds(&self) -> Option<Vec<String>> {
-        match &self.cause {
-            Cause::Replace(again) => again.adopt.clone(),
-            Cause::Stop { .. } | Cause::Fail(_) => None,
-        }
-    }
-
-    fn handle_order(&mut self, order: Order) {
-        let before = matches!(self.cause, Cause::Replace(_));
-        let adopts = self.merge_seeds().is_some();
-        self.cause = self.cause.clone().then(order);
-        let why = match &self.cause {
-            Cause::Stop { why } => why.clone(),
-            Cause::Fail(failure) => failure.to_string(),
-            Cause::Replace(_) => return,
-        };
-        if before {
-            let id = &self.node.facts.id;
-            show_waiting(self.node, &self.cause);
-            let message = format!("{id} does not start again: {why}");
-            let events = &self.node.events;
-            events.info(EventCode::NodeStopping, Some(id), message);
-            if adopts {
-                merge::report_cancelled(self.node, "it was told to stop before it had restarted");
-            }
-        }
-    }
-}
-
-fn stop_taking(node: &SharedNode, cause: &Cause) {
-    let id = &node.facts.id;
-    let why = cause.sentence();
-    let message = format!("{id} is draining: {why}; other nodes take new requests");
-    // before the phase changes, or a request in between would be refused
-    node.control.update(|facts| facts.awaits_requests = true);
-    show_waiting(node, cause);
-    node.events.info(EventCode::NodeStopping, Some(id), message);
-}
-
-fn show_waiting(node: &SharedNode, cause: &Cause) {
-    let waits = match cause {
-        Cause::Replace(_) => format!("{STOPPING_REASON}, {}", cause.sentence()),
-        Cause::Stop { .. } | Cause::Fail(_) => STOPPING_REASON.to_owned(),
-    };
-    node.control.update(|facts| {
-        facts.phase = ProcessPhase::Stopping;
-        facts.waiting_for = Some(waits);
-        facts.awaits_requests &= !matches!(cause, Cause::Fail(_));
-    });
 }
 
 async fn finish_requests(node: &SharedNode) {

@@ -162,10 +162,7 @@ fn sentence(missing: &[Key], more: usize, partitions: u16, into: &str, comes_bac
 #[cfg(test)]
 mod tests {
     use crate::fixtures::replication::lab::{cluster, settled};
-    use ringd_base::{
-        identity::{IdentityStore, MergeRoute},
-        lifecycle::facts::ProcessPhase,
-    };
+    use ringd_base::identity::{IdentityStore, MergeRoute};
     use ringmaster_shared::{id::NodeId, version::Actor};
 
     use super::*;
@@ -173,7 +170,7 @@ mod tests {
         Node,
         access::Access,
         config::{Config, layers::Layers},
-        lifecycle::orders,
+        lifecycle::state::State,
         membership::merge::plan::Seen,
     };
 
@@ -187,15 +184,13 @@ mod tests {
         let flags = flags.map(|(flag, value)| (flag.to_owned(), vec![value]));
         let config = Config::resolve(&Layers::of_flags(flags.into())).expect("valid");
         let identity = IdentityStore::open(dir, &id).expect("opens");
-        let (orders, _) = orders::channel();
         let process = crate::testing::process(&config);
         let node = Node::new(
             config,
             identity,
             None,
             Access::default(),
-            orders,
-            ProcessPhase::Starting,
+            State::Starting,
             &process,
         )
         .expect("starts");

@@ -1,0 +1,267 @@
+//! The only receiver of commands and orders. It passes each to the [`State`], and carries out the effect.
+//!
+//! An input and the publication of its result are one step, so two inputs never see the same state.
+
+use std::{convert::Infallible, future::pending, time::Duration};
+
+use parking_lot::Mutex;
+use ringd_base::{failure::Failure, time};
+use ringmaster_shared::{event::EventCode, member::STOPPING_REASON};
+use tokio::{sync::watch, time::sleep};
+
+use super::{
+    hold,
+    inspect::{self, NextBinary},
+    preflight,
+    state::{Cause, Command, Effect, Input, Order, Refusal, Situation, State},
+    ticket::StandbyTicket,
+};
+use crate::{
+    Node, SharedNode,
+    membership::{entry, merge},
+    start::Started,
+};
+
+/// Between two attempts to end a standby whose data directory is gone.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+pub struct Driver {
+    state: watch::Sender<State>,
+    /// Of the order that has ended the standby, here or in the previous process.
+    seeds: Mutex<Option<Vec<String>>>,
+}
+
+impl Driver {
+    pub(crate) fn new(state: State, seeds: Option<Vec<String>>) -> Self {
+        Self {
+            state: watch::Sender::new(state),
+            seeds: Mutex::new(seeds),
+        }
+    }
+
+    pub fn state(&self) -> State {
+        self.state.borrow().clone()
+    }
+
+    /// Why the node stops; waits until it does. An order during the shutdown may change that.
+    pub async fn cause(&self) -> Cause {
+        self.until(|state| match state {
+            State::Stopping(cause) => Some(cause.clone()),
+            _ => None,
+        })
+        .await
+    }
+
+    async fn until<T>(&self, found: impl Fn(&State) -> Option<T>) -> T {
+        let mut states = self.state.subscribe();
+        loop {
+            if let Some(found) = found(&states.borrow_and_update()) {
+                return found;
+            }
+            // `self` has the sender, so this cannot fail
+            let _ = states.changed().await;
+        }
+    }
+}
+
+/// For any input but a command: only those can be refused.
+pub fn notify(node: &Node, input: Input) {
+    let _ = apply(node, input, &|| {});
+}
+
+/// Gives a command, with a check of the next start if it needs one. `on_accept` runs before the effect, so that the
+/// events of the command come before those that it causes.
+pub async fn command(
+    node: &Node,
+    binary: &dyn NextBinary,
+    command: Command,
+    is_of_procedure: bool,
+    on_accept: &(dyn Fn() + Sync),
+) -> Result<Effect, Refusal> {
+    let mut check = None;
+    loop {
+        let situation = Situation {
+            is_of_procedure,
+            changes: inspect::changes(node),
+            check,
+        };
+        let input = Input::Command(command.clone(), Box::new(situation));
+        match apply(node, input, on_accept)? {
+            Effect::Check => check = Some(inspect::check(node, binary).await),
+            effect => return Ok(effect),
+        }
+    }
+}
+
+fn apply(node: &Node, input: Input, on_accept: &dyn Fn()) -> Result<Effect, Refusal> {
+    let mut outcome = Ok(Effect::None);
+    node.driver.state.send_if_modified(|state| {
+        let before = state.clone();
+        outcome = state.on(input);
+        if let Ok(effect) = &outcome
+            && *effect != Effect::Check
+        {
+            on_accept();
+            publish(node, state, effect);
+            carry_out(node, state, effect);
+        }
+        *state != before
+    });
+    outcome
+}
+
+fn publish(node: &Node, state: &State, effect: &Effect) {
+    node.control.update(|facts| {
+        facts.phase = state.phase();
+        if let Effect::Start { .. } = effect {
+            facts.waiting_for = None;
+        }
+        if let State::Stopping(cause) = state {
+            facts.stop_reason = Some(match cause {
+                Cause::Restart(_) => format!("{STOPPING_REASON}, {}", cause.sentence()),
+                Cause::Stop { .. } | Cause::Fail(_) => STOPPING_REASON.to_owned(),
+            });
+            facts.awaits_requests |= matches!(effect, Effect::ShutDown { .. });
+            facts.awaits_requests &= !matches!(cause, Cause::Fail(_));
+        }
+    });
+}
+
+fn carry_out(node: &Node, state: &State, effect: &Effect) {
+    let id = &node.facts.id;
+    match (effect, state) {
+        (Effect::HoldRequests, _) => node.hold.begin(),
+        (Effect::ReleaseRequests, _) => node.hold.release(node.admission.spare_slots(0)),
+        (Effect::Start { seeds, unapplied }, _) => {
+            if let Some(why) = unapplied {
+                tracing::error!("starting with the old settings, because {why}");
+            }
+            node.driver.seeds.lock().clone_from(seeds);
+        }
+        (Effect::ShutDown { .. }, State::Stopping(cause)) => {
+            let why = cause.sentence();
+            let message = format!("{id} is draining: {why}; other nodes take new requests");
+            node.events.info(EventCode::NodeStopping, Some(id), message);
+            if node.hold.is_active()
+                && let Some(why) = preflight::new_process(inspect::changes(node))
+            {
+                tracing::info!("replacing the process, because {why}");
+            }
+        }
+        (Effect::CancelRestart { why, was_merge }, _) => {
+            let message = format!("{id} does not start again: {why}");
+            node.events.info(EventCode::NodeStopping, Some(id), message);
+            if *was_merge {
+                merge::report_cancelled(node, "it was told to stop before it had restarted");
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Takes a generation through its standby and its `start`, which gets the seeds. Returns when it has to shut down.
+pub async fn run<F>(
+    node: &SharedNode,
+    binary: &dyn NextBinary,
+    start: impl FnOnce(Vec<String>) -> F,
+) where
+    F: Future<Output = Result<Started, Failure>>,
+{
+    let live = async {
+        wait_in_standby(node, binary).await;
+        let ordered = node.driver.seeds.lock().take();
+        match start(entry::seeds_to_use(node, ordered)).await {
+            Ok(Started::Runs) => {}
+            Ok(Started::Again { why }) => node.order(Order::Restart { why, adopt: None }),
+            Err(failure) => node.order(Order::Fail(failure)),
+        }
+        pending::<Infallible>().await
+    };
+    tokio::select! {
+        biased;
+        _ = node.driver.cause() => {}
+        never = live => match never {},
+        never = follow_lease(node) => match never {},
+        never = hold::release_after_restart(node) => match never {},
+    }
+}
+
+async fn follow_lease(node: &Node) -> Infallible {
+    let is_quiesced = |state: &State| matches!(state, State::Quiesced { .. }).then_some(());
+    loop {
+        node.driver.until(is_quiesced).await;
+        node.leases.ended().await;
+        notify(node, Input::LeaseEnded);
+    }
+}
+
+/// Returns when the node may start.
+async fn wait_in_standby(node: &Node, binary: &dyn NextBinary) {
+    loop {
+        match node.driver.state() {
+            State::Standby { ticket, .. } => {
+                let has_changed = |state: &State| match state {
+                    State::Standby { ticket: now, .. } if *now == ticket => None,
+                    _ => Some(()),
+                };
+                tokio::select! {
+                    biased;
+                    () = node.driver.until(has_changed) => {}
+                    () = time_out(node, binary, &ticket) => {}
+                }
+            }
+            State::Stopping(_) => return pending().await,
+            State::Starting | State::Running | State::Quiesced { .. } => return,
+        }
+    }
+}
+
+async fn time_out(node: &Node, binary: &dyn NextBinary, ticket: &StandbyTicket) {
+    tracing::info!("in standby: {}", ticket.reason);
+    let had_lease = wait_out(node, ticket).await;
+    let over = if had_lease {
+        "the lease of the procedure has expired"
+    } else {
+        "the hold time is over"
+    };
+    tracing::warn!("{over}; starting automatically");
+    let timeout = || Command::Timeout(ticket.clone());
+    while let Err(refusal) = command(node, binary, timeout(), had_lease, &|| {}).await {
+        show_waiting(node, format!("an operator, because it {refusal}"));
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Waits for the end of the hold time. A lease replaces that, also one that begins later. Returns whether there was one.
+async fn wait_out(node: &Node, ticket: &StandbyTicket) -> bool {
+    let (mut leases, mut had_lease) = (node.leases.watch(), ticket.lease.is_some());
+    loop {
+        let rest_ms = if let Some(held) = node.leases.status() {
+            had_lease = true;
+            let (kind, operator) = (held.procedure.kind, held.procedure.operator);
+            show_waiting(node, format!("the {kind} by {operator} to start it"));
+            held.lease_ms
+        } else if had_lease {
+            return true;
+        } else {
+            let until = time::timestamp_of_ms(ticket.hold_until);
+            show_waiting(
+                node,
+                format!("an order to start, or {until:.0} ({})", ticket.reason),
+            );
+            ticket.remaining_ms(time::unix_ms())
+        };
+        tokio::select! {
+            // renewed, taken over or ended; the node has the sender, so this cannot fail
+            _ = leases.changed() => {}
+            () = sleep(Duration::from_millis(rest_ms)) => return had_lease,
+        }
+    }
+}
+
+fn show_waiting(node: &Node, what: String) {
+    if node.control.facts().waiting_for.as_ref() != Some(&what) {
+        tracing::info!("waiting for {what}");
+        node.control.update(|facts| facts.waiting_for = Some(what));
+    }
+}

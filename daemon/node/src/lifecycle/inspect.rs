@@ -1,0 +1,126 @@
+//! Collects what [`preflight`] decides from: the files, the binary on disk and the other members.
+
+use std::{fs, path::Path};
+
+use futures_util::future::{BoxFuture, join_all};
+use ringd_base::{
+    failure::Failure,
+    identity::{IdentityStore, Recorded},
+};
+
+use super::{
+    preflight::{self, Changes, Check},
+    start_report::{Start, data_directory_at, inode_at},
+};
+use crate::{
+    Node,
+    config::{Config, ConfigFile},
+    data_dir::{STORE_DIR, blocking, restore_identity_file},
+    membership::{
+        duplicates,
+        next_step::{Known, Step},
+    },
+};
+
+/// The parts of a store that a complete copy has. The rest is small, or can be made again.
+const STORE_PARTS: [&str; 2] = ["log", "table"];
+
+/// The binary that a restart would execute.
+pub trait NextBinary: Sync {
+    /// Runs its `--check`. Fails with the reason why it would end at once.
+    fn check<'a>(&'a self, config: &'a Config) -> BoxFuture<'a, Result<Start, String>>;
+}
+
+/// What the data directory records, and how a start with these seeds would begin. Changes nothing.
+pub fn first_step(
+    config: &Config,
+    seeds: Vec<String>,
+    was_member: bool,
+) -> Result<(Recorded, Step), Failure> {
+    let recorded = IdentityStore::check(&config.data_dir, &config.node_id, config.copy.as_deref())?;
+    let known = Known::new(config, recorded.clone(), seeds, was_member);
+    let step = preflight::start(&known).map_err(|refusal| refusal.failure(config))?;
+    Ok((recorded, step))
+}
+
+pub fn changes(node: &Node) -> Changes {
+    let (config, stage) = (&node.config, node.stage());
+    let store = stage.store();
+    Changes {
+        has_failed_restart: node.restarted.failure.is_some(),
+        binary: node.program.is_replaced(),
+        settings: config.file().is_some_and(ConfigFile::has_changed),
+        directory: inode_at(&config.data_dir) != node.start.directory,
+        store: store.and_then(|store| store.needs_reopening(&config.data_dir.join(STORE_DIR))),
+    }
+}
+
+/// For a node that runs, or is in standby.
+pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
+    // the shutdown would do this too, so the check must not fail for it
+    restore_identity_file(node).await;
+    let next = binary.check(&node.config).await;
+    let mut check = check_of_files(&node.start, &node.config, next);
+    check.cluster = node.identity.cluster_id();
+    let others = other_members(node);
+    check.untrusted = node
+        .access
+        .restart_would_cut_off()
+        .filter(|_| !others.is_empty());
+    // these take time, and matter only for another data directory
+    if let Ok(next) = &check.next
+        && next.directory != check.own.directory
+    {
+        let dirs = [node.config.data_dir.clone(), next.data_dir.clone().into()];
+        let sizes = blocking("measuring the store", || dirs.map(|dir| store_bytes(&dir))).await;
+        check.is_partial_copy = !sizes.is_ok_and(|[own, copy]| own <= copy);
+        let is_replicated = node
+            .topology
+            .current()
+            .is_some_and(|ring| ring.replication_factor > 1);
+        let answers = join_all(others.iter().map(|at| duplicates::node_at(node, at))).await;
+        let all_answer = !answers.is_empty() && answers.iter().all(Option::is_some);
+        let has_no_data = check.cluster.is_none() && node.identity.adopting().is_none();
+        check.has_replicas = has_no_data || (is_replicated && all_answer);
+    }
+    check
+}
+
+/// For a node that has stopped, and can ask no other.
+pub fn check_of_files(own: &Start, config: &Config, next: Result<Start, String>) -> Check {
+    Check {
+        own: own.clone(),
+        cluster: own.cluster.clone(),
+        at_own_path: data_directory_at(&config.data_dir),
+        next,
+        is_partial_copy: false,
+        has_replicas: false,
+        untrusted: None,
+    }
+}
+
+/// The addresses of the other members of the ring.
+pub fn other_members(node: &Node) -> Vec<String> {
+    let ring = node.topology.current();
+    let members = ring.iter().flat_map(|ring| &ring.members);
+    let others = members.filter(|member| member.id != node.facts.id);
+    others.map(|member| member.address.clone()).collect()
+}
+
+fn store_bytes(data_dir: &Path) -> u64 {
+    let store = data_dir.join(STORE_DIR);
+    STORE_PARTS
+        .iter()
+        .map(|part| bytes_below(&store.join(part)))
+        .sum()
+}
+
+/// What cannot be read counts as empty.
+fn bytes_below(dir: &Path) -> u64 {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let bytes = entries.map(|entry| match entry.metadata() {
+        Ok(found) if found.is_dir() => bytes_below(&entry.path()),
+        found => found.map_or(0, |file| file.len()),
+    });
+    bytes.sum()
+}

@@ -1,0 +1,103 @@
+//! How a binary would start with its settings. The one on disk prints this in its `--check`, and the running node
+//! compares that with its own start.
+
+use std::{collections::BTreeMap, net::IpAddr, os::unix::fs::MetadataExt, path::Path};
+
+use ringd_base::identity::{self, IdentityStore};
+use ringmaster_shared::id::{ClusterId, Generation};
+use serde::{Deserialize, Serialize};
+
+use crate::config::Config;
+
+/// Device and inode of a directory, which stay when it is renamed.
+pub type Inode = (u64, u64);
+
+/// Released versions read it, so later ones may only add fields. 0.6.0 lacks those with a default.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Start {
+    /// `None` if the data directory has no identity.
+    pub directory: Option<Inode>,
+    /// The generation in `identity.json`; an older copy has a lower one.
+    pub generation: Generation,
+    pub has_seeds: bool,
+    /// Only for 0.6.0, which does not read `settings`.
+    pub copy: Option<String>,
+    pub bind: IpAddr,
+    pub port: u16,
+    pub advertise: String,
+    /// The absolute path of the data directory.
+    #[serde(default)]
+    pub data_dir: String,
+    #[serde(default)]
+    pub cluster: Option<ClusterId>,
+    /// The settings that are not at their default, as they were given.
+    #[serde(default)]
+    pub settings: BTreeMap<String, String>,
+    /// Whether the binary reads a [`Handover`](super::ticket::Handover).
+    #[serde(default)]
+    pub takes_handover: bool,
+}
+
+impl Start {
+    pub fn of(config: &Config) -> Self {
+        let dir = &config.data_dir;
+        let recorded = IdentityStore::check(dir, &config.node_id, None).unwrap_or_default();
+        Self {
+            directory: data_directory_at(dir),
+            generation: recorded.leased_generation,
+            has_seeds: !config.other_seeds().is_empty() || config.discovery.is_some(),
+            copy: config.copy.clone(),
+            bind: config.bind,
+            port: config.port,
+            advertise: config.advertise.clone(),
+            data_dir: config.absolute_data_dir(),
+            cluster: recorded.cluster,
+            settings: config.layers.given(),
+            takes_handover: true,
+        }
+    }
+
+    /// The start of the binary on disk, from what it has `reported`. For an earlier release, this process reads the
+    /// settings again, because 0.6.0 reports only a part, and those before it nothing.
+    pub fn of_next(config: &Config, reported: Option<Self>) -> Result<Self, String> {
+        let reported = match reported {
+            Some(start) if start.takes_handover => return Ok(start),
+            partial => partial,
+        };
+        let mut next = config.reloaded().map_err(|failure| failure.to_string())?;
+        if reported.is_none() {
+            next.data_dir.clone_from(&next.data_dir_as_given);
+        }
+        let read = Self::of(&next);
+        Ok(Self {
+            data_dir: read.data_dir.clone(),
+            cluster: read.cluster.clone(),
+            settings: read.settings.clone(),
+            takes_handover: false,
+            ..reported.unwrap_or(read)
+        })
+    }
+
+    /// Whether this start gives a setting a value that `before` did not have.
+    pub fn sets_anew(&self, key: &str, before: &Self) -> bool {
+        let new = self.settings.get(key);
+        new.is_some() && new != before.settings.get(key)
+    }
+
+    /// The new address, if the node would stop listening at its old one.
+    pub fn moves_to(&self, next: &Self) -> Option<String> {
+        let leaves_ip = next.bind != self.bind && !next.bind.is_unspecified();
+        let moves = next.port != self.port || (leaves_ip && next.advertise != self.advertise);
+        moves.then(|| next.advertise.clone())
+    }
+}
+
+pub fn inode_at(path: &Path) -> Option<Inode> {
+    let found = path.metadata().ok()?;
+    Some((found.dev(), found.ino()))
+}
+
+/// `None` if the directory has no identity.
+pub fn data_directory_at(path: &Path) -> Option<Inode> {
+    identity::format_of(path).and(inode_at(path))
+}
