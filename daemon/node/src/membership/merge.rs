@@ -78,6 +78,10 @@ pub async fn ask_about_merge(
                 "no seed said which cluster it belongs to: {why}; starting as a member of this node's own cluster and retrying in the background"
             );
         }
+        // it served before its restart, so it continues in its own cluster
+        (Outcome::Refused(why), Trigger::Flag) if node.restarted.was_member() => {
+            node.error(EventCode::SeedRefused, why);
+        }
         (Outcome::Refused(why), Trigger::Flag) => return Err(Failure::Failed(why)),
         (Outcome::Nothing(why) | Outcome::Silent(why) | Outcome::Refused(why), Trigger::Order) => {
             on_disk(node, IdentityStore::cancel_merge).await?;
@@ -188,18 +192,16 @@ pub fn report_cancelled(node: &Node, why: &str) {
 }
 
 /// The order for a node that runs with `--adopt` and finds that a seed belongs to another cluster.
-pub async fn restart_to_merge(node: &SharedNode, seed: &str) -> Order {
+pub async fn restart_to_merge(node: &SharedNode, seed: &str) -> Result<Order, String> {
     let why = format!("to merge into the cluster of {seed}");
     let seeds = vec![seed.to_owned()];
-    match check_request(node, &seeds).await {
-        Ok(()) => Order::Restart {
-            why,
-            adopt: Some(seeds),
-        },
-        Err(Declined::No(why)) => Order::Fail(Failure::Failed(why)),
+    let adopt = match check_request(node, &seeds).await {
+        Ok(()) => Some(seeds),
+        Err(Declined::No(why)) => return Err(why),
         // the next start asks the seeds again
-        Err(Declined::NotNow(_)) => Order::Restart { why, adopt: None },
-    }
+        Err(Declined::NotNow(_)) => None,
+    };
+    Ok(Order::Restart { why, adopt })
 }
 
 /// What asked for the merge.

@@ -47,7 +47,10 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
                     break;
                 }
                 SeedStep::MergeByFlag => {
-                    return node.order(merge::restart_to_merge(node, seed).await);
+                    return match merge::restart_to_merge(node, seed).await {
+                        Ok(order) => node.order(order),
+                        Err(why) => refuse(node, Failure::Failed(why)),
+                    };
                 }
                 SeedStep::MergeOurs => {
                     if let Err(why) = auto_merge::merge_ours(node, seed).await {
@@ -100,9 +103,12 @@ fn known(
     }
 }
 
+/// Ends a node that an operator has just started. One that served before its restart continues.
 fn refuse(node: &SharedNode, failure: Failure) {
     node.error(EventCode::SeedRefused, failure.to_string());
-    node.order(Order::Fail(failure));
+    if !node.restarted.was_member() {
+        node.order(Order::Fail(failure));
+    }
 }
 
 async fn on_welcome(node: &SharedNode, running: &Running, welcome: Welcome) {
