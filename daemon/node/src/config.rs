@@ -34,6 +34,7 @@ use tracing::Level;
 use service::Service;
 use spelling::{boolean, bytes, whole};
 
+pub use data_dir::Location;
 pub use environment::{Environment, STANDBY_VARIABLE};
 pub use file::ConfigFile;
 pub use layers::Layers;
@@ -47,10 +48,7 @@ pub struct Config {
     pub redis_port: Option<u16>,
     pub redis_overlap: bool,
     pub data_dir: PathBuf,
-    /// As the settings name it. 0.5.0 and earlier take a relative path from the working directory.
-    pub data_dir_as_given: PathBuf,
-    /// Warning about the data directory's location; not part of the status.
-    pub data_dir_warning: Option<String>,
+    pub location: Location,
     /// See [`warnings::all`].
     warnings: std::sync::OnceLock<Vec<String>>,
     pub bind: IpAddr,
@@ -196,7 +194,7 @@ impl Config {
             other => Ok(other),
         })?;
         let bind = layers.required("bind", bind)?;
-        let (data_dir, data_dir_warning) = data_dir::resolve(layers, &node_id)?;
+        let (data_dir, location) = data_dir::resolve(layers, &node_id)?;
         let advertise = advertise(layers, bind, port)?;
         let zone = layers.required("zone", zone)?;
         let seeds = seeds::collect(&layers.all(&["seed_node", "seed_nodes"]))?;
@@ -217,8 +215,7 @@ impl Config {
             redis_port,
             redis_overlap: layers.required("redis_overlap", boolean)?,
             data_dir,
-            data_dir_as_given: data_dir::as_given(layers, &node_id)?,
-            data_dir_warning,
+            location,
             warnings: std::sync::OnceLock::new(),
             bind,
             advertise,

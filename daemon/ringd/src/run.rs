@@ -88,7 +88,7 @@ async fn run_node(
     left: &mut Leftovers,
 ) -> Result<End, Failure> {
     failpoints::log_broken_rules();
-    for warning in warnings::all(config).iter().chain(&config.data_dir_warning) {
+    for warning in warnings::all(config).iter().chain(&config.location.warning) {
         tracing::warn!("{warning}");
     }
     let ticket = left.ticket.take();

@@ -66,7 +66,7 @@ impl Start {
         };
         let mut next = config.reloaded().map_err(|failure| failure.to_string())?;
         if reported.is_none() {
-            next.data_dir.clone_from(&next.data_dir_as_given);
+            next.data_dir.clone_from(&next.location.as_given);
         }
         let read = Self::of(&next);
         Ok(Self {

@@ -115,7 +115,7 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
     let warnings = warnings.chain(
         warnings::all(config)
             .iter()
-            .chain(&config.data_dir_warning)
+            .chain(&config.location.warning)
             .cloned(),
     );
     let waits = match step {
