@@ -23,8 +23,12 @@ pub fn of(layers: &Layers, resolved: &Config) -> Vec<String> {
     let settings = settings.filter(|s| !left_out.contains(&s.key));
     let flag = |s: &Setting| {
         let given = layers.all(&[s.key]).pop();
-        let identifies = ["node_id", "port", "data_dir"].contains(&s.key);
-        if layers.file.is_some() && !identifies && given.as_ref().is_some_and(is_in_file) {
+        let is_left_to_file = match (s.key, &given) {
+            ("node_id", _) => false,
+            ("data_dir", _) => resolved.location.is_in_file,
+            (_, given) => given.as_ref().is_none_or(is_in_file),
+        };
+        if layers.file.is_some() && is_left_to_file {
             return None;
         }
         let given = given.map(|g| g.text.trim().to_owned());
@@ -140,7 +144,6 @@ mod tests {
         let mut wanted = [
             format!("--config={path}"),
             "--node-id=a".to_owned(),
-            "--port=7".to_owned(),
             at("data-dir", "data/a"),
             "--log-level=debug".to_owned(),
             at("tls-dir", "tls"),
