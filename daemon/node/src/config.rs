@@ -35,7 +35,7 @@ use service::Service;
 use spelling::{boolean, bytes, whole};
 
 pub use data_dir::Location;
-pub use environment::{Environment, STANDBY_VARIABLE};
+pub use environment::{CONFIG as CONFIG_VARIABLE, Environment, STANDBY_VARIABLE};
 pub use file::ConfigFile;
 pub use layers::Layers;
 pub use ringmaster_shared::settings;

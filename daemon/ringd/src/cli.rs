@@ -81,6 +81,7 @@ fn run() -> Result<ExitCode, Failure> {
             let settings = Settings::load(flags)?;
             let _log = logging::start(&settings.log)?;
             settings.environment.log_remarks();
+            let program = program.with_settings_of(&settings.node);
             keep_running(settings.node, &program, signals, listeners)
         }
     }

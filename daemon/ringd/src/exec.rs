@@ -18,7 +18,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use ringd_base::identity;
 use ringd_node::{
-    config::{Config, STANDBY_VARIABLE},
+    config::{CONFIG_VARIABLE, Config, STANDBY_VARIABLE},
     lifecycle::{
         inspect::NextBinary,
         start_report::Start,
@@ -59,6 +59,8 @@ pub struct Program {
     path: PathBuf,
     arg0: OsString,
     args: Vec<OsString>,
+    /// The settings of a config file that the next process could not read.
+    piped: Option<Vec<(String, String)>>,
 }
 
 /// A program that has passed its check.
@@ -82,7 +84,18 @@ impl Program {
             path,
             arg0,
             args: words.collect(),
+            piped: None,
         }
+    }
+
+    /// If the config file was a pipe, the next process gets its settings as variables.
+    #[must_use]
+    pub fn with_settings_of(mut self, config: &Config) -> Self {
+        self.piped = config.layers.piped_variables();
+        if self.piped.is_some() {
+            self.args = without_config_flag(self.args);
+        }
+        self
     }
 
     pub fn path(&self) -> &Path {
@@ -93,6 +106,11 @@ impl Program {
         let mut command = Command::new(&self.path);
         command.arg0(&self.arg0).env_remove(STANDBY_VARIABLE);
         command.env_remove(HANDOVER_VARIABLE);
+        if let Some(variables) = &self.piped {
+            command
+                .env_remove(CONFIG_VARIABLE)
+                .envs(variables.iter().cloned());
+        }
         user::restore_in(&mut command);
         command
     }
@@ -245,6 +263,15 @@ fn verdict<'a>(printed: &str, complaint: &'a str) -> Verdict<'a> {
     } else {
         Verdict::Fails(why)
     }
+}
+
+fn without_config_flag(args: Vec<OsString>) -> Vec<OsString> {
+    let mut follows_flag = false;
+    let is_kept = |arg: &OsString| {
+        let is_value = std::mem::replace(&mut follows_flag, arg == "--config");
+        !(is_value || follows_flag || arg.as_encoded_bytes().starts_with(b"--config="))
+    };
+    args.into_iter().filter(is_kept).collect()
 }
 
 /// `exec` runs text as a shell script, even the error page of a failed download.

@@ -17,7 +17,7 @@ use super::{
 /// Carries the ticket of a standby across one `exec`.
 pub const STANDBY_VARIABLE: &str = "RINGD_STANDBY";
 const PREFIX: &str = "RINGD_";
-const CONFIG: &str = "RINGD_CONFIG";
+pub const CONFIG: &str = "RINGD_CONFIG";
 /// Read elsewhere, and by tests.
 const OTHERS: [&str; 4] = [
     CONFIG,
@@ -28,7 +28,7 @@ const OTHERS: [&str; 4] = [
 const OF_TESTS: &str = "RINGD_TEST_";
 
 /// If a variable for one of these is set but empty, a source must give seeds.
-const SEEDS: [&str; 2] = ["seed_node", "seed_nodes"];
+pub(super) const SEEDS: [&str; 2] = ["seed_node", "seed_nodes"];
 
 /// Settings from the environment.
 #[derive(Debug, Default)]

@@ -8,7 +8,12 @@ use std::{
 
 use ringd_base::failure::Failure;
 
-use super::{environment::Environment, file::ConfigFile, path, settings};
+use super::{
+    environment::{Environment, SEEDS},
+    file::ConfigFile,
+    path,
+    settings::{self, SETTINGS, Setting},
+};
 use crate::distinct::distinct;
 
 /// The source of a text, for messages.
@@ -92,8 +97,10 @@ pub struct Layers {
     sources: Vec<Layer>,
     /// The directory for `~`.
     home: Option<PathBuf>,
-    /// The config file; `None` also for a pipe, which no other process could read.
+    /// The config file, if another process could read it too.
     pub file: Option<ConfigFile>,
+    /// The path of a config file that can be read only once, such as a pipe.
+    pub pipe: Option<PathBuf>,
     pub is_in_image: bool,
 }
 
@@ -114,7 +121,11 @@ impl Layers {
             let refuse = |why| Failure::Usage(format!("{origin}: {text:?}: {why}"));
             let file = ConfigFile::read(this.path(text).map_err(refuse)?)?;
             this.sources.push(file.layer.clone());
-            this.file = file.path.is_file().then_some(file);
+            if file.can_be_read_again() {
+                this.file = Some(file);
+            } else {
+                this.pipe = Some(file.path);
+            }
         }
         environment.check_seeds(|key| !this.all(&[key]).is_empty())?;
         Ok(this)
@@ -128,6 +139,25 @@ impl Layers {
             this.sources[FILE].clone_from(&file.layer);
         }
         Ok(this)
+    }
+
+    /// The settings from a pipe as environment variables, in which form every version can take them over.
+    pub fn piped_variables(&self) -> Option<Vec<(String, String)>> {
+        self.pipe.as_ref()?;
+        let variable = |setting: &Setting| {
+            // one source gives all seeds
+            let rivals = if SEEDS.contains(&setting.key) {
+                &SEEDS[..]
+            } else {
+                &[setting.key]
+            };
+            let mut given = self.all(rivals);
+            given.retain(
+                |given| matches!(&given.origin, Origin::File { key, .. } if key == setting.key),
+            );
+            (!given.is_empty()).then(|| (setting.variable(), joined(&given)))
+        };
+        Some(SETTINGS.iter().filter_map(variable).collect())
     }
 
     /// The text of each setting that a source gives, with lists separated by commas.

@@ -49,6 +49,18 @@ pub fn check(config: &Config) -> Result<String, Failure> {
         }
     };
     if std::env::var_os(HANDOVER).is_some() {
+        // later versions ask without the flag
+        if let Some(pipe) = config
+            .layers
+            .pipe
+            .as_ref()
+            .filter(|path| *path != Path::new("/dev/null"))
+        {
+            return Err(Failure::Usage(format!(
+                "the config file {} can be read only once, and the running version cannot pass it on; stop the node, and start it again",
+                pipe.display()
+            )));
+        }
         let parent = std::os::unix::process::parent_id();
         text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
         text.extend([format!(
