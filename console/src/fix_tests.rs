@@ -48,6 +48,7 @@ fn every_operation() -> Vec<Operation> {
         Operation::CleanRestart,
         Operation::RollingRestart,
         Operation::RestartOutdated,
+        Operation::Restart(id("n1")),
         Operation::FinishRestart,
         Operation::AbortRestart,
         Operation::DismissRestart(nodes()),
@@ -100,6 +101,9 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
         }
         BatchVerb::Restart(args) if args.dismiss => {
             Command::Order(NodeOrder::Dismiss, vec![id("n1"), id("n2")])
+        }
+        BatchVerb::Restart(args) if args.node.is_some() => {
+            Command::Order(NodeOrder::Restart, Vec::from_iter(args.node))
         }
         BatchVerb::Restart(args) if args.outdated => Command::Restart(Job::Upgrade),
         BatchVerb::Restart(args) => Command::Restart(Job::begin(if args.clean {

@@ -11,6 +11,7 @@ pub mod check;
 mod cluster_rules;
 pub mod code;
 mod commands;
+mod config_file_rules;
 mod containers;
 pub mod culprits;
 mod finding;
@@ -80,6 +81,7 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     gossip_rules::check(&case, &mut found);
     access_rules::check(&case, &mut found);
     uniform_rules::check(&case, &mut found);
+    config_file_rules::check(&case, &mut found);
     usage_rules::check(&case, &mut found);
     problem_rules::check(&case, &mut found);
     procedure_rules::check(&case, &mut found);

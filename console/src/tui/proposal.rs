@@ -86,6 +86,7 @@ impl Proposal {
                 Command::Order(NodeOrder::Repair, Vec::new()),
             ),
             Operation::Drain(node) => order(NodeOrder::Drain { reason: None }, vec![node]),
+            Operation::Restart(node) => order(NodeOrder::Restart, vec![node]),
             Operation::Resume(node) => order(NodeOrder::Resume { reason: None }, vec![node]),
             Operation::Join(nodes) => {
                 plan(format!("add {}", names(&nodes)), Change::Join { nodes })

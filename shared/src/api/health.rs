@@ -264,6 +264,20 @@ pub struct ProcessInfo {
     pub program: Option<String>,
 }
 
+/// How the settings of a running node differ from its config file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct ConfigFileStatus {
+    pub path: String,
+    /// Keys that were changed in the file after the node had read it.
+    pub changed: Vec<String>,
+    /// Keys whose value in the file has no effect, because a flag or variable gives another.
+    pub overridden: Vec<String>,
+    /// Why the running version cannot read the file any more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
     #[schema(value_type = String)]
@@ -288,7 +302,8 @@ pub struct NodeStatus {
     pub uptime_seconds: u64,
     pub pid: u32,
     /// `ringd` flags that start this node with its current configuration, whatever its source.
-    /// Paths are absolute. Seeds are omitted because they may be outdated.
+    /// Paths are absolute. Seeds are omitted because they may be outdated, and settings of a config file because a flag
+    /// would override later edits.
     #[serde(default)]
     pub start_flags: Vec<String>,
     /// The systemd unit that runs this process, if any.
@@ -328,6 +343,12 @@ pub struct NodeStatus {
     /// Settings that have no effect or probably cannot work, one sentence each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub setting_warnings: Vec<String>,
+    /// Absent without a config file, and from 0.6.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_file: Option<Box<ConfigFileStatus>>,
+    /// The absolute path of the data directory in use. Absent from 0.6.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_dir: Option<String>,
     /// The running restart procedure that includes this node, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub procedure: Option<ProcedureStatus>,

@@ -66,6 +66,7 @@ pub enum Code {
     SeedUnreachable,
     SettingIneffective,
     SettingsDiffer,
+    SettingsNotApplied,
     SiblingsMany,
     SplitBrain,
     StoragePoisoned,
@@ -169,6 +170,7 @@ impl Code {
             | Self::Reported
             | Self::SeedUnreachable
             | Self::SettingIneffective
+            | Self::SettingsNotApplied
             | Self::UpgradeUnfinished
             | Self::VersionsMixed
             | Self::ZoneLossStops => return None,

@@ -268,8 +268,11 @@ impl Case<'_> {
     /// The data directory of `id`, if those of all other nodes follow one pattern.
     fn likely_data_dir(&self, id: &NodeId) -> Option<String> {
         let others = self.cluster.nodes.keys().filter_map(|other| {
-            let mut flags = self.cluster.last_status(other)?.node.start_flags.iter();
-            let dir = flags.find_map(|flag| flag.strip_prefix("--data-dir="))?;
+            let node = &self.cluster.last_status(other)?.node;
+            let dir = node
+                .data_dir
+                .as_deref()
+                .or_else(|| data_dir_in(&node.start_flags))?;
             Some(match dir.rsplit_once(other.as_str()) {
                 Some((before, after)) => Some(format!("{before}{id}{after}")),
                 // on one machine, no two nodes share a directory
@@ -301,8 +304,11 @@ impl Case<'_> {
     /// The command that shows the free space on the disk of a node.
     pub fn disk_command(&self, id: &NodeId) -> Fix {
         let process = self.process_of(id).unwrap_or_default();
-        let mut flags = process.start_flags.iter();
-        match flags.find_map(|flag| flag.strip_prefix("--data-dir=")) {
+        let reported = self
+            .cluster
+            .last_status(id)
+            .and_then(|status| status.node.data_dir.as_deref());
+        match reported.or_else(|| data_dir_in(&process.start_flags)) {
             Some(dir) if process.container.is_none() => {
                 Fix::Shell(format!("df -h {}", shell_word(dir)))
             }
@@ -322,6 +328,13 @@ fn address_flags(address: &str) -> Vec<String> {
             shell_word(&format!("--advertise={address}")),
         ],
     }
+}
+
+/// For nodes of 0.6.0 and earlier, whose status has no `data_dir`.
+fn data_dir_in(flags: &[String]) -> Option<&str> {
+    flags
+        .iter()
+        .find_map(|flag| flag.strip_prefix("--data-dir="))
 }
 
 fn is_local(address: &str) -> bool {

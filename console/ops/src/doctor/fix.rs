@@ -103,6 +103,7 @@ pub enum Operation {
     CleanRestart,
     RollingRestart,
     RestartOutdated,
+    Restart(NodeId),
     FinishRestart,
     AbortRestart,
     /// End the notice of an unfinished restart on these nodes.
@@ -170,6 +171,7 @@ impl Operation {
             Self::CleanRestart => "restart --clean".to_owned(),
             Self::RollingRestart => "restart --rolling".to_owned(),
             Self::RestartOutdated => "restart --rolling --outdated".to_owned(),
+            Self::Restart(node) => format!("restart {node}"),
             Self::FinishRestart => "restart --finish".to_owned(),
             Self::AbortRestart => "restart --abort".to_owned(),
             Self::DismissRestart(_) => "restart --dismiss".to_owned(),

@@ -236,7 +236,7 @@ fn a_console_without_a_feed() {
 #[test]
 fn each_problem_has_one_finding() {
     type Change = fn(&mut Scene);
-    let cases: [(Code, Change); 34] = [
+    let cases: [(Code, Change); 35] = [
         (Code::MemberSuspected, |scene| {
             status_of(scene, "node-2", MemberStatus::Suspected);
         }),
@@ -367,6 +367,11 @@ fn each_problem_has_one_finding() {
         (Code::UpgradeUnfinished, |scene| {
             upgrade(scene, "node-2");
             change_status(scene, "node-3", |s| s.node.program_replaced = true);
+        }),
+        (Code::SettingsNotApplied, |scene| {
+            change_status(scene, "node-2", |s| {
+                s.node.config_file.get_or_insert_default().changed = vec!["zone".into()];
+            });
         }),
         (Code::PathCut, |scene| {
             fixture::cut(&mut scene.cluster, "node-2", "node-3", 40);

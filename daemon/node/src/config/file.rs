@@ -43,8 +43,15 @@ impl ConfigFile {
 
     /// Whether a new process would read other settings, or fail to. Comments and order do not count.
     pub fn has_changed(&self) -> bool {
-        FileVersion::of(&self.path) != self.version
-            && !Self::read(self.path.clone()).is_ok_and(|now| now.layer == self.layer)
+        !self.present_layer().is_ok_and(|now| now == self.layer)
+    }
+
+    /// What the file says by now.
+    pub(super) fn present_layer(&self) -> Result<Layer, Failure> {
+        if FileVersion::of(&self.path) == self.version {
+            return Ok(self.layer.clone());
+        }
+        load(&self.path.display().to_string())
     }
 }
 

@@ -7,12 +7,14 @@ use std::{
 };
 
 use ringd_base::failure::Failure;
+use ringmaster_shared::api::health::ConfigFileStatus;
 
 use super::{
     environment::{Environment, SEEDS},
     file::ConfigFile,
     path,
     settings::{self, SETTINGS, Setting},
+    start_flags::{absolute, plain},
 };
 use crate::distinct::distinct;
 
@@ -79,6 +81,14 @@ pub fn checked_parts(
     Ok(distinct(parts))
 }
 
+/// A form in which two spellings of one value are equal.
+fn comparable(setting: &Setting, text: String) -> String {
+    match setting.value_name {
+        "DIR" | "FILE" => absolute(Path::new(&text)),
+        _ => plain(setting, text),
+    }
+}
+
 /// The texts as one list.
 pub(super) fn joined(given: &[Given]) -> String {
     let texts: Vec<&str> = given.iter().map(|given| given.text.trim()).collect();
@@ -139,6 +149,40 @@ impl Layers {
             this.sources[FILE].clone_from(&file.layer);
         }
         Ok(this)
+    }
+
+    /// How the present content of the config file differs from these settings.
+    pub fn file_status(&self) -> Option<ConfigFileStatus> {
+        let file = self.file.as_ref()?;
+        let mut status = ConfigFileStatus {
+            path: absolute(&file.path),
+            ..ConfigFileStatus::default()
+        };
+        let now = file.present_layer().unwrap_or_else(|error| {
+            status.error = Some(error.to_string());
+            file.layer.clone()
+        });
+        for setting in SETTINGS {
+            let key = setting.key;
+            let value = |layer: &Layer| Some(comparable(setting, joined(layer.get(key)?)));
+            let is_seeds = SEEDS.contains(&key);
+            let rivals = if is_seeds { &SEEDS[..] } else { &[key] };
+            let mut stronger = self.sources[..FILE].iter();
+            let stronger = stronger.find(|layer| rivals.iter().any(|key| layer.contains_key(*key)));
+            let is_edited = value(&now) != value(&file.layer);
+            match stronger {
+                None if is_edited => status.changed.push(key.to_owned()),
+                // a seed is often given by hand, for one start
+                Some(layer)
+                    if value(&now).is_some_and(|in_file| Some(in_file) != value(layer))
+                        && (is_edited || !is_seeds) =>
+                {
+                    status.overridden.push(key.to_owned());
+                }
+                _ => {}
+            }
+        }
+        Some(status)
     }
 
     /// The settings from a pipe as environment variables, in which form every version can take them over.

@@ -67,7 +67,7 @@ fn is_in_file(given: &Given) -> bool {
 }
 
 /// A spelling of the checked value that needs no quotes in a shell and that every version accepts.
-fn plain(setting: &Setting, text: String) -> String {
+pub(super) fn plain(setting: &Setting, text: String) -> String {
     let plain = match setting.value_name {
         "TIME" => duration::parse(&text).map(in_words),
         "BYTES" => size(&text).map(|bytes| bytes.to_string()),

@@ -19,9 +19,10 @@ use ringmaster_shared::{
     api::{
         background::BackgroundStatus,
         health::{
-            ClusterStatus, Container, CopyProgress, FailedRequests, GossipHealth, NodeStatus,
-            PathFault, Pauses, ProcessInfo, RedisQueues, RedisRefusal, ReplicationStatus,
-            StalledBacklog, StatusResponse, StorageStatus, UnreachedMember, Usage,
+            ClusterStatus, ConfigFileStatus, Container, CopyProgress, FailedRequests, GossipHealth,
+            NodeStatus, PathFault, Pauses, ProcessInfo, RedisQueues, RedisRefusal,
+            ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus, UnreachedMember,
+            Usage,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::{CleanRestartStatus, ProcedureStatus},
@@ -140,6 +141,8 @@ pub struct NodeSnapshot {
     /// How far its timestamps are ahead of its clock.
     pub clock_lead: std::time::Duration,
     pub setting_warnings: Vec<String>,
+    pub config_file: Option<ConfigFileStatus>,
+    pub data_dir: Option<String>,
     pub access: AccessSnapshot,
     /// What must be equal on all nodes.
     pub uniform: BTreeMap<String, String>,
@@ -335,6 +338,8 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
             .filter(|_| look.clock_lead > super::wrong_clock::LEAD_REPORTED),
         redis_port: facts.redis_port,
         setting_warnings: look.setting_warnings.clone(),
+        config_file: look.config_file.clone().map(Box::new),
+        data_dir: look.data_dir.clone(),
         procedure: look.procedure.clone(),
         pauses: look.pauses,
         uniform: look.uniform.clone(),
