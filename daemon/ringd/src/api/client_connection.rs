@@ -1,9 +1,9 @@
 //! What handlers know of the connection on which their request came.
 
 pub mod sending_half;
+pub mod shared_tls;
 
 use std::{
-    cell::Cell,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
@@ -11,6 +11,9 @@ use std::{
 use tokio::time::Instant;
 
 use self::sending_half::SendingHalf;
+
+/// For the runtime to report what the kernel has already received.
+pub const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
 
 /// Where a request comes from.
 #[derive(Debug, Clone, Copy)]
@@ -25,8 +28,6 @@ tokio::task_local! {
     pub static SENDING_HALF: SendingHalf;
     /// For how long the request has waited for this node to serve.
     pub static WAITED: Duration;
-    /// Whether the next write on this connection has waited for a restart, in the node or in the listener's queue.
-    pub static IS_DELAYED: Cell<bool>;
 }
 
 /// From when the timeout of the current request counts. That includes its wait for the node, but not its upload.

@@ -244,7 +244,7 @@ pub async fn write(
     let body = bodies.if_room(&node.admission, &headers, body).await?;
     let held = bodies.read(&headers, body, body_max).await?;
     // after the body was read, because the connection could not be reused otherwise
-    let service = DataService::open_to_write(&node).await?;
+    let service = DataService::open_to_write(&node)?;
     let put = match media {
         Media::Json => value::parse_put(&held.bytes, max_bytes)?,
         Media::Raw => value::Put {
@@ -294,7 +294,7 @@ pub async fn delete(
 ) -> ApiResult<Response> {
     let key = key::from_path(uri.path())?;
     let delete: DeleteRequest = api.bodies.optional_json(&headers, body).await?;
-    let service = DataService::open_to_write(&node).await?;
+    let service = DataService::open_to_write(&node)?;
     let in_body = delete.context.as_deref();
     let order = order(&service, key, &headers, in_body, level.consistency)?;
     if order.condition == Condition::Absent {

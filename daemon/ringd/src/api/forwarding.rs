@@ -52,6 +52,8 @@ use super::{
 const BACKOFF: Backoff = Backoff::from_millis(25, 400);
 /// A blocking read waits this long, and is then forwarded as a plain one. Without a pause its client would spin.
 const WAIT_INSTEAD: Duration = Duration::from_secs(1);
+/// After so long without a node that takes a write, its client may have left and written the key again.
+const SLOW_CONNECT: Duration = Duration::from_millis(200);
 /// Nodes that are tried between two pauses.
 const TARGETS_MAX: usize = 3;
 
@@ -157,7 +159,7 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     let mut attempt = 0;
     loop {
         if !only_reads(&parts) {
-            refuse_if_abandoned(node, attempt > 0).await?;
+            refuse_if_abandoned(node, attempt > 0)?;
         }
         states.mark_unchanged();
         // gossip has ended, so no further node can turn out to serve
@@ -293,9 +295,18 @@ async fn forward(
     let reads = only_reads(parts);
     // longer than the timeout of the target, so that its own response is returned
     let patience = node.config.limits.request_timeout + Duration::from_secs(1);
+    let began = Instant::now();
+    let check_client = || {
+        if reads {
+            Ok(())
+        } else {
+            refuse_if_abandoned(node, began.elapsed() >= SLOW_CONNECT)
+        }
+    };
     for target in targets {
+        check_client()?;
         let request = hop::request(target, &node.facts.id, parts, body.clone());
-        match hop::send(target, request, patience).await {
+        match hop::send(target, request, patience, || check_client().is_ok()).await {
             Hop::Answered(answer) if reads => {
                 return state.shared.answers.answer(answer).await.map(Some);
             }

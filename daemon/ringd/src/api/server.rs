@@ -48,10 +48,11 @@ use tower::util::BoxCloneSyncService;
 
 use super::{
     client_connection::{
-        CONNECTED_FROM, IS_DELAYED,
+        CONNECTED_FROM, READ_AHEAD_TIME,
         sending_half::{Half, SendingHalf},
+        shared_tls::SharedTls,
     },
-    data::{service::READ_AHEAD_TIME, watch},
+    data::watch,
     error::ApiError,
 };
 use backend::Backends;
@@ -98,6 +99,14 @@ pub enum Successor {
     Serving,
     /// It refuses requests, so waiting for those of kept-alive connections would only lengthen an outage.
     InStandby,
+}
+
+/// What is known of a connection when it is accepted.
+struct Arrival {
+    from: SocketAddr,
+    place: ConnectionSlot,
+    /// It may have waited in the queue of the listener, for this process to start.
+    is_backlog: bool,
 }
 
 /// A running server. Each connection has a clone.
@@ -190,7 +199,7 @@ impl Server {
     async fn accept<F: Future<Output = ()> + Send + 'static>(
         self,
         listener: TcpListener,
-        serve: impl Fn(Self, TcpStream, SocketAddr, ConnectionSlot) -> F,
+        serve: impl Fn(Self, TcpStream, Arrival) -> F,
     ) {
         let mut failing = false;
         // an inherited listener has queued connections since the previous process stopped
@@ -218,9 +227,16 @@ impl Server {
                         () = self.stop.cancelled() => return,
                     };
                     let Some(place) = place else { return };
-                    let serving = serve(self.clone(), stream, from, place);
+                    let serving = serve(
+                        self.clone(),
+                        stream,
+                        Arrival {
+                            from,
+                            place,
+                            is_backlog,
+                        },
+                    );
                     let serving = CALLER.scope(Cell::default(), serving);
-                    let serving = IS_DELAYED.scope(Cell::new(is_backlog), serving);
                     self.connections
                         .spawn(CONNECTED_FROM.scope(from.ip(), serving));
                 }
@@ -253,20 +269,19 @@ impl Server {
         silence().await;
     }
 
-    async fn serve(self, stream: TcpStream, from: SocketAddr, place: ConnectionSlot) {
+    async fn serve(self, stream: TcpStream, arrival: Arrival) {
+        let from = arrival.from;
         let _open = self.metrics.connection_guard();
         let Some(tls) = self.backends.get(|backend| backend.tls.clone()).await else {
             return;
         };
         let Some(tls) = tls else {
             let (reads, writes) = stream.into_split();
-            return self
-                .exchange(Half::Tcp(reads), writes, None, from, place)
-                .await;
+            return self.exchange(Half::Tcp(reads), writes, None, arrival).await;
         };
         let accepted = tokio::select! {
             accepted = tokio::time::timeout(self.header_timeout, tls.accept(stream)) => accepted,
-            () = place.dropped() => return,
+            () = arrival.place.dropped() => return,
             () = self.closing(Instant::now(), || None) => return,
         };
         let plain = if tls.is_enforced() {
@@ -280,7 +295,7 @@ impl Server {
             Ok(Ok(Accepted::Plain(stream))) => {
                 let (reads, writes) = stream.into_split();
                 return self
-                    .exchange(Half::Tcp(reads), writes, Some(plain), from, place)
+                    .exchange(Half::Tcp(reads), writes, Some(plain), arrival)
                     .await;
             }
             Ok(Ok(Accepted::Client(stream))) => (stream, Entrance::Clients),
@@ -291,9 +306,14 @@ impl Server {
             Ok(Err(error)) => return tracing::debug!("{from}: no TLS: {error}"),
             Err(_) => return tracing::debug!("{from}: sent no whole TLS handshake in time"),
         };
-        let (reads, writes) = tokio::io::split(stream);
-        self.exchange(Half::Tls(reads, None), writes, Some(entrance), from, place)
-            .await;
+        let stream = SharedTls::new(*stream);
+        self.exchange(
+            Half::Tls(stream.clone(), None),
+            stream,
+            Some(entrance),
+            arrival,
+        )
+        .await;
     }
 
     /// Answers the requests of one connection. A node without TLS has no `entrance`.
@@ -302,11 +322,18 @@ impl Server {
         reads: Half,
         writes: impl AsyncWrite + Send + Unpin + 'static,
         entrance: Option<Entrance>,
-        from: SocketAddr,
-        place: ConnectionSlot,
+        arrival: Arrival,
     ) {
+        let Arrival {
+            from,
+            place,
+            is_backlog,
+        } = arrival;
         let writes = Refusals::new(Stalling::new(writes, WRITE_STALL));
         let reads = SendingHalf::new(reads);
+        if is_backlog {
+            reads.mark_delayed();
+        }
         let dispatcher = &Dispatcher::new(self.backends.clone(), reads.clone());
         let received = Arc::new(AtomicBool::new(false));
         let timer_received = received.clone();
@@ -322,7 +349,9 @@ impl Server {
         let entrance = &entrance.unwrap_or(Entrance::Open);
         let last_request = &Mutex::new(None);
         let service = service_fn(move |request: hyper::Request<Incoming>| {
-            *last_request.lock() = Some(Instant::now());
+            let now = Instant::now();
+            *last_request.lock() = Some(now);
+            dispatcher.client.begin_request(now);
             let refusal = entrance
                 .refusal(&request)
                 .or_else(|| host_refusal(&request))
@@ -374,7 +403,7 @@ impl Server {
                 tracing::debug!("all connections are in use; dropped {from}, which was idle");
                 return;
             }
-            () = dispatcher.is_in_the_way() => return,
+            () = dispatcher.must_close() => return,
             () = self.closing(Instant::now(), || *last_request.lock()) => {
                 // hyper would wait for the rest of a first head that has begun
                 if last_request.lock().is_none() {
@@ -410,6 +439,7 @@ async fn answer(
         }
     }
     let mut answer = dispatcher.answer(request.map(Body::new)).await;
+    dispatcher.client.end_request();
     if is_over_limit {
         let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(header::CONNECTION, close);

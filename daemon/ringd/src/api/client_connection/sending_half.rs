@@ -9,22 +9,28 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
+use ringd_base::failpoints::broken;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, ReadBuf, ReadHalf},
+    io::{AsyncRead, AsyncReadExt, ReadBuf},
     net::{TcpStream, tcp::OwnedReadHalf},
+    time::Instant,
 };
-use tokio_rustls::server::TlsStream;
 
-pub type TlsReadHalf = ReadHalf<Box<TlsStream<TcpStream>>>;
+use super::shared_tls::SharedTls;
+
+/// After a request that took so long, the client may have left without waiting for those behind it.
+const SLOW_REQUEST: Duration = Duration::from_secs(1);
 
 pub enum Half {
     Tcp(OwnedReadHalf),
     /// With a byte that was read ahead: a peek at the socket would see the last record of a client that
     /// closes, and not its end.
-    Tls(TlsReadHalf, Option<u8>),
+    Tls(SharedTls, Option<u8>),
 }
 
 impl Half {
@@ -53,22 +59,84 @@ impl Half {
             Self::Tls(half, _) => Pin::new(half).poll_read(cx, buf),
         }
     }
+
+    /// Whether the kernel reports one of these events, or a broken connection. The runtime may not know that yet.
+    fn has(&self, events: PollFlags) -> bool {
+        let ask = |socket: &TcpStream| {
+            let found = poll(
+                &mut [PollFd::new(socket, events)],
+                Some(&Timespec::default()),
+            );
+            found.is_ok_and(|count| count > 0)
+        };
+        match self {
+            Self::Tcp(half) => ask(half.as_ref()),
+            Self::Tls(tls, _) => tls.with_socket(ask),
+        }
+    }
+}
+
+/// Where an HTTP connection is.
+#[derive(Clone, Copy)]
+enum Phase {
+    New,
+    InRequest { since: Instant },
+    Answered,
+}
+
+struct Inner {
+    half: Half,
+    phase: Phase,
+    /// What the client has sent so far has waited in the node.
+    is_delayed: bool,
+    /// The last read found nothing.
+    is_starved: bool,
 }
 
 /// Cheap handle. Only one task may wait on it at a time: the half wakes the last one that asked. That is the
 /// task of the connection, and after an upgrade the one that took it over.
 #[derive(Clone)]
-pub struct SendingHalf(Arc<Mutex<Half>>);
+pub struct SendingHalf(Arc<Mutex<Inner>>);
 
 impl SendingHalf {
     pub fn new(half: Half) -> Self {
-        Self(Arc::new(Mutex::new(half)))
+        Self(Arc::new(Mutex::new(Inner {
+            half,
+            phase: Phase::New,
+            is_delayed: false,
+            is_starved: false,
+        })))
     }
 
-    /// Returns when the client closes this half or the connection breaks.
+    pub fn begin_request(&self, now: Instant) {
+        self.0.lock().phase = Phase::InRequest { since: now };
+    }
+
+    pub fn end_request(&self) {
+        let mut inner = self.0.lock();
+        if let Phase::InRequest { since } = std::mem::replace(&mut inner.phase, Phase::Answered) {
+            inner.is_delayed |= since.elapsed() >= SLOW_REQUEST;
+        }
+    }
+
+    /// Records that the requests sent so far have waited. That lasts until all of them are answered.
+    pub fn mark_delayed(&self) {
+        self.0.lock().is_delayed = true;
+    }
+
+    pub fn is_delayed(&self) -> bool {
+        self.0.lock().is_delayed
+    }
+
+    /// Whether the client has closed this half, even behind bytes that are not read yet.
+    pub fn has_closed(&self) -> bool {
+        self.0.lock().half.has(PollFlags::RDHUP) && !broken("closed-connection")
+    }
+
+    /// Returns when the client closes this half or the connection breaks. Unread bytes hide that.
     pub async fn closed(&self) {
         poll_fn(|cx| {
-            match ready!(self.0.lock().poll_peek(cx)) {
+            match ready!(self.0.lock().half.poll_peek(cx)) {
                 // the rest of the body or another request; reading it wakes this task again
                 Ok(1..) => Poll::Pending,
                 Ok(0) | Err(_) => Poll::Ready(()),
@@ -90,6 +158,12 @@ impl AsyncRead for SendingHalf {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.0.lock().poll_read(cx, buf)
+        let mut inner = self.0.lock();
+        let read = inner.half.poll_read(cx, buf);
+        inner.is_starved = read.is_pending();
+        if inner.is_delayed && inner.is_starved && matches!(inner.phase, Phase::Answered) {
+            inner.is_delayed = inner.half.has(PollFlags::IN | PollFlags::RDHUP);
+        }
+        read
     }
 }

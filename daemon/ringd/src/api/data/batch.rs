@@ -188,7 +188,7 @@ pub async fn put(
     body: Body,
 ) -> ApiResult<Response> {
     let held = api.bodies.read(&headers, body, body_max(&node)).await?;
-    let service = DataService::open_to_write(&node).await?;
+    let service = DataService::open_to_write(&node)?;
     let mut batch = Batch::new(service, parameters.consistency, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     lifetime::refuse_in_batch(&headers)?;
@@ -220,7 +220,7 @@ pub async fn delete(
     body: Body,
 ) -> ApiResult<Response> {
     let held = api.bodies.read(&headers, body, body_max(&node)).await?;
-    let service = DataService::open_to_write(&node).await?;
+    let service = DataService::open_to_write(&node)?;
     let mut batch = Batch::new(service, level.consistency, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchDeleteRequest = body::parse(&headers, &held.bytes)?;
@@ -249,7 +249,7 @@ pub async fn renew(
     body: Body,
 ) -> ApiResult<Response> {
     let held = api.bodies.read(&headers, body, body_max(&node)).await?;
-    let service = DataService::open_to_write(&node).await?;
+    let service = DataService::open_to_write(&node)?;
     let batch = Batch::new(service, Consistency::Quorum, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchRenewRequest = body::parse(&headers, &held.bytes)?;

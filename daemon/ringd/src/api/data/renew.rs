@@ -70,7 +70,7 @@ pub async fn renew(
     let seconds =
         seconds.ok_or_else(|| ApiError::bad_request("a renewal needs a ttl, such as ?ttl=60"))?;
     let ttl = parse_ttl(seconds)?;
-    let service = DataService::open_to_write(&node).await?;
+    let service = DataService::open_to_write(&node)?;
     let condition = match conditions::of_write(&service, &key, &headers, None)? {
         (Condition::Always | Condition::Present, None) => Condition::Present,
         (exactly @ Condition::Exactly(_), None) => exactly,

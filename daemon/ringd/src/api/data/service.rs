@@ -3,7 +3,7 @@
 //!
 //! All waits of a write end by one deadline, which counts from the arrival of its request.
 
-use std::{cell::Cell, iter::repeat_n, sync::Arc, time::Duration};
+use std::{iter::repeat_n, sync::Arc, time::Duration};
 
 use ringd_base::{large::LARGE_BYTES, time};
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
@@ -21,17 +21,14 @@ use ringmaster_shared::{
     member::Lifecycle,
     version::{Value, VersionVector},
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::lifetime::TimeLeft;
 use crate::api::{
     body::busy,
-    client_connection::{IS_DELAYED, SENDING_HALF, arrival},
+    client_connection::{SENDING_HALF, arrival},
     error::{ApiError, ApiResult, not_serving},
 };
-
-/// For the runtime to report what the kernel has already received.
-pub const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
 
 /// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
 /// context contains a dot.
@@ -51,19 +48,20 @@ pub fn abandoned() -> ApiError {
     busy("the node was delayed, and the client has closed its side of the connection")
 }
 
-/// For an HTTP write that may have waited for a restart or a pause. Read its body first, which hides the end of the
-/// connection.
-pub async fn refuse_if_abandoned(node: &Node, has_waited: bool) -> ApiResult<()> {
-    let is_delayed = IS_DELAYED.try_with(Cell::take).unwrap_or(false) || has_waited;
-    if (is_delayed || node.was_paused(node.config.limits.request_timeout))
-        && let Ok(client) = SENDING_HALF.try_get()
-        && Box::pin(timeout(READ_AHEAD_TIME, client.closed()))
-            .await
-            .is_ok()
-    {
-        return Err(abandoned());
+/// For an HTTP write that is about to begin. A client may close its sending half and still wait, so that counts only after
+/// a delay: in this request (`has_waited`), in one before it, or of the whole process.
+pub fn refuse_if_abandoned(node: &Node, has_waited: bool) -> ApiResult<()> {
+    let is_abandoned = SENDING_HALF.try_with(|client| {
+        if has_waited {
+            client.mark_delayed();
+        }
+        let is_late = client.is_delayed() || node.was_paused(node.config.limits.request_timeout);
+        is_late && client.has_closed()
+    });
+    match is_abandoned {
+        Ok(true) => Err(abandoned()),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Access to the data through a node that serves clients.
@@ -82,9 +80,9 @@ impl<'a> DataService<'a> {
     }
 
     /// For an HTTP request that writes, after its body was read.
-    pub async fn open_to_write(node: &'a Node) -> ApiResult<Self> {
+    pub fn open_to_write(node: &'a Node) -> ApiResult<Self> {
         let service = Self::open(node)?;
-        refuse_if_abandoned(node, false).await?;
+        refuse_if_abandoned(node, false)?;
         Ok(service)
     }
 

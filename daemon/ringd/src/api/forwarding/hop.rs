@@ -96,7 +96,13 @@ pub fn request(target: &Target, me: &NodeId, parts: &Parts, body: Bytes) -> Requ
     request
 }
 
-pub async fn send(target: &Target, mut request: Request<Full<Bytes>>, patience: Duration) -> Hop {
+/// `is_wanted` is asked last, when only sending remains.
+pub async fn send(
+    target: &Target,
+    mut request: Request<Full<Bytes>>,
+    patience: Duration,
+    is_wanted: impl Fn() -> bool,
+) -> Hop {
     if let Some(hello) = &target.proof
         && let Err(error) = handshake::connect(&target.address, hello, CONNECT).await
     {
@@ -107,6 +113,9 @@ pub async fn send(target: &Target, mut request: Request<Full<Bytes>>, patience: 
         Ok(Err(why)) => return Hop::DidNothing(why),
         Err(_) => return Hop::DidNothing("it does not accept the connection".to_owned()),
     };
+    if !is_wanted() {
+        return Hop::DidNothing("its client has left".to_owned());
+    }
     if !connected.is_encrypted {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
@@ -252,7 +261,7 @@ mod tests {
         let (parts, ()) = client.expect("valid").into_parts();
         let me = NodeId::new("node-1").expect("valid");
         let request = request(&target, &me, &parts, Bytes::from_static(b"value"));
-        let hop = send(&target, request, Duration::from_secs(20)).await;
+        let hop = send(&target, request, Duration::from_secs(20), || true).await;
         (hop, server.await.expect("it ran"))
     }
 
@@ -316,7 +325,7 @@ mod tests {
             tls: None,
         };
         let request = Request::new(Full::new(Bytes::new()));
-        let hop = send(&unreachable, request, Duration::from_secs(20)).await;
+        let hop = send(&unreachable, request, Duration::from_secs(20), || true).await;
         assert_eq!(kind(&hop), "did nothing", "{hop:?}");
     }
 }

@@ -121,7 +121,7 @@ impl<'a, 'p> Connection<'a, 'p> {
     async fn exchange_until_held(&mut self, turn: Option<Pass<'_>>) -> Result<(), End> {
         let node = self.api.node();
         if let Some(Held { words, arrived }) = self.held.take() {
-            self.has_left = self.transport.has_ended().await;
+            self.has_left = Box::pin(self.has_ended(true)).await;
             if self.closing.is_cancelled() {
                 return Err(not_serving(node).into());
             }
@@ -429,11 +429,24 @@ impl<'a, 'p> Connection<'a, 'p> {
             }
         }
         let has_stalled = self.backlog.stalled >= node.config.limits.request_timeout;
-        let is_late = || is_starting || has_stalled || node.was_paused(Duration::ZERO);
-        if is_write && (self.has_left || (is_late() && self.transport.has_ended().await)) {
+        let has_waited = is_starting || (is_write && node.was_paused(Duration::ZERO));
+        // a stall affects many connections at once, and their pipelines would fill the memory
+        if is_write
+            && (self.has_left
+                || ((has_waited || has_stalled) && Box::pin(self.has_ended(has_waited)).await))
+        {
             return Err(abandoned().into());
         }
         Ok(())
+    }
+
+    /// Whether the client has closed the connection. With `may_buffer`, it looks behind a long pipeline too.
+    async fn has_ended(&mut self, may_buffer: bool) -> bool {
+        let held = self.decoder.held_bytes() + self.session.held_bytes();
+        let may_buffer = may_buffer && self.credentials.is_logged_in();
+        let (bodies, memory) = (&self.api.state.shared.bodies, &mut self.memory);
+        let has_room = |input| may_buffer && bodies.resize(memory, held + input);
+        self.transport.has_ended(has_room).await
     }
 
     async fn send(&mut self, reply: Reply) -> Result<(), End> {

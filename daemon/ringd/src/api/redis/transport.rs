@@ -4,11 +4,11 @@ use std::{io, pin::pin, time::Duration};
 
 use bytes::{BufMut, BytesMut};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink},
+    io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink},
     time::timeout,
 };
 
-use crate::api::data::service::READ_AHEAD_TIME;
+use crate::api::client_connection::{READ_AHEAD_TIME, sending_half::SendingHalf};
 
 const READ_BYTES: usize = 4 << 10;
 /// A larger buffer is freed when it is no longer needed.
@@ -18,7 +18,7 @@ const PIPELINE_BYTES_MAX: usize = 32 << 20;
 const LINGER: Duration = Duration::from_millis(250);
 
 pub struct Transport {
-    reads: Box<dyn AsyncRead + Send + Sync + Unpin>,
+    reads: SendingHalf,
     writes: Box<dyn AsyncWrite + Send + Sync + Unpin>,
     /// Received, and not yet decoded.
     pub input: BytesMut,
@@ -27,11 +27,11 @@ pub struct Transport {
 
 impl Transport {
     pub fn new(
-        reads: impl AsyncRead + Send + Sync + Unpin + 'static,
+        reads: SendingHalf,
         writes: impl AsyncWrite + Send + Sync + Unpin + 'static,
     ) -> Self {
         Self {
-            reads: Box::new(reads),
+            reads,
             writes: Box::new(writes),
             input: BytesMut::new(),
             has_grown: false,
@@ -48,16 +48,28 @@ impl Transport {
         matches!(self.reads.read_buf(&mut self.input).await, Ok(1..))
     }
 
-    /// Whether the client has closed the connection behind the commands that wait. A long pipeline hides that.
-    pub async fn has_ended(&mut self) -> bool {
-        while self.input.len() < KEPT_BYTES_MAX
-            && let Ok(is_open) = timeout(READ_AHEAD_TIME, self.receive()).await
-        {
-            if !is_open {
-                return true;
+    /// Whether the client has closed the connection behind the commands that wait. The end of a long pipeline may still be
+    /// with the client's kernel, so this receives as long as `has_room` accepts the next size of the input.
+    pub async fn has_ended(&mut self, mut has_room: impl FnMut(usize) -> bool) -> bool {
+        while !self.reads.has_closed() {
+            let bytes = self.input.len();
+            let received = if bytes < KEPT_BYTES_MAX {
+                timeout(READ_AHEAD_TIME, self.receive()).await
+            } else if bytes < PIPELINE_BYTES_MAX && has_room(bytes + KEPT_BYTES_MAX) {
+                self.has_grown = true;
+                timeout(
+                    READ_AHEAD_TIME,
+                    receive_part(&mut self.reads, &mut self.input),
+                )
+                .await
+            } else {
+                return false;
+            };
+            if received != Ok(true) {
+                return received.is_ok();
             }
         }
-        false
+        true
     }
 
     /// Some clients read no reply until they have sent their whole pipeline. So this receives while it is blocked, as
@@ -76,9 +88,7 @@ impl Transport {
                 && has_room(self.input.len() + KEPT_BYTES_MAX)
             {
                 self.has_grown = true;
-                self.input.reserve(KEPT_BYTES_MAX);
-                let mut room = (&mut self.input).limit(KEPT_BYTES_MAX);
-                if !matches!(self.reads.read_buf(&mut room).await, Ok(1..)) {
+                if !receive_part(&mut self.reads, &mut self.input).await {
                     break;
                 }
             }
@@ -98,4 +108,13 @@ impl Transport {
         };
         let _ = timeout(LINGER, closing).await;
     }
+}
+
+/// Adds at most [`KEPT_BYTES_MAX`] to `input`; returns `false` at its end. Safe to cancel.
+async fn receive_part(reads: &mut SendingHalf, input: &mut BytesMut) -> bool {
+    input.reserve(KEPT_BYTES_MAX);
+    matches!(
+        reads.read_buf(&mut input.limit(KEPT_BYTES_MAX)).await,
+        Ok(1..)
+    )
 }

@@ -27,7 +27,7 @@ use tower::Service;
 
 use super::{backend::Backends, refused};
 use crate::api::{
-    client_connection::{IS_DELAYED, SENDING_HALF, WAITED, sending_half::SendingHalf},
+    client_connection::{SENDING_HALF, WAITED, sending_half::SendingHalf},
     data::{service::abandoned, wait},
     error::ApiError,
 };
@@ -64,7 +64,7 @@ impl Dispatcher {
     }
 
     /// Returns when the connection has to close, because it delays the next generation.
-    pub async fn is_in_the_way(&self) {
+    pub async fn must_close(&self) {
         loop {
             self.backends.stragglers.notified().await;
             if self.is_busy.load(Relaxed) {
@@ -98,6 +98,7 @@ impl Dispatcher {
         if request.uri().path().starts_with(BATCHES) {
             bytes = bytes.max(BATCH_BYTES_MIN);
         }
+        self.client.mark_delayed();
         let is_write = !request.method().is_safe();
         let mut pass = tokio::select! {
             biased;
@@ -105,7 +106,6 @@ impl Dispatcher {
             () = self.client.closed(), if is_write => return refused(abandoned()),
             pass = self.backends.hold.wait(arrived, bytes) => pass,
         };
-        IS_DELAYED.with(|is_delayed| is_delayed.set(is_write));
         let mut response = pin!(WAITED.scope(arrived.elapsed(), self.route(request)));
         if bytes > LARGE_BYTES {
             if let Ok(response) = timeout(LARGE_TURN, &mut response).await {
@@ -123,6 +123,7 @@ impl Dispatcher {
         let (head, _) = request.into_parts();
         loop {
             if hold.is_active() {
+                self.client.mark_delayed();
                 drop(hold.wait(Instant::now(), 0).await);
             }
             let is_overdue = hold.is_active();

@@ -16,10 +16,14 @@ use tokio::{
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
-use super::{Backend, ConnectionSlot, Server, Stalling, WRITE_STALL};
+use super::{Arrival, Backend, ConnectionSlot, Server, Stalling, WRITE_STALL};
 use crate::{
     api::{
-        client_connection::ClientConnection,
+        client_connection::{
+            ClientConnection,
+            sending_half::{Half, SendingHalf},
+            shared_tls::SharedTls,
+        },
         redis::{Connection, Parked, Transport},
     },
     run::bind,
@@ -68,8 +72,14 @@ impl Server {
         let addresses: Vec<_> = listeners.iter().flat_map(TcpListener::local_addr).collect();
         loop {
             let closing = self.stop.child_token();
-            let serve = |server: Self, stream, from, slot| {
-                server.serve_redis_client(stream, from, slot, Arc::clone(&port), closing.clone())
+            let serve = |server: Self, stream, arrival: Arrival| {
+                server.serve_redis_client(
+                    stream,
+                    arrival.from,
+                    arrival.place,
+                    Arc::clone(&port),
+                    closing.clone(),
+                )
             };
             let accepting = listeners
                 .into_iter()
@@ -108,13 +118,18 @@ impl Server {
                 () = closing.cancelled() => return,
             },
         };
-        let (stream, is_encrypted) = match accepted {
-            Ok(Ok(Accepted::Plain(stream))) => (Either::Left(stream), false),
-            Ok(Ok(Accepted::Client(stream))) => (Either::Right(stream), true),
+        let (reads, writes, is_encrypted) = match accepted {
+            Ok(Ok(Accepted::Plain(stream))) => {
+                let (reads, writes) = stream.into_split();
+                (Half::Tcp(reads), Either::Left(writes), false)
+            }
+            Ok(Ok(Accepted::Client(stream))) => {
+                let stream = SharedTls::new(*stream);
+                (Half::Tls(stream.clone(), None), Either::Right(stream), true)
+            }
             _ => return tracing::debug!("{from}: no TLS handshake of a client on the Redis port"),
         };
-        let (reads, writes) = tokio::io::split(stream);
-        let transport = Transport::new(reads, Stalling::new(writes, WRITE_STALL));
+        let transport = Transport::new(SendingHalf::new(reads), Stalling::new(writes, WRITE_STALL));
         let client = ClientConnection { from, is_encrypted };
         let mut next = Some(Parked::new(transport, &port));
         while let Some(parked) = next {
