@@ -8,6 +8,7 @@ mod next_head;
 mod redis_port;
 mod refusals;
 mod refused_nodes;
+mod slow_clients;
 mod stalling;
 
 use std::{
@@ -62,6 +63,7 @@ use entrance::Entrance;
 use next_head::HeadTimer;
 use refusals::Refusals;
 use refused_nodes::RefusedNodes;
+use slow_clients::SlowClients;
 use stalling::Stalling;
 
 pub use backend::Backend;
@@ -120,6 +122,7 @@ pub struct Server {
     winding_down: CancellationToken,
     /// The connections that [`Server::wind_down`] waits for.
     in_use: TaskTracker,
+    slow_clients: SlowClients,
     refused_nodes: Arc<RefusedNodes>,
     connections: TaskTracker,
     stop: CancellationToken,
@@ -147,6 +150,7 @@ impl Server {
             successor: Arc::default(),
             winding_down: stop.child_token(),
             in_use: TaskTracker::new(),
+            slow_clients: SlowClients::new(),
             refused_nodes: Arc::default(),
             connections: TaskTracker::new(),
             stop,
@@ -186,6 +190,11 @@ impl Server {
         self.winding_down.cancel();
         self.in_use.close();
         self.in_use.wait().await;
+    }
+
+    /// After [`Self::wind_down`]: waits for uploads and downloads, which [`Self::close`] would cut off.
+    pub async fn wait_for_slow_clients(&self, deadline: Instant) {
+        self.slow_clients.wait(deadline).await;
     }
 
     /// Lets requests in flight end, then closes all connections; waits no longer than `most`.
@@ -252,21 +261,45 @@ impl Server {
         }
     }
 
-    /// Returns when the server has stopped, and expects no further request on a connection.
-    async fn closing(&self, opened: Instant, last_request: impl Fn() -> Option<Instant>) {
+    /// Returns when the server has stopped, and expects no further request on a connection. Before a TLS handshake has
+    /// ended, there is no `client`.
+    async fn closing(
+        &self,
+        client: Option<&SendingHalf>,
+        last_request: impl Fn() -> Option<Instant>,
+    ) {
+        let opened = Instant::now();
         let silence = || async {
             match (self.successor.get(), last_request()) {
                 (None, _) | (Some(Successor::InStandby), Some(_)) => {}
                 (Some(_), last) => sleep_until(last.unwrap_or(opened) + SILENCE).await,
             }
         };
-        if !self.winding_down.is_cancelled() {
-            let _in_use = self.in_use.token();
-            self.winding_down.cancelled().await;
-            silence().await;
+        let in_use = (!self.winding_down.is_cancelled()).then(|| self.in_use.token());
+        self.winding_down.cancelled().await;
+        let until_stop = async {
+            if let Some(_in_use) = in_use {
+                silence().await;
+            }
+            self.stop.cancelled().await;
+        };
+        match client {
+            // boxed, so that a connection needs less memory
+            Some(client) => tokio::select! {
+                () = until_stop => {}
+                () = Box::pin(self.slow_clients.follow(client)) => {}
+            },
+            None => until_stop.await,
         }
-        self.stop.cancelled().await;
         silence().await;
+    }
+
+    /// Returns when a client keeps the connections waiting that queue for the next process.
+    async fn delays_successor(&self, client: &SendingHalf) {
+        if self.successor.get() != Some(&Successor::Serving) {
+            return std::future::pending().await;
+        }
+        slow_clients::until_slow(client).await;
     }
 
     async fn serve(self, stream: TcpStream, arrival: Arrival) {
@@ -282,7 +315,7 @@ impl Server {
         let accepted = tokio::select! {
             accepted = tokio::time::timeout(self.header_timeout, tls.accept(stream)) => accepted,
             () = arrival.place.dropped() => return,
-            () = self.closing(Instant::now(), || None) => return,
+            () = self.closing(None, || None) => return,
         };
         let plain = if tls.is_enforced() {
             Entrance::Probes
@@ -404,13 +437,16 @@ impl Server {
                 return;
             }
             () = dispatcher.must_close() => return,
-            () = self.closing(Instant::now(), || *last_request.lock()) => {
+            () = self.closing(Some(&dispatcher.client), || *last_request.lock()) => {
                 // hyper would wait for the rest of a first head that has begun
                 if last_request.lock().is_none() {
                     return;
                 }
                 connection.as_mut().graceful_shutdown();
-                connection.await
+                tokio::select! {
+                    ended = connection => ended,
+                    () = Box::pin(self.delays_successor(&dispatcher.client)) => return,
+                }
             }
         };
         if let Err(error) = ended {

@@ -53,7 +53,7 @@ pub async fn shutdown(node: &SharedNode, server: &Server) -> Result<Stopped, Fai
         if has_others && first.restart().is_some_and(|next| next.standby.is_none()) {
             server.wind_down().await;
         }
-        leave(node).await;
+        leave(node, server).await;
     }
     // the start has ended or was dropped, so the stage is final
     let stage = node.stage();
@@ -104,8 +104,10 @@ fn turn_clients_away(node: &SharedNode, server: &Server, cause: &Cause) {
 }
 
 /// Finishes the requests in flight, and notifies the other nodes.
-async fn leave(node: &SharedNode) {
-    finish_requests(node).await;
+async fn leave(node: &SharedNode, server: &Server) {
+    let until = Instant::now() + node.config.limits.drain_timeout;
+    finish_requests(node, until).await;
+    server.wait_for_slow_clients(until).await;
     if let Some(opened) = node.stage().opened() {
         duplicates::introduce(node, &opened.peers).await;
     }
@@ -172,8 +174,7 @@ fn with_lease(node: &SharedNode, ticket: StandbyTicket) -> StandbyTicket {
     StandbyTicket { lease, ..ticket }
 }
 
-async fn finish_requests(node: &SharedNode) {
-    let until = Instant::now() + node.config.limits.drain_timeout;
+async fn finish_requests(node: &SharedNode, until: Instant) {
     let under_way = || {
         let coordinated = node.running().map_or(0, |r| r.coordinator.in_flight());
         let coordinated = i64::try_from(coordinated).unwrap_or(i64::MAX);

@@ -133,6 +133,16 @@ impl SendingHalf {
         self.0.lock().half.has(PollFlags::RDHUP) && !broken("closed-connection")
     }
 
+    /// Whether the client has yet to send the rest of a body, or to make room for a response.
+    pub fn waits_for_client(&self) -> bool {
+        let inner = self.0.lock();
+        match inner.phase {
+            Phase::New => false,
+            Phase::InRequest { .. } if inner.is_starved => true,
+            Phase::InRequest { .. } | Phase::Answered => !inner.half.has(PollFlags::OUT),
+        }
+    }
+
     /// Returns when the client closes this half or the connection breaks. Unread bytes hide that.
     pub async fn closed(&self) {
         poll_fn(|cx| {
