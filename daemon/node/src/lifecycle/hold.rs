@@ -26,6 +26,8 @@ use crate::{Node, status::health::available};
 
 /// How often a quiescing node polls the count of running requests.
 const POLL_EVERY: Duration = Duration::from_millis(1);
+/// How long running requests may keep all new ones waiting, however long their timeout is.
+const FINISH_MAX: Duration = Duration::from_secs(2);
 /// How long a node that has a quorum waits for the other restarted nodes, which `consistency=all` needs.
 const MEMBERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Bytes of held requests that continue at once: the least that admission control allows.
@@ -133,7 +135,7 @@ impl Hold {
 
     /// Waits for the requests that began before the hold. Returns how many did not end in time.
     pub async fn finish_running(&self) -> usize {
-        let until = Instant::now() + self.wait_max / 2;
+        let until = Instant::now() + (self.wait_max / 2).min(FINISH_MAX);
         while self.running.load(SeqCst) > 0 && Instant::now() < until {
             sleep(POLL_EVERY).await;
         }
@@ -244,6 +246,15 @@ mod tests {
             drop(running);
         };
         assert_eq!(tokio::join!(hold.finish_running(), ends).0, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_timeout_lets_no_stalled_request_delay_the_others() {
+        let (hold, began) = (Hold::new(Duration::from_secs(60)), Instant::now());
+        let _stalled = hold.try_pass();
+        hold.begin();
+        assert_eq!(hold.finish_running().await, 1);
+        assert!(began.elapsed() < FINISH_MAX * 2);
     }
 
     #[tokio::test(start_paused = true)]
