@@ -58,6 +58,8 @@ impl Series {
 
 /// Shared by reference.
 pub struct Metrics {
+    /// When the counters were zero, which is at the start of the process.
+    started: jiff::Timestamp,
     requests: Family<RequestLabels, Counter>,
     latency: Family<RouteLabels, Histogram, fn() -> Histogram>,
     /// The members of both families. A lookup there would allocate and hash its labels.
@@ -74,6 +76,7 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         Self {
+            started: jiff::Timestamp::now(),
             requests: Family::default(),
             latency: Family::new_with_constructor(|| Histogram::new(LATENCY_BUCKETS)),
             series: RwLock::default(),

@@ -18,7 +18,7 @@ use ringd_replication::{
 use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
-        health::{ChainCertificate, NodeStatus, StatusResponse},
+        health::{ChainCertificate, StatusResponse, Usage},
         membership::GossipStatus,
     },
     member::Lifecycle,
@@ -82,15 +82,18 @@ fn unix_s(time: Timestamp) -> u64 {
 
 /// Under the names that all client libraries of Prometheus use.
 #[derive(Debug)]
-struct Process(NodeStatus);
+struct Process {
+    started: Timestamp,
+    usage: Option<Usage>,
+}
 
 impl Collector for Process {
     #[rustfmt::skip]
     fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
         let rows = &mut Rows(encoder);
-        let started = unix_s(self.0.start_time);
+        let started = unix_s(self.started);
         rows.gauges(&[("start_time_seconds", "When this process started, Unix time", started)])?;
-        let Some(usage) = self.0.usage else {
+        let Some(usage) = self.usage else {
             return Ok(());
         };
         let seconds = ConstCounter::new(usage.cpu_ms as f64 / 1000.0);
@@ -103,7 +106,10 @@ impl Scrape {
     /// In the format `OpenMetrics`.
     pub fn render(self) -> String {
         let mut registry = Registry::default();
-        let process = Process(self.status.node.clone());
+        let process = Process {
+            started: self.metrics.started,
+            usage: self.status.node.usage,
+        };
         let own = registry.sub_registry_with_prefix("ringd");
         own.register_collector(Box::new(self));
         let usual = registry.sub_registry_with_prefix("process");
@@ -173,7 +179,7 @@ impl Scrape {
             ("partitions_incomplete", "Partitions with a replica that does not answer", (partitions.total - partitions.all_replicas).into()),
             ("dirty_partitions", "Partitions to be compared because hints for them were dropped", repair.dirty.values().sum()),
             ("tombstones_waiting", "Tombstones that wait for other nodes before they can be collected", repair.tombstones_waiting),
-            ("start_time_seconds", "When this process started, Unix time", unix_s(node.start_time)),
+            ("start_time_seconds", "When this generation started, Unix time", unix_s(node.start_time)),
             ("timestamps_ahead_until_seconds", "The Unix time that timestamps have reached, if over 5 s ahead of the clock", node.timestamps_ahead_until.map_or(0, unix_s)),
             ("serving", "1 while this node serves clients", (node.lifecycle == Lifecycle::Serving).into()),
             ("gossip_rumors", "Updates being spread", gossip.active_rumors as u64),
@@ -256,7 +262,6 @@ impl Scrape {
 mod tests {
     use std::time::Duration;
 
-    use ringmaster_shared::api::health::Usage;
     use test_base::ids::id;
 
     use super::*;
@@ -304,11 +309,15 @@ mod tests {
             cpu_ms_per_s: None,
             memory_bytes: 4_096,
         });
+        let started = format!(
+            "process_start_time_seconds {}",
+            unix_s(scrape.metrics.started)
+        );
         let out = scrape.render();
         for sample in [
             "process_cpu_seconds_total 1.25",
             "process_resident_memory_bytes 4096",
-            "process_start_time_seconds 0",
+            &started,
         ] {
             assert!(out.contains(&format!("\n{sample}\n")), "{sample}:\n{out}");
         }
