@@ -18,7 +18,7 @@ use ringmaster_shared::{
     error::ErrorCode,
     id::NodeId,
 };
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::timeout};
 
 pub use crate::cluster::restart::LEASE_SECONDS;
 use crate::{cluster::Target, collect::connect::operator};
@@ -75,6 +75,7 @@ struct Holder {
     /// The procedure this one takes over from.
     replaces: Option<String>,
     state: Mutex<State>,
+    renew_now: Notify,
 }
 
 struct State {
@@ -100,6 +101,7 @@ impl Lease {
             client: client.clone(),
             nodes,
             replaces,
+            renew_now: Notify::new(),
             state: Mutex::new(State {
                 procedure,
                 granted: BTreeMap::new(),
@@ -122,7 +124,7 @@ impl Lease {
         let renewing = holder.clone();
         let renew: BoxFuture<()> = Box::pin(async move {
             loop {
-                sleep(RENEW_EVERY).await;
+                let _ = timeout(RENEW_EVERY, renewing.renew_now.notified()).await;
                 renewing.renew().await;
             }
         });
@@ -143,14 +145,32 @@ impl Lease {
         self.holder.lock().lost.clone()
     }
 
+    /// The routes of a member for the orders of this procedure. Only the node that has granted the lease accepts them,
+    /// so they need no other check of its identity, which would double their round trips.
+    pub fn node<'a>(&self, target: &'a Target, orders: &'a Client) -> Node<'a> {
+        if self.is_unknown_to(&target.id) {
+            target.node(orders)
+        } else {
+            orders.node(&target.address)
+        }
+    }
+
     /// Reports the current step to all nodes.
     pub async fn at(&self, step: usize, title: &str) {
-        {
-            let procedure = &mut self.holder.lock().procedure;
-            procedure.step = step;
-            title.clone_into(&mut procedure.title);
-        }
+        self.set_step(step, title);
         self.renew().await;
+    }
+
+    /// [`Self::at`] in the background, while clients wait.
+    pub fn report_soon(&self, step: usize, title: &str) {
+        self.set_step(step, title);
+        self.holder.renew_now.notify_one();
+    }
+
+    fn set_step(&self, step: usize, title: &str) {
+        let procedure = &mut self.holder.lock().procedure;
+        procedure.step = step;
+        title.clone_into(&mut procedure.title);
     }
 
     /// Renews it on all nodes now, and begins it on processes that do not know it yet.

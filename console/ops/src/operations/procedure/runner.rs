@@ -244,6 +244,16 @@ impl Runner {
         self.check()
     }
 
+    /// [`Self::open`] without a wait for the nodes.
+    fn open_at_once(&mut self, step: usize) -> Result<(), Stop> {
+        self.record.open(step);
+        let steps = &self.record.progress().steps;
+        if let (Some(lease), Some(view)) = (&self.lease, steps.get(step)) {
+            lease.report_soon(step, &view.title);
+        }
+        self.check()
+    }
+
     async fn snapshot(&self, probes: Probes) -> Result<Snapshot, ClientError> {
         let collector = Collector::new(&self.client).expecting(&self.members);
         collector.snapshot(probes).await

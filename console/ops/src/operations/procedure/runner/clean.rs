@@ -1,13 +1,20 @@
 //! Runs a clean restart: all nodes hold their requests, then all to standby, gossip state cleared, all nodes started at once.
 //!
+//! Clients wait from the first of these requests to the last, so each is one round trip to all nodes: quiesce, standby,
+//! status, clear-gossip, start.
+//!
 //! A restart that is taken over begins again with "stop all", whatever the state of the nodes: that is as
 //! clean, and simpler than to find out what was done.
 
-use std::{sync::OnceLock, time::Instant};
+use std::{
+    iter::{once, repeat},
+    sync::OnceLock,
+    time::Instant,
+};
 
 use futures_util::future::join_all;
 use ringmaster_client::{
-    Error as ClientError, Outcome,
+    Client, Error as ClientError, Outcome,
     admin::{Node, Order},
 };
 use ringmaster_shared::{
@@ -28,7 +35,7 @@ use crate::{
             Gate,
             clean::{self, gates},
             gate_timeout::StandbyRenewal,
-            lease::Lease,
+            lease::{Lease, is_taken_over},
             rolling::restart_failure,
         },
         progress::{
@@ -37,6 +44,9 @@ use crate::{
         },
     },
 };
+
+/// To each node, opened before clients wait: for the steps, the lease and the watchdog.
+const CONNECTIONS: usize = 3;
 
 impl Runner {
     pub(super) async fn clean(&mut self) -> Result<String, Stop> {
@@ -69,6 +79,8 @@ impl Runner {
             None => Processes::Kept,
         };
         let client = self.client.clone();
+        let connect = |_| ask_each(&client, &plan.holding, Node::status);
+        join_all((0..CONNECTIONS).map(connect)).await;
         let result = guarding(&client, &plan.order, processes, self.clean_steps(&plan)).await;
         if let Err(stop) = &result {
             if let Stop::Lost(id, _) = stop {
@@ -138,28 +150,29 @@ impl Runner {
         self.open(1).await?;
         let orders = self.orders()?;
         self.stop_all(plan).await?;
-        // checked twice, in case a node is in standby only for a moment
-        let mut detail = String::new();
-        for _ in 0..2 {
-            detail = self
-                .gate_with_moves(Meanwhile::Hold(&plan.order), || async {
-                    let statuses = ask_each(&client, &plan.order, Node::status).await;
-                    let moved = (gates::in_standby(&statuses), Move::Ends(Stage::Standby));
-                    (gates::barrier(&statuses), Some(moved))
-                })
-                .await?;
-        }
-        let standing = ask_each(&client, &plan.order, Node::status).await;
+        let standing = OnceLock::new();
+        let detail = self
+            .gate_with_moves(Meanwhile::Hold(&plan.order), || async {
+                let statuses = ask_each(&client, &plan.order, Node::status).await;
+                let moved = (gates::in_standby(&statuses), Move::Ends(Stage::Standby));
+                let gate = gates::barrier(&statuses);
+                if matches!(gate, Gate::Met(_)) {
+                    standing.get_or_init(|| statuses);
+                }
+                (gate, Some(moved))
+            })
+            .await?;
+        let standing = standing.into_inner().unwrap_or_default();
         self.note_holds(&standing);
         if let Some(why) = gates::lost_data_directory(plan, &standing) {
             return Err(Stop::Failed(why));
         }
-        self.record
-            .close(StepState::Done, format!("{detail}, checked twice"));
+        self.record.close(StepState::Done, detail);
 
-        self.open(2).await?;
+        // a node that has left its standby since refuses this, and then none is started
+        self.open_at_once(2)?;
         self.record.advance(&all, Move::Begins(Stage::ClearGossip));
-        let nodes = plan.order.iter().map(|t| t.node(&orders));
+        let nodes = plan.order.iter().map(|t| self.leased(t, &orders));
         let clearing: Vec<_> = nodes.map(Node::clear_gossip).collect();
         for (target, cleared) in plan.order.iter().zip(join_all(clearing).await) {
             cleared.map_err(|error| failure(target, &error))?;
@@ -224,7 +237,12 @@ impl Runner {
         let all = || plan.order.iter().map(|target| &target.id);
         self.record.advance(all(), Move::Begins(Stage::Standby));
         self.quiesced.clone_from(&plan.holding);
-        let answers = join_all(plan.holding.iter().map(|t| t.node(&orders).quiesce())).await;
+        let answers = join_all(
+            plan.holding
+                .iter()
+                .map(|t| self.leased(t, &orders).quiesce()),
+        )
+        .await;
         self.log_answers(&plan.holding, answers)?;
 
         self.holds = StandbyRenewal::new(self.began.elapsed(), HOLD);
@@ -239,7 +257,8 @@ impl Runner {
             self.check()?;
             // recorded first: a node may get the order although its answer is lost
             self.sent.extend(group.iter().map(|t| t.id.clone()));
-            let answers = join_all(group.iter().map(|t| t.node(&orders).order(&order))).await;
+            let answers =
+                join_all(group.iter().map(|t| self.leased(t, &orders).order(&order))).await;
             for (target, answer) in group.iter().zip(&answers) {
                 if answer
                     .as_ref()
@@ -272,7 +291,7 @@ impl Runner {
     /// Starts all nodes before it waits for any, so that their stores open at the same time. Each node has a step.
     async fn start_together(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
         let client = self.client.clone();
-        self.open(3).await?;
+        self.open_at_once(3)?;
         let all = plan.order.iter().map(|t| &t.id);
         self.record.advance(all, Move::Begins(Stage::Start));
         self.send_start_orders(plan).await?;
@@ -300,13 +319,19 @@ impl Runner {
 
     async fn send_start_orders(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
         let start = |seeds| Order::Start(StartOrder { seeds: Some(seeds) });
-        let (bootstrap, others) = (plan.bootstrap(), &plan.order[1..]);
+        let (first, later) = (
+            start(Vec::new()),
+            start(vec![plan.bootstrap().advertised.clone()]),
+        );
         let orders = self.orders()?;
-        let first = bootstrap.node(&orders).order(&start(Vec::new())).await;
-        self.log_answers(&plan.order[..1], vec![first])?;
-        let order = start(vec![bootstrap.advertised.clone()]);
-        let answers = join_all(others.iter().map(|t| t.node(&orders).order(&order))).await;
-        self.log_answers(others, answers)
+        let each = plan.order.iter().zip(once(&first).chain(repeat(&later)));
+        let answers = join_all(each.map(|(t, order)| self.leased(t, &orders).order(order))).await;
+        self.log_answers(&plan.order, answers)
+    }
+
+    fn leased<'a>(&self, target: &'a Target, orders: &'a Client) -> Node<'a> {
+        let lease = self.lease.as_ref();
+        lease.map_or_else(|| target.node(orders), |lease| lease.node(target, orders))
     }
 
     /// Renews the hold time of nodes in standby that do not know leases, if it is due. Nodes that are still
@@ -334,6 +359,7 @@ impl Runner {
 
 fn failure(target: &Target, error: &ClientError) -> Stop {
     match error.status() {
+        _ if is_taken_over(error) => Stop::TakenOver(error.why().to_owned()),
         None if !error.is_wrong_node() => Stop::Lost(target.id.clone(), error.why().to_owned()),
         _ => Stop::Failed(error.to_string()),
     }

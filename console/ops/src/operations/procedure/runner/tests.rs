@@ -228,10 +228,46 @@ async fn all_nodes_are_started_before_any_has_opened_its_store() {
     let cancelled = Err("cancelled by the operator".to_owned());
     assert_eq!(end.outcome, Some(cancelled));
     let mut starts = starts.lock().expect("unpoisoned").clone();
+    starts.sort_by(|a, b| a.0.cmp(&b.0));
     assert_eq!(starts.remove(0), ("a".to_owned(), serde_json::json!([])));
     let seed = serde_json::json!([nodes.target(0, "a").advertised]);
     let seeds: Vec<Value> = starts.into_iter().map(|(_, seeds)| seeds).collect();
     assert_eq!(seeds, [seed.clone(), seed]);
+}
+
+/// Clients wait for each round trip, so the node refuses all others once it has cleared its gossip state.
+#[tokio::test]
+async fn no_other_request_delays_the_start() {
+    let (progress, _reports) = mpsc::channel(10_000);
+    let (cancel, cancelled) = watch::channel(false);
+    let last_order = Mutex::new(String::new());
+    let nodes = Fakes::start(&["a"], move |name, request, _| {
+        let mut last = last_order.lock().expect("unpoisoned");
+        let verb = request.rsplit('/').next()?;
+        let reply = match (last.as_str(), verb) {
+            ("clear-gossip", "status" | "procedure") => return Some(Reply::text(503, "")),
+            (_, "procedure") => return Some(ok(&serde_json::json!({"node_id": name}))),
+            ("standby", "status") => return Some(ok(&status(name, Lifecycle::Standby, 5))),
+            (_, "clear-gossip") => ok(&serde_json::json!({"node_id": name, "forgotten": 0})),
+            (_, "standby") => accepted(name, "holds"),
+            (_, "start") => {
+                cancel.send_replace(true);
+                accepted(name, "starts")
+            }
+            ("start", "status") => {
+                let mut started = status(name, Lifecycle::Joining, 5);
+                started.node.generation += 1;
+                return Some(ok(&started));
+            }
+            _ => return None,
+        };
+        verb.clone_into(&mut last);
+        Some(reply)
+    })
+    .await;
+    let job = Job::begin(ProcedureKind::CleanRestart);
+    let runner = Runner::new(nodes.client(), Vec::new(), job, progress, cancelled);
+    assert_eq!(runner.run().await.outcome, Some(Err(CANCELLED.to_owned())));
 }
 
 #[tokio::test]
@@ -264,7 +300,7 @@ fn the_advice_for_a_node_without_an_order_depends_on_its_state() {
     assert!(back::no_order_advice(None).ends_with("if not, start it"));
 }
 
-/// The node grants the lease, but refuses to renew it once it is in standby; `holder` has taken it over.
+/// The node grants the lease, but refuses its orders and renewals once it is in standby; `holder` has taken it over.
 async fn losing_the_lease(holder: Option<&'static str>) -> (Progress, usize) {
     let told = Arc::new(Mutex::new(false));
     let starts = Arc::new(Mutex::new(0));
@@ -272,7 +308,9 @@ async fn losing_the_lease(holder: Option<&'static str>) -> (Progress, usize) {
     let nodes = Fakes::start(&["a"], move |name, request, body| {
         let mut told = is_told.lock().expect("unpoisoned");
         match request {
-            "POST /api/v1/admin/procedure" if *told && body["action"] == "renew" => {
+            "POST /api/v1/admin/procedure" | "POST /api/v1/admin/clear-gossip"
+                if *told && body["action"] != "end" =>
+            {
                 let details = holder.map_or(Value::Null, |by| serde_json::json!({"operator": by}));
                 let details = serde_json::json!({ "procedure": details });
                 Some(Reply::refusal(409, "CONFLICT", &details))
