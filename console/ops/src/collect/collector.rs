@@ -7,7 +7,7 @@
 mod locate;
 pub mod survey;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ringmaster_client::{
@@ -21,7 +21,7 @@ use ringmaster_shared::{
 
 use super::snapshot::{Answer, Snapshot};
 use crate::cluster::{
-    Target,
+    Cluster, Target,
     paths::{CutPath, add_failed_paths, takes_part},
 };
 
@@ -107,6 +107,24 @@ impl Collector {
         self.ask_members(&mut snapshot).await;
         self.probe_paths(&mut snapshot, probes).await;
         Ok(snapshot)
+    }
+
+    /// Records the round trip to each member that answers. Unlike a snapshot, it uses connections that are open.
+    pub async fn measure_round_trips(&self, snapshot: &Snapshot, cluster: &mut Cluster) {
+        let measure = async |target: &Target| {
+            let began = Instant::now();
+            target.node(&self.client).status().await.ok()?;
+            u64::try_from(began.elapsed().as_millis()).ok()
+        };
+        let targets: Vec<&Target> = snapshot.answering().map(|(target, _)| target).collect();
+        // twice, so that one busy moment does not count as distance
+        let first = join_all(targets.iter().map(|target| measure(target))).await;
+        let second = join_all(targets.iter().map(|target| measure(target))).await;
+        for (target, (first, second)) in targets.iter().zip(first.into_iter().zip(second)) {
+            if let Some(node) = cluster.nodes.get_mut(&target.id) {
+                node.fastest_ms = first.min(second);
+            }
+        }
     }
 
     /// Adds the views of the members to those of the endpoints.

@@ -54,7 +54,12 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         tokio::time::sleep(BINARY_CHECK_INTERVAL).await;
         snapshot = Collector::new(client).snapshot(Probes::All).await?;
     }
-    let cluster = snapshot.cluster();
+    let mut cluster = snapshot.cluster();
+    if args.clean {
+        Collector::new(client)
+            .measure_round_trips(&snapshot, &mut cluster)
+            .await;
+    }
     let options = CleanOptions {
         merge: cluster
             .proposed_merge(cluster.picture_ms())

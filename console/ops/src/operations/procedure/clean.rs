@@ -23,6 +23,13 @@ use crate::{
     operations::progress::CleanOptions,
 };
 
+/// Requests wait for four round trips of the console, or for five if a node is slow to enter standby.
+const HOLD_ROUND_TRIPS: u64 = 5;
+/// The plan states a longer wait.
+const NOTICEABLE_MS: u64 = 250;
+/// How long a request waits with the default `limits.request_timeout`.
+const DEFAULT_WAIT_MAX_MS: u64 = 4000;
+
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub cluster_id: String,
@@ -35,6 +42,8 @@ pub struct Plan {
     pub has_quorum: bool,
     /// The nodes that can hold their requests.
     pub holding: Vec<Target>,
+    /// From the console to the farthest node; 0 if unknown.
+    pub round_trip_ms: u64,
     /// Why some processes are replaced, if so.
     pub replacement: Option<String>,
     /// Problems that the restart leaves as they are, for its plan and its result.
@@ -82,6 +91,7 @@ impl Plan {
     pub fn effects(&self) -> Vec<String> {
         let mut effects = self.uncured.clone();
         effects.extend(effects_on_clients(self.replacement.as_deref()));
+        effects.extend(effect_of_distance(self.round_trip_ms).filter(|_| !self.holding.is_empty()));
         effects.extend(self.notes.iter().cloned());
         effects
     }
@@ -132,6 +142,22 @@ fn effects_on_clients(replacement: Option<&str>) -> Vec<String> {
         "without contact to this console, nodes start automatically after {LEASE_SECONDS} s"
     ));
     effects
+}
+
+fn effect_of_distance(round_trip_ms: u64) -> Option<String> {
+    let wait_ms = round_trip_ms * HOLD_ROUND_TRIPS;
+    let failing = if wait_ms > DEFAULT_WAIT_MAX_MS {
+        ", and may fail"
+    } else {
+        ""
+    };
+    (wait_ms >= NOTICEABLE_MS).then(|| {
+        format!(
+            "this console is {round_trip_ms} ms away from the nodes, so requests wait for about {:.1} s{failing}; \
+             a console near them shortens that",
+            wait_ms as f64 / 1000.0
+        )
+    })
 }
 
 /// Each reason to replace processes, with its nodes.
@@ -238,6 +264,7 @@ pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Res
         .map(|ring| partition_counts(ring, &running));
     let has_quorum = counts.is_none_or(|counts| counts.unavailable == 0);
     order[..=bootstrap.unwrap_or(0)].rotate_right(1);
+    let round_trips = cluster.nodes.values().filter_map(|node| node.fastest_ms);
     Ok(Plan {
         cluster_id: cluster_id.clone(),
         order,
@@ -246,6 +273,7 @@ pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Res
         has_quorum,
         uncured: uncured(&statuses, &options.without, has_quorum),
         holding,
+        round_trip_ms: round_trips.max().unwrap_or(0),
         replacement: replacement(&statuses, options),
         notes: notes(&statuses),
     })
