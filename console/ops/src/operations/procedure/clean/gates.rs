@@ -133,8 +133,8 @@ pub fn started(id: &NodeId, status: &Result<StatusResponse, String>) -> Gate {
     }
 }
 
-/// Every started node sees exactly the started nodes, all alive, with one digest. Members that the restart runs
-/// `without` may have returned.
+/// Every started node sees the started nodes, all alive, with one digest. Members that the restart runs
+/// `without` may have returned, and new nodes may have joined.
 pub fn agreed(
     started: &[NodeId],
     without: &[NodeId],
@@ -166,10 +166,11 @@ pub fn agreed(
                 Some(_) => {}
             }
         }
-        if let Some(extra) = view
+        let mut others = view
             .cluster_members
-            .keys()
-            .find(|k| !started.contains(k) && !without.contains(k))
+            .iter()
+            .filter(|(_, m)| !m.status.is_reachable());
+        if let Some((extra, _)) = others.find(|(k, _)| !started.contains(k) && !without.contains(k))
         {
             return Gate::Waiting(format!("{id} lists {extra}, which was not started"));
         }
@@ -388,22 +389,29 @@ mod tests {
     }
 
     #[test]
-    fn views_must_name_exactly_the_started_nodes() {
+    fn views_must_name_the_started_nodes_and_no_dead_stranger() {
         let alive = |n| (n, MemberStatus::Alive, Lifecycle::Serving);
         let started = [id("a"), id("b")];
         let view = |who: &str, all: &[_]| (id(who), Ok(members(who, all)));
         let good = [alive("a"), alive("b")];
-        assert!(matches!(
-            agreed(&started, &[], &[view("a", &good), view("b", &good)]),
-            Gate::Met(_)
-        ));
+        for all in [&good[..], &[alive("a"), alive("b"), alive("newcomer")]] {
+            let gate = agreed(&started, &[], &[view("a", all), view("b", all)]);
+            assert!(matches!(gate, Gate::Met(_)), "{gate:?}");
+        }
         let cases = [
             (vec![alive("a")], "does not know b"),
             (
                 vec![alive("a"), ("b", MemberStatus::Dead, Lifecycle::Serving)],
                 "as dead",
             ),
-            (vec![alive("a"), alive("b"), alive("ghost")], "lists ghost"),
+            (
+                vec![
+                    alive("a"),
+                    alive("b"),
+                    ("ghost", MemberStatus::Dead, Lifecycle::Serving),
+                ],
+                "lists ghost",
+            ),
         ];
         for (members, want) in cases {
             let gate = agreed(&started, &[], &[view("a", &good), view("b", &members)]);
