@@ -121,6 +121,8 @@ pub struct Progress {
     pub longest_wait_ms: Option<u64>,
     /// The outcome in a sentence; `None` while it runs.
     pub outcome: Option<Result<String, String>>,
+    /// It has failed before any node stopped or changed.
+    pub was_refused: bool,
     /// Oldest first; the runner drops the oldest beyond a limit.
     pub log: Vec<String>,
     /// Number of dropped lines.

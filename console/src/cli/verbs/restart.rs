@@ -93,8 +93,9 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         let run = carry_out(client, snapshot.targets, job, pause, output, interrupts);
         let (progress, interrupted) = run.await;
         let exit = print_end(kind, &progress, output)?;
-        // no order was given: the cluster changed since the plan, or another operator was faster
-        if begins && exit == exit::FAILED && !interrupted && progress.steps.is_empty() {
+        // without steps, the cluster has changed since the plan, or another operator was faster
+        let changed_nothing = progress.was_refused || progress.steps.is_empty();
+        if begins && exit == exit::FAILED && !interrupted && changed_nothing {
             return Ok(exit::REFUSED);
         }
         // an interrupt that came too late had no effect

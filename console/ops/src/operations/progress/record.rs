@@ -162,6 +162,10 @@ impl Record {
         self.refused_since.is_some()
     }
 
+    pub fn mark_refused(&mut self) {
+        self.progress.was_refused = true;
+    }
+
     /// A write has succeeded.
     pub fn writes_pass(&mut self) {
         if let Some(since) = self.refused_since.take() {

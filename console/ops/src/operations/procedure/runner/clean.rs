@@ -86,6 +86,9 @@ impl Runner {
             if let Stop::Lost(id, _) = stop {
                 self.record.lose(id);
             }
+            if matches!(stop, Stop::Failed(_)) && self.sent.is_empty() && merged.is_none() {
+                self.record.mark_refused();
+            }
             // reported before the nodes are started, which takes time
             self.record.close(StepState::Failed, stop.sentence());
             match stop {

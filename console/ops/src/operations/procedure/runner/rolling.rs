@@ -46,8 +46,10 @@ impl Runner {
         let nodes = order.iter().map(|t| t.id.clone()).collect();
         self.record.lay_out_lanes(self.job.kind(), nodes, titles);
         self.record.open(0);
-        self.test_restarts(order.get(done..).unwrap_or_default())
-            .await?;
+        let tested = self
+            .test_restarts(order.get(done..).unwrap_or_default())
+            .await;
+        tested.inspect_err(|_| self.record.mark_refused())?;
         self.record.close(StepState::Done, detail);
         let everyone = snapshot.targets.iter();
         let everyone: Vec<String> = everyone.map(|t| t.address.clone()).collect();

@@ -140,6 +140,7 @@ fn quitting_during_a_procedure_takes_two_presses() {
         outcome: None,
         log: vec![],
         log_dropped: 0,
+        was_refused: false,
     };
     update(&mut app, Msg::Progress(Box::new(progress.clone())));
     assert_eq!(typed(&mut app, "Q"), []);
