@@ -40,6 +40,8 @@ pub struct Plan {
     pub without: Vec<NodeId>,
     /// Whether the nodes in `order` are a quorum for every key.
     pub has_quorum: bool,
+    /// Whether they also have room for writes, so that the restart can end with one.
+    pub can_write: bool,
     /// The nodes that can hold their requests.
     pub holding: Vec<Target>,
     /// From the console to the farthest node; 0 if unknown.
@@ -47,7 +49,7 @@ pub struct Plan {
     /// Why some processes are replaced, if so.
     pub replacement: Option<String>,
     /// Problems that the restart leaves as they are, for its plan and its result.
-    pub uncured: Vec<String>,
+    pub remaining_problems: Vec<String>,
     /// Other problems that do not prevent the restart.
     pub notes: Vec<String>,
 }
@@ -76,8 +78,10 @@ impl Plan {
                 .skip(1)
                 .map(|t| format!("start {} at the same time, with seed {seed}", t.id)),
         );
-        let service = if self.has_quorum {
+        let service = if self.can_write {
             ", quorum, a write and a read through every node"
+        } else if self.has_quorum {
+            ", quorum"
         } else {
             ""
         };
@@ -89,7 +93,7 @@ impl Plan {
 
     /// What clients will notice, and existing problems.
     pub fn effects(&self) -> Vec<String> {
-        let mut effects = self.uncured.clone();
+        let mut effects = self.remaining_problems.clone();
         effects.extend(effects_on_clients(self.replacement.as_deref()));
         effects.extend(effect_of_distance(self.round_trip_ms).filter(|_| !self.holding.is_empty()));
         effects.extend(self.notes.iter().cloned());
@@ -97,15 +101,19 @@ impl Plan {
     }
 }
 
-fn uncured(statuses: &[&StatusResponse], without: &[NodeId], has_quorum: bool) -> Vec<String> {
-    let mut uncured = Vec::new();
+fn remaining_problems(
+    statuses: &[&StatusResponse],
+    without: &[NodeId],
+    has_quorum: bool,
+) -> Vec<String> {
+    let mut problems = Vec::new();
     if !without.is_empty() {
         let effect = if has_quorum {
             "the ring is unchanged, so keys lack a replica until you start or remove each missing member"
         } else {
             "keys stay without a quorum, which no restart can cure: start the missing members"
         };
-        uncured.push(format!(
+        problems.push(format!(
             "without {} (no answer): {effect}",
             format::names(without)
         ));
@@ -121,11 +129,11 @@ fn uncured(statuses: &[&StatusResponse], without: &[NodeId], has_quorum: bool) -
         .collect();
     if !blocked.is_empty() {
         let names = format::names(&blocked);
-        uncured.push(format!(
+        problems.push(format!(
             "UDP is blocked for {names}, which no restart can cure: open it in the firewall"
         ));
     }
-    uncured
+    problems
 }
 
 fn effects_on_clients(replacement: Option<&str>) -> Vec<String> {
@@ -264,6 +272,13 @@ pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Res
         .map(|ring| partition_counts(ring, &running));
     let has_quorum = counts.is_none_or(|counts| counts.unavailable == 0);
     order[..=bootstrap.unwrap_or(0)].rotate_right(1);
+    let is_read_only = cluster
+        .reach()
+        .is_some_and(|reach| reach.read_only_partitions() > 0);
+    let mut remaining_problems = remaining_problems(&statuses, &options.without, has_quorum);
+    remaining_problems.extend(is_read_only.then(|| {
+        "full disks refuse writes, which no restart can cure: free some space".to_owned()
+    }));
     let round_trips = cluster.nodes.values().filter_map(|node| node.fastest_ms);
     Ok(Plan {
         cluster_id: cluster_id.clone(),
@@ -271,7 +286,8 @@ pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Res
         epoch,
         without: options.without.clone(),
         has_quorum,
-        uncured: uncured(&statuses, &options.without, has_quorum),
+        can_write: has_quorum && !is_read_only,
+        remaining_problems,
         holding,
         round_trip_ms: round_trips.max().unwrap_or(0),
         replacement: replacement(&statuses, options),

@@ -104,7 +104,7 @@ impl Runner {
             "clean restart done in {:.1} s",
             began.elapsed().as_secs_f64()
         )];
-        outcome.extend(merged.into_iter().chain(plan.uncured));
+        outcome.extend(merged.into_iter().chain(plan.remaining_problems));
         let slow = self.with_slow_requests.iter();
         outcome.extend(slow.map(|id| format!("slow requests at {id} may have been cut off")));
         Ok(outcome.join("; "))
@@ -207,12 +207,12 @@ impl Runner {
             })
             .await?;
         self.record.advance(&all, Move::Ends(Stage::Verify));
-        for target in plan.order.iter().filter(|_| plan.has_quorum) {
+        for target in plan.order.iter().filter(|_| plan.can_write) {
             self.pass_canary(target).await?;
             self.record.writes_pass();
         }
         // a later stage would mark the test write as passed
-        let tested = || all.iter().filter(|_| plan.has_quorum);
+        let tested = || all.iter().filter(|_| plan.can_write);
         self.record.advance(tested(), Move::Begins(Stage::Seen));
         self.gate(|| async {
             gates::seen_up(&ask_each(&client, &plan.order, Node::members).await)
@@ -221,7 +221,7 @@ impl Runner {
         self.record.advance(tested(), Move::Ends(Stage::Seen));
         self.watch_writes(&plan.order).await;
         self.remove_canary().await;
-        let canary = if plan.has_quorum {
+        let canary = if plan.can_write {
             ", canary through every node"
         } else {
             ""

@@ -41,7 +41,8 @@ impl Runner {
             // a node that waits for a quorum would hold the write, and with it the gate
             if self.record.are_writes_refused()
                 && status.replication.quorum_available
-                && self.canary.write(&self.client, target).await.is_ok()
+                // a full disk has refused writes before the restart too
+                && (status.storage.read_only || self.canary.write(&self.client, target).await.is_ok())
             {
                 self.record.writes_pass();
             }
