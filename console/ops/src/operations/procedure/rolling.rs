@@ -278,7 +278,11 @@ pub fn stage(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Stage {
 pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Option<Gate> {
     let status = match snapshot.view_of(snapshot.target(node)?) {
         Ok(view) => &view.status,
-        Err(why) => return Some(Gate::Waiting(format!("{node} is restarting ({why})"))),
+        Err(why) => {
+            return Some(Gate::Waiting(format!(
+                "{node} is restarting, or its process has ended ({why})"
+            )));
+        }
     };
     let lifecycle = status.node.lifecycle;
     if status.node.generation <= old {
