@@ -1,45 +1,20 @@
-//! The REST API and the live feed, one file per resource.
+//! The REST API, the live feed and the Redis port.
 //!
-//! Every response passes [`framing`], which adds the request id and the epoch, renders [errors](error::ApiError) and
-//! counts it. [`server`] owns connections and their limits. Reads and writes of one key take a [`shortcut`] past the
-//! router.
+//! [`server`] owns connections and their limits. An HTTP request then passes the [`middleware`] to its handler in
+//! [`mod@routes`]. Every response passes [`framing`], which adds the request id and the epoch, renders
+//! [errors](error::ApiError) and counts it. Reads and writes of one key take a [`shortcut`] past the router.
 
 mod accept;
-mod admin;
-mod admin_body;
 #[cfg(test)]
 mod admission_tests;
-mod audit;
-mod background;
 mod body;
-mod browser_guard;
-mod client_connection;
-mod data;
-mod databases;
 mod error;
-mod events;
-mod feed;
-mod forwarding;
-mod framing;
-mod keys;
-mod limits;
-mod log;
-mod login;
-mod membership;
-mod observations;
-mod openapi;
-mod paths;
-mod procedure;
+mod middleware;
 mod query;
-mod recording;
 pub mod redis;
-mod ring;
+mod routes;
 pub mod server;
-mod shortcut;
 mod state;
-mod status;
-mod survey_cache;
-mod usage;
 
 use std::sync::Arc;
 
@@ -55,8 +30,12 @@ use ringd_rpc::{accept::PEER_PATH, peers::handshake::add_identity_headers};
 use utoipa::openapi::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
+use self::routes::{
+    admin, background, data, databases, events, feed, keys, limits, log, membership, observations,
+    openapi, paths, procedure, ring, status, usage,
+};
 use error::not_serving;
-use forwarding::Forwarder;
+use middleware::{browser_guard, forwarding::Forwarder, framing, login, recording, shortcut};
 use query::{NoParameters, Query};
 use server::{Backend, Routes};
 pub use state::ApiState;

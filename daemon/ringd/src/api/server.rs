@@ -1,6 +1,7 @@
 //! HTTP connections: accepted up to a limit, closed when the client sends nothing or reads nothing.
 
 mod backend;
+pub mod client_connection;
 mod connection_slots;
 mod dispatch;
 mod entrance;
@@ -48,13 +49,13 @@ use tokio_util::{io::InspectReader, sync::CancellationToken, task::TaskTracker};
 use tower::util::BoxCloneSyncService;
 
 use super::{
-    client_connection::{
+    error::ApiError,
+    routes::data::watch,
+    server::client_connection::{
         CONNECTED_FROM, READ_AHEAD_TIME,
         sending_half::{Half, SendingHalf},
         shared_tls::SharedTls,
     },
-    data::watch,
-    error::ApiError,
 };
 use backend::Backends;
 use connection_slots::ConnectionSlots;

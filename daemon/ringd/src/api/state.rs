@@ -13,8 +13,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::{
     body::{BodyBudget, ORDER_BYTES_MAX},
-    observations::assemble::Survey,
-    survey_cache::SurveyCache,
+    routes::{observations::assemble::Survey, survey_cache::SurveyCache},
 };
 use crate::exec::Program;
 

@@ -6,7 +6,7 @@ use ringd_node::{
     usage::{Client, limits::Kind},
 };
 
-use crate::api::{error::ApiResult, limits, login::Permit};
+use crate::api::{error::ApiResult, middleware::login::Permit, routes::limits};
 
 /// What sends the commands of a connection.
 pub struct Sender<'a> {

@@ -33,10 +33,9 @@ use super::{
 };
 use crate::api::{
     body::busy,
-    client_connection::ClientConnection,
-    data::service::abandoned,
     error::{ApiError, ApiResult, not_serving},
-    server::ConnectionSlot,
+    routes::data::service::abandoned,
+    server::{ConnectionSlot, client_connection::ClientConnection},
 };
 
 /// A connection while it uses one generation.

@@ -5,7 +5,7 @@ use ringd_node::{SharedNode, access::tokens::Need};
 use ringd_redis::Login;
 use zeroize::Zeroizing;
 
-use crate::api::{client_connection::ClientConnection, login::Permit};
+use crate::api::{middleware::login::Permit, server::client_connection::ClientConnection};
 
 /// No token is longer.
 const SECRET_CHARS_MAX: usize = 4096;

@@ -17,9 +17,9 @@ use tokio::time::Instant;
 
 use super::{rename, several_keys};
 use crate::api::{
-    data::service::DataService,
     error::{ApiError, ApiResult},
-    login::{self, Permit},
+    middleware::login::{self, Permit},
+    routes::data::service::DataService,
 };
 
 /// A reply, and what Top shows of its command.

@@ -20,9 +20,9 @@ use super::{
     execute::{self, Answer, AsUpdate, failed_write},
 };
 use crate::api::{
-    data::service::DataService,
     error::ApiResult,
-    login::{self, Permit},
+    middleware::login::{self, Permit},
+    routes::data::service::DataService,
     state::ApiState,
 };
 

@@ -14,7 +14,7 @@ use ringmaster_shared::{
 use super::{credentials::Credentials, execute::Answer};
 use crate::api::{
     error::{ApiError, ApiResult},
-    recording::Delay,
+    middleware::recording::Delay,
 };
 
 /// In the metrics, whose `method` is the command.

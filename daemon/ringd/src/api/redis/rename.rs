@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::execute::{Answer, failed_write, on_key};
 use crate::api::{
-    data::service::DataService,
     error::{ApiError, ApiResult},
+    routes::data::service::DataService,
 };
 
 const COPIES_MAX: usize = 8;

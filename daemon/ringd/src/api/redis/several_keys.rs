@@ -11,8 +11,8 @@ use ringmaster_shared::{
 
 use super::execute::{Answer, AsUpdate, after_read, failed_write, on_key};
 use crate::api::{
-    data::service::DataService,
     error::{ApiError, ApiResult, not_serving},
+    routes::data::service::DataService,
 };
 
 /// Keys of one listing within a scan.

@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::api::client_connection::{READ_AHEAD_TIME, sending_half::SendingHalf};
+use crate::api::server::client_connection::{READ_AHEAD_TIME, sending_half::SendingHalf};
 
 const READ_BYTES: usize = 4 << 10;
 /// A larger buffer is freed when it is no longer needed.

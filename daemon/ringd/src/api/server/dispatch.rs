@@ -25,11 +25,14 @@ use ringmaster_shared::{
 use tokio::time::{Instant, timeout};
 use tower::Service;
 
-use super::{backend::Backends, refused};
-use crate::api::{
+use super::{
+    backend::Backends,
     client_connection::{SENDING_HALF, WAITED, sending_half::SendingHalf},
-    data::{service::abandoned, wait},
+    refused,
+};
+use crate::api::{
     error::ApiError,
+    routes::data::{service::abandoned, wait},
 };
 
 const BATCHES: &str = "/api/v1/batch/";

@@ -6,7 +6,8 @@ use hyper::{Method, Request, body::Incoming};
 use ringd_rpc::{accept::PEER_PATH, tls::Admitted};
 use ringmaster_shared::{api::HEADER_FORWARDED_BY, error::ErrorCode};
 
-use crate::api::{client_connection::ClientConnection, error::ApiError};
+use super::client_connection::ClientConnection;
+use crate::api::error::ApiError;
 
 /// Load balancers often check in plain HTTP only.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];

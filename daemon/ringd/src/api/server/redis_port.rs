@@ -16,16 +16,16 @@ use tokio::{
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
-use super::{Arrival, Backend, ConnectionSlot, Server, Stalling, WRITE_STALL};
-use crate::{
-    api::{
-        client_connection::{
-            ClientConnection,
-            sending_half::{Half, SendingHalf},
-            shared_tls::SharedTls,
-        },
-        redis::{Connection, Parked, Transport},
+use super::{
+    Arrival, Backend, ConnectionSlot, Server, Stalling, WRITE_STALL,
+    client_connection::{
+        ClientConnection,
+        sending_half::{Half, SendingHalf},
+        shared_tls::SharedTls,
     },
+};
+use crate::{
+    api::redis::{Connection, Parked, Transport},
     run::bind,
 };
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use crate::api::client_connection::sending_half::SendingHalf;
+use super::client_connection::sending_half::SendingHalf;
 
 /// A client is slow if the node waits for it at two looks that are this far apart.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

@@ -1,0 +1,395 @@
+//! Commands of the operator. The life cycle of the node decides what they lead to.
+
+use axum::{
+    Json,
+    extract::State,
+    http::{HeaderMap, StatusCode},
+};
+use ringd_base::{list, plural::plural, time};
+use ringd_node::membership::formation;
+use ringd_node::{
+    Node, SharedNode,
+    config::seeds,
+    lifecycle::{
+        driver,
+        state::{Command, Effect, Refusal},
+        ticket::StandbyTicket,
+    },
+    membership::departure,
+    membership::merge::{self, Declined},
+};
+use ringmaster_shared::{
+    api::admin::{
+        AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder, RestartOrder,
+        STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
+    },
+    error::ErrorCode,
+    event::AdminCommand,
+};
+
+use super::{
+    admin_body::{AdminBody, OptionalBody},
+    audit::{log_request, reason},
+    procedure,
+};
+use crate::api::{
+    error::{ApiError, ApiResult, running},
+    query::NoQuery,
+    state::{Api, SharedApi},
+};
+
+type Accepted = ApiResult<(StatusCode, Json<OrderResponse>)>;
+
+/// Seeds that one merge request may name.
+const ADOPT_SEEDS_MAX: usize = 16;
+
+/// Forwards client requests to other nodes; replicas are still served.
+#[utoipa::path(post, path = "/api/v1/admin/drain", tag = "operating", security(("token" = ["operate"])), request_body = Option<DrainOrder>,
+    responses((status = 200, body = OrderResponse), (status = 409, description = "Not in this state")))]
+pub async fn drain(
+    State(node): State<SharedNode>,
+    OptionalBody(order): OptionalBody<DrainOrder>,
+) -> Accepted {
+    let reason = reason(order.reason.as_deref());
+    running_only(&node, "drained")?;
+    log_request(&node, AdminCommand::Drain, &format!("drain ({reason})"));
+    let why = format!("drained by an operator ({reason}) until resumed");
+    node.control.update(|facts| facts.drained = Some(why));
+    let message =
+        "forwards client requests to other nodes until it is resumed; it still serves as a replica";
+    Ok(done(&node, StatusCode::OK, message))
+}
+
+/// Accepts client requests again.
+#[utoipa::path(post, path = "/api/v1/admin/resume", tag = "operating", security(("token" = ["operate"])), request_body = Option<DrainOrder>,
+    responses((status = 200, body = OrderResponse), (status = 409, description = "Not in this state")))]
+pub async fn resume(
+    State(node): State<SharedNode>,
+    OptionalBody(order): OptionalBody<DrainOrder>,
+) -> Accepted {
+    running_only(&node, "resumed")?;
+    log_request(
+        &node,
+        AdminCommand::Resume,
+        &format!("resume ({})", reason(order.reason.as_deref())),
+    );
+    node.control.update(|facts| facts.drained = None);
+    Ok(done(&node, StatusCode::OK, "accepts client requests again"))
+}
+
+/// Drains, flushes, and restarts the process with the binary on disk.
+#[utoipa::path(post, path = "/api/v1/admin/restart", tag = "operating", security(("token" = ["operate"])), request_body = Option<RestartOrder>,
+    params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
+    responses((status = 200, body = OrderResponse, description = "Only tested"), (status = 202, body = OrderResponse),
+        (status = 409, description = "Not in this state, could not start again, or a restart procedure holds the node")))]
+pub async fn restart(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    headers: HeaderMap,
+    OptionalBody(order): OptionalBody<RestartOrder>,
+) -> Accepted {
+    let is_of_procedure = procedure::admit(&node, &headers)?;
+    if order.check_only {
+        let tested = driver::command(
+            &node,
+            &api.program,
+            Command::TestRestart,
+            is_of_procedure,
+            &|| {},
+        );
+        tested.await.map_err(|refusal| conflict(&node, refusal))?;
+        return Ok(done(&node, StatusCode::OK, "could restart"));
+    }
+    let why = reason(order.reason.as_deref());
+    let event = (AdminCommand::Restart, format!("restart ({why})"));
+    let (command, effect) = (Command::Restart { why }, "restarts with the binary on disk");
+    give(&node, &api, command, is_of_procedure, event, effect).await
+}
+
+/// Holds new requests for keys until a clean restart has ended; responds when those in flight have ended.
+#[utoipa::path(post, path = "/api/v1/admin/quiesce", tag = "operating", security(("token" = ["operate"])),
+    params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that holds the lease")),
+    responses((status = 200, body = OrderResponse), (status = 409, description = "Without the lease, or could not start again")))]
+pub async fn quiesce(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    _: NoQuery,
+    headers: HeaderMap,
+) -> Accepted {
+    let is_of_procedure = procedure::admit(&node, &headers)?;
+    let log = || log_request(&node, AdminCommand::Quiesce, "hold new requests");
+    let effect =
+        driver::command(&node, &api.program, Command::Quiesce, is_of_procedure, &log).await;
+    if effect.map_err(|refusal| conflict(&node, refusal))? != Effect::HoldRequests {
+        return Ok(done(&node, StatusCode::OK, "is in standby already"));
+    }
+    let message = match node.hold.finish_running().await {
+        0 => "holds new requests".to_owned(),
+        n => format!(
+            "holds new requests; {} did not end in time, and may fail",
+            plural(n, "request")
+        ),
+    };
+    Ok(done(&node, StatusCode::OK, &message))
+}
+
+/// Restarts into standby; for a node in standby, sets a new hold time.
+#[utoipa::path(post, path = "/api/v1/admin/standby", tag = "operating", security(("token" = ["operate"])), request_body = Option<StandbyOrder>,
+    params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
+    responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
+pub async fn standby(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    headers: HeaderMap,
+    OptionalBody(order): OptionalBody<StandbyOrder>,
+) -> Accepted {
+    if order.hold_seconds.is_some_and(|s| s > STANDBY_SECONDS_MAX) {
+        return Err(ApiError::bad_request(format!(
+            "hold_seconds: at most {STANDBY_SECONDS_MAX}, because a node in standby does not serve"
+        )));
+    }
+    let is_of_procedure = procedure::admit(&node, &headers)?;
+    let why = reason(order.reason.as_deref());
+    let now = time::unix_ms();
+    let ticket = StandbyTicket {
+        lease: node.leases.carry(now).filter(|_| is_of_procedure),
+        ..StandbyTicket::new(now, order.hold_seconds, Some(&why))
+    };
+    let seconds = ticket.remaining_ms(time::unix_ms()).div_ceil(1000);
+    let event = (
+        AdminCommand::Standby,
+        format!("standby for {seconds} s ({why})"),
+    );
+    let message = if is_of_procedure {
+        "holds until it is told to start, or until the lease of the procedure expires".to_owned()
+    } else {
+        format!("holds for {seconds} s, or until it is told to start")
+    };
+    give(
+        &node,
+        &api,
+        Command::Standby(ticket),
+        is_of_procedure,
+        event,
+        &message,
+    )
+    .await
+}
+
+/// Ends standby, or gives further seeds to a new node that waits for one.
+#[utoipa::path(post, path = "/api/v1/admin/start", tag = "operating", security(("token" = ["operate"])), request_body = Option<StartOrder>,
+    params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
+    responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
+pub async fn start(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    headers: HeaderMap,
+    OptionalBody(order): OptionalBody<StartOrder>,
+) -> Accepted {
+    check_seeds(order.seeds.as_deref().unwrap_or_default())?;
+    let is_of_procedure = procedure::admit(&node, &headers)?;
+    let further = order
+        .seeds
+        .clone()
+        .filter(|seeds| !seeds.is_empty() && formation::takes_seeds(&node));
+    let how = match &order.seeds {
+        Some(seeds) if seeds.is_empty() => "without seeds".to_owned(),
+        Some(seeds) => format!("through {}", seeds.join(", ")),
+        None => "through its own seeds".to_owned(),
+    };
+    let (summary, effect) = (format!("start {how}"), format!("starts {how}"));
+    let Some(further) = further else {
+        let (command, event) = (
+            Command::Start { seeds: order.seeds },
+            (AdminCommand::Start, summary),
+        );
+        return give(&node, &api, command, is_of_procedure, event, &effect).await;
+    };
+    log_request(&node, AdminCommand::Start, &summary);
+    node.seeds.send_modify(|seeds| {
+        seeds.retain(|seed| !further.contains(seed));
+        seeds.extend(further);
+    });
+    Ok(done(&node, StatusCode::ACCEPTED, &effect))
+}
+
+/// Merges this node into the cluster of the seeds: copies all its data there, then joins.
+#[utoipa::path(post, path = "/api/v1/admin/adopt", tag = "operating", security(("token" = ["operate"])), request_body = AdoptOrder,
+    params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
+    responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
+pub async fn adopt(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    headers: HeaderMap,
+    AdminBody(order): AdminBody<AdoptOrder>,
+) -> Accepted {
+    check_seeds(&order.seeds)?;
+    let config = &node.config;
+    let others = seeds::without_self(&order.seeds, &config.advertise, config.bind, config.port);
+    if others.is_empty() || others.len() > ADOPT_SEEDS_MAX {
+        return Err(ApiError::bad_request(format!(
+            "seeds: name 1 to {ADOPT_SEEDS_MAX} nodes of the cluster to join, and not this one"
+        )));
+    }
+    let is_of_procedure = procedure::admit(&node, &headers)?;
+    let is_removed = departure::waits_after_removal(&node);
+    // before the seeds are asked, which may take seconds
+    if !is_removed {
+        running_only(&node, "merged into another cluster")?;
+    }
+    let why = format!(
+        "to merge into the cluster of {} ({})",
+        others.join(", "),
+        reason(order.reason.as_deref())
+    );
+    let checked = tokio::select! {
+        checked = merge::check_request(&node, &others) => checked,
+        // a stopping node refuses the request anyway, and waiting for seeds would delay its exit
+        _ = node.driver.cause() => return Err(conflict(&node, Refusal::Stopping)),
+    };
+    checked.map_err(|declined| match declined {
+        Declined::No(why) => ApiError::conflict(why),
+        Declined::NotNow(why) => {
+            let sentence = format!("no seed said which cluster it belongs to: {why}");
+            ApiError::conflict(sentence).retry_after(5)
+        }
+    })?;
+    let message = format!("restarts {why}; it does not serve until it is a member there");
+    let event = (AdminCommand::Merge, why.clone());
+    let command = Command::Merge {
+        why,
+        seeds: others,
+        is_removed,
+    };
+    give(&node, &api, command, is_of_procedure, event, &message).await
+}
+
+fn check_seeds(seeds: &[String]) -> ApiResult<()> {
+    for seed in seeds {
+        ringd_base::address::check_address(seed)
+            .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
+    }
+    Ok(())
+}
+
+/// Deletes the remembered members and nothing else.
+#[utoipa::path(post, path = "/api/v1/admin/clear-gossip", tag = "operating", security(("token" = ["operate"])),
+    params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
+    responses((status = 200, body = ClearGossipResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
+pub async fn clear_gossip(
+    State(node): State<SharedNode>,
+    _: NoQuery,
+    h: HeaderMap,
+) -> ApiResult<Json<ClearGossipResponse>> {
+    procedure::admit(&node, &h)?;
+    let allowed = node
+        .driver
+        .state()
+        .require_standby("made to forget its members");
+    allowed.map_err(|refusal| conflict(&node, refusal))?;
+    log_request(&node, AdminCommand::ClearGossip, "clear gossip");
+    let identity = node.identity.clone();
+    let (forgotten, left) = tokio::task::spawn_blocking(move || {
+        let forgotten = identity.clear_remembered();
+        (forgotten, identity.remembered().len())
+    })
+    .await
+    .map_err(|e| ApiError::internal(e.to_string()))?;
+    if left > 0 {
+        let why =
+            "the identity file cannot be written, so nothing was deleted; the log has the reason";
+        return Err(ApiError::new(ErrorCode::StorageUnavailable, why));
+    }
+    Ok(Json(ClearGossipResponse {
+        node_id: node.facts.id.clone(),
+        forgotten,
+    }))
+}
+
+/// Accepts the loss that blocks a node: two replicas lost their data and wait for each other, or so many
+/// voters lost their data directories that the ring cannot be changed without their votes.
+#[utoipa::path(post, path = "/api/v1/admin/refill", tag = "operating", security(("token" = ["operate"])), request_body = RefillOrder,
+    responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state")))]
+pub async fn refill(
+    State(node): State<SharedNode>,
+    AdminBody(order): AdminBody<RefillOrder>,
+) -> Accepted {
+    if !order.accept_loss {
+        return Err(ApiError::bad_request(
+            "accept_loss: must be true; this request does nothing else",
+        ));
+    }
+    running_only(&node, "refilled")?;
+    let coordinator = &running(&node)?.coordinator;
+    let why = reason(order.reason.as_deref());
+    let Some(stuck) = coordinator.accept_loss() else {
+        if node.topology.acceptor_state_lost().is_none() {
+            let why = if node.identity.needs_refill() {
+                "is recovering its data from the other replicas and waits for no decision"
+            } else {
+                "has all its data"
+            };
+            return Err(conflict(&node, why));
+        }
+        log_request(
+            &node,
+            AdminCommand::Refill,
+            &format!("use this ring and vote again, accepting the lost acceptor state ({why})"),
+        );
+        let written = node.topology.vote_again().await;
+        written.map_err(|e| ApiError::new(ErrorCode::StorageUnavailable, format!("{e:#}")))?;
+        let what = "uses the ring it knows and votes on changes of it again, without its lost acceptor state";
+        return Ok(done(&node, StatusCode::ACCEPTED, what));
+    };
+    let what = format!(
+        "recovers its data without that of {}, which lost theirs in {} as well",
+        list::with_commas(&stuck.with),
+        plural(stuck.partitions, "partition")
+    );
+    log_request(
+        &node,
+        AdminCommand::Refill,
+        &format!("refill, accepting loss ({why})"),
+    );
+    Ok(done(&node, StatusCode::ACCEPTED, &what))
+}
+
+/// Gives a command to the life cycle. If that accepts it, logs the `event`, and responds with the `effect`.
+async fn give(
+    node: &Node,
+    api: &Api,
+    command: Command,
+    is_of_procedure: bool,
+    event: (AdminCommand, String),
+    effect: &str,
+) -> Accepted {
+    let (status, Json(mut response)) = done(node, StatusCode::ACCEPTED, effect);
+    let log = || log_request(node, event.0.clone(), &event.1);
+    let outcome = driver::command(node, &api.program, command, is_of_procedure, &log).await;
+    if let Effect::ShutDown { moves_to } = outcome.map_err(|refusal| conflict(node, refusal))? {
+        response.moves_to = moves_to;
+    }
+    Ok((status, Json(response)))
+}
+
+pub(super) fn running_only(node: &Node, verb: &'static str) -> ApiResult<()> {
+    let allowed = node.driver.state().require_running(verb);
+    allowed.map_err(|refusal| conflict(node, refusal))
+}
+
+fn conflict(node: &Node, what: impl std::fmt::Display) -> ApiError {
+    let lifecycle = node.lifecycle.get().as_str();
+    ApiError::conflict(format!("{} {what}", node.facts.id))
+        .details(serde_json::json!({"lifecycle": lifecycle}))
+}
+
+fn done(node: &Node, status: StatusCode, what: &str) -> (StatusCode, Json<OrderResponse>) {
+    let body = OrderResponse {
+        node_id: node.facts.id.clone(),
+        accepted: true,
+        lifecycle: node.lifecycle.get(),
+        message: format!("{} {what}", node.facts.id),
+        moves_to: None,
+    };
+    (status, Json(body))
+}
