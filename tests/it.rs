@@ -9,6 +9,7 @@ mod deferred;
 mod discovery;
 mod faults;
 mod guide;
+mod lifecycle;
 mod long_run;
 mod recipes;
 mod redis;

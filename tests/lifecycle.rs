@@ -1,0 +1,18 @@
+//! Starts, restarts, signals, and moves of a node or its data directory.
+
+mod blocked_output;
+mod clean_restart;
+mod console_lost;
+mod damaged_node;
+mod departed;
+mod held_requests;
+mod new_settings;
+mod next_start;
+mod no_request_lost;
+mod old_disk;
+mod old_machines;
+mod orders;
+mod restart_cures;
+mod restart_unnoticed;
+mod rolling;
+mod signals;
