@@ -161,3 +161,41 @@ fn exactly_the_silent_members_are_left_out() {
     );
     assert!(!alone.steps().concat().contains("quorum"), "{alone:?}");
 }
+
+#[test]
+fn the_plan_states_the_wait_over_a_slow_link() {
+    for (round_trip_ms, stated) in [
+        (1, None),
+        (100, Some("about 0.5 s;")),
+        (900, Some("about 4.5 s, and may fail")),
+    ] {
+        let mut cluster = snapshot(&["a", "b"], &[5, 5]).cluster();
+        let far = cluster.nodes.get_mut(&id("b")).expect("a node");
+        far.fastest_ms = Some(round_trip_ms);
+        let mut plan = super::plan(&cluster, &CleanOptions::default(), None).expect("a plan");
+        plan.holding.clone_from(&plan.order);
+        let effects = plan.effects().concat();
+        assert_eq!(effects.contains("ms away"), stated.is_some(), "{effects}");
+        assert!(
+            stated.is_none_or(|wait| effects.contains(wait)),
+            "{effects}"
+        );
+    }
+}
+
+#[test]
+fn with_full_disks_the_plan_promises_no_write() {
+    let mut full = snapshot(&["a", "b"], &[5, 5]);
+    for answer in &mut full.answers {
+        answer
+            .view
+            .as_mut()
+            .expect("a view")
+            .status
+            .storage
+            .read_only = true;
+    }
+    let plan = super::plan(&full.cluster(), &CleanOptions::default(), None).expect("a plan");
+    assert!(!plan.steps().concat().contains("a write"), "{plan:?}");
+    assert!(plan.effects()[0].contains("full disks"), "{plan:?}");
+}
