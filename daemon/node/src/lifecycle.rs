@@ -2,6 +2,8 @@
 
 pub(crate) mod binary;
 pub mod driver;
+#[cfg(test)]
+mod fixtures;
 pub mod hold;
 pub mod in_process;
 pub mod inspect;

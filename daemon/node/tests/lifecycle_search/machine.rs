@@ -1,0 +1,231 @@
+//! What a node finds on its machine, and the events that change it.
+
+use ringmaster_shared::id::Generation;
+
+use crate::lifecycle::{fixtures, start_report::Start};
+
+/// An index into [`Machine::paths`].
+pub type Path = usize;
+const FIRST_PATH: Path = 0;
+const SECOND_PATH: Path = 1;
+/// Where a node looks without `data_dir`, and where an earlier release resolves it to.
+const OTHER_PATH: Path = 2;
+/// Of the running node. All older ones count as one.
+const CURRENT: Generation = 2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Directory {
+    pub inode: u64,
+    pub generation: Generation,
+    pub has_cluster: bool,
+    /// It has every write that the node has acknowledged.
+    pub has_writes: bool,
+    pub is_partial: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Settings {
+    pub data_dir: Option<Path>,
+    port: u16,
+    zone: u8,
+    is_copy: bool,
+    is_valid: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Binary {
+    Current,
+    Earlier,
+    Damaged,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Event {
+    NameSecondPath,
+    RemoveDataDir,
+    EditPort,
+    EditZone,
+    SetCopy,
+    Misspell,
+    InstallEarlier,
+    DamageBinary,
+    Copy,
+    BeginCopy,
+    Move,
+    Delete,
+    StopReplicas,
+}
+
+impl Event {
+    pub const ALL: [Self; 13] = [
+        Self::NameSecondPath,
+        Self::RemoveDataDir,
+        Self::EditPort,
+        Self::EditZone,
+        Self::SetCopy,
+        Self::Misspell,
+        Self::InstallEarlier,
+        Self::DamageBinary,
+        Self::Copy,
+        Self::BeginCopy,
+        Self::Move,
+        Self::Delete,
+        Self::StopReplicas,
+    ];
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Machine {
+    pub paths: [Option<Directory>; 3],
+    pub file: Settings,
+    pub binary: Binary,
+    pub has_seeds: bool,
+    pub has_replicas: bool,
+    pub replicas_answer: bool,
+}
+
+impl Machine {
+    pub fn new(has_replicas: bool, has_seeds: bool) -> Self {
+        let own = Directory {
+            inode: 0,
+            generation: CURRENT,
+            has_cluster: true,
+            has_writes: true,
+            is_partial: false,
+        };
+        Self {
+            paths: [Some(own), None, None],
+            file: Settings {
+                data_dir: Some(FIRST_PATH),
+                port: 1,
+                zone: 0,
+                is_copy: false,
+                is_valid: true,
+            },
+            binary: Binary::Current,
+            has_seeds,
+            has_replicas,
+            replicas_answer: has_replicas,
+        }
+    }
+
+    pub fn allows(&self, event: Event) -> bool {
+        let [first, second, _] = self.paths;
+        match event {
+            Event::Copy | Event::BeginCopy | Event::Move => first.is_some() && second.is_none(),
+            // without its original, no check can tell that a copy is partial
+            Event::Delete => first.is_some() && second.is_none_or(|copy| !copy.is_partial),
+            _ => true,
+        }
+    }
+
+    /// `is_open`: the node has its store open, so a copy will miss writes.
+    pub fn apply(&mut self, event: Event, is_open: bool) {
+        match event {
+            Event::NameSecondPath => self.file.data_dir = Some(SECOND_PATH),
+            Event::RemoveDataDir => self.file.data_dir = None,
+            Event::EditPort => self.file.port = 2,
+            Event::EditZone => self.file.zone = 1,
+            Event::SetCopy => self.file.is_copy = true,
+            Event::Misspell => self.file.is_valid = false,
+            Event::InstallEarlier => self.binary = Binary::Earlier,
+            Event::DamageBinary => self.binary = Binary::Damaged,
+            Event::Copy | Event::BeginCopy => {
+                let (inode, is_partial) = (self.new_inode(), event == Event::BeginCopy);
+                self.paths[SECOND_PATH] = self.paths[FIRST_PATH].map(|original| Directory {
+                    inode,
+                    is_partial,
+                    has_writes: original.has_writes && !is_open && !is_partial,
+                    ..original
+                });
+            }
+            Event::Move => self.paths.swap(FIRST_PATH, SECOND_PATH),
+            Event::Delete => self.paths[FIRST_PATH] = None,
+            Event::StopReplicas => self.replicas_answer = false,
+        }
+    }
+
+    /// The node keeps a deleted directory open, so 0 is never used again.
+    fn new_inode(&self) -> u64 {
+        self.paths
+            .iter()
+            .flatten()
+            .map(|dir| dir.inode)
+            .max()
+            .unwrap_or(0)
+            + 1
+    }
+
+    pub fn inode_at(&self, path: Path) -> Option<u64> {
+        self.paths[path].map(|dir| dir.inode)
+    }
+
+    /// Where the binary on disk would look for the data directory.
+    pub fn next_path(&self) -> Path {
+        let named = self
+            .file
+            .data_dir
+            .filter(|_| self.binary != Binary::Earlier);
+        named.unwrap_or(OTHER_PATH)
+    }
+
+    /// The `--check` of the binary on disk.
+    pub fn check(&self) -> Result<Start, String> {
+        if self.binary == Binary::Damaged || !self.file.is_valid {
+            return Err(String::new());
+        }
+        let takes_handover = self.binary == Binary::Current;
+        Ok(Start {
+            takes_handover,
+            ..self.start(self.file, self.next_path())
+        })
+    }
+
+    pub fn start(&self, settings: Settings, path: Path) -> Start {
+        let (dir, usual) = (self.paths[path], fixtures::start());
+        let data_dir = settings
+            .data_dir
+            .map(|path| ("data_dir".to_owned(), path.to_string()));
+        let copy = settings.is_copy.then(|| ("copy".to_owned(), String::new()));
+        let zone = ("zone".to_owned(), settings.zone.to_string());
+        Start {
+            directory: dir.map(|dir| (0, dir.inode)),
+            generation: dir.map_or(0, |dir| dir.generation),
+            cluster: usual
+                .cluster
+                .filter(|_| dir.is_some_and(|dir| dir.has_cluster)),
+            has_seeds: self.has_seeds,
+            port: settings.port,
+            data_dir: path.to_string(),
+            settings: data_dir.into_iter().chain(copy).chain([zone]).collect(),
+            ..usual
+        }
+    }
+
+    /// Opens or creates the identity at this path, which raises its generation. Returns its inode.
+    pub fn open_identity(&mut self, path: Path) -> u64 {
+        let inode = self.new_inode();
+        for dir in self.paths.iter_mut().flatten() {
+            dir.generation = CURRENT - 1;
+        }
+        let empty = Directory {
+            inode,
+            generation: 0,
+            has_cluster: false,
+            has_writes: false,
+            is_partial: false,
+        };
+        let dir = self.paths[path].get_or_insert(empty);
+        dir.generation = CURRENT;
+        dir.inode
+    }
+
+    /// The node has all its data at this path, and acknowledges further writes.
+    pub fn serve(&mut self, inode: u64) {
+        for dir in self.paths.iter_mut().flatten() {
+            dir.has_writes = dir.inode == inode;
+            dir.has_cluster |= dir.has_writes;
+            dir.is_partial &= !dir.has_writes;
+        }
+    }
+}
