@@ -66,9 +66,10 @@ async fn a_bootstrap_node_without_data_founds_no_cluster() {
     let data = cluster.data_dir(0);
     std::fs::rename(&data, data.with_extension("lost")).expect("moved");
     let ended = ringmaster(&all, &["restart", "--clean", "--yes"]).await;
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    let why = "node-1 entered standby without its cluster";
-    assert!(ended.err.contains(why), "{ended:?}");
+    assert_eq!(ended.code, Some(4), "{ended:?}");
+    assert!(ended.err.contains("restart this node alone"), "{ended:?}");
+    let ended = ringmaster(&all, &["restart", "node-1", "--yes"]).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
     cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;
 }

@@ -124,6 +124,66 @@ async fn the_write_of_a_client_that_has_closed_is_dropped() {
     assert_eq!(cluster.api(0).value("k").await.expect("read"), None);
 }
 
+/// Whether a write is stored whose client has closed the connection behind more than the node has read.
+async fn stores_write_behind_unread_bytes(settings: &[(&str, &str)]) -> Vec<bool> {
+    let cluster = node(settings).await;
+    let (http, redis) = (cluster.nodes[0].address(), cluster.nodes[0].redis_address());
+    let put = |key: &str, bytes: usize| {
+        format!(
+            "PUT /api/v1/data/{key} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {bytes}\r\n\r\n{:bytes$}",
+            r#"{"value":1}"#
+        )
+    };
+    let get = "GET /api/v1/data/other HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    let pipeline = |key: &str, count| {
+        format!("SET {key} 1\r\n") + &format!("ECHO {:x<1000}\r\n", "").repeat(count)
+    };
+    let clients = [
+        ("first", &http, put("first", 11) + &put("other", 30_000)),
+        (
+            "behind-a-read",
+            &http,
+            get.to_owned() + &put("behind-a-read", 11),
+        ),
+        ("pipelined", &redis, pipeline("pipelined", 80)),
+        // the client's kernel still has the end of it
+        ("long", &redis, pipeline("long", 300)),
+    ];
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    let mut connections = Vec::new();
+    for (_, address, bytes) in &clients {
+        let mut tcp = TcpStream::connect(address).await.expect("open");
+        tcp.write_all(bytes.as_bytes()).await.expect("sent");
+        tcp.shutdown().await.expect("closed");
+        connections.push(tcp);
+    }
+    restart.standby().await;
+    restart.start().await;
+    let mut stored = Vec::new();
+    for ((key, ..), mut tcp) in clients.iter().zip(connections) {
+        // a reset ends it too
+        let _ = tcp.read_to_end(&mut Vec::new()).await;
+        stored.push(cluster.api(0).value(key).await.expect("read").is_some());
+    }
+    stored
+}
+
+#[tokio::test]
+async fn unread_bytes_hide_no_closed_connection() {
+    assert_eq!(
+        stores_write_behind_unread_bytes(&[PATIENT]).await,
+        [false; 4]
+    );
+}
+
+#[tokio::test]
+#[cfg(debug_assertions)]
+async fn without_a_look_at_the_socket_they_would() {
+    let stored =
+        stores_write_behind_unread_bytes(&[PATIENT, ("RINGD_BREAK", "closed-connection")]).await;
+    assert_eq!(stored[..2], [true; 2]);
+}
+
 /// Sends each kind of write, with more bytes than the server reads with a head, and closes the sending halves.
 async fn abandon_writes(cluster: &Cluster) -> Vec<TcpStream> {
     let mut connections = Vec::new();

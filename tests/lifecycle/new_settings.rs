@@ -1,133 +1,24 @@
-//! Every setting, changed on all nodes, with every kind of restart: the exit code is true, and no node or key is lost.
+//! Changed settings that would lose a node or its data, and edits that race with a restart.
 
 use std::{collections::HashMap, fs, net::TcpListener, path::PathBuf};
 
 use reqwest::Method;
-use ringmaster_shared::{member::Lifecycle, settings::SETTINGS};
+use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
 use test_support::{
-    binaries::{binaries, write_program},
-    client::Api,
     cluster::Cluster,
     command::{endpoints, ringmaster},
     node::{Node, copy_dir},
     port::free_port,
-    restarts::{ByHand, KEYS, same_cluster_with_data},
+    restarts::{ByHand, same_cluster_with_data},
     wait::{GENEROUS, eventually, same},
 };
 
-const SINGLE: &[&str] = &["restart", "node-1", "--yes"];
-const STANDBY: &[&str] = &["standby", "node-1", "--yes"];
-const ROLLING: &[&str] = &["restart", "--rolling", "--pause", "0s", "--yes"];
-const CLEAN: &[&str] = &["restart", "--clean", "--yes"];
+use super::from_files::{
+    CLEAN, ROLLING, SINGLE, STANDBY, edit, fails, other_directory, refuses, start, succeeds, write,
+};
+
 const ALL: &[&[&str]] = &[SINGLE, STANDBY, ROLLING, CLEAN];
-
-/// Any restart applies these.
-const ORDINARY: &str = r#"
-redis_overlap = true
-zone = "other"
-allowed_hosts = "ring.example.com"
-join = "manual"
-existing_cluster = true
-wait_after_leave = true
-replication_factor = 2
-log_format = "json"
-log_level = "warn"
-limits.connections = 900
-limits.requests = 100
-limits.feeds = 10
-limits.watchers = 100
-limits.watch_bytes = "64MiB"
-limits.threads = 3
-limits.background_share = 20
-limits.value_bytes = "2MiB"
-limits.body_bytes_total = "128MiB"
-limits.header_timeout = "20s"
-limits.body_timeout = "40s"
-limits.request_timeout = "7s"
-limits.drain_timeout = "12s"
-storage.cache_bytes = "70MiB"
-storage.segment_bytes = "2MiB"
-storage.hint_bytes = "32MiB"
-storage.reserve_bytes = "2MiB"
-storage.min_free_bytes = "16MiB"
-storage.hint_max_age = "60m"
-storage.tombstone_grace = "20m"
-gossip.interval = "150ms"
-gossip.fanout = 2
-gossip.probe_interval = "2s"
-gossip.probe_timeout = "900ms"
-gossip.indirect_probes = 2
-gossip.suspicion_mult = 5
-gossip.suspicion_max_mult = 5
-gossip.awareness_max = 4
-gossip.retransmit_mult = 5
-gossip.push_pull_interval = "10s"
-gossip.reconnect_interval = "2s"
-gossip.packet_bytes = 1200
-"#;
-
-/// These have their own cases below.
-const SPECIAL: &str =
-    "node_id port redis_port data_dir bind advertise seed_node seed_nodes adopt copy";
-/// The manual has a procedure for each of these, which other tests follow.
-const BY_PROCEDURE: &str = "discovery_service tls_dir tokens_file enforce_access \
-    gossip.keyring_file gossip.verify_incoming gossip.verify_outgoing";
-
-#[test]
-fn every_setting_has_a_case() {
-    let all = format!("{ORDINARY} {SPECIAL} {BY_PROCEDURE}");
-    for key in SETTINGS.iter().map(|setting| setting.key) {
-        assert!(all.split_whitespace().any(|word| word == key), "{key}");
-    }
-}
-
-/// Nodes that take all their settings from files. The first has no seed.
-async fn start(count: usize) -> Cluster {
-    let mut cluster = Cluster::empty();
-    let ringd = binaries().ringd.display();
-    let script = format!(
-        r#"#!/bin/bash
-[[ $3 == --data-dir=* ]] && set -- --config "${{3#--data-dir=}}.toml"
-hook=${{!#}}.hook
-[[ -e $hook ]] && . "$hook"
-exec -a "$0" '{ringd}' "$@"
-"#
-    );
-    let program = cluster.install(&binaries().ringd);
-    write_program(script, &program);
-    cluster.prepare(count);
-    edit(&cluster, |_| String::new());
-    for i in 0..count {
-        cluster.run(i, &[]).await;
-    }
-    cluster.all_agree().await;
-    cluster.seed_keys(KEYS).await;
-    cluster
-}
-
-/// Writes the file of each node: its usual settings, overridden by `changes`.
-fn edit(cluster: &Cluster, changes: impl Fn(&Node) -> String) {
-    for node in &cluster.nodes {
-        let (dir, mut text) = (node.data_dir(), changes(node));
-        for (key, value) in [
-            ("node_id", node.id.clone()),
-            ("port", node.port.to_string()),
-            ("data_dir", dir.display().to_string()),
-            ("seed_node", cluster.nodes[0].address()),
-        ] {
-            if !text.lines().any(|line| line.starts_with(key)) {
-                text.extend([format!("\n{key} = '{value}'")]);
-            }
-        }
-        fs::create_dir_all(dir.parent().expect("a parent")).expect("created");
-        fs::write(dir.with_extension("toml"), text).expect("written");
-    }
-}
-
-fn other_directory(node: &Node) -> String {
-    format!("data_dir = '{}.new'", node.data_dir().display())
-}
 
 /// The runs of a node's binary during one restart, in their order.
 #[derive(Debug, Clone, Copy)]
@@ -180,57 +71,6 @@ async fn start_and_write(cluster: &Cluster) {
     let api = cluster.api(0);
     api.order("start", Lifecycle::Serving).await;
     write(&api, "late").await;
-}
-
-async fn write(api: &Api, key: &str) {
-    let reply = api.put(key, &json!(1)).await.expect("a response");
-    assert_eq!(reply.status, 200, "{}", reply.text());
-}
-
-async fn succeeds(cluster: &Cluster, command: &[&str]) {
-    let ended = ringmaster(&endpoints(cluster), command).await;
-    assert_eq!(ended.code, Some(0), "{command:?}: {ended:?}");
-}
-
-async fn fails(cluster: &Cluster, command: &[&str], why: &str) {
-    let ended = ringmaster(&endpoints(cluster), command).await;
-    let names_reason = ended.out.contains(why) || ended.err.contains(why);
-    assert!(
-        ended.code != Some(0) && names_reason,
-        "{command:?}, {why}: {ended:?}"
-    );
-}
-
-/// No node may stop.
-async fn refuses(cluster: &Cluster, commands: &[&[&str]], why: &str) {
-    let before = cluster.statuses().await;
-    for command in commands {
-        fails(cluster, command, why).await;
-    }
-    for (old, new) in before.iter().zip(cluster.statuses().await) {
-        assert_eq!(new.node.generation, old.node.generation, "{why}");
-    }
-}
-
-#[tokio::test]
-async fn every_restart_applies_ordinary_settings() {
-    for command in [SINGLE, ROLLING, CLEAN] {
-        let mut cluster = start(3).await;
-        let before = cluster.statuses().await;
-        let seeds = endpoints(&cluster).join(",");
-        edit(&cluster, |node| {
-            let (port, redis) = (node.port, free_port());
-            format!(
-                "{ORDINARY}redis_port = {redis}\nadvertise = '127.0.0.1:{port}'\nseed_nodes = '{seeds}'\nadopt = true"
-            )
-        });
-        succeeds(&cluster, command).await;
-        cluster.agree().await;
-        let after = cluster.statuses().await;
-        let changed = after.iter().filter(|s| s.node.redis_port.is_some());
-        assert_eq!(changed.count(), if command == SINGLE { 1 } else { 3 });
-        same_cluster_with_data(&cluster, &before).await;
-    }
 }
 
 #[tokio::test]
@@ -381,14 +221,19 @@ async fn a_lone_node_takes_a_copy_of_its_directory_only_in_standby() {
 async fn a_copy_is_not_used_if_the_standby_ends_during_the_check() {
     let cluster = start(1).await;
     copy_in_standby(&cluster).await;
-    edit(&cluster, other_directory);
     let pause = Pause::before(Run::CheckOfOrder, &cluster.nodes[0]);
-    let end_standby = pause.during(start_and_write(&cluster));
-    let api = cluster.api(0);
-    let (before, ()) = tokio::join!(api.begin_restart(), end_standby);
-    let after = api.restarted(&before).await;
-    assert_eq!(api.value("late").await.expect("read"), Some(json!(1)));
-    assert!(after.restart_failure.is_some(), "{after:?}");
+    let end_standby = pause.during(async {
+        start_and_write(&cluster).await;
+        edit(&cluster, other_directory);
+    });
+    tokio::join!(
+        fails(&cluster, SINGLE, "lacks the latest writes"),
+        end_standby
+    );
+    assert_eq!(
+        cluster.api(0).value("late").await.expect("read"),
+        Some(json!(1))
+    );
 }
 
 #[tokio::test]
@@ -446,12 +291,11 @@ async fn nodes_that_return_without_data_found_no_cluster() {
     for restart in &restarts {
         restart.lease("end", 1).await;
     }
-    cluster.nodes[0].exits_with(2).await;
-    for node in &cluster.nodes[1..] {
+    for node in &cluster.nodes {
         node.prints("check its data_dir").await;
     }
     edit(&cluster, other_directory);
-    for node in &mut cluster.nodes[1..] {
+    for node in &mut cluster.nodes {
         node.stop().await;
     }
     for node in &mut cluster.nodes {

@@ -89,6 +89,10 @@ impl Node {
         self.program = Some(program);
     }
 
+    pub fn program(&self) -> &Path {
+        self.program.as_ref().unwrap_or_else(|| &binaries().ringd)
+    }
+
     /// Later starts use this program, such as a tracer, inside earlier wrappers. It must replace itself with the node.
     pub fn add_wrapper(&mut self, program_and_arguments: Vec<String>) {
         self.wrapper.extend(program_and_arguments);
@@ -215,7 +219,7 @@ impl Node {
         std::fs::create_dir_all(&self.dir).expect("a directory for the node");
         let output = self.open_log();
         let errors = output.try_clone().expect("a second handle");
-        let ringd = self.program.as_ref().unwrap_or_else(|| &binaries().ringd);
+        let ringd = self.program();
         let mut command = match self.wrapper.split_first() {
             None => process::command(ringd),
             Some((program, arguments)) => {

@@ -1,0 +1,266 @@
+//! Ordinary events after which a node could serve an empty or outdated data directory.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use reqwest::Method;
+use ringmaster_shared::{event::EventCode, member::Lifecycle};
+use serde_json::json;
+use test_support::{
+    binaries::{binaries, install},
+    cluster::Cluster,
+    node::copy_dir,
+    port::free_port,
+    process,
+    released::{LATEST, V0_5_0},
+    restarts::same_cluster_with_data,
+};
+
+use super::from_files::{
+    CLEAN, ROLLING, SINGLE, STANDBY, edit, fails, other_directory, refuses, start, succeeds, write,
+};
+
+/// One node that a start script runs in its directory, with `"$ringd"` and the flags for its ID and port.
+struct Scripted {
+    cluster: Cluster,
+    dir: PathBuf,
+}
+
+impl Scripted {
+    fn new(ringd: &Path) -> Self {
+        let mut cluster = Cluster::empty();
+        cluster.install(ringd);
+        cluster.prepare(1);
+        let dir = cluster.data_dir(0).with_file_name("site");
+        for name in ["first", "second", "conf", "new-conf"] {
+            fs::create_dir_all(dir.join(name)).expect("created");
+        }
+        for name in ["conf", "new-conf"] {
+            fs::write(dir.join(name).join("ringd.toml"), "data_dir = 'state'").expect("written");
+        }
+        let script = format!(
+            r#"cd '{}' && ringd=$0 && set -- "$1" "$2" && . ./start"#,
+            dir.display()
+        );
+        cluster.nodes[0].add_wrapper(["bash", "-c", &script].map(String::from).into());
+        Self { cluster, dir }
+    }
+
+    async fn start(&mut self, script: &str) {
+        fs::write(self.dir.join("start"), script).expect("written");
+        self.cluster.run(0, &[]).await;
+        self.cluster.nodes[0].serves().await;
+    }
+
+    async fn start_in(&mut self, working_dir: &str, config_dir: &str) {
+        let script = format!(
+            r#"cd {working_dir} && exec "$ringd" "$@" --config ../{config_dir}/ringd.toml"#
+        );
+        self.start(&script).await;
+    }
+
+    async fn has_key(&self) {
+        assert_eq!(
+            self.cluster.api(0).value("kept").await.expect("read"),
+            Some(json!(1))
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_piped_config_file_lasts_across_restarts() {
+    let redis_port = free_port();
+    let text = format!(
+        "printf 'data_dir = \"piped\"\\nredis_port = {redis_port}\\nallowed_hosts = [\"a\", \"b\"]'"
+    );
+    for script in [
+        format!(r#"exec "$ringd" "$@" --config <({text})"#),
+        format!(r#"{text} >file; exec "$ringd" "$@" --config=/dev/stdin <file"#),
+        format!(r#"RINGD_CONFIG=/dev/stdin exec "$ringd" "$@" < <({text})"#),
+    ] {
+        let mut node = Scripted::new(&binaries().ringd);
+        node.start(&script).await;
+        write(&node.cluster.api(0), "kept").await;
+        for _ in 0..2 {
+            let after = node.cluster.api(0).restart().await;
+            assert_eq!(
+                (after.redis_port, after.restart_failure),
+                (Some(redis_port), None),
+                "{script}"
+            );
+            node.has_key().await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn an_upgrade_is_refused_if_the_old_version_cannot_pass_its_piped_settings_on() {
+    let mut node = Scripted::new(&LATEST.programs().ringd);
+    node.start(r#"exec "$ringd" "$@" --config <(echo 'zone = "piped"')"#)
+        .await;
+    install(&binaries().ringd, node.cluster.nodes[0].program());
+    refuses(&node.cluster, &[SINGLE], "can be read only once").await;
+}
+
+#[tokio::test]
+async fn a_file_without_its_data_dir_moves_no_node() {
+    let cluster = start(3).await;
+    let node = &cluster.nodes[1];
+    let rest = format!(
+        "node_id = 'node-2'\nport = {}\nseed_node = '{}'",
+        node.port,
+        cluster.nodes[0].address()
+    );
+    fs::write(node.data_dir().with_extension("toml"), rest).expect("written");
+    refuses(
+        &cluster,
+        &[&["restart", "node-2", "--yes"], ROLLING, CLEAN],
+        "names no other",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_new_relative_directory_is_found_after_either_the_file_or_the_working_directory_has_changed()
+ {
+    let mut node = Scripted::new(&binaries().ringd);
+    node.start_in("first", "conf").await;
+    write(&node.cluster.api(0), "kept").await;
+    for (working_dir, config_dir) in [("second", "conf"), ("first", "new-conf")] {
+        node.cluster.nodes[0].stop().await;
+        node.start_in(working_dir, config_dir).await;
+        node.has_key().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn earlier_release_a_rollback_that_would_look_elsewhere_is_refused() {
+    let mut node = Scripted::new(&LATEST.programs().ringd);
+    node.start_in("first", "conf").await;
+    write(&node.cluster.api(0), "kept").await;
+    install(&binaries().ringd, node.cluster.nodes[0].program());
+    succeeds(&node.cluster, SINGLE).await;
+    node.has_key().await;
+    install(&V0_5_0.programs().ringd, node.cluster.nodes[0].program());
+    refuses(&node.cluster, &[SINGLE], "names no other").await;
+}
+
+#[tokio::test]
+async fn the_flags_of_the_status_follow_later_edits_and_other_flags_are_named() {
+    let mut cluster = start(1).await;
+    let flags = cluster.statuses().await.remove(0).node.start_flags;
+    cluster.nodes[0].stop().await;
+    let (old, new) = (
+        cluster.data_dir(0),
+        cluster.data_dir(0).with_extension("new"),
+    );
+    fs::rename(&old, &new).expect("moved");
+    edit(&cluster, |node| other_directory(node) + "\nzone = 'file'");
+    let check = process::command(&binaries().ringd)
+        .arg("--check")
+        .args(&flags)
+        .output();
+    let printed = String::from_utf8(check.expect("it runs").stdout).expect("text");
+    assert!(
+        printed.contains(&format!("{}\n", new.display())),
+        "{flags:?}: {printed}"
+    );
+
+    cluster.nodes[0].set_env("RINGD_ZONE", "variable");
+    cluster.run(0, &[]).await;
+    let file = cluster.nodes[0]
+        .serves()
+        .await
+        .config_file
+        .expect("a config file");
+    assert_eq!(
+        (file.changed, file.overridden),
+        (vec![], vec!["zone".to_owned()])
+    );
+}
+
+#[tokio::test]
+async fn a_standby_waits_for_a_directory_that_was_moved_or_is_half_copied() {
+    let cluster = start(1).await;
+    let (before, api) = (cluster.statuses().await, cluster.api(0));
+    succeeds(&cluster, STANDBY).await;
+    let (old, new) = (
+        cluster.data_dir(0),
+        cluster.data_dir(0).with_extension("new"),
+    );
+    copy_dir(&old, &new);
+    fs::remove_dir_all(new.join("store/table")).expect("removed");
+    edit(&cluster, other_directory);
+    fails(&cluster, &["start"], "copy the whole data directory").await;
+
+    edit(&cluster, |_| String::new());
+    fs::remove_dir_all(&new).expect("removed");
+    fs::rename(&old, &new).expect("moved");
+    fails(&cluster, &["start"], "moved or deleted").await;
+    let is_over = json!({"hold_seconds": 0});
+    api.send(Method::POST, "/api/v1/admin/standby", Some(&is_over))
+        .await
+        .expect("a response");
+    api.waits_for("moved or deleted").await;
+    edit(&cluster, other_directory);
+    api.becomes(Lifecycle::Serving).await;
+    same_cluster_with_data(&cluster, &before).await;
+    assert!(!old.exists());
+}
+
+#[tokio::test]
+async fn a_member_without_seeds_recovers_from_a_wipe_in_its_standby() {
+    let mut cluster = start(3).await;
+    let before = cluster.statuses().await;
+    succeeds(&cluster, STANDBY).await;
+    fs::remove_dir_all(cluster.data_dir(0)).expect("removed");
+    succeeds(&cluster, &["start", "node-1"]).await;
+    cluster.agree().await;
+    same_cluster_with_data(&cluster, &before).await;
+}
+
+#[tokio::test]
+async fn no_member_takes_an_outdated_copy_while_the_others_are_in_standby() {
+    let cluster = start(2).await;
+    for dir in [0, 1].map(|n| cluster.data_dir(n)) {
+        copy_dir(&dir, &dir.with_extension("new"));
+    }
+    for api in cluster.apis() {
+        api.order("standby", Lifecycle::Standby).await;
+    }
+    edit(&cluster, other_directory);
+    fails(&cluster, &["start", "node-2"], "lacks the latest writes").await;
+}
+
+#[tokio::test]
+async fn a_lone_node_serves_after_a_restart_with_a_seed_of_another_cluster() {
+    let (mut cluster, other) = (start(1).await, Cluster::start(1).await);
+    write(&other.api(0), "own").await;
+    edit(&cluster, |_| {
+        format!("seed_node = '{}'", other.nodes[0].address())
+    });
+    succeeds(&cluster, SINGLE).await;
+    cluster.nodes[0].logs(EventCode::SeedRefused).await;
+    cluster.reads_seeded_keys(0).await;
+    assert!(cluster.nodes[0].stop().await.success());
+}
+
+#[tokio::test]
+async fn a_check_refuses_the_settings_that_a_start_refuses_and_neither_creates_a_directory() {
+    for flag in ["--existing-cluster", "--adopt"] {
+        let mut cluster = Cluster::empty();
+        cluster.prepare(1);
+        for flags in [
+            vec![flag.to_owned()],
+            vec![flag.to_owned(), "--check".to_owned()],
+        ] {
+            cluster.nodes[0].start(&flags);
+            cluster.nodes[0].exits_with(2).await;
+        }
+        assert!(!cluster.data_dir(0).exists(), "{flag}");
+    }
+}
