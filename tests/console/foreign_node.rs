@@ -10,7 +10,7 @@ use test_support::{
     command::{Ended, bundle_text, endpoints, ringmaster, succeeds},
     dashboard::{connected_to, open, quits},
     node::Node,
-    wait::GENEROUS,
+    wait::{GENEROUS, eventually, same},
 };
 
 /// Each would reach the dead member. So each exits with 4, and names both clusters.
@@ -73,6 +73,18 @@ impl Site {
         for viewer in [0, 1] {
             cluster.sees_dead(viewer, "node-3").await;
         }
+        eventually(
+            "the foreign ring has the new address",
+            GENEROUS,
+            async || {
+                same(
+                    "epoch",
+                    &foreign.api().status().await?.cluster.ring_epoch,
+                    &2,
+                )
+            },
+        )
+        .await;
         let ours = cluster.api(0).status().await.expect("response");
         let theirs = foreign.api().status().await.expect("response");
         Self {
