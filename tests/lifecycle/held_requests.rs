@@ -184,6 +184,27 @@ async fn without_a_look_at_the_socket_they_would() {
     assert_eq!(stored[..2], [true; 2]);
 }
 
+#[tokio::test]
+async fn a_write_after_a_held_request_may_close_its_sending_half() {
+    let cluster = node(&[PATIENT]).await;
+    let restart = ByHand::quiesce(cluster.api(0)).await;
+    let mut clients = Vec::new();
+    for n in 0..30 {
+        let mut http = put(&cluster, &format!("k{n}")).await;
+        clients.push(tokio::spawn(async move {
+            http.success().await?;
+            http.send_put("later").await?;
+            http.close_sending_half().await;
+            http.success().await
+        }));
+    }
+    restart.standby().await;
+    restart.start().await;
+    for client in clients {
+        client.await.expect("no panic").expect("stored");
+    }
+}
+
 /// Sends each kind of write, with more bytes than the server reads with a head, and closes the sending halves.
 async fn abandon_writes(cluster: &Cluster) -> Vec<TcpStream> {
     let mut connections = Vec::new();

@@ -3,7 +3,10 @@
 use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
 use test_support::{cluster::Cluster, lifecycle::PATIENT, raw};
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 /// The node would wait ten minutes for the upload, so a connection that waited for it would time out.
 #[tokio::test]
@@ -14,8 +17,12 @@ async fn new_connections_are_answered_beside_an_upload_that_stalls_in_the_drain(
     let before = api.begin_restart().await;
     api.becomes(Lifecycle::Draining).await;
     let mut late = TcpStream::connect(node.address()).await.expect("open");
-    let head = b"PUT /api/v1/data/late HTTP/1.1\r\nhost: localhost\r\ncontent-length: 12\r\n\r\n{";
+    let head = b"PUT /api/v1/data/late HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\n\
+        content-length: 12\r\n\r\n";
     late.write_all(head).await.expect("sent");
+    let mut status = [0; 12];
+    late.read_exact(&mut status).await.expect("a response");
+    assert_eq!(&status, b"HTTP/1.1 100");
     drop(early);
     node.prints("all requests in flight are finished").await;
     for n in 0..100 {

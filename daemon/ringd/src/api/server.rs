@@ -193,7 +193,7 @@ impl Server {
         self.in_use.wait().await;
     }
 
-    /// After [`Self::wind_down`]: waits for uploads and downloads, which [`Self::close`] would cut off.
+    /// After [`Self::wind_down`]: waits for slow uploads and downloads, so that [`Self::close`] need not.
     pub async fn wait_for_slow_clients(&self, deadline: Instant) {
         self.slow_clients.wait(deadline).await;
     }
@@ -263,12 +263,12 @@ impl Server {
     }
 
     /// Returns when the server has stopped, and expects no further request on a connection. Before a TLS handshake has
-    /// ended, there is no `client`.
+    /// ended, there is no `client`. The result says whether the node has waited for this client in vain.
     async fn closing(
         &self,
         client: Option<&SendingHalf>,
         last_request: impl Fn() -> Option<Instant>,
-    ) {
+    ) -> bool {
         let opened = Instant::now();
         let silence = || async {
             match (self.successor.get(), last_request()) {
@@ -284,23 +284,25 @@ impl Server {
             }
             self.stop.cancelled().await;
         };
+        let is_slow = AtomicBool::new(false);
         match client {
             // boxed, so that a connection needs less memory
             Some(client) => tokio::select! {
                 () = until_stop => {}
-                () = Box::pin(self.slow_clients.follow(client)) => {}
+                () = Box::pin(self.slow_clients.follow(client, &is_slow)) => {}
             },
             None => until_stop.await,
         }
         silence().await;
+        is_slow.into_inner()
     }
 
-    /// Returns when a client keeps the connections waiting that queue for the next process.
+    /// Returns when a client has kept the connections waiting for too long that queue for the next process.
     async fn delays_successor(&self, client: &SendingHalf) {
         if self.successor.get() != Some(&Successor::Serving) {
             return std::future::pending().await;
         }
-        slow_clients::until_slow(client).await;
+        self.slow_clients.until_stalled(client).await;
     }
 
     async fn serve(self, stream: TcpStream, arrival: Arrival) {
@@ -316,7 +318,7 @@ impl Server {
         let accepted = tokio::select! {
             accepted = tokio::time::timeout(self.header_timeout, tls.accept(stream)) => accepted,
             () = arrival.place.dropped() => return,
-            () = self.closing(None, || None) => return,
+            _ = self.closing(None, || None) => return,
         };
         let plain = if tls.is_enforced() {
             Entrance::Probes
@@ -438,9 +440,9 @@ impl Server {
                 return;
             }
             () = dispatcher.must_close() => return,
-            () = self.closing(Some(&dispatcher.client), || *last_request.lock()) => {
+            is_overdue = self.closing(Some(&dispatcher.client), || *last_request.lock()) => {
                 // hyper would wait for the rest of a first head that has begun
-                if last_request.lock().is_none() {
+                if last_request.lock().is_none() || is_overdue {
                     return;
                 }
                 connection.as_mut().graceful_shutdown();

@@ -1,52 +1,77 @@
 //! Clients that upload or download slowly while the node restarts.
 //!
-//! Once the server has stopped, new connections queue until the next process accepts them. So the node waits for slow
-//! clients before that, while it still answers others, and disconnects those that remain.
+//! Once the server has stopped, new connections queue until the next process accepts them. So the node waits for its slow
+//! clients before that, while it still answers others. It does not wait for those that become slow during this wait,
+//! which might never end. They keep their connection after the stop. But if the wait has used up its time, they lose it as
+//! soon as they stall.
 
-use std::time::Duration;
+use std::{
+    future::pending,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use tokio::time::{Instant, sleep, timeout_at};
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::client_connection::sending_half::SendingHalf;
 
-/// A client is slow if the node waits for it at two looks that are this far apart.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Two consecutive polls must agree on whether a client is slow.
+const POLL_EVERY: Duration = Duration::from_millis(50);
+/// An upload that pauses for so long has stalled.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct SlowClients(TaskTracker);
+pub struct SlowClients {
+    awaited: TaskTracker,
+    wait_began: CancellationToken,
+    timed_out: CancellationToken,
+}
 
 impl SlowClients {
     pub fn new() -> Self {
-        let tracker = TaskTracker::new();
+        let awaited = TaskTracker::new();
         // so that `wait` returns whenever it is empty
-        tracker.close();
-        Self(tracker)
-    }
-
-    /// Counts this client whenever it is slow. Never returns.
-    pub async fn follow(&self, client: &SendingHalf) {
-        loop {
-            until_slow(client).await;
-            let _counted = self.0.token();
-            while client.waits_for_client() {
-                sleep(LOOK_EVERY).await;
-            }
+        awaited.close();
+        Self {
+            awaited,
+            wait_began: CancellationToken::new(),
+            timed_out: CancellationToken::new(),
         }
     }
 
-    /// Returns when no client is slow, or at the deadline.
-    pub async fn wait(&self, deadline: Instant) {
-        let _ = timeout_at(deadline, self.0.wait()).await;
+    /// Has [`Self::wait`] wait until this client is not slow, and keeps `is_slow` current meanwhile. Never returns.
+    pub async fn follow(&self, client: &SendingHalf, is_slow: &AtomicBool) {
+        if !self.wait_began.is_cancelled() {
+            let _token = self.awaited.token();
+            self.wait_began.cancelled().await;
+            loop {
+                let before = client.waits_for_client();
+                sleep(POLL_EVERY).await;
+                let now = client.waits_for_client();
+                is_slow.store(before && now, Relaxed);
+                if !before && !now {
+                    break;
+                }
+            }
+        }
+        pending().await
     }
-}
 
-pub async fn until_slow(client: &SendingHalf) {
-    loop {
-        let was_waiting = client.waits_for_client();
-        sleep(LOOK_EVERY).await;
-        if was_waiting && client.waits_for_client() {
-            return;
+    /// Returns when the clients that are slow now have ended, or at the deadline.
+    pub async fn wait(&self, deadline: Instant) {
+        self.wait_began.cancel();
+        let deadline = deadline.max(Instant::now() + 2 * POLL_EVERY);
+        if timeout_at(deadline, self.awaited.wait()).await.is_err() {
+            self.timed_out.cancel();
+        }
+    }
+
+    /// Returns when [`Self::wait`] has timed out, and this client's upload has stalled.
+    pub async fn until_stalled(&self, client: &SendingHalf) {
+        self.timed_out.cancelled().await;
+        while client.upload_pause() < PAUSE_MAX {
+            sleep(POLL_EVERY).await;
         }
     }
 }

@@ -87,10 +87,18 @@ enum Phase {
 struct Inner {
     half: Half,
     phase: Phase,
-    /// What the client has sent so far has waited in the node.
-    is_delayed: bool,
-    /// The last read found nothing.
-    is_starved: bool,
+    delay: Delay,
+    /// Since when reads have found nothing, in the current request.
+    starved_since: Option<Instant>,
+}
+
+/// Whether the next request has waited in the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Delay {
+    No,
+    Yes,
+    /// Only if the server has read it already: at the last response, the socket was open and empty.
+    IfBuffered,
 }
 
 /// Cheap handle. Only one task may wait on it at a time: the half wakes the last one that asked. That is the
@@ -103,8 +111,8 @@ impl SendingHalf {
         Self(Arc::new(Mutex::new(Inner {
             half,
             phase: Phase::New,
-            is_delayed: false,
-            is_starved: false,
+            delay: Delay::No,
+            starved_since: None,
         })))
     }
 
@@ -115,17 +123,25 @@ impl SendingHalf {
     pub fn end_request(&self) {
         let mut inner = self.0.lock();
         if let Phase::InRequest { since } = std::mem::replace(&mut inner.phase, Phase::Answered) {
-            inner.is_delayed |= since.elapsed() >= SLOW_REQUEST;
+            inner.starved_since = None;
+            if inner.delay != Delay::No || since.elapsed() >= SLOW_REQUEST {
+                let has_more = inner.half.has(PollFlags::IN | PollFlags::RDHUP);
+                inner.delay = if has_more {
+                    Delay::Yes
+                } else {
+                    Delay::IfBuffered
+                };
+            }
         }
     }
 
     /// Records that the requests sent so far have waited. That lasts until all of them are answered.
     pub fn mark_delayed(&self) {
-        self.0.lock().is_delayed = true;
+        self.0.lock().delay = Delay::Yes;
     }
 
     pub fn is_delayed(&self) -> bool {
-        self.0.lock().is_delayed
+        self.0.lock().delay != Delay::No
     }
 
     /// Whether the client has closed this half, even behind bytes that are not read yet.
@@ -138,9 +154,15 @@ impl SendingHalf {
         let inner = self.0.lock();
         match inner.phase {
             Phase::New => false,
-            Phase::InRequest { .. } if inner.is_starved => true,
+            Phase::InRequest { .. } if inner.starved_since.is_some() => true,
             Phase::InRequest { .. } | Phase::Answered => !inner.half.has(PollFlags::OUT),
         }
+    }
+
+    /// For how long the client has sent nothing of an incomplete body.
+    pub fn upload_pause(&self) -> Duration {
+        let since = self.0.lock().starved_since;
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Returns when the client closes this half or the connection breaks. Unread bytes hide that.
@@ -170,9 +192,13 @@ impl AsyncRead for SendingHalf {
     ) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
         let read = inner.half.poll_read(cx, buf);
-        inner.is_starved = read.is_pending();
-        if inner.is_delayed && inner.is_starved && matches!(inner.phase, Phase::Answered) {
-            inner.is_delayed = inner.half.has(PollFlags::IN | PollFlags::RDHUP);
+        match (inner.phase, read.is_pending()) {
+            (Phase::InRequest { .. }, true) => {
+                inner.starved_since = inner.starved_since.or_else(|| Some(Instant::now()))
+            }
+            (Phase::InRequest { .. }, false) => inner.starved_since = None,
+            (Phase::Answered, false) if inner.delay == Delay::IfBuffered => inner.delay = Delay::No,
+            _ => {}
         }
         read
     }
