@@ -209,7 +209,13 @@ impl Program {
     /// What a command prints on standard output and standard error.
     async fn output(&self, mut command: Command) -> Result<(String, String), String> {
         let program = self.path.display();
-        command.stdin(Stdio::null());
+        // it may be the config file; a pipe or a terminal stays with this process
+        let is_file = Path::new("/dev/stdin").is_file();
+        command.stdin(if is_file {
+            Stdio::inherit()
+        } else {
+            Stdio::null()
+        });
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = tokio::process::Command::from(command)
             .kill_on_drop(true)

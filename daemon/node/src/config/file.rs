@@ -32,15 +32,6 @@ impl ConfigFile {
         })
     }
 
-    /// A check does not get the descriptors of this process, even if they lead to a regular file.
-    pub(super) fn can_be_read_again(&self) -> bool {
-        let descriptors = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
-        self.path.is_file()
-            && !descriptors
-                .iter()
-                .any(|prefix| self.path.starts_with(prefix))
-    }
-
     /// Whether a new process would read other settings, or fail to. Comments and order do not count.
     pub fn has_changed(&self) -> bool {
         !self.present_layer().is_ok_and(|now| now == self.layer)

@@ -131,7 +131,7 @@ impl Layers {
             let refuse = |why| Failure::Usage(format!("{origin}: {text:?}: {why}"));
             let file = ConfigFile::read(this.path(text).map_err(refuse)?)?;
             this.sources.push(file.layer.clone());
-            if file.can_be_read_again() {
+            if file.path.is_file() {
                 this.file = Some(file);
             } else {
                 this.pipe = Some(file.path);

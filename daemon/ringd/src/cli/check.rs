@@ -49,19 +49,8 @@ pub fn check(config: &Config) -> Result<String, Failure> {
         }
     };
     if std::env::var_os(HANDOVER).is_some() {
-        // later versions ask without the flag
-        if let Some(pipe) = config
-            .layers
-            .pipe
-            .as_ref()
-            .filter(|path| *path != Path::new("/dev/null"))
-        {
-            return Err(Failure::Usage(format!(
-                "the config file {} can be read only once, and the running version cannot pass it on; stop the node, and start it again",
-                pipe.display()
-            )));
-        }
         let parent = std::os::unix::process::parent_id();
+        check_pipe(config, parent)?;
         text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
         text.extend([format!(
             "{STARTS_AS}{}\n",
@@ -70,6 +59,23 @@ pub fn check(config: &Config) -> Result<String, Failure> {
         check_new_ports(config)?;
     }
     Ok(text)
+}
+
+/// A node of 0.6.0 or earlier passes `--config` on although it has read the pipe to its end.
+fn check_pipe(config: &Config, parent: u32) -> Result<(), Failure> {
+    // such a node gives its check no standard input, but its next process gets it
+    let is_readable = |path: &Path| {
+        path == Path::new("/dev/null")
+            || (path == Path::new("/dev/stdin")
+                && Path::new(&format!("/proc/{parent}/fd/0")).is_file())
+    };
+    match &config.layers.pipe {
+        Some(pipe) if !is_readable(pipe) => Err(Failure::Usage(format!(
+            "the config file {} can be read only once, and 0.6.0 and earlier cannot pass it on; stop the node, and start it again",
+            pipe.display()
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn check_new_ports(config: &Config) -> Result<(), Failure> {
