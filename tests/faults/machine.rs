@@ -33,8 +33,8 @@ async fn a_config_file_means_one_data_directory_and_an_old_one_stays_in_use() {
     let flag = format!("--config={}", file.display());
     let beside = format!("data directory {}\n", data.display());
     assert!(
-        check("/".as_ref(), &flag).contains(&beside),
-        "a new service"
+        check(elsewhere.path(), &flag).contains(&beside),
+        "a new node"
     );
 
     copy_dir(&cluster.data_dir(0), &old.path().join("data"));

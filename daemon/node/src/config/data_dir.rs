@@ -1,9 +1,11 @@
 //! Where a relative data directory is if the node has a config file.
 //!
-//! 0.6.0 created it beside that file, and earlier releases in the working directory. So the node looks in both places. It
-//! creates a new one in the working directory, with a link beside the file, and so finds it after either has changed.
+//! It is beside that file, so that the working directory does not matter. 0.5.0 and earlier took it from the working
+//! directory, so the node looks there first. It links a new directory there too, for a rollback, and for a start script
+//! that writes its config file to a new place each time.
 
 use std::{
+    fs, io,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
@@ -17,6 +19,11 @@ use rustix::fs::{Access, access};
 
 use super::layers::{Layers, Origin};
 
+/// Ends the target of a link that a node has created. A link of the operator counts as the directory itself.
+const LINK_MARK: &str = "/.";
+/// Directories for settings, which may be read-only or in memory.
+const NOT_FOR_DATA: [&str; 3] = ["/etc", "/run", "/dev"];
+
 /// Where the data directory is.
 #[derive(Debug, Clone, Default)]
 pub struct Location {
@@ -26,24 +33,37 @@ pub struct Location {
     pub is_in_file: bool,
     /// For the log and `--check`; not part of the status.
     pub warning: Option<String>,
-    /// The link that a new directory needs.
-    link: Option<PathBuf>,
+    /// It does not exist yet, and will be beside the file.
+    pub is_new: bool,
 }
 
 impl Location {
-    /// Call it when the directory exists.
-    pub fn create_link(&self) {
-        let Some(link) = &self.link else { return };
-        let parent = link.parent().map_or(Ok(()), std::fs::create_dir_all);
-        let target = parent.and_then(|()| std::path::absolute(&self.as_given));
-        match target.and_then(|target| symlink(target, link)) {
-            // of an earlier generation, or of another node with the same file
-            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-            Err(error) => tracing::warn!(
+    /// Links a new directory into the working directory. Call it when `dir` exists.
+    pub fn create_link(&self, dir: &Path) {
+        let (link, working_dir) = (&self.as_given, std::env::current_dir().unwrap_or_default());
+        // a supervisor has chosen `/`, and the link of another node stays
+        if !self.is_new
+            || working_dir.parent().is_none()
+            || !is_writable(&working_dir)
+            || link.exists()
+        {
+            return;
+        }
+        let create = || -> io::Result<()> {
+            if is_own_link(link) {
+                tracing::warn!("{} led to a data directory that is gone", link.display());
+                fs::remove_file(link)?;
+            }
+            link.parent().map_or(Ok(()), fs::create_dir_all)?;
+            let mut target = dir.as_os_str().to_owned();
+            target.push(LINK_MARK);
+            symlink(target, link)
+        };
+        if let Err(error) = create() {
+            tracing::warn!(
                 "cannot link {} to the data directory: {error}",
                 link.display()
-            ),
-            Ok(()) => {}
+            );
         }
     }
 }
@@ -72,36 +92,32 @@ pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location
         return Ok((here, location));
     };
     let beside = parent.join(&here);
-    let is_foreign = || {
-        matches!(
-            IdentityStore::check(&beside, id, None),
-            Err(IdentityError::OtherNode { .. })
-        )
+    let is_of_node = |dir: &Path| {
+        format_of(dir).is_some()
+            && !matches!(
+                IdentityStore::check(dir, id, None),
+                Err(IdentityError::OtherNode { .. })
+            )
     };
-    let (in_here, in_beside) = (
-        format_of(&here).is_some(),
-        format_of(&beside).is_some() && !is_foreign(),
-    );
-    if in_beside && (!in_here || here.canonicalize().ok() == beside.canonicalize().ok()) {
+    let (in_beside, is_linked_here) = (is_of_node(&beside), is_own_link(&here));
+    let in_here = if is_linked_here {
+        !in_beside && is_of_node(&here)
+    } else {
+        format_of(&here).is_some()
+    };
+    if in_beside && (!in_here || is_same_place(&here, &beside)) {
         location.is_in_file = true;
         return Ok((beside, location));
     }
     // a service or container has its settings there, and its disk at the working directory
-    let is_for_settings = parent.starts_with("/etc") || !is_writable(&parent);
+    let is_for_settings =
+        NOT_FOR_DATA.iter().any(|dir| parent.starts_with(dir)) || !is_writable(&parent);
     // a deployment may point the link to another directory
     let is_linked = file.is_some_and(|file| file.ancestors().any(Path::is_symlink));
-    if is_in_file
-        && !is_for_settings
-        && !is_linked
-        && !here.exists()
-        && format_of(&beside).is_none()
-    {
-        // the operator has prepared it, or a supervisor has chosen the working directory
-        if beside.exists() || working_dir.parent().is_none() || !is_writable(&working_dir) {
-            return Ok((beside, location));
-        }
-        location.link = Some(beside);
-        return Ok((here, location));
+    let is_new = !in_here && (is_linked_here || !here.exists()) && format_of(&beside).is_none();
+    if is_new && is_in_file && !is_for_settings && !is_linked {
+        location.is_new = true;
+        return Ok((beside, location));
     }
     let (shown, other) = (here.display(), beside.display());
     let danger = if in_beside {
@@ -114,6 +130,25 @@ pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location
     location.warning = Some(format!("{danger}; set data_dir to an absolute path"));
     location.is_in_file = false;
     Ok((here, location))
+}
+
+pub(super) fn is_same_place(a: &Path, b: &Path) -> bool {
+    let place = |path: &Path| {
+        path.canonicalize()
+            .or_else(|_| std::path::absolute(path))
+            .ok()
+    };
+    place(a) == place(b)
+}
+
+fn is_own_link(path: &Path) -> bool {
+    let target = fs::read_link(path);
+    target.is_ok_and(|target| {
+        target
+            .as_os_str()
+            .as_encoded_bytes()
+            .ends_with(LINK_MARK.as_bytes())
+    })
 }
 
 fn is_writable(dir: &Path) -> bool {

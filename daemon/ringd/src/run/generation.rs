@@ -52,7 +52,7 @@ impl Generation {
             config.storage.reserve_bytes,
         );
         let identity = IdentityStore::open(&config.data_dir, &config.node_id)?;
-        config.location.create_link();
+        config.location.create_link(&config.data_dir);
         if let Some(name) = &config.copy {
             let copied = identity.become_copy(name);
             let copied = copied.map_err(|e| Failure::Failed(format!("{e:#}")))?;
