@@ -28,7 +28,7 @@ use std::{
 use ringd_base::{duration, failure::Failure};
 use ringd_gossip::{GossipConfig, Lifeguard, encryption::Verify};
 use ringd_replication::watch::WatchLimits;
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::health::ConfigFileStatus, id::NodeId};
 use tracing::Level;
 
 use service::Service;
@@ -171,6 +171,25 @@ impl Config {
 
     pub fn file(&self) -> Option<&ConfigFile> {
         self.layers.file.as_ref()
+    }
+
+    /// How the present content of the config file differs from these settings.
+    pub fn file_status(&self) -> Option<ConfigFileStatus> {
+        let mut status = self.layers.file_status()?;
+        if !self.file()?.has_changed() {
+            return Some(status);
+        }
+        match self.reloaded() {
+            Err(failure) => status.error = Some(failure.to_string()),
+            // by its place, because a relative path may lead to two
+            Ok(next) => {
+                status.changed.retain(|key| key != "data_dir");
+                if !data_dir::is_same_place(&self.data_dir, &next.data_dir) {
+                    status.changed.push("data_dir".to_owned());
+                }
+            }
+        }
+        Some(status)
     }
 
     pub fn absolute_data_dir(&self) -> String {

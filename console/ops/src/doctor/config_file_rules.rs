@@ -31,7 +31,10 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         (!affected.is_empty()).then_some(affected)
     };
     found.extend(files(|file| file.error.is_some()).map(|files| unreadable(&files)));
-    found.extend(files(|file| !file.changed.is_empty()).map(|files| changed(case, &files)));
+    found.extend(
+        files(|file| !file.changed.is_empty() && file.error.is_none())
+            .map(|files| changed(case, &files)),
+    );
     found.extend(files(|file| !file.overridden.is_empty()).map(|files| overridden(&files)));
 }
 
@@ -53,7 +56,7 @@ fn keys_by_node(files: &Files, keys: fn(&ConfigFileStatus) -> &Vec<String>) -> V
 
 fn unreadable(files: &Files) -> Finding {
     let title = format!(
-        "The config file of {} cannot be read any more",
+        "The config file of {} is invalid or unreadable",
         nodes_of(files)
     );
     let errors = files
@@ -90,8 +93,8 @@ fn changed(case: &Case, files: &Files) -> Finding {
                  the new one, which may lack these writes.",
             )
             .advise(
-                "Set data_dir back. Or, one node at a time: stop it, move its data directory to the \
-                 new place, and start it.",
+                "Set data_dir back. Or, one node at a time: put it into standby, move its data \
+                 directory to the new place, and start it.",
             );
     }
     let finding = finding.explain("The config file was edited after the node had read it.");
@@ -100,6 +103,12 @@ fn changed(case: &Case, files: &Files) -> Finding {
             "No restart applies a new node_id or copy, because that takes the node out of its \
              cluster. Set it back, or stop the node and start it again.",
         );
+    }
+    if !any_needs(TakesEffect::AnyRestart)
+        && !any_needs(TakesEffect::Alone)
+        && any_needs(TakesEffect::Founding)
+    {
+        return finding.advise("The replication factor of a cluster cannot change; set it back.");
     }
     if !any_needs(TakesEffect::Alone) && case.cluster.ring_members().count() >= ROLLING_MEMBERS_MIN
     {

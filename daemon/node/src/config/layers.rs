@@ -151,17 +151,14 @@ impl Layers {
         Ok(this)
     }
 
-    /// How the present content of the config file differs from these settings.
-    pub fn file_status(&self) -> Option<ConfigFileStatus> {
+    /// The keys whose text in the config file is not in effect.
+    pub(super) fn file_status(&self) -> Option<ConfigFileStatus> {
         let file = self.file.as_ref()?;
         let mut status = ConfigFileStatus {
             path: absolute(&file.path),
             ..ConfigFileStatus::default()
         };
-        let now = file.present_layer().unwrap_or_else(|error| {
-            status.error = Some(error.to_string());
-            file.layer.clone()
-        });
+        let now = file.present_layer().unwrap_or_else(|_| file.layer.clone());
         for setting in SETTINGS {
             let key = setting.key;
             let value = |layer: &Layer| Some(comparable(setting, joined(layer.get(key)?)));
