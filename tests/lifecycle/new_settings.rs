@@ -81,7 +81,7 @@ async fn no_node_stops_for_settings_that_would_lose_it() {
         .map(|at| TcpListener::bind(at).expect("a port"));
     for (change, why) in [
         ("unknown = 1", "unknown key"),
-        ("node_id = 'other'", "could not start again"),
+        ("node_id = 'other'", "would not be able to start"),
         ("bind = '127.0.0.2'", "cannot listen on port"),
         (&format!("port = {port}"), "cannot listen on port"),
         (&format!("redis_port = {port}"), "cannot listen on port"),

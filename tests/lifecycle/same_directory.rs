@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use futures_util::future::join_all;
 use reqwest::Method;
 use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::json;
@@ -137,6 +138,49 @@ async fn a_new_relative_directory_is_found_after_either_the_file_or_the_working_
 }
 
 #[tokio::test]
+async fn a_link_hides_neither_a_wipe_nor_the_directory_of_another_file() {
+    let mut node = Scripted::new(&binaries().ringd);
+    node.start_in("second", "new-conf").await;
+    write(&node.cluster.api(0), "kept").await;
+    for is_wiped in [false, true] {
+        node.cluster.nodes[0].stop().await;
+        if is_wiped {
+            fs::remove_dir_all(node.dir.join("conf/state")).expect("removed");
+        }
+        node.start_in("first", "conf").await;
+        assert_eq!(node.cluster.api(0).value("own").await.expect("read"), None);
+        write(&node.cluster.api(0), "own").await;
+    }
+    node.cluster.nodes[0].stop().await;
+    node.start_in("first", "new-conf").await;
+    node.has_key().await;
+}
+
+#[tokio::test]
+async fn nodes_with_one_relative_path_share_a_file_or_a_working_directory() {
+    for places in [
+        [("first", "conf"), ("second", "conf")],
+        [("first", "conf"), ("first", "new-conf")],
+    ] {
+        let site = Scripted::new(&binaries().ringd);
+        let mut cluster = Cluster::empty();
+        cluster.prepare(2);
+        for (node, (working_dir, config_dir)) in cluster.nodes.iter_mut().zip(places) {
+            let dir = site.dir.join(working_dir);
+            let script = format!(
+                r#"cd '{}' && exec "$0" "$1" "$2" --config ../{config_dir}/ringd.toml"#,
+                dir.display()
+            );
+            node.add_wrapper(["bash", "-c", &script].map(String::from).into());
+            node.start(&[]);
+        }
+        for node in &cluster.nodes {
+            node.serves().await;
+        }
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn earlier_release_a_rollback_that_would_look_elsewhere_is_refused() {
     let mut node = Scripted::new(&LATEST.programs().ringd);
@@ -234,6 +278,29 @@ async fn no_member_takes_an_outdated_copy_while_the_others_are_in_standby() {
     }
     edit(&cluster, other_directory);
     fails(&cluster, &["start", "node-2"], "lacks the latest writes").await;
+}
+
+/// As a configuration tool would do it.
+#[tokio::test]
+async fn members_that_take_outdated_copies_at_once_lose_no_write() {
+    let mut cluster = start(3).await;
+    for dir in [0, 1, 2].map(|n| cluster.data_dir(n)) {
+        copy_dir(&dir, &dir.with_extension("new"));
+    }
+    write(&cluster.api(0), "late").await;
+    edit(&cluster, other_directory);
+    let apis = cluster.apis();
+    let restarts = apis.iter().map(async |api| {
+        let before = api.status().await.expect("response").node;
+        let reply = api.send(Method::POST, "/api/v1/admin/restart", None).await;
+        // refused if it has already heard that another node drains
+        if reply.expect("response").status == 202 {
+            api.restarted(&before).await;
+        }
+    });
+    join_all(restarts).await;
+    cluster.agree().await;
+    cluster.reads(0, "late", &json!(1)).await;
 }
 
 #[tokio::test]

@@ -18,8 +18,10 @@ use crate::{
 pub struct Restarted {
     /// The addresses of some other members, if the node had a cluster before.
     pub members: Option<Vec<String>>,
-    /// The seeds of the order that has ended a standby.
+    /// The seeds of the command that has ended a standby.
     pub seeds: Option<Vec<String>>,
+    /// The last entry in the log of the data directory that the restart has left; 0 if it has kept that.
+    pub left_lsn: u64,
     /// What the restart could not apply, and why.
     pub failure: Option<String>,
 }

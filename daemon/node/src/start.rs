@@ -28,7 +28,7 @@ use tokio::{runtime::Handle, sync::watch};
 use self::store::{open_store, repair_settings};
 use crate::{
     SharedNode,
-    lifecycle::preflight,
+    lifecycle::{inspect, preflight},
     membership::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
@@ -83,6 +83,10 @@ pub async fn start(
         Prepared::Ends(started) => return Ok(started),
     };
     let store = isolated_store(node).await?;
+    let has_replicas = !inspect::other_members(node).is_empty();
+    if step == Step::Return && has_replicas && store.last_lsn() < node.restarted.left_lsn {
+        return duplicates::mark_outdated(node).await;
+    }
     // before other nodes can connect: they must not read data of the old cluster
     if let Step::Push(route) = step {
         return merge::push(node, &store, route).await;

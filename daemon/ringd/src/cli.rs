@@ -141,8 +141,17 @@ fn keep_running(
     });
     loop {
         let node = || run::run(&config, program, &signals, &mut left);
-        let End::Restart { mut state, start } = user::for_owner(&config.data_dir, node)? else {
-            return Ok(ExitCode::SUCCESS);
+        let (mut state, start, has_replicas) = match user::for_owner(&config.data_dir, node) {
+            Ok(End::Stopped) => return Ok(ExitCode::SUCCESS),
+            Ok(End::Restart {
+                state,
+                start,
+                has_replicas,
+            }) => (state, start, has_replicas),
+            Err(failure) => {
+                config = with_other_new_directory(&config).ok_or(failure)?;
+                continue;
+            }
         };
         let checked = program.check_again(&config);
         logging::flush();
@@ -152,7 +161,7 @@ fn keep_running(
             cancel_restart(&config, &mut state, why)?;
         }
         let next = checked.clone().map(|checked| checked.start);
-        let check = inspect::check_of_files(&start, &config, next);
+        let check = inspect::check_of_files(&start, &config, next, has_replicas);
         let mut effect = state.on(Input::Checked(Box::new(check)));
         if let (Ok(Effect::Exec), Ok(checked)) = (&effect, &checked) {
             let (ticket, listeners) = (left.ticket.as_ref(), &left.listeners);
@@ -173,6 +182,12 @@ fn keep_running(
             config.data_dir = moved.into();
         }
     }
+}
+
+/// Two new nodes with one config file both choose the directory beside it. The slower one takes its own instead.
+fn with_other_new_directory(config: &Config) -> Option<Config> {
+    let now = config.location.is_new.then(|| config.reloaded().ok())??;
+    (now.data_dir != config.data_dir).then_some(now)
 }
 
 /// For a signal that has come after the shutdown.

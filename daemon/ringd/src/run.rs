@@ -13,7 +13,7 @@ use ringd_node::{
     lifecycle::{
         inspect,
         start_report::Start,
-        state::{Order, State},
+        state::{Order, Restart, State},
         ticket::{Handover, StandbyTicket},
     },
 };
@@ -50,6 +50,8 @@ pub enum End {
         state: State,
         /// How its last generation had started.
         start: Box<Start>,
+        /// Asked only if it leaves its data directory.
+        has_replicas: bool,
     },
 }
 
@@ -169,7 +171,9 @@ async fn run_node(
         let Some(restart) = cause.restart() else {
             return Ok(End::Stopped);
         };
-        left.handover = handover(&node, restart.seeds.clone(), left.handover.members.take());
+        left.handover = handover(&node, restart, std::mem::take(&mut left.handover));
+        let has_replicas =
+            restart.leaves_directory_of(&node.start) && inspect::has_replicas(&node).await;
         let start = Box::new(node.start.clone());
         if let Some(store) = kept_store {
             drop(node);
@@ -187,7 +191,11 @@ async fn run_node(
         }
         left.ticket = ticket;
         let state = State::Stopping(cause);
-        return Ok(End::Restart { state, start });
+        return Ok(End::Restart {
+            state,
+            start,
+            has_replicas,
+        });
     }
 }
 
@@ -199,21 +207,23 @@ fn restarted(left: &mut Leftovers, ticket: Option<&StandbyTicket>) -> Restarted 
     Restarted {
         members: left.handover.members.clone(),
         seeds: left.handover.seeds.take(),
+        left_lsn: left.handover.lsn * u64::from(left.handover.changes_directory),
         failure: left.failure.take(),
     }
 }
 
-/// `earlier_members` are those of the previous handover, for a node that has not found its cluster again.
-fn handover(
-    node: &Node,
-    seeds: Option<Vec<String>>,
-    earlier_members: Option<Vec<String>>,
-) -> Handover {
+/// What this generation does not know stays as it was in the `earlier` handover.
+fn handover(node: &Node, restart: &Restart, earlier: Handover) -> Handover {
     let mut others = inspect::other_members(node);
     others.retain(|address| !address.is_empty());
     others.truncate(HANDED_MEMBERS_MAX);
-    let members = node.topology.current().map(|_| others).or(earlier_members);
-    Handover { members, seeds }
+    Handover {
+        members: node.topology.current().map(|_| others).or(earlier.members),
+        seeds: restart.seeds.clone(),
+        lsn: node.stage().store().map_or(earlier.lsn, Store::last_lsn),
+        changes_directory: restart.leaves_directory_of(&node.start)
+            || (earlier.changes_directory && node.stage().store().is_none()),
+    }
 }
 
 /// Another node may have taken the port since the check before a restart. The cluster should not lose a member for

@@ -37,10 +37,12 @@ fn is_localhost(ip: IpAddr) -> bool {
 
 /// Other addresses of this machine belong to other nodes, also under the same port.
 fn is_self(seed: &str, advertise: &str, bind: IpAddr, port: u16) -> bool {
-    if seed.eq_ignore_ascii_case(advertise) {
-        return true;
-    }
-    let Some((host, seed_port)) = seed.rsplit_once(':') else {
+    seed.eq_ignore_ascii_case(advertise) || is_listened_at(seed, bind, port)
+}
+
+/// Whether `HOST:PORT` leads to a listener at `bind` and `port`, as far as that is certain without DNS or routes.
+pub fn is_listened_at(address: &str, bind: IpAddr, port: u16) -> bool {
+    let Some((host, seed_port)) = address.rsplit_once(':') else {
         return false;
     };
     if seed_port.parse() != Ok(port) {

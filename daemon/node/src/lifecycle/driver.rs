@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 pub struct Driver {
     state: watch::Sender<State>,
-    /// Of the order that has ended the standby, here or in the previous process.
+    /// Of the command that has ended the standby, here or in the previous process.
     seeds: Mutex<Option<Vec<String>>>,
 }
 
@@ -64,7 +64,7 @@ impl Driver {
     }
 }
 
-/// For any input but a command: only those can be refused.
+/// Gives an input that cannot be refused, which is any but a command.
 pub fn notify(node: &Node, input: Input) {
     let _ = apply(node, input, &|| {});
 }

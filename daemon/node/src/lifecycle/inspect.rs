@@ -7,6 +7,7 @@ use ringd_base::{
     failure::Failure,
     identity::{IdentityStore, Recorded},
 };
+use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
 use super::{
     preflight::{self, Changes, Check},
@@ -60,7 +61,7 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
     // the shutdown would do this too, so the check must not fail for it
     restore_identity_file(node).await;
     let next = binary.check(&node.config).await;
-    let mut check = check_of_files(&node.start, &node.config, next);
+    let mut check = check_of_files(&node.start, &node.config, next, false);
     check.cluster = node.identity.cluster_id();
     let others = other_members(node);
     check.untrusted = node
@@ -74,27 +75,50 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
         let dirs = [node.config.data_dir.clone(), next.data_dir.clone().into()];
         let sizes = blocking("measuring the store", || dirs.map(|dir| store_bytes(&dir))).await;
         check.is_partial_copy = !sizes.is_ok_and(|[own, copy]| own <= copy);
-        let is_replicated = node
-            .topology
-            .current()
-            .is_some_and(|ring| ring.replication_factor > 1);
-        let answers = join_all(others.iter().map(|at| duplicates::node_at(node, at))).await;
-        let all_answer = !answers.is_empty() && answers.iter().all(Option::is_some);
-        let has_no_data = check.cluster.is_none() && node.identity.adopting().is_none();
-        check.has_replicas = has_no_data || (is_replicated && all_answer);
+        check.has_replicas = has_replicas(node).await;
     }
     check
 }
 
-/// For a node that has stopped, and can ask no other.
-pub fn check_of_files(own: &Start, config: &Config, next: Result<Start, String>) -> Check {
+/// See [`Check::has_replicas`]. The node asks again when it has stopped. So of several nodes that leave their directories
+/// at once, at most one finds that the others serve.
+pub async fn has_replicas(node: &Node) -> bool {
+    if node.identity.cluster_id().is_none() && node.identity.adopting().is_none() {
+        // it has no data to leave behind
+        return true;
+    }
+    let is_replicated = node
+        .topology
+        .current()
+        .is_some_and(|ring| ring.replication_factor > 1);
+    let others = other_members(node);
+    let answers = join_all(others.iter().map(|at| duplicates::node_at(node, at))).await;
+    // in standby, there is no gossip
+    let members = node.running().map(|running| running.gossip.members());
+    let serves = |id: &NodeId| {
+        let mut states = members
+            .iter()
+            .flat_map(|all| all.iter())
+            .map(|member| &member.state);
+        !states.any(|state| state.id == *id && state.lifecycle != Lifecycle::Serving)
+    };
+    is_replicated && !answers.is_empty() && answers.iter().all(|id| id.as_ref().is_some_and(serves))
+}
+
+/// For a node that has stopped.
+pub fn check_of_files(
+    own: &Start,
+    config: &Config,
+    next: Result<Start, String>,
+    has_replicas: bool,
+) -> Check {
     Check {
         own: own.clone(),
         cluster: own.cluster.clone(),
         at_own_path: data_directory_at(&config.data_dir),
         next,
         is_partial_copy: false,
-        has_replicas: false,
+        has_replicas,
         untrusted: None,
     }
 }

@@ -123,7 +123,7 @@ impl FoundingRefusal {
 }
 
 /// What leads from one process to the next. An upgrade or a rollback is any of these with another binary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RestartKind {
     /// A restart or standby of this node alone.
     Single,
@@ -132,7 +132,7 @@ pub enum RestartKind {
     Rolling,
     Clean,
     Merge,
-    /// No order has approved the next start: the node restarts automatically, or was edited during its shutdown.
+    /// No command has approved the next start: the node restarts automatically, or was edited during its shutdown.
     Unapproved,
 }
 
@@ -147,9 +147,9 @@ pub struct Check {
     pub at_own_path: Option<Inode>,
     /// How the binary on disk would start, or why it would not.
     pub next: Result<Start, String>,
-    /// The store of `next` is smaller than the own one, as during a copy.
+    /// The store of `next` is smaller than the current one, as during a copy.
     pub is_partial_copy: bool,
-    /// Other nodes store the keys of this one too, and all of them answer.
+    /// Other nodes store the keys of this one too, and all of them serve.
     pub has_replicas: bool,
     /// Why the other members would refuse the certificates on disk.
     pub untrusted: Option<String>,
@@ -158,10 +158,11 @@ pub struct Check {
 /// The start that a restart leads to, or why the node must not stop for it.
 pub fn restart(check: &Check, kind: RestartKind) -> Result<&Start, String> {
     let next = check.next.as_ref();
-    let next = next.map_err(|why| format!("it could not start again: {why}"))?;
+    let next = next.map_err(|why| format!("it would not be able to start: {why}"))?;
     let mut cold = SETTINGS.iter();
-    let cold = cold
-        .find(|s| s.takes_effect == TakesEffect::ColdStart && next.sets_anew(s.key, &check.own));
+    let cold = cold.find(|s| {
+        s.takes_effect == TakesEffect::ColdStart && next.has_new_value(s.key, &check.own)
+    });
     if let Some(setting) = cold {
         return Err(format!(
             "its new setting `{}` would take it out of its cluster; stop it first if you want that",
@@ -169,6 +170,15 @@ pub fn restart(check: &Check, kind: RestartKind) -> Result<&Start, String> {
         ));
     }
     data_directory(check, next, kind)?;
+    if next.advertise == check.own.advertise
+        && check.own.listens_as_advertised()
+        && !next.listens_as_advertised()
+    {
+        return Err(format!(
+            "it would not listen at {}, which it advertises; change advertise too",
+            next.advertise
+        ));
+    }
     let is_alone = matches!(kind, RestartKind::Single | RestartKind::FromStandby);
     if check.own.moves_to(next).is_some() && !is_alone {
         let why =
@@ -188,7 +198,7 @@ fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), 
     if next.directory == own.directory {
         return Ok(());
     }
-    let is_named = next.sets_anew("data_dir", own);
+    let is_named = next.has_new_value("data_dir", own);
     if !is_named && next.directory != check.at_own_path && !broken("unnamed-directory") {
         return Err(format!(
             "it would leave its data directory for {}, although data_dir names no other; set data_dir to {}",
@@ -224,14 +234,18 @@ fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), 
     if can_recover || is_current_copy {
         return Ok(());
     }
-    let advice = if is_closed {
-        "copy the whole data directory again"
-    } else {
-        "stop it and move its data there"
+    let why = match (is_named, is_closed) {
+        (false, _) => {
+            "its data directory was replaced with one that lacks the latest writes; to restore a backup, stop the node and start it"
+        }
+        (true, true) => {
+            "its new data_dir lacks the latest writes; copy the whole data directory again"
+        }
+        (true, false) => {
+            "its new data_dir lacks the latest writes; stop it and move its data there"
+        }
     };
-    Err(format!(
-        "its new data_dir lacks the latest writes; {advice}"
-    ))
+    Err(why.to_owned())
 }
 
 /// What has changed since the process started.
@@ -241,7 +255,7 @@ pub struct Changes {
     pub has_failed_restart: bool,
     pub binary: bool,
     pub settings: bool,
-    /// The data directory is no longer at its path.
+    /// Its path leads to another directory, or to none.
     pub directory: bool,
     /// Why the open store cannot pass to another generation.
     pub store: Option<&'static str>,

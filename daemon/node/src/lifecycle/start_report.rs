@@ -7,7 +7,7 @@ use ringd_base::identity::{self, IdentityStore};
 use ringmaster_shared::id::{ClusterId, Generation};
 use serde::{Deserialize, Serialize};
 
-use crate::config::Config;
+use crate::config::{Config, seeds};
 
 /// Device and inode of a directory, which stay when it is renamed.
 pub type Inode = (u64, u64);
@@ -79,9 +79,14 @@ impl Start {
     }
 
     /// Whether this start gives a setting a value that `before` did not have.
-    pub fn sets_anew(&self, key: &str, before: &Self) -> bool {
+    pub fn has_new_value(&self, key: &str, before: &Self) -> bool {
         let new = self.settings.get(key);
         new.is_some() && new != before.settings.get(key)
+    }
+
+    /// False also if only the network could tell.
+    pub fn listens_as_advertised(&self) -> bool {
+        seeds::is_listened_at(&self.advertise, self.bind, self.port)
     }
 
     /// The new address, if the node would stop listening at its old one.

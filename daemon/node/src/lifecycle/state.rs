@@ -46,13 +46,13 @@ pub struct Restart {
     pub standby: Option<StandbyTicket>,
     /// Seeds of the cluster to merge into.
     pub adopt: Option<Vec<String>>,
-    /// The seeds of the order that has ended a standby.
+    /// The seeds of the command that has ended a standby.
     pub seeds: Option<Vec<String>>,
     /// The next generation begins inside this process, with the open store.
     pub keeps_process: bool,
     /// The start that the preflight has approved.
-    approval: Option<Start>,
-    /// The path of the approved data directory, if the own one is no longer at its path.
+    approval: Option<(Start, RestartKind)>,
+    /// The path of the approved data directory, if the current one has left its path.
     new_path: Option<String>,
 }
 
@@ -166,7 +166,7 @@ pub enum Refusal {
     StaysInStandby(String),
 }
 
-const DIRECTORY_IS_GONE: &str = "its data directory was moved or deleted";
+const DIRECTORY_IS_GONE: &str = "its data directory was moved, replaced or deleted";
 
 impl State {
     /// Of a new generation.
@@ -345,7 +345,7 @@ impl State {
         let Some((check, next)) = self.approve(kind, now)? else {
             return Ok(Effect::Check);
         };
-        restart.approve(check, next);
+        restart.approve(check, next, kind);
         *self = Self::Stopping(Cause::Restart(Box::new(restart)));
         let moves_to = check.own.moves_to(next);
         Ok(Effect::ShutDown { moves_to })
@@ -442,6 +442,12 @@ impl State {
 }
 
 impl Restart {
+    /// Whether the approved start has another data directory than `own`.
+    pub fn leaves_directory_of(&self, own: &Start) -> bool {
+        let next = self.approval.as_ref();
+        next.is_some_and(|(next, _)| next.directory != own.directory)
+    }
+
     /// Both were accepted, so the next process does both.
     fn add(&mut self, later: Self) {
         self.why = later.why;
@@ -451,21 +457,21 @@ impl Restart {
         }
     }
 
-    fn approve(&mut self, check: &Check, next: &Start) {
+    fn approve(&mut self, check: &Check, next: &Start, kind: RestartKind) {
         let has_moved = check.at_own_path != check.own.directory && next.directory.is_some();
         self.new_path = has_moved.then(|| next.data_dir.clone());
-        self.approval = Some(next.clone());
+        self.approval = Some((next.clone(), kind));
     }
 
     /// A start that differs from the approved one gets the strictest rules.
     fn checked(&mut self, check: &Check) -> Effect {
-        let approved = match &check.next {
-            Ok(next) if self.approval.as_ref() == Some(next) => Ok(next),
-            _ => preflight::restart(check, RestartKind::Unapproved),
+        let kind = match (&self.approval, &check.next) {
+            (Some((approved, kind)), Ok(next)) if approved == next => *kind,
+            _ => RestartKind::Unapproved,
         };
-        match approved {
+        match preflight::restart(check, kind) {
             Ok(next) => {
-                self.approve(check, next);
+                self.approve(check, next, kind);
                 Effect::Exec
             }
             Err(why) => self.start_again(why),

@@ -14,8 +14,12 @@ pub const HANDOVER_VARIABLE: &str = "_RINGD_PREVIOUS";
 pub struct Handover {
     /// The addresses of some other members; `None` if the node had no cluster.
     pub members: Option<Vec<String>>,
-    /// The seeds of the order that has ended a standby.
+    /// The seeds of the command that has ended a standby.
     pub seeds: Option<Vec<String>>,
+    /// The last entry in the log of the data directory that the node has used last; 0 if unknown.
+    pub lsn: u64,
+    /// The next process has another data directory, which is outdated unless it has that entry.
+    pub changes_directory: bool,
 }
 
 impl Handover {

@@ -69,6 +69,19 @@ pub fn copied(config: &Config, original: &str) -> Failure {
     ))
 }
 
+/// For a copy that lacks writes of the directory which a restart has left. The other members would notice that too, unless
+/// they have just taken such copies themselves.
+pub async fn mark_outdated(node: &SharedNode) -> Result<Started, Failure> {
+    let successor = Successor {
+        directory: node.identity.directory(),
+        address: node.facts.address.clone(),
+        epoch: node.epoch(),
+    };
+    on_disk(node, move |identity| identity.set_successor(successor)).await?;
+    let why = "its data directory is outdated".to_owned();
+    Ok(Started::Again { why })
+}
+
 /// Sets the outdated store aside. The next process joins the cluster again.
 pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
     let moved = set_store_aside(node).await?;

@@ -226,7 +226,7 @@ impl World {
             .is_some_and(|node| node.start.cluster.is_some() || node.is_open)
     }
 
-    /// What `inspect` would find. A node that has stopped does not ask other nodes, or measure.
+    /// What `inspect` would find. A node that has stopped does not measure a copy.
     fn check(&self, runs: bool) -> Check {
         let (machine, node) = (&self.machine, self.node.as_ref().expect("it runs"));
         let is_partial = machine.paths[machine.next_path()].is_some_and(|dir| dir.is_partial);
@@ -236,7 +236,7 @@ impl World {
             at_own_path: machine.inode_at(node.path).map(|inode| (0, inode)),
             next: machine.check(),
             is_partial_copy: runs && is_partial,
-            has_replicas: runs && (machine.replicas_answer || !self.has_cluster()),
+            has_replicas: machine.replicas_answer || !self.has_cluster(),
             untrusted: None,
         }
     }
@@ -326,6 +326,8 @@ impl World {
             }
             match effect.expect("only commands are refused") {
                 Effect::Exec => {
+                    // the replicas may have left their directories too
+                    self.can_recover &= self.machine.replicas_answer || !self.has_cluster();
                     (next.settings, next.path) = (self.machine.file, self.machine.next_path());
                     next.has_failed_restart = false;
                 }

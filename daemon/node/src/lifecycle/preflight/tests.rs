@@ -139,18 +139,29 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
         &'static [RestartKind],
         &'static str,
     );
-    let cases: [Case; 18] = [
+    let cases: [Case; 20] = [
         (&[], &KINDS, ""),
-        (
-            &[|c| c.next = Err("no".into())],
-            &[],
-            "could not start again: no",
-        ),
+        (&[|c| c.next = Err("no".into())], &[], "able to start: no"),
         (&[|c| next(c).port += 1], ALONE, "address would change"),
         (
             &[|c| c.untrusted = Some("new CA".into())],
             &[Clean],
             "new CA",
+        ),
+        (
+            &[|c| {
+                (c.own.advertise, next(c).advertise, next(c).port) =
+                    ("localhost:1".into(), "localhost:1".into(), 2)
+            }],
+            &[],
+            "which it advertises",
+        ),
+        (
+            &[older, |c| {
+                (c.at_own_path, next(c).directory) = (Some((1, 2)), Some((1, 2)))
+            }],
+            &[],
+            "to restore a backup",
         ),
         // renamed, and named in the settings
         (
