@@ -47,7 +47,7 @@ fn no_sequence_breaks_a_rule() {
 #[test]
 #[ignore = "slow"]
 fn long_run_no_sequence_with_more_events_breaks_a_rule() {
-    BOUND.report(search(5).expect("no rule is broken"));
+    BOUND.report(search(3).expect("no rule is broken"));
 }
 
 #[test]

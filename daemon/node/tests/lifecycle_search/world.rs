@@ -47,7 +47,7 @@ pub enum Step {
     Event(Event),
     /// A command together with its check.
     Command(Given),
-    /// Other steps may follow before [`Self::EndCheck`].
+    /// Other steps may follow before [`Self::EndCheck`]. It counts as an event.
     BeginCheck(Given),
     EndCheck,
     Signal,
@@ -144,7 +144,8 @@ impl World {
         ] {
             for given in [(verb, false), (verb, true)] {
                 steps.push(Step::Command(given));
-                steps.extend(node.checking.is_none().then_some(Step::BeginCheck(given)));
+                let may_overlap = node.checking.is_none() && self.events_left > 0;
+                steps.extend(may_overlap.then_some(Step::BeginCheck(given)));
             }
         }
         steps.extend(node.checking.is_some().then_some(Step::EndCheck));
@@ -171,6 +172,7 @@ impl World {
                 }
                 let check = self.check(true);
                 if matches!(step, Step::BeginCheck(_)) {
+                    self.events_left -= 1;
                     self.node().checking = Some((given, check, false));
                     return Ok(());
                 }
