@@ -63,11 +63,7 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
     let next = binary.check(&node.config).await;
     let mut check = check_of_files(&node.start, &node.config, next, false);
     check.cluster = node.identity.cluster_id();
-    let others = other_members(node);
-    check.untrusted = node
-        .access
-        .restart_would_cut_off()
-        .filter(|_| !others.is_empty());
+    check.untrusted = node.access.restart_would_cut_off();
     // these take time, and matter only for another data directory
     if let Ok(next) = &check.next
         && next.directory != check.own.directory

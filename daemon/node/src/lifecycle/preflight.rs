@@ -23,6 +23,7 @@ use ringmaster_shared::{
     settings::{SETTINGS, TakesEffect},
 };
 
+use self::RestartKind::{FromStandby, IntoStandby, Rolling, Single};
 use super::start_report::{Inode, Start};
 use crate::{
     config::Config,
@@ -125,8 +126,10 @@ impl FoundingRefusal {
 /// What leads from one process to the next. An upgrade or a rollback is any of these with another binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RestartKind {
-    /// A restart or standby of this node alone.
+    /// A restart of this node alone.
     Single,
+    /// A standby of this node alone.
+    IntoStandby,
     /// A restart in a standby, or the end of one. The store is closed, so a copy of it can be complete.
     FromStandby,
     Rolling,
@@ -179,21 +182,20 @@ pub fn restart(check: &Check, kind: RestartKind) -> Result<&Start, String> {
             next.advertise
         ));
     }
-    let is_alone = matches!(kind, RestartKind::Single | RestartKind::FromStandby);
+    let is_alone = matches!(kind, Single | IntoStandby | FromStandby);
     if check.own.moves_to(next).is_some() && !is_alone {
         let why =
             "its address would change; restart it alone first, with `ringmaster restart NODE`";
         return Err(why.to_owned());
     }
-    // in a clean restart, all nodes change their certificates together
+    // through standby, all nodes can change their certificates together; a merge leads to other members
     match &check.untrusted {
-        Some(why) if kind != RestartKind::Clean => Err(why.clone()),
+        Some(why) if matches!(kind, Single | Rolling) => Err(why.clone()),
         _ => Ok(next),
     }
 }
 
 fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), String> {
-    use RestartKind::{FromStandby, Rolling, Single};
     let own = &check.own;
     if next.directory == own.directory {
         return Ok(());
@@ -206,7 +208,8 @@ fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), 
         ));
     }
     // in the other kinds, the other replicas stop too, or belong to another cluster afterwards
-    let can_recover = check.has_replicas && matches!(kind, Single | FromStandby | Rolling);
+    let can_recover =
+        check.has_replicas && matches!(kind, Single | IntoStandby | FromStandby | Rolling);
     if next.cluster.is_none() {
         let finds_members = next.has_seeds || (next.takes_handover && !is_named);
         return match (can_recover && finds_members, is_named) {

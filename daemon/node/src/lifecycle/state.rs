@@ -252,11 +252,9 @@ impl State {
             (_, Command::Start { .. }) => Err(Refusal::NotInStandby("told to start")),
             (Self::Stopping(_), _) => Err(Refusal::Stopping),
 
-            (_, Command::Restart { why }) => {
-                self.restart(self.kind(now, RestartKind::Rolling), now, because(why))
-            }
+            (_, Command::Restart { why }) => self.restart(self.kind(now), now, because(why)),
             (_, Command::TestRestart) => {
-                let approved = self.approve(self.kind(now, RestartKind::Rolling), now)?;
+                let approved = self.approve(self.kind(now), now)?;
                 Ok(approved.map_or(Effect::Check, |_| Effect::None))
             }
             (
@@ -302,17 +300,18 @@ impl State {
                 *self = Self::Stopping(Cause::Restart(Box::new(restart)));
                 Ok(Effect::ShutDown { moves_to: None })
             }
-            (_, Command::Standby(ticket)) => self.restart(
-                self.kind(now, RestartKind::Clean),
-                now,
-                into_standby(ticket),
-            ),
+            (_, Command::Standby(ticket)) if now.is_of_procedure => {
+                self.restart(RestartKind::Clean, now, into_standby(ticket))
+            }
+            (_, Command::Standby(ticket)) => {
+                self.restart(RestartKind::IntoStandby, now, into_standby(ticket))
+            }
         }
     }
 
-    fn kind(&self, now: &Situation, of_procedure: RestartKind) -> RestartKind {
+    fn kind(&self, now: &Situation) -> RestartKind {
         match self {
-            _ if now.is_of_procedure => of_procedure,
+            _ if now.is_of_procedure => RestartKind::Rolling,
             Self::Standby {
                 has_store: false, ..
             } => RestartKind::FromStandby,

@@ -4,9 +4,17 @@ use ringmaster_shared::id::DirectoryId;
 use super::{RestartKind::*, *};
 use crate::lifecycle::fixtures::{self, cluster};
 
-const KINDS: [RestartKind; 6] = [Single, FromStandby, Rolling, Clean, Merge, Unapproved];
-const ALONE: &[RestartKind] = &[Single, FromStandby];
-const WITH_REPLICAS: &[RestartKind] = &[Single, FromStandby, Rolling];
+const KINDS: [RestartKind; 7] = [
+    Single,
+    IntoStandby,
+    FromStandby,
+    Rolling,
+    Clean,
+    Merge,
+    Unapproved,
+];
+const ALONE: &[RestartKind] = &[Single, IntoStandby, FromStandby];
+const WITH_REPLICAS: &[RestartKind] = &[Single, IntoStandby, FromStandby, Rolling];
 
 fn member() -> Known {
     Known {
@@ -145,7 +153,7 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
         (&[|c| next(c).port += 1], ALONE, "address would change"),
         (
             &[|c| c.untrusted = Some("new CA".into())],
-            &[Clean],
+            &[IntoStandby, FromStandby, Clean, Merge, Unapproved],
             "new CA",
         ),
         (
