@@ -427,7 +427,7 @@ async fn run_cell(row: Row, column: Column, count: usize) {
             // it would wait as a candidate there
             cell.edit.text = cell.edit.text.replace("manual", "auto");
             other.prepare(1);
-            other.nodes[0].id = "target".to_owned();
+            other.nodes[0].id = "target".into();
             other.run(0, &[]).await;
             other.nodes[0].serves().await;
         }

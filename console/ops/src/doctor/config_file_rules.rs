@@ -39,7 +39,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
 }
 
 fn nodes_of(files: &Files) -> String {
-    names(&Vec::from_iter(files.iter().map(|(id, _)| *id)))
+    names(&files.iter().map(|(id, _)| *id).collect::<Vec<_>>())
 }
 
 /// One line for each list of keys, with the nodes that report it.
@@ -61,7 +61,7 @@ fn unreadable(files: &Files) -> Finding {
     );
     let errors = files
         .iter()
-        .flat_map(|(id, file)| Some(format!("{id}: {}", file.error.as_ref()?)));
+        .filter_map(|(id, file)| Some(format!("{id}: {}", file.error.as_ref()?)));
     Finding::info(Code::SettingsNotApplied, title)
         .explain(
             "The node runs with the settings that it read at its start. Its next start fails, \

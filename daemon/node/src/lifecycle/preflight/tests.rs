@@ -159,14 +159,14 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
         (
             &[|c| {
                 (c.own.advertise, next(c).advertise, next(c).port) =
-                    ("localhost:1".into(), "localhost:1".into(), 2)
+                    ("localhost:1".into(), "localhost:1".into(), 2);
             }],
             &[],
             "which it advertises",
         ),
         (
             &[older, |c| {
-                (c.at_own_path, next(c).directory) = (Some((1, 2)), Some((1, 2)))
+                (c.at_own_path, next(c).directory) = (Some((1, 2)), Some((1, 2)));
             }],
             &[],
             "to restore a backup",

@@ -55,7 +55,7 @@ impl SlowClients {
                 }
             }
         }
-        pending().await
+        pending::<()>().await;
     }
 
     /// Returns when the clients that are slow now have ended, or at the deadline.

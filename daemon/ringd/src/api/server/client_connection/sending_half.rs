@@ -194,7 +194,7 @@ impl AsyncRead for SendingHalf {
         let read = inner.half.poll_read(cx, buf);
         match (inner.phase, read.is_pending()) {
             (Phase::InRequest { .. }, true) => {
-                inner.starved_since = inner.starved_since.or_else(|| Some(Instant::now()))
+                inner.starved_since.get_or_insert_with(Instant::now);
             }
             (Phase::InRequest { .. }, false) => inner.starved_since = None,
             (Phase::Answered, false) if inner.delay == Delay::IfBuffered => inner.delay = Delay::No,
