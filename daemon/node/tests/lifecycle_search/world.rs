@@ -332,7 +332,9 @@ impl World {
             match effect.expect("only commands are refused") {
                 Effect::Exec => {
                     // the replicas may have left their directories too
-                    self.can_recover &= self.machine.replicas_answer || !self.has_cluster();
+                    let stays = self.machine.inode_at(self.machine.next_path()) == Some(old.inode);
+                    self.can_recover &=
+                        stays || self.machine.replicas_answer || !self.has_cluster();
                     (next.settings, next.path) = (self.machine.file, self.machine.next_path());
                     next.has_failed_restart = false;
                 }
