@@ -211,9 +211,6 @@ impl World {
         self.events_left -= 1;
         self.expects_file = false;
         self.has_new_fault |= matches!(event, Event::Move | Event::Delete);
-        // without an approved restart, only the file names a moved directory
-        let knows_place = matches!(&self.node().state, State::Stopping(Cause::Restart(restart)) if restart.new_path.is_some());
-        self.has_new_fault |= !knows_place && !self.is_in_place();
         if let Some((.., is_stale)) = &mut self.node().checking {
             *is_stale = true;
         }

@@ -40,7 +40,7 @@ impl SlowClients {
         }
     }
 
-    /// Has [`Self::wait`] wait until this client is not slow, and keeps `is_slow` current meanwhile. Never returns.
+    /// Has [`Self::wait`] wait until this client is not slow, and keeps `is_slow` current until then. Never returns.
     pub async fn follow(&self, client: &SendingHalf, is_slow: &AtomicBool) {
         if !self.wait_began.is_cancelled() {
             let _token = self.awaited.token();
