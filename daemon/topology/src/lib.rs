@@ -187,6 +187,8 @@ impl TopologyHandle {
     /// A data directory that is not listed has no progress: the listed one may start again.
     pub fn progress(&self, epoch: Epoch) -> (Epoch, bool) {
         let identity = &self.inner.identity;
+        // before the ring: if `epoch` arrived between the two, the node would report it as settled and its data as lost
+        let settled = self.settled_epoch();
         let ring = self.current();
         if ring
             .as_ref()
@@ -200,7 +202,7 @@ impl TopologyHandle {
             step == Some(Step::Filling) && !ring.partitions_gained_by(identity.node_id()).is_empty()
         });
         let filled = !fills || identity.filled_epoch() >= epoch;
-        (self.settled_epoch(), filled && !identity.needs_refill())
+        (settled, filled && !identity.needs_refill())
     }
 
     /// The acceptor. Its state is synced before it replies.
