@@ -298,6 +298,9 @@ pub struct Folder {
 pub struct RecordsResponse {
     /// In byte order of their keys.
     pub records: Vec<RecordView>,
+    /// Keys that read as deleted but have a value as a sibling, as after a cluster merge.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hidden: Vec<String>,
     /// Pass it to get the next page. Only the last page has none; a page without records may have
     /// successors.
     #[serde(default, skip_serializing_if = "Option::is_none")]

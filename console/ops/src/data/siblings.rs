@@ -1,4 +1,5 @@
-//! Finds the keys that have siblings: several different values. It reads all values, as a backup does.
+//! Finds the keys that have siblings: several different values, or a value behind a delete.
+//! It reads all values, as a backup does.
 
 use std::time::Duration;
 
@@ -91,7 +92,9 @@ impl Count {
 
 fn keys_with_siblings(page: Page) -> impl Iterator<Item = String> {
     let entries = page.entries.into_iter();
-    entries.filter_map(|entry| (entry.values.len() > 1).then_some(entry.key))
+    entries
+        .filter_map(|entry| (entry.values.len() > 1).then_some(entry.key))
+        .chain(page.hidden)
 }
 
 /// Passes all pages to `each`, until it returns false.
@@ -125,7 +128,7 @@ mod tests {
     use crate::fixture;
 
     #[tokio::test]
-    async fn only_different_values_are_siblings() {
+    async fn different_values_and_hidden_ones_are_siblings() {
         let status = fixture::cluster(3).status.expect("a status").value;
         let node = FakeNode::start(move |request, _| {
             let record = |key, a, b| json!({"key": key, "values": [{"value": a}, {"value": b}]});
@@ -135,7 +138,8 @@ mod tests {
                 Some("200") => vec![record("a", 1, 2)],
                 Some(_) => Vec::new(),
             };
-            ok(&json!({"records": records}))
+            let hidden = request.contains("partition=7&").then_some("deleted");
+            ok(&json!({"records": records, "hidden": Vec::from_iter(hidden)}))
         })
         .await;
         let client = fixture::client(std::slice::from_ref(&node.address));
@@ -144,11 +148,11 @@ mod tests {
             notice: |_| {},
         };
         let found = async |limit| list(&client, "", limit, observer).await.expect("listed");
-        assert_eq!(found(9).await, ["a", "z"]);
+        assert_eq!(found(9).await, ["a", "deleted", "z"]);
         assert_eq!(found(1).await, ["z"]);
         assert_eq!(
             Count::take(&client).await.sentence(&[]),
-            "2 keys have siblings; see `ringmaster list --siblings`"
+            "3 keys have siblings; see `ringmaster list --siblings`"
         );
     }
 

@@ -40,6 +40,8 @@ pub struct Extent {
 pub struct Page {
     pub entries: Vec<Entry>,
     pub missing: Vec<String>,
+    /// Deleted keys that have a value as a sibling. Only a read of all keys finds them.
+    pub hidden: Vec<String>,
     /// The share of the work that is done, if it is known.
     pub done: Option<f64>,
 }
@@ -105,7 +107,7 @@ impl Cluster {
             while ahead.len() < AT_ONCE
                 && let Some(partition) = rest.next()
             {
-                let (pages, received) = mpsc::channel(1);
+                let (pages, received) = mpsc::channel::<Page>(1);
                 let cluster = self.clone();
                 let read = async move { cluster.partition(route, partition, pages).await };
                 ahead.push_back((partition, received, tokio::spawn(read)));
@@ -114,17 +116,14 @@ impl Cluster {
                 return Ok(());
             };
             let mut last = None;
-            while let Some(entries) = received.recv().await {
+            while let Some(mut page) = received.recv().await {
                 // a page may be empty
-                last = entries
+                last = page
+                    .entries
                     .last()
                     .map(|entry: &Entry| entry.key.clone())
                     .or(last);
-                let page = Page {
-                    entries,
-                    done: Some(f64::from(partition) / f64::from(count)),
-                    ..Page::default()
-                };
+                page.done = Some(f64::from(partition) / f64::from(count));
                 if out.send(page).await.is_err() {
                     return Ok(());
                 }
@@ -160,13 +159,17 @@ impl Cluster {
         &self,
         route: Route,
         partition: u16,
-        out: mpsc::Sender<Vec<Entry>>,
+        out: mpsc::Sender<Page>,
     ) -> Result<(), ClientError> {
         let mut after: Option<String> = None;
         loop {
             let page = self.records(route, partition, after.as_deref()).await?;
-            let entries = page.records.into_iter().map(entry).collect();
-            if out.send(entries).await.is_err() || page.after.is_none() {
+            let read = Page {
+                entries: page.records.into_iter().map(entry).collect(),
+                hidden: page.hidden,
+                ..Page::default()
+            };
+            if out.send(read).await.is_err() || page.after.is_none() {
                 return Ok(());
             }
             after = page.after;

@@ -42,6 +42,8 @@ pub struct Page {
 #[derive(Serialize)]
 struct RecordsAnswer {
     records: Vec<RecordAnswer>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hidden: Vec<Key>,
     #[serde(skip_serializing_if = "Option::is_none")]
     after: Option<Key>,
 }
@@ -94,6 +96,11 @@ pub async fn records(
         .records(page.partition, page.after, max_bytes, timeout);
     let found = reading.await?;
     drop(slot);
+    let hidden = found
+        .records
+        .iter()
+        .filter(|(_, record)| hides_value(record));
+    let hidden = hidden.map(|(key, _)| key.clone()).collect();
     let records = found
         .records
         .into_iter()
@@ -102,6 +109,7 @@ pub async fn records(
         records: records
             .map(|(key, record)| answer(key, &record, is_wanted))
             .collect::<ApiResult<_>>()?,
+        hidden,
         after: found.after,
     };
     let listed = Extension(Listed(answer.records.len() as u64));
@@ -109,6 +117,14 @@ pub async fn records(
     exempt_if_trivial(step, answer.records.len(), answer.after.as_ref());
     drop(turn);
     api.answers.answer(response).await
+}
+
+fn hides_value(record: &Record) -> bool {
+    value_of(record).is_none()
+        && record
+            .by_rank()
+            .iter()
+            .any(|sibling| sibling.value.is_some())
 }
 
 fn answer(
