@@ -297,13 +297,18 @@ impl Error {
     }
 
     /// Keeps the newer failure, unless the older one is more informative. Of several endpoints that do not
-    /// answer, or deny access for the same reason, all are named.
+    /// answer, or deny access for the same reason, all are named, with each reason.
     pub fn keep_more_informative(&mut self, mut newer: Self) {
         let old = self.endpoint();
         let is_alike = (self.information() == 0 && newer.information() == 0)
             || (self.is_denied() && newer.is_denied() && self.why() == newer.why());
         if is_alike && old != NO_ENDPOINT && old != newer.endpoint() {
             newer.0.endpoint = format!("{old}, {}", newer.endpoint());
+            newer.0.why = if self.why().contains(newer.why()) {
+                self.why().to_owned()
+            } else {
+                format!("{}, or {}", self.why(), newer.why())
+            };
         }
         if newer.information() >= self.information() {
             *self = newer;
