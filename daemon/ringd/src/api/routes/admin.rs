@@ -242,8 +242,12 @@ pub async fn adopt(
         others.join(", "),
         reason(order.reason.as_deref())
     );
+    let check = async {
+        merge::check_request(&node, &others).await?;
+        merge::check_paths(&node, &others).await
+    };
     let checked = tokio::select! {
-        checked = merge::check_request(&node, &others) => checked,
+        checked = check => checked,
         // a stopping node refuses the request anyway, and waiting for seeds would delay its exit
         _ = node.driver.cause() => return Err(conflict(&node, Refusal::Stopping)),
     };
