@@ -27,6 +27,8 @@ pub enum State {
     /// New requests wait for a clean restart.
     Quiesced {
         is_running: bool,
+        /// As in [`Restart`].
+        new_path: Option<String>,
     },
     Stopping(Cause),
 }
@@ -54,6 +56,8 @@ pub struct Restart {
     approval: Option<(Start, RestartKind)>,
     /// The path of the approved data directory, if the current one has left its path.
     new_path: Option<String>,
+    /// Of the approved start. The check after the shutdown does not measure again.
+    is_partial_copy: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -154,6 +158,8 @@ pub enum Effect {
 pub enum Refusal {
     #[error("is stopping already")]
     Stopping,
+    #[error("is stopping: {0}")]
+    StopsBecause(String),
     #[error("is not running and cannot be {0}")]
     NotRunning(&'static str),
     #[error("is not in standby and cannot be {0}")]
@@ -177,8 +183,14 @@ impl State {
     pub fn phase(&self) -> ProcessPhase {
         match self {
             Self::Standby { .. } => ProcessPhase::Standby,
-            Self::Starting | Self::Quiesced { is_running: false } => ProcessPhase::Starting,
-            Self::Running | Self::Quiesced { is_running: true } => ProcessPhase::Running,
+            Self::Starting
+            | Self::Quiesced {
+                is_running: false, ..
+            } => ProcessPhase::Starting,
+            Self::Running
+            | Self::Quiesced {
+                is_running: true, ..
+            } => ProcessPhase::Running,
             Self::Stopping(_) => ProcessPhase::Stopping,
         }
     }
@@ -190,10 +202,11 @@ impl State {
     }
 
     pub fn require_standby(&self, verb: &'static str) -> Result<(), Refusal> {
-        let is_in_standby = self.phase() == ProcessPhase::Standby;
-        is_in_standby
-            .then_some(())
-            .ok_or(Refusal::NotInStandby(verb))
+        match self {
+            Self::Standby { .. } => Ok(()),
+            Self::Stopping(cause) => Err(Refusal::StopsBecause(cause.sentence())),
+            _ => Err(Refusal::NotInStandby(verb)),
+        }
     }
 
     pub fn on(&mut self, input: Input) -> Result<Effect, Refusal> {
@@ -203,13 +216,13 @@ impl State {
             Input::Started => {
                 match self {
                     Self::Starting => *self = Self::Running,
-                    Self::Quiesced { is_running } => *is_running = true,
+                    Self::Quiesced { is_running, .. } => *is_running = true,
                     Self::Standby { .. } | Self::Running | Self::Stopping(_) => {}
                 }
                 Effect::None
             }
             Input::LeaseEnded => match *self {
-                Self::Quiesced { is_running } => {
+                Self::Quiesced { is_running, .. } => {
                     *self = if is_running {
                         Self::Running
                     } else {
@@ -278,11 +291,14 @@ impl State {
             (_, Command::Quiesce) if !now.is_of_procedure => Err(Refusal::NoLease),
             (Self::Standby { .. }, Command::Quiesce) => Ok(Effect::None),
             (_, Command::Quiesce) => {
-                if self.approve(RestartKind::Clean, now)?.is_none() {
+                let Some((check, next)) = self.approve(RestartKind::Clean, now)? else {
                     return Ok(Effect::Check);
-                }
+                };
                 let is_running = self.phase() == ProcessPhase::Running;
-                *self = Self::Quiesced { is_running };
+                *self = Self::Quiesced {
+                    is_running,
+                    new_path: new_path(check, next),
+                };
                 Ok(Effect::HoldRequests)
             }
 
@@ -295,6 +311,7 @@ impl State {
                 let keeps_process = preflight::new_process(now.changes).is_none();
                 let restart = Restart {
                     keeps_process,
+                    new_path: self.new_path(),
                     ..into_standby(ticket)
                 };
                 *self = Self::Stopping(Cause::Restart(Box::new(restart)));
@@ -306,6 +323,13 @@ impl State {
             (_, Command::Standby(ticket)) => {
                 self.restart(RestartKind::IntoStandby, now, into_standby(ticket))
             }
+        }
+    }
+
+    fn new_path(&self) -> Option<String> {
+        match self {
+            Self::Quiesced { new_path, .. } => new_path.clone(),
+            _ => None,
         }
     }
 
@@ -416,6 +440,7 @@ impl State {
             Order::Restart { why, adopt } => Cause::Restart(Box::new(Restart {
                 why,
                 adopt,
+                new_path: self.new_path(),
                 ..Restart::default()
             })),
         };
@@ -457,8 +482,8 @@ impl Restart {
     }
 
     fn approve(&mut self, check: &Check, next: &Start, kind: RestartKind) {
-        let has_moved = check.at_own_path != check.own.directory && next.directory.is_some();
-        self.new_path = has_moved.then(|| next.data_dir.clone());
+        self.new_path = new_path(check, next);
+        self.is_partial_copy = check.is_partial_copy;
         self.approval = Some((next.clone(), kind));
     }
 
@@ -467,6 +492,10 @@ impl Restart {
         let kind = match (&self.approval, &check.next) {
             (Some((approved, kind)), Ok(next)) if approved == next => *kind,
             _ => RestartKind::Unapproved,
+        };
+        let check = &Check {
+            is_partial_copy: self.is_partial_copy,
+            ..check.clone()
         };
         match preflight::restart(check, kind) {
             Ok(next) => {
@@ -481,6 +510,11 @@ impl Restart {
         let data_dir = self.new_path.clone();
         Effect::StartAgain { why, data_dir }
     }
+}
+
+fn new_path(check: &Check, next: &Start) -> Option<String> {
+    let has_moved = check.at_own_path != check.own.directory && next.directory.is_some();
+    has_moved.then(|| next.data_dir.clone())
 }
 
 impl Cause {
