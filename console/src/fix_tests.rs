@@ -68,6 +68,7 @@ fn every_operation() -> Vec<Operation> {
         },
         Operation::Rebalance,
         Operation::CancelChange,
+        Operation::At("a:1".to_owned(), Box::new(Operation::Restart(id("n1")))),
         Operation::Merge {
             losing: addresses(),
             into: vec!["c:3".to_owned(), "d:4".to_owned()],
@@ -145,7 +146,9 @@ fn assert_understood(fix: &Fix) {
     let cli = Cli::try_parse_from(line.split(' ')).unwrap_or_else(|why| panic!("{line}: {why}"));
     let proposal = Proposal::of(operation);
     assert!(!proposal.label.is_empty());
-    match (dashboard_command(cli), proposal.command) {
+    // the dashboard stays with its endpoints, and runs the subcommand for another
+    let is_own = !matches!(operation, Operation::At(..));
+    match (dashboard_command(cli).filter(|_| is_own), proposal.command) {
         (Some(expected), command) => assert_eq!(command, expected, "{line}"),
         (None, Command::Subcommand(run)) => {
             let words = ["ringmaster".to_owned()].into_iter().chain(run.arguments);

@@ -271,6 +271,8 @@ pub struct Cluster {
     pub outsiders: BTreeMap<String, Known<StatusResponse>>,
     /// The paths that have just failed the probes of a snapshot.
     pub failed_probes: Vec<CutPath>,
+    /// Why nodes have refused the test of a restart, by their advertised addresses. Only subcommands ask for it.
+    pub refused_restarts: BTreeMap<String, String>,
     /// Merged from all nodes, newest last, at most [`EVENTS_MAX`].
     pub events: VecDeque<Event>,
     /// Of the nodes whose log the operator has opened.

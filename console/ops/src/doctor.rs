@@ -18,8 +18,10 @@ mod finding;
 pub mod fix;
 mod gossip_rules;
 mod link_rules;
+pub mod needs;
 mod node_rules;
 mod path_rules;
+mod prerequisites;
 mod problem_rules;
 mod procedure_rules;
 mod quorum_rules;
@@ -65,26 +67,34 @@ pub fn start_command(
 /// All findings, the most urgent first.
 pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp) -> Vec<Finding> {
     let case = Case::new(cluster, link, now_ms, utc);
+    let mut found = apply_rules(&case);
+    for finding in &mut found {
+        prerequisites::put_first(&case, finding);
+    }
+    found
+}
+
+fn apply_rules(case: &Case) -> Vec<Finding> {
     let mut found = Vec::new();
-    link_rules::check(&case, &mut found);
-    return_rules::check(&case, &mut found);
-    path_rules::check(&case, &mut found);
-    cluster_rules::check(&case, &mut found);
-    quorum_rules::check(&case, &mut found);
-    node_rules::check(&case, &mut found);
-    storage_rules::check(&case, &mut found);
-    backlog_rules::check(&case, &mut found);
-    request_rules::check(&case, &mut found);
-    redis_rules::check(&case, &mut found);
-    ring_rules::check(&case, &mut found);
-    trouble_rules::check(&case, &mut found);
-    gossip_rules::check(&case, &mut found);
-    access_rules::check(&case, &mut found);
-    uniform_rules::check(&case, &mut found);
-    config_file_rules::check(&case, &mut found);
-    usage_rules::check(&case, &mut found);
-    problem_rules::check(&case, &mut found);
-    procedure_rules::check(&case, &mut found);
+    link_rules::check(case, &mut found);
+    return_rules::check(case, &mut found);
+    path_rules::check(case, &mut found);
+    cluster_rules::check(case, &mut found);
+    quorum_rules::check(case, &mut found);
+    node_rules::check(case, &mut found);
+    storage_rules::check(case, &mut found);
+    backlog_rules::check(case, &mut found);
+    request_rules::check(case, &mut found);
+    redis_rules::check(case, &mut found);
+    ring_rules::check(case, &mut found);
+    trouble_rules::check(case, &mut found);
+    gossip_rules::check(case, &mut found);
+    access_rules::check(case, &mut found);
+    uniform_rules::check(case, &mut found);
+    config_file_rules::check(case, &mut found);
+    usage_rules::check(case, &mut found);
+    problem_rules::check(case, &mut found);
+    procedure_rules::check(case, &mut found);
     // the sort is stable: within one severity, rules run in order of urgency, and a notice comes last
     found.sort_by_key(|f| {
         (
@@ -95,12 +105,18 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     found
 }
 
-/// The findings about the cluster itself, as of its member list, without those about a connection.
-pub fn findings(cluster: &Cluster) -> Vec<Finding> {
+/// The findings about the cluster itself, as of its member list, without those about a connection. Their steps lack the
+/// prerequisites, which depend on these findings.
+pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let Some(viewer) = &cluster.status else {
         return Vec::new();
     };
     let addresses: Vec<String> = cluster.targets().into_iter().map(|t| t.address).collect();
     let link = LinkView::without_feed(viewer.value.node.address.clone(), &addresses);
-    diagnose(cluster, &link, cluster.picture_ms(), viewer.stamped)
+    apply_rules(&Case::new(
+        cluster,
+        &link,
+        cluster.picture_ms(),
+        viewer.stamped,
+    ))
 }

@@ -116,6 +116,13 @@ impl Proposal {
             Operation::ReadCanary(at) => {
                 ("read the test key".to_owned(), run(Some(vec![at]), None))
             }
+            Operation::At(at, operation) => {
+                let confirmed = match *operation {
+                    Operation::Restart(node) => Some(node.to_string()),
+                    _ => None,
+                };
+                (format!("run it at {at}"), run(Some(vec![at]), confirmed))
+            }
             Operation::SaveRing => ("save the ring".to_owned(), run(None, None)),
             Operation::EnableDatabases => (
                 "plan to enable databases".to_owned(),

@@ -27,7 +27,7 @@ use ringmaster_ops::{
     operations::{
         merge::{self, Sides},
         order::NodeOrder,
-        procedure::{lease::LEASE_SECONDS, runner::Runner},
+        procedure::{Refusal, lease::LEASE_SECONDS, runner::Runner},
         progress::{ProcedureCommand, Progress},
     },
 };
@@ -370,9 +370,15 @@ async fn forward(mut steps: mpsc::Receiver<Progress>, sender: mpsc::Sender<Msg>)
 
 /// Asks the nodes of all clusters, and plans to merge all that answer.
 async fn plan_merge(client: Client, sides: Sides) -> Msg {
-    let survey = merge::survey_whole(&client.into(), &sides).await;
-    let plan = survey.map_err(|e| e.to_string());
-    let plan = plan.and_then(|survey| merge::plan(&survey).map_err(|refusal| refusal.0));
+    let clients = client.into();
+    let plan = async {
+        let survey = merge::survey_whole(&clients, &sides).await;
+        let survey = survey.map_err(|error| Refusal(error.to_string()))?;
+        let plan = merge::plan(&survey)?;
+        merge::readiness::check(&clients, &sides.into, &survey, &plan, |_| {}).await?;
+        Ok(plan)
+    };
+    let plan = Box::pin(plan).await.map_err(|Refusal(why)| why);
     Msg::MergePlanned(sides, plan)
 }
 

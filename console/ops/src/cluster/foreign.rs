@@ -12,6 +12,32 @@ impl Cluster {
         Identity::of_cluster(self.listed_cluster_id()).excludes_cluster(&status.cluster.cluster_id)
     }
 
+    /// The address of a node to which the members do not lead: it is foreign, or has moved in standby, where it does not gossip.
+    pub fn own_endpoint(&self, status: &StatusResponse) -> Option<String> {
+        let listed = self.target(&status.node.id);
+        let has_moved =
+            listed.is_some_and(|listed| !same_address(&listed.advertised, &status.node.address));
+        (self.is_foreign(status) || has_moved).then(|| status.node.address.clone())
+    }
+
+    /// Whether a node of another cluster has the address of this member, or runs with its flags on its host.
+    pub fn is_displaced(&self, id: &NodeId) -> bool {
+        let address = self
+            .target(id)
+            .map(|target| target.advertised)
+            .unwrap_or_default();
+        let flags = self
+            .member(id)
+            .and_then(|member| Some(&member.process.as_ref()?.start_flags));
+        let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
+        let is_in_its_place = |at: &str, other: &StatusResponse| {
+            let has_its_flags = other.node.id == *id && flags == Some(&other.node.start_flags);
+            same_address(at, &address) || (has_its_flags && host(at) == host(&address))
+        };
+        let mut all = self.answers_of_all_clusters(self.picture_ms()).into_iter();
+        all.any(|(at, other)| self.is_foreign(other) && is_in_its_place(at, other))
+    }
+
     /// The cluster ID of the member list; empty without one.
     pub(super) fn listed_cluster_id(&self) -> &str {
         self.members.as_ref().map_or("", |m| &m.value.cluster_id)

@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     /// The status of a node that answers, as of the member list.
-    pub(super) fn own_status(&self, id: &NodeId) -> Option<&StatusResponse> {
+    pub(crate) fn own_status(&self, id: &NodeId) -> Option<&StatusResponse> {
         self.answer_of(id, self.picture_ms())
     }
 
@@ -134,6 +134,22 @@ impl Cluster {
             _ if self.is_rejoining(id) => (MemberStatus::Alive, Lifecycle::Joining),
             status => (status, member.lifecycle),
         })
+    }
+
+    /// Whether gossip considers the member alive, and some other member has not failed to reach it.
+    pub fn is_reached_by_members(&self, id: &NodeId) -> bool {
+        let mut others = self
+            .statuses()
+            .filter(|own| own.node.id != *id)
+            .filter_map(|own| own.gossip.as_ref());
+        self.gossip_status(id)
+            .is_some_and(MemberStatus::is_reachable)
+            && others.any(|gossip| {
+                gossip
+                    .unreached
+                    .iter()
+                    .all(|path| path.node_id != *id || !path.tcp)
+            })
     }
 
     /// Whether a new process of a stopped or dead member answers this console, and gossip has not found it yet.

@@ -107,9 +107,8 @@ impl Cluster {
         let nodes: BTreeSet<_> = nodes.collect();
         let (count, list) = several_clusters(nodes, |id, at| format!("{id} at {at}"))?;
         Some(format!(
-            "these endpoints belong to {count} clusters: {list}. Merge them with `ringmaster adopt` (see \
-             docs/operations/merge.md, \"Merge two clusters\"), or name only the \
-             endpoints of one cluster"
+            "these endpoints belong to {count} clusters: {list}. Name only the endpoints of one, or merge them \
+             (docs/operations/merge.md)"
         ))
     }
 

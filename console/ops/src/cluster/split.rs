@@ -1,8 +1,11 @@
 //! Groups nodes by their clusters. A node that has not joined one yet never counts.
 
-use std::collections::BTreeMap;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use ringmaster_shared::api::health::StatusResponse;
+use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle, quorum::partition_counts};
 
 use super::Cluster;
 
@@ -29,16 +32,30 @@ impl Cluster {
             .collect()
     }
 
-    /// The merge that cures a split brain: into the largest cluster. `None` if there is only one.
+    /// The merge that cures a split brain; `None` if there is only one cluster.
+    ///
+    /// The clients of the other clusters are refused for a while, and lose their locks. So a cluster with keys remains
+    /// before an empty one, then the largest, then the one with most keys. It has to take the data of the others.
     pub fn proposed_merge(&self, now_ms: u64) -> Option<Sides> {
         let all = self.answers_of_all_clusters(now_ms).into_iter();
         let mut clusters = by_cluster(all.map(|(at, s)| (&*s.cluster.cluster_id, (at, s))));
-        let (&largest, _) = clusters.iter().max_by_key(|(id, nodes)| {
+        let (&kept, _) = clusters.iter().max_by_key(|(id, nodes)| {
+            let statuses = || nodes.iter().map(|(_, status)| status);
+            let keys = statuses().map(|s| s.storage.key_count).max();
             // as its own nodes count: this console may know only some of them
-            let size = nodes.iter().map(|(_, s)| s.replication.total_nodes).max();
-            (size, nodes.len(), *id)
+            let size = statuses().map(|s| s.replication.total_nodes).max();
+            let can_take_data = **id != self.listed_cluster_id() || self.can_regain_quorum();
+            let first = statuses().map(|s| &s.node.id).min();
+            (
+                can_take_data,
+                keys > Some(0),
+                size,
+                nodes.len(),
+                keys,
+                Reverse(first),
+            )
         })?;
-        let into = clusters.remove(largest)?.into_iter().take(SEEDS_NAMED);
+        let into = clusters.remove(kept)?.into_iter().take(SEEDS_NAMED);
         (!clusters.is_empty()).then(|| Sides {
             losing: clusters
                 .values()
@@ -47,6 +64,24 @@ impl Cluster {
                 .collect(),
             into: into.map(|(at, _)| at.clone()).collect(),
         })
+    }
+
+    /// Whether every partition has a quorum without the members that other clusters have taken. A member that is
+    /// recovering waits for their data, so it does not count either.
+    fn can_regain_quorum(&self) -> bool {
+        let (taken, mut left): (BTreeSet<_>, _) = self
+            .ring_members()
+            .cloned()
+            .partition(|id| self.is_displaced(id));
+        left.retain(|id| {
+            self.member(id)
+                .is_none_or(|member| member.lifecycle != Lifecycle::Recovering)
+        });
+        taken.is_empty()
+            || self
+                .topology
+                .as_ref()
+                .is_none_or(|ring| partition_counts(ring, &left).unavailable == 0)
     }
 }
 

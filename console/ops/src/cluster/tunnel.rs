@@ -5,10 +5,15 @@ use ringmaster_shared::{id::NodeId, member::MemberStatus};
 use super::Cluster;
 
 impl Cluster {
+    /// Whether nodes answer, but none at its advertised address.
+    pub fn uses_tunnel(&self) -> bool {
+        let answering = || self.nodes.values().filter(|n| !n.answers_at.is_empty());
+        answering().next().is_some() && answering().all(|n| n.stand_in().is_some())
+    }
+
     /// The live members that do not answer, if no advertised address works from here. That says nothing about them.
     pub fn beyond_tunnel(&self) -> Vec<&NodeId> {
-        let answering = || self.nodes.values().filter(|n| !n.answers_at.is_empty());
-        if answering().next().is_none() || answering().any(|n| n.stand_in().is_none()) {
+        if !self.uses_tunnel() {
             return Vec::new();
         }
         let is_beyond = |id: &&NodeId| {

@@ -12,17 +12,25 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ringmaster_client::{
     Client, Error as ClientError,
-    admin::{Identity, Node},
+    admin::{Identity, Node, Order},
 };
 use ringmaster_shared::{
-    api::health::{StatusResponse, UnreachedMember},
+    api::{
+        admin::RestartOrder,
+        health::{StatusResponse, UnreachedMember},
+    },
+    error::ErrorCode,
     id::NodeId,
 };
 
 use super::snapshot::{Answer, Snapshot};
-use crate::cluster::{
-    Cluster, Target,
-    paths::{CutPath, add_failed_paths, takes_part},
+use crate::{
+    cluster::{
+        Cluster, Target,
+        paths::{CutPath, add_failed_paths, takes_part},
+        restart::DrainCause,
+    },
+    doctor::needs::checks::has_changed_settings,
 };
 
 /// Which nodes probe their paths to the other members. An idle node does not notice a cut.
@@ -125,6 +133,40 @@ impl Collector {
                 node.fastest_ms = first.min(second);
             }
         }
+    }
+
+    /// Has each node with a new binary or changed settings test its next start, and records the refusals. That changes nothing.
+    pub async fn test_restarts(&self, cluster: &mut Cluster) {
+        self.test_restarts_at(cluster, |_| true).await;
+    }
+
+    /// [`Self::test_restarts`] for the nodes at some addresses.
+    pub(crate) async fn test_restarts_at(
+        &self,
+        cluster: &mut Cluster,
+        is_wanted: impl Fn(&str) -> bool,
+    ) {
+        let order = Order::Restart(RestartOrder {
+            check_only: true,
+            ..RestartOrder::default()
+        });
+        let test = async |(at, own): (&str, &StatusResponse)| {
+            let error = self.client.node(at).order(&order).await.err()?;
+            error
+                .is(ErrorCode::Conflict)
+                .then(|| (own.node.address.clone(), error.why().to_owned()))
+        };
+        // a node with a lease refuses every test, and one that is stopping has passed it
+        let is_due = |own: &StatusResponse| {
+            (own.node.program_replaced || has_changed_settings(own))
+                && own.node.procedure.is_none()
+                && DrainCause::of(own) != Some(DrainCause::Stopping)
+        };
+        let due = cluster
+            .all_answers()
+            .filter(|(at, own)| is_wanted(at) && is_due(own) && cluster.lacks_operate().is_none());
+        let refusals = join_all(due.map(test)).await;
+        cluster.refused_restarts = refusals.into_iter().flatten().collect();
     }
 
     /// Adds the views of the members to those of the endpoints.

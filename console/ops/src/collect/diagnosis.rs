@@ -106,13 +106,8 @@ impl Diagnosis {
         let viewer = survey.viewer_address();
         let (snapshot, nodes) = (&survey.snapshot, survey.reports);
         self.newest = survey.newest;
-        // the next round must not depend on the endpoints alone: they may be what fails
-        let mut endpoints = self.client.endpoints().to_vec();
-        for node in &nodes {
-            if !endpoints.contains(&node.address) {
-                endpoints.push(node.address.clone());
-            }
-        }
+        // the next round asks the members, and waits for no endpoint that is silent and no member
+        let endpoints: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
         self.client = self.client.with_endpoints(&endpoints);
         let events = nodes.iter().map(|n| events_of(&self.client, snapshot, n));
         let observations = self
@@ -141,13 +136,17 @@ impl Diagnosis {
         self.verdict = Verdict::of(&self.cluster, &self.findings, at.now_ms);
     }
 
-    /// Adds the clients, keys and prefixes that cause the findings to their evidence. The verdict stays.
-    pub async fn name_culprits(&mut self) {
+    /// Adds the clients, keys and prefixes that cause the findings to their evidence, and finds out whether the restarts
+    /// that they propose would work. The verdict stays.
+    pub async fn complete_advice(&mut self) {
         let viewer = self.cluster.nodes.get(&self.newest.status.node.id);
         let Some(viewer) = viewer.and_then(|node| node.answers_at.first().cloned()) else {
             return;
         };
         let at = self.judged;
+        Collector::new(&self.client)
+            .test_restarts(&mut self.cluster)
+            .await;
         for report in Inquiry::of(&self.findings).ask(&self.client, &viewer).await {
             self.cluster.apply(report, at);
         }

@@ -225,16 +225,23 @@ impl Snapshot {
                 && (answer.is_endpoint || cluster.is_foreign(status))
                 && self.answering().all(|(t, _)| t.address != answer.address)
             {
-                let known = Known {
-                    value: status.clone(),
-                    stamped: time_of(status),
-                    received_ms: 0,
-                    interval_ms: ROUND_INTERVAL_MS,
-                };
-                cluster.outsiders.insert(answer.address.clone(), known);
+                cluster.add_outsider(answer.address.clone(), status);
             }
         }
         cluster
+    }
+}
+
+impl Cluster {
+    /// Adds the status of a node that is no member to the state of a [`Snapshot`].
+    pub(crate) fn add_outsider(&mut self, address: String, status: &StatusResponse) {
+        let known = Known {
+            value: status.clone(),
+            stamped: time_of(status),
+            received_ms: 0,
+            interval_ms: ROUND_INTERVAL_MS,
+        };
+        self.outsiders.insert(address, known);
     }
 }
 

@@ -241,23 +241,36 @@ fn blocked_tombstones(case: &Case) -> Option<Finding> {
     // waiting for a member is normal; the node reports when it takes too long
     let blocked = case.answering().filter_map(|(id, status)| {
         let event = case.event_of_process(id, EventCode::TombstonesBlocked)?;
-        let members = &status.storage.tombstones_wait_for;
+        // a node notices only in its next cycle that a member was removed
+        let members = status
+            .storage
+            .tombstones_wait_for
+            .iter()
+            .filter(|id| case.is_in_ring(id));
+        let members: Vec<&NodeId> = members.collect();
         (!members.is_empty()).then_some((event, members))
     });
     let (events, members): (Vec<&Event>, Vec<_>) = blocked.unzip();
     let since = events.iter().map(|e| e.time).max()?;
     let members: BTreeSet<&NodeId> = members.into_iter().flatten().collect();
     let members = Vec::from_iter(members);
-    let names = format::names(&members);
-    let away = case.unavailable(members);
+    let away = case.unavailable(members.iter().copied());
+    // a member that runs cannot confirm either, until all replicas of its keys answer
+    let named = if away.is_empty() { &members } else { &away };
+    let (names, does) = (
+        format::names(named),
+        if named.len() == 1 { "does" } else { "do" },
+    );
     let how = "Start the node; it confirms them automatically:";
     let mut fix = case.start_advice(how, away.iter().copied());
-    if fix.is_empty() {
+    if fix.is_empty() && members.iter().any(|id| case.is_in_cut(id)) {
+        fix.push(Fix::advice("Open the cut path; its finding has the steps."));
+    } else if fix.is_empty() {
         let advice = "It is running; comparing the replicas usually resolves this:";
         fix.extend([Fix::advice(advice), case.run(Operation::Repair)]);
     }
     fix.extend(case.way_out(away));
-    let title = format!("Tombstones cannot be dropped: {names} does not confirm");
+    let title = format!("Tombstones cannot be dropped: {names} {does} not confirm");
     let finding = Finding::warning(Code::TombstonesBlocked, title)
         .explain(
             "The tombstone of a deleted key is kept until every member has confirmed it; otherwise \

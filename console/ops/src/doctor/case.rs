@@ -184,7 +184,8 @@ impl<'a> Case<'a> {
     /// a second one cannot start.
     pub fn hung_process(&self, id: &NodeId) -> Option<u32> {
         let is_dead = self.cluster.member(id)?.status == MemberStatus::Dead;
-        let hangs = self.cluster.error_of(id)?.cause == crate::cluster::FailureCause::Timeout;
+        let hangs = self.cluster.error_of(id)?.cause == crate::cluster::FailureCause::Timeout
+            || self.cluster.uses_tunnel();
         let pid = self.process_of(id)?.pid;
         (is_dead && hangs && pid > 0).then_some(pid)
     }

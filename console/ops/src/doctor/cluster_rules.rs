@@ -139,9 +139,9 @@ fn several_clusters(case: &Case, count: usize, Sides { losing, into }: Sides) ->
              in each.",
         )
         .advise(
-            "Decide which cluster stays (here the largest). All other nodes push their data into \
-             it and join it. A key written in several clusters keeps all values as siblings. Name \
-             all nodes that have to move; without --yes only the plan is shown:",
+            "Decide which cluster stays (here the largest with keys). All other nodes push their data into \
+             it and join it; their clients lose their locks. A key written in several clusters keeps all values as \
+             siblings. Name all nodes that have to move; without --yes only the plan is shown:",
         )
         .step(case.run(Operation::Merge { losing, into }))
 }
@@ -311,8 +311,10 @@ fn builds(case: &Case) -> Option<Finding> {
     }
     let evidence = builds.iter();
     let evidence = evidence.map(|(build, ids)| format!("{build}: {}", format::names(ids)));
-    let all = case.answering().count();
-    let left = case.answering().filter(|(_, s)| awaits_restart(&s.node));
+    // no restart reaches a node before it is in the ring
+    let members = || case.answering().filter(|(id, _)| case.is_in_ring(id));
+    let all = members().count();
+    let left = members().filter(|(_, s)| awaits_restart(&s.node));
     let left: Vec<_> = left.collect();
     let mut outdated = left.clone();
     outdated.retain(|(_, s)| s.node.program_replaced);
@@ -350,7 +352,9 @@ fn builds(case: &Case) -> Option<Finding> {
                 "Give all containers the same image, one at a time (docs/operations/upgrade.md).";
             return Some(finding.advise(advice));
         }
-        finding.advise("Install the same binary on all machines; then continue the upgrade:")
+        return Some(
+            finding.advise("Install the same binary on all machines; then ask the doctor again."),
+        );
     } else {
         return None;
     };

@@ -13,7 +13,7 @@ use super::{
     containers::Task,
     fix::{Connection, Fix, Machine, Operation, curl},
 };
-use crate::{cluster::same_address, format::shell_word};
+use crate::format::shell_word;
 
 /// Ends the advice about a wrong clock.
 pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";
@@ -49,15 +49,21 @@ impl Case<'_> {
             }
             let advice =
                 format!("{id} is in standby: do not start a second process, end the standby:");
-            let start = self.run(Operation::Start(vec![id.clone()]));
-            return Some(vec![Fix::Advice(advice), start]);
+            return Some(
+                [
+                    vec![Fix::Advice(advice)],
+                    self.end_standby(vec![id.clone()]),
+                ]
+                .concat(),
+            );
         }
-        if self.cluster.outsiders.iter().any(|(at, other)| {
-            same_address(at, self.address_of(id)) && self.cluster.is_foreign(&other.value)
-        }) {
+        if self.cluster.is_displaced(id) {
             return only(format!(
                 "A node of another cluster has the address of {id}: merge or stop that node first."
             ));
+        }
+        if let Some(successor) = self.successor_at_address_of(id) {
+            return Some(self.advice_if_renamed(id, successor));
         }
         if self.restarting.contains(id) {
             return only(format!("{id} is restarting: wait for it."));
@@ -76,6 +82,24 @@ impl Case<'_> {
             )),
             MemberStatus::Dead | MemberStatus::Stopped | MemberStatus::Left => None,
         }
+    }
+
+    /// One command for all, and one for each that has moved in its standby.
+    pub fn end_standby(&self, mut ids: Vec<NodeId>) -> Vec<Fix> {
+        let mut commands = Vec::new();
+        ids.retain(|id| {
+            let at = self
+                .answer_of(id)
+                .and_then(|own| self.cluster.own_endpoint(own));
+            let start = Box::new(Operation::Start(vec![id.clone()]));
+            commands.extend(at.clone().map(|at| Operation::At(at, start)));
+            at.is_none()
+        });
+        commands.extend((!ids.is_empty()).then_some(Operation::Start(ids)));
+        commands
+            .into_iter()
+            .map(|command| self.run(command))
+            .collect()
     }
 
     /// Whether starting `id` is all there is to do: it neither runs nor hangs.

@@ -110,6 +110,11 @@ fn changed(case: &Case, files: &Files) -> Finding {
     {
         return finding.advise("The replication factor of a cluster cannot change; set it back.");
     }
+    if !files.iter().any(|(id, _)| case.is_in_ring(id)) {
+        return finding.advise(
+            "The console restarts only members of the ring. Stop the node, and start it again.",
+        );
+    }
     if !any_needs(TakesEffect::Alone) && case.cluster.ring_members().count() >= ROLLING_MEMBERS_MIN
     {
         return finding
@@ -118,6 +123,7 @@ fn changed(case: &Case, files: &Files) -> Finding {
     }
     let restarts = files
         .iter()
+        .filter(|(id, _)| case.is_in_ring(id))
         .map(|(id, _)| case.run(Operation::Restart((*id).clone())));
     finding
         .step(Fix::advice("Restart one node at a time:"))

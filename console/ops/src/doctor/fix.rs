@@ -130,6 +130,8 @@ pub enum Operation {
         losing: Vec<String>,
         into: Vec<String>,
     },
+    /// A command for a node that only this endpoint leads to, as in another cluster.
+    At(String, Box<Self>),
 }
 
 impl Operation {
@@ -139,7 +141,9 @@ impl Operation {
         words.extend(self.arguments(scheme));
         let endpoints = match self {
             Self::OpenDashboard(all) | Self::Diagnose(all) => Some(all.join(",")),
-            Self::ReadCanary(one) | Self::Seed { at: one, .. } => Some(one.clone()),
+            Self::ReadCanary(one) | Self::At(one, _) | Self::Seed { at: one, .. } => {
+                Some(one.clone())
+            }
             Self::Merge { .. } => None,
             _ => endpoint.clone(),
         };
@@ -157,6 +161,7 @@ impl Operation {
         let list = |ids: &[NodeId]| ids.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" ");
         Some(match self {
             Self::OpenDashboard(_) => return None,
+            Self::At(_, operation) => return operation.arguments(scheme),
             Self::Diagnose(_) => "doctor".to_owned(),
             Self::ReadCanary(_) => "get ringmaster:canary".to_owned(),
             Self::ShowLoad => "top".to_owned(),

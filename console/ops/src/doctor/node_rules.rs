@@ -220,8 +220,12 @@ fn dead_outside_ring(case: &Case, m: &MemberInfo) -> Finding {
              others need, and misses no writes.",
         )
         .evidence(reason_line(m))
-        .steps(case.start_advice(start_again(case, id), [id]))
-        .advise("Or do nothing: the members forget it an hour after it ended.")
+        .advise("Nothing has to be done: the members forget it an hour after it ended.")
+        .step(Fix::LastResort(
+            "If it should join, make sure that its process has ended, and start it again."
+                .to_owned(),
+        ))
+        .steps(case.start_advice("", [id]))
 }
 
 fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
@@ -294,9 +298,13 @@ fn dead(case: &Case, m: &MemberInfo, title: String) -> Finding {
         .steps(case.start_advice(start_again(case, id), [id]));
     match case.hung_process(id) {
         Some(pid) if case.container_of(id).is_none() => finding.explain(format!(
-            "Connections time out, so its machine is unreachable, or its process {pid} \
-             exists and hangs: paused, swapping, or waiting for its disk. The writes that it \
-             misses are kept as hints."
+            "{}, or its process {pid} exists and hangs: paused, swapping, or waiting for its disk. The writes that it \
+             misses are kept as hints.",
+            if case.cluster.uses_tunnel() {
+                "This console has no endpoint for it. It has ended, its machine is unreachable"
+            } else {
+                "Connections time out, so its machine is unreachable"
+            }
         )),
         _ if case.cluster.is_rejoining(id) => finding.explain(
             "Its new process answers this console, but gossip has not found it yet. If that lasts, \
@@ -330,6 +338,12 @@ fn standby(case: &Case, found: &mut Vec<Finding>) {
     } else {
         (Severity::Warning, "")
     };
+    let has_ring = case.cluster.topology.is_some();
+    let (members, removed): (Vec<NodeId>, _) = ids
+        .iter()
+        .copied()
+        .cloned()
+        .partition(|id| !has_ring || case.is_in_ring(id));
     let are = if ids.len() == 1 { "is" } else { "are" };
     let title = format!("{} {are} in standby{effect}", format::names(&ids));
     let finding = Finding::new(severity, Code::NodeStandby, title)
@@ -342,7 +356,12 @@ fn standby(case: &Case, found: &mut Vec<Finding>) {
             waiting_line(id, what.unwrap_or("the order to start"))
         }))
         .caused_by(ids.iter().copied())
-        .step(case.run(Operation::Start(ids.into_iter().cloned().collect())));
+        .steps(case.end_standby(members))
+        .steps(
+            removed.iter().map(|id| {
+                Fix::Advice(format!("{id} was removed from the ring: stop its process."))
+            }),
+        );
     found.push(finding.since(since));
 }
 

@@ -14,7 +14,7 @@ use super::{
     fix::Fix,
 };
 use crate::{
-    cluster::{CutPath, paths::stopped_paths},
+    cluster::{CutPath, paths::stopped_paths, same_address},
     format,
 };
 
@@ -22,18 +22,48 @@ use crate::{
 const NAMED_MAX: usize = 6;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    let (to_old_addresses, cuts): (Vec<&CutPath>, Vec<_>) = case
+        .cuts
+        .iter()
+        .partition(|cut| new_address(case, cut).is_some());
+    found.extend(to_old_addresses.first().and_then(|cut| moved(case, cut)));
     for code in [
         Code::HandshakeRefused,
         Code::LargeMessagesLost,
         Code::PathCut,
     ] {
-        let cuts = case.cuts.iter().filter(|cut| code_of(cut) == code);
+        let cuts = cuts.iter().copied().filter(|cut| code_of(cut) == code);
         found.extend(finding(case, code, &cuts.collect::<Vec<_>>()));
     }
     found.extend(refused_while_absent(case));
     if case.cuts.is_empty() {
         found.extend(recent_failure(case));
     }
+}
+
+/// The address that the node at the end of the path advertises, if the path leads to another.
+fn new_address<'a>(case: &Case<'a>, cut: &CutPath) -> Option<&'a String> {
+    let own = &case.answer_of(&cut.to)?.node.address;
+    (!same_address(own, &cut.address)).then_some(own)
+}
+
+/// A node that moves announces its address to the others, unless they have all moved too.
+fn moved(case: &Case, cut: &CutPath) -> Option<Finding> {
+    let (CutPath { from, to, .. }, address) = (cut, new_address(case, cut)?);
+    let (severity, effect) = effect(case, &[cut]);
+    let finding = Finding::new(
+        severity,
+        Code::PathCut,
+        format!("{from} knows only the old address of {to}"),
+    )
+    .explain(format!(
+        "{to} has moved, and no message of it has reached {from} since. {effect}"
+    ))
+    .evidence([format!("{}: {}", cut.sentence(), cut.error)])
+    .advise(format!(
+        "Add {address} to the seeds of {from}, and restart {from}."
+    ));
+    Some(finding.since(cut.since))
 }
 
 fn code_of(cut: &CutPath) -> Code {

@@ -6,6 +6,7 @@ mod commands;
 mod containers;
 mod culprits;
 mod foreign;
+mod prerequisites;
 mod progress;
 mod proposals;
 mod quorum;

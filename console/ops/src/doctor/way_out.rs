@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use ringmaster_shared::{
     id::NodeId,
-    member::Lifecycle,
+    member::{Lifecycle, MemberStatus},
     quorum::{partition_counts, quorum_size},
     topology::Topology,
 };
@@ -15,7 +15,7 @@ use super::{
     case::Case,
     fix::{Fix, Operation},
 };
-use crate::cluster::change::candidates;
+use crate::cluster::{change::candidates, same_address};
 
 impl Case<'_> {
     /// The steps for those of `ids` that are down. They come last in a finding.
@@ -35,6 +35,55 @@ impl Case<'_> {
             self.rebuild(&down)
         } else {
             most_nodes_lost()
+        }
+    }
+
+    /// A later node with another ID at the address of `id`. Containers get the addresses of others all the time.
+    pub fn successor_at_address_of(&self, id: &NodeId) -> Option<&NodeId> {
+        let is_there =
+            |other: &NodeId, at: &str| other != id && same_address(at, self.address_of(id));
+        let answering = self
+            .answering()
+            .find(|(other, own)| is_there(other, &own.node.address));
+        let generation = self
+            .cluster
+            .member(id)
+            .map_or(0, |member| member.generation);
+        let listed = || {
+            self.members().find(|m| {
+                is_there(&m.node_id, &m.address)
+                    && m.generation > generation
+                    && !matches!(m.status, MemberStatus::Stopped | MemberStatus::Left)
+            })
+        };
+        let successor = answering
+            .map(|(other, _)| other)
+            .or_else(|| Some(&listed()?.node_id));
+        successor.filter(|_| self.container_of(id).is_none())
+    }
+
+    /// `id` cannot start while `new` has its port. Usually its host was renamed.
+    pub fn advice_if_renamed(&self, id: &NodeId, new: &NodeId) -> Vec<Fix> {
+        let taken = format!("{new} has the address of {id}, {}.", self.address_of(id));
+        let undo = format!(
+            "stop {new}, and start that machine's node under its old ID, with its old data directory"
+        );
+        match &self.cluster.topology {
+            Some(ring) if !ring.contains(id) => vec![Fix::Advice(taken)],
+            Some(ring)
+                if ring.contains(new)
+                    && self.available.contains(new)
+                    && self.keeps_quorums_without(ring, &self.unavailable(self.ring_members())) =>
+            {
+                vec![
+                    Fix::Advice(format!(
+                        "{taken} If it was renamed, remove the old ID (shows the plan; --yes applies it):"
+                    )),
+                    self.run(Operation::Remove(id.clone())),
+                    Fix::Advice(format!("Otherwise start {id} at another address.")),
+                ]
+            }
+            _ => vec![Fix::Advice(format!("{taken} If it was renamed, {undo}."))],
         }
     }
 

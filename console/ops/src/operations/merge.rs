@@ -5,6 +5,7 @@
 //! `ringmaster adopt` merges the nodes that it is given, and the dashboard whole clusters.
 
 pub mod order;
+pub mod readiness;
 mod runner;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -236,6 +237,7 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
         if own != into
             && let Some(twin) = survey.into.cluster_members.get(id)
             && twin.status.is_reachable()
+            && twin.address != status.node.address
         {
             let address = &twin.address;
             // without the endpoint, a command could reach the twin
@@ -285,10 +287,12 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
     })
 }
 
-/// What happens to the keys that several clusters know.
-pub const ON_BOTH_SIDES: [&str; 2] = [
+/// What ends on the nodes that merge, and what happens to the keys that several clusters know.
+pub const EFFECTS: [&str; 4] = [
+    "a node refuses requests while it merges",
+    "its clients lose their locks with a TTL, whose commands stop, and their tags, limits and loaded scripts",
     "keys written in several clusters keep all values as siblings",
-    "a key that one cluster deleted after another wrote it reads as deleted; the value stays as a sibling",
+    "a key that one cluster deleted after another wrote it reads as deleted; `list --siblings` finds the value",
 ];
 
 impl Plan {
@@ -321,7 +325,7 @@ impl Plan {
         } else {
             "no data of these nodes is lost"
         };
-        lines.extend(ON_BOTH_SIDES.map(|what| format!("  {what}")));
+        lines.extend(EFFECTS.map(|what| format!("  {what}")));
         lines.push(format!("  {kept}"));
         lines
     }

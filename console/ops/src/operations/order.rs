@@ -8,21 +8,18 @@ use ringmaster_client::{
 use ringmaster_shared::{
     api::admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
     id::NodeId,
-    member::Lifecycle,
-    quorum::LostQuorums,
 };
 use serde::Serialize;
 
 use crate::{
-    cluster::{Cluster, Target, state::can_spare},
+    cluster::{Cluster, Target},
+    doctor::needs::{Need, OperationKind, Request, checks::describe_loss},
     format,
     operations::procedure::{Refusal, lease},
 };
 
 /// How long a node stays in standby unless told otherwise, seconds.
 pub const HOLD_SECONDS: u64 = 120;
-/// A cluster of up to this size needs all members for a quorum, so every standby costs one.
-const MEMBERS_WITHOUT_REDUNDANCY_MAX: usize = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeOrder {
@@ -109,57 +106,26 @@ impl NodeOrder {
         Ok((answer.message, answer.moves_to))
     }
 
-    /// Refuses a drain that leaves no node for clients, and a standby that costs a quorum.
-    pub fn check(&self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Refusal> {
-        let members = cluster.ring_members().count();
-        let beyond = cluster.beyond_tunnel();
-        if !nodes.is_empty() && nodes.iter().all(|id| beyond.contains(&id)) {
-            return Err(Refusal(format!(
-                "this console uses a proxy or a forwarded port, and no endpoint leads to {}",
-                format::names(nodes)
-            )));
-        }
-        let serves = |id| {
-            cluster
-                .member(id)
-                .is_some_and(|m| m.lifecycle == Lifecycle::Serving)
+    /// The refusal for the first unmet need that is not among `except`.
+    pub fn check(
+        &self,
+        cluster: &Cluster,
+        nodes: &[NodeId],
+        except: &[Need],
+    ) -> Result<(), Refusal> {
+        let kind = match self {
+            Self::Drain { .. } => OperationKind::Drain,
+            Self::Resume { .. } => OperationKind::Resume,
+            Self::Restart => OperationKind::Restart,
+            Self::Standby { .. } => OperationKind::Standby,
+            Self::Start => OperationKind::Start,
+            Self::Seed(_) | Self::Repair | Self::Dismiss => OperationKind::Order,
         };
-        let one_beyond_serves = beyond.iter().any(|id| !nodes.contains(id) && serves(id));
-        let is_spare = |id| {
-            one_beyond_serves || can_spare(cluster.serving_with(id, cluster.picture_ms()), nodes)
-        };
-        let effect = match self {
-            // the only member of a cluster may be drained anyway
-            Self::Drain { .. } if members > 1 && !nodes.iter().all(is_spare) => {
-                Some("no node would answer clients".to_owned())
-            }
-            Self::Standby { .. } if members > MEMBERS_WITHOUT_REDUNDANCY_MAX => {
-                let reach = cluster.reach();
-                reach.and_then(|reach| describe_loss(reach.effect_of_stop(nodes).lost))
-            }
-            _ => None,
-        };
-        let refusal = |effect| {
-            Err(Refusal(format!(
-                "without {}, {effect}",
-                format::names(nodes)
-            )))
-        };
-        effect.map_or(Ok(()), refusal)
-    }
-
-    /// [`Self::check`], and also refuses a restart that costs a quorum: only the dashboard shows that before it asks.
-    pub fn check_for_script(&self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Refusal> {
-        let standby = Self::Standby {
-            hold_s: 0,
-            reason: None,
-        };
-        let checked = if *self == Self::Restart {
-            &standby
-        } else {
-            self
-        };
-        checked.check(cluster, nodes)
+        let request = Request::new(kind, nodes.iter().cloned());
+        let unmet = request
+            .unmet(cluster)
+            .find(|unmet| !except.contains(&unmet.need));
+        unmet.map_or(Ok(()), |unmet| Err(Refusal(unmet.refusal(cluster))))
     }
 
     /// Sends it to all nodes at once. Each comes as a target, or with the reason why it gets no order.
@@ -245,21 +211,6 @@ pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
 
 fn partitions(count: u16) -> String {
     format::plural(count.into(), "partition")
-}
-
-/// `None` if nothing is lost.
-fn describe_loss(lost: LostQuorums) -> Option<String> {
-    match lost {
-        LostQuorums { all: 0, writes: 0 } => None,
-        LostQuorums { all: 0, writes } => Some(format!(
-            "{} would take no writes, because other nodes cannot write either",
-            partitions(writes)
-        )),
-        LostQuorums { all, .. } => Some(format!(
-            "{} would lose their quorum: reads and writes of their keys are refused",
-            partitions(all)
-        )),
-    }
 }
 
 #[cfg(test)]

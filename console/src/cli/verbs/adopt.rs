@@ -10,6 +10,7 @@ use ringmaster_ops::{
     operations::merge::{
         self, Clients, Plan, Sides,
         order::{Cause, Failure, MergeOrder, Note},
+        readiness,
     },
 };
 use ringmaster_shared::id::NodeId;
@@ -48,6 +49,10 @@ pub async fn run(client: &Client, args: &AdoptArgs) -> Result<Exit> {
         merge::survey(clients, &sides).await?
     };
     let mut plan = merge::plan(&survey).map_err(CliError::refused)?;
+    readiness::check(clients, &sides.into, &survey, &plan, |why| {
+        report!("waiting: {why}")
+    })
+    .await?;
     let output = args.output.output;
     output.lines(plan.lines());
     for address in &plan.left_out {

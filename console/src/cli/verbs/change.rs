@@ -144,7 +144,7 @@ fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
     match outcome.state {
         End::Done => exit::OK,
         End::Interrupted => exit::INTERRUPTED,
-        End::Aborted | End::TimedOut => exit::FAILED,
+        End::Aborted | End::TimedOut | End::ContactLost => exit::FAILED,
     }
 }
 
@@ -156,6 +156,9 @@ async fn follow(client: &Client, watch: Watch, timeout: Duration, output: Output
         End::Done => format!("done at epoch {epoch}: {what}"),
         End::Aborted => format!("aborted at epoch {epoch}: {what}"),
         End::Interrupted => format!("interrupted; the change continues: {what}"),
+        End::ContactLost => format!(
+            "outcome unknown: {what}, and has stopped answering, as it does at the end; check at another member with: ringmaster ring"
+        ),
         End::TimedOut => format!(
             "not done after {} s, but it continues: {what}; check with: ringmaster ring",
             timeout.as_secs()

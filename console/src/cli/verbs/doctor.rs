@@ -1,16 +1,28 @@
 //! `ringmaster doctor`: the findings of the console's doctor, for scripts.
 
+use std::time::Duration;
+
 use ringmaster_client::Client;
 use ringmaster_ops::{collect::diagnosis::Diagnosis, doctor::Finding, format};
 
 use crate::{
     cli::{args::OutputArgs, error::Result},
     exit::{self, Exit},
+    output::report,
 };
 
+/// The doctor needs longer only if its requests time out.
+const USUAL_TIME: Duration = Duration::from_secs(10);
+
 pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
-    let mut found = Box::pin(Diagnosis::watch(client)).await?;
-    found.name_culprits().await;
+    let mut watch = Box::pin(Diagnosis::watch(client));
+    let mut found = if let Ok(found) = tokio::time::timeout(USUAL_TIME, &mut watch).await {
+        found?
+    } else {
+        report!("still watching: waiting for nodes that are slow to answer");
+        watch.await?
+    };
+    found.complete_advice().await;
     let (findings, is_well) = (&found.findings, found.is_well());
     let text = if !findings.is_empty() {
         findings.iter().flat_map(lines).collect()

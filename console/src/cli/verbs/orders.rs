@@ -7,6 +7,7 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::Target,
     collect::{Collector, Probes, Snapshot},
+    doctor::needs::Need,
     format,
     operations::{
         order::{NodeOrder, effect_on_clients},
@@ -81,14 +82,15 @@ async fn plan_or_send(
             "{id} is not a member of the ring"
         )));
     }
-    let cluster = snapshot.cluster();
+    let mut cluster = snapshot.cluster();
+    Collector::new(client).test_restarts(&mut cluster).await;
     let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
     let mut effects: Vec<String> = effects.collect();
     effects.push(effect_on_clients(&cluster, nodes));
     output.print(&serde_json::json!({"effects": effects}), effects)?;
-    match order.check_for_script(&cluster, nodes) {
+    match order.check(&cluster, nodes, &[]) {
         Ok(()) => report!("nothing was changed; --yes does it"),
-        Err(_) => report!("nothing was changed; with --yes it would be refused"),
+        Err(why) => report!("nothing was changed; with --yes it would be refused: {why}"),
     }
     Ok(exit::OK)
 }
@@ -125,7 +127,12 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
             return Err(CliError::failed(why));
         }
     }
-    order.check_for_script(&snapshot.cluster(), &nodes)?;
+    let mut cluster = snapshot.cluster();
+    if order.interrupts() && nodes.len() > 1 {
+        Collector::new(client).test_restarts(&mut cluster).await;
+    }
+    // the nodes that answer still get the order, and each result has its reason
+    order.check(&cluster, &nodes, &[Need::Answers])?;
     let target = |id: &NodeId| {
         let mut new = snapshot
             .all_views()
@@ -164,7 +171,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     Ok(match (ok, nothing_done) {
         (true, _) => exit::OK,
         (false, true) => exit::REFUSED,
-        (false, false) => exit::of_members(false, snapshot.foreign(&nodes).is_some()),
+        (false, false) => exit::FAILED,
     })
 }
 

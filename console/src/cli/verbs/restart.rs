@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
+use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    cluster::{Cluster, Target},
+    cluster::{Cluster, LinkView, Target},
     collect::{Collector, Probes},
-    doctor::fix::connection_flags,
+    doctor::{self, fix::connection_flags},
     operations::{
         procedure::{
             Refusal, clean,
@@ -22,7 +23,10 @@ use ringmaster_ops::{
         progress::{CleanOptions, Job, Preview, ProcedureKind, Progress, StepState, StepView},
     },
 };
-use ringmaster_shared::api::{health::NodeStatus, procedure::CANCELLED};
+use ringmaster_shared::{
+    api::{health::NodeStatus, procedure::CANCELLED},
+    id::NodeId,
+};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
@@ -55,6 +59,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         snapshot = Collector::new(client).snapshot(Probes::All).await?;
     }
     let mut cluster = snapshot.cluster();
+    Collector::new(client).test_restarts(&mut cluster).await;
     if args.clean {
         Collector::new(client)
             .measure_round_trips(&snapshot, &mut cluster)
@@ -80,7 +85,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         Refusal(why + &remedy.unwrap_or_default())
     })?;
     if let Some(sides) = &options.merge {
-        merge_first::plan(client, sides).await?;
+        merge_first::plan(client, sides, |why| report!("waiting: {why}")).await?;
     }
     print_plan(title, &plan, output);
     if args.yes {
@@ -93,6 +98,9 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         let run = carry_out(client, snapshot.targets, job, pause, output, interrupts);
         let (progress, interrupted) = run.await;
         let exit = print_end(kind, &progress, output)?;
+        if exit == exit::OK {
+            print_start_commands(&cluster, &options.without);
+        }
         // without steps, the cluster has changed since the plan, or another operator was faster
         let changed_nothing = progress.was_refused || progress.steps.is_empty();
         if begins && exit == exit::FAILED && !interrupted && changed_nothing {
@@ -128,6 +136,16 @@ fn remedy(client: &Client, cluster: &Cluster, given: &CleanOptions, yes: bool) -
         ),
         None => format!(". This restarts the members that answer: `ringmaster {command}{yes}`"),
     })
+}
+
+/// The restart has cleared how these members were started, so the doctor cannot print that any more.
+fn print_start_commands(before: &Cluster, left_out: &[NodeId]) {
+    let link = LinkView::without_feed(String::new(), &[]);
+    for id in left_out {
+        if let Some(command) = doctor::start_command(before, &link, 0, Timestamp::now(), id) {
+            report!("to start {id}, run on its machine: {command}");
+        }
+    }
 }
 
 fn print_plan(title: String, plan: &Preview, output: Output) {

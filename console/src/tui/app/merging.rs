@@ -2,7 +2,7 @@
 
 use ringmaster_ops::{
     format,
-    operations::merge::{ON_BOTH_SIDES, Plan, Sides},
+    operations::merge::{EFFECTS, Plan, Sides},
 };
 use ringmaster_shared::id::NodeId;
 
@@ -42,7 +42,7 @@ pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String
         "one after the other, these nodes push their data into it and join it: {}",
         format::names(&nodes)
     )];
-    effects.extend(ON_BOTH_SIDES.map(str::to_owned));
+    effects.extend(EFFECTS.map(str::to_owned));
     let left_out = plan.left_out.iter();
     effects.extend(
         left_out.map(|node| format!("{node} does not answer: data that only it has stays there")),

@@ -2,6 +2,7 @@
 
 use ringmaster_ops::{
     cluster::Target,
+    doctor::needs::Need,
     format,
     operations::order::{NodeOrder, NodeResult, effect_on_clients},
 };
@@ -47,7 +48,10 @@ pub(super) fn ask(
 
 /// The refusals of the verbs, before the dialog opens and again when it is confirmed.
 pub(super) fn check(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Result<(), String> {
-    let checked = order.check(&ctx.cluster, nodes);
+    // `target` checks the answers as of now, and the dialog of a restart shows what it costs
+    let cost = (*order == NodeOrder::Restart).then_some(Need::KeepsQuorum);
+    let except: Vec<Need> = cost.into_iter().chain([Need::Answers]).collect();
+    let checked = order.check(&ctx.cluster, nodes, &except);
     checked.map_err(|refusal| format!("refused: {}", refusal.0))?;
     for id in nodes {
         target(ctx, id)?;

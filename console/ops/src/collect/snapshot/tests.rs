@@ -31,8 +31,7 @@ fn a_split_names_every_cluster_and_its_endpoints() {
         "2 clusters",
         &format!("{CLUSTER} at a:1 (a)"),
         &format!("{OTHER} at b:1 (b)"),
-        "ringmaster adopt",
-        "Merge two clusters",
+        "docs/operations/merge.md",
     ] {
         assert!(why.contains(part), "no {part}: {why}");
     }

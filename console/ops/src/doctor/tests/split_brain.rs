@@ -47,9 +47,10 @@ fn one_merge_unites_three_clusters() {
             s.replication.total_nodes = 1;
         });
     }
+    // the cluster of node-1 has no quorum without the others, so it could not take their data
     assert_eq!(
         findings(&scene)[0].commands(),
-        ["ringmaster adopt --endpoints localhost:8082,localhost:8083 --into localhost:8081"]
+        ["ringmaster adopt --endpoints localhost:8081,localhost:8082 --into localhost:8083"]
     );
 }
 

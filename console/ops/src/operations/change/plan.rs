@@ -9,8 +9,8 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::paths::takes_part,
     collect::{Collector, Probes, Snapshot, snapshot::visibility::rank_endpoints},
+    doctor::needs::{Need, OperationKind, Request},
 };
 
 /// For a member to answer. Those that should be down are asked, too.
@@ -30,7 +30,22 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
     let collector = Collector::new(&quick.with_endpoints(&endpoints_beside(&asked, planner)));
     // the node has just answered; if it is slow now, its plan counts as it is
     if let Ok(snapshot) = collector.snapshot(Probes::All).await {
-        plan.obstacles.extend(obstacle(&snapshot, change));
+        let answering: Vec<_> = snapshot.answering().map(|(target, _)| &target.id).collect();
+        if let Change::Leave { node } = change
+            && answering == [node]
+        {
+            plan.risks.push(format!(
+                "this console reaches only {node}, so it may not see the end of the change"
+            ));
+        }
+        // its own obstacles name the receivers that it knows to be down
+        let receivers = plan
+            .copies
+            .iter()
+            .filter(|(_, copies)| **copies > 0 && plan.obstacles.is_empty());
+        let receivers = receivers.map(|(id, _)| id.clone()).collect();
+        plan.obstacles
+            .extend(obstacle(&snapshot, change, receivers));
     }
     Ok((plan, one_by_one))
 }
@@ -45,43 +60,33 @@ fn endpoints_beside(asked: &Snapshot, planner: &str) -> Vec<String> {
     all.map(str::to_owned).collect()
 }
 
-fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {
-    // during the change, writes need a quorum of the new replicas, too
-    let cut = |joining: &[NodeId]| snapshot.cluster().cut_path_message(joining);
-    match change {
-        Change::Cancel {} => None,
-        Change::Remove { node } => still_runs(snapshot, node).or_else(|| cut(&[])),
-        Change::Replace { dead, with } => {
-            still_runs(snapshot, dead).or_else(|| cut(std::slice::from_ref(with)))
-        }
-        Change::Join { nodes } => cut(nodes),
-        Change::Leave { node } => snapshot
-            .foreign([node])
-            .map(|error| error.to_string())
-            .or_else(|| cut(&[])),
-        Change::Rebalance {} => cut(&[]),
-    }
-}
-
-/// A member that the others consider dead may still run and answer this console. Then it is only cut off, and
-/// would go on with its old ring.
-fn still_runs(snapshot: &Snapshot, node: &NodeId) -> Option<String> {
-    let target = snapshot.target(node)?;
-    let lifecycle = snapshot.status_of(node)?.node.lifecycle;
-    let others = snapshot.answering().map(|(_, view)| view);
-    let mut others = others.filter(|other| other.status.node.id != *node);
-    let is_cut = others.any(|other| {
-        let seen = other.members.cluster_members.get(node);
-        !seen.is_some_and(|m| m.status.is_reachable())
-    });
-    // if all others reach it, the plan itself refuses to remove it
-    (takes_part(lifecycle) && is_cut).then(|| {
-        format!(
-            "{node} runs at {} and answers this console: only the path to the other nodes is cut. Open it, or \
-             stop the node first",
-            target.address
+fn obstacle(snapshot: &Snapshot, change: &Change, receivers: Vec<NodeId>) -> Option<String> {
+    let (kind, nodes) = match change.clone() {
+        Change::Cancel {} => return None,
+        Change::Remove { node } => (OperationKind::Remove, vec![node]),
+        Change::Replace { dead, with } => (OperationKind::Remove, vec![dead, with]),
+        Change::Join { nodes } => (OperationKind::Join, nodes),
+        Change::Leave { node } => (OperationKind::Leave, vec![node]),
+        Change::Rebalance {} => (OperationKind::Rebalance, Vec::new()),
+    };
+    let foreign = snapshot.foreign(nodes.iter().filter(|_| kind == OperationKind::Leave));
+    let (request, cluster) = (
+        Request {
+            receivers,
+            ..Request::new(kind, nodes)
+        },
+        snapshot.cluster(),
+    );
+    // the node has judged the other needs, and knows which partitions move
+    let unmet = request.unmet(&cluster).find(|unmet| {
+        matches!(
+            unmet.need,
+            Need::NotCutOff | Need::OpenPaths | Need::ReceiversRun
         )
-    })
+    });
+    foreign
+        .map(|error| error.to_string())
+        .or(unmet.map(|unmet| unmet.why))
 }
 
 #[cfg(test)]
@@ -90,6 +95,29 @@ mod tests {
 
     use super::*;
     use crate::fixture::procedure::{cut, id, no_answer, snapshot};
+
+    fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {
+        super::obstacle(snapshot, change, Vec::new())
+    }
+
+    #[test]
+    fn a_receiver_that_has_just_ended_prevents_a_change() {
+        let (mut three, leave) = (
+            snapshot(&["a", "b", "c"], &[5, 5, 5]),
+            Change::Leave { node: id("c") },
+        );
+        three.answers[1].view = Err(no_answer());
+        cut(&mut three, "a", "b");
+        cut(&mut three, "c", "another");
+        assert_eq!(
+            super::obstacle(&three, &leave, vec![id("b")]),
+            None,
+            "c reaches it"
+        );
+        cut(&mut three, "c", "b");
+        let why = super::obstacle(&three, &leave, vec![id("b")]).expect("it has ended");
+        assert!(why.starts_with("b would take over"), "{why}");
+    }
 
     #[test]
     fn a_cut_path_prevents_a_change() {

@@ -8,7 +8,10 @@ use ringmaster_client::{
     admin::{Identity, Node},
 };
 use ringmaster_shared::{
-    api::ring::{ApplyResponse, Change, ClusterResponse, RingResponse},
+    api::{
+        health::StatusResponse,
+        ring::{ApplyResponse, Change, ClusterResponse, RingResponse},
+    },
     id::Epoch,
     member::Lifecycle,
     topology::Step,
@@ -38,6 +41,8 @@ pub enum End {
     Aborted,
     TimedOut,
     Interrupted,
+    /// The node that leaves has stopped answering, and no other one has ever answered.
+    ContactLost,
 }
 
 /// Commits the first epoch of a change. With the client that made the plan, it begins at the node that did.
@@ -63,6 +68,9 @@ pub async fn follow(
     let client = client.with_timeout(LOOK_TIMEOUT);
     let deadline = Instant::now() + timeout;
     let status = client.read(Node::status).await;
+    let is_leaver = |own: &StatusResponse| matches!(watch.change(), Change::Leave { node } if *node == own.node.id);
+    let (mut sees_only_leaver, mut answered) =
+        (status.as_ref().is_ok_and(is_leaver), Instant::now());
     let cluster = status
         .map(|status| status.cluster.cluster_id)
         .unwrap_or_default();
@@ -74,7 +82,11 @@ pub async fn follow(
             ring = newest(&client, &cluster, &mut asked) => ring,
             _ = &mut interrupt => return (End::Interrupted, epoch),
         };
-        if let Some(ring) = ring {
+        if sees_only_leaver && answered.elapsed() > SEEN_WITHIN {
+            return (End::ContactLost, epoch);
+        }
+        if let Some((ring, answers)) = ring {
+            (sees_only_leaver, answered) = (sees_only_leaver && answers == 1, Instant::now());
             epoch = epoch.max(ring.epoch);
             match watch.look(&ring) {
                 ChangeProgress::Done => {
@@ -142,18 +154,27 @@ async fn settle(
 }
 
 /// The newest ring of all nodes in `asked`, to which its members are added: a node that has left the
-/// ring gets no newer one.
-async fn newest(client: &Client, cluster: &str, asked: &mut Vec<String>) -> Option<RingResponse> {
+/// ring gets no newer one. Also returns how many nodes have a ring.
+async fn newest(
+    client: &Client,
+    cluster: &str,
+    asked: &mut Vec<String>,
+) -> Option<(RingResponse, usize)> {
     let nodes = asked
         .iter()
         .map(|at| client.node(at).expecting(Identity::of_cluster(cluster)));
     let answers = join_all(nodes.map(Node::ring)).await;
-    let rings = answers.into_iter().flatten().filter(|r| r.epoch > 0);
-    let newest = rings.max_by_key(|r| r.epoch)?;
+    let rings: Vec<_> = answers
+        .into_iter()
+        .flatten()
+        .filter(|r| r.epoch > 0)
+        .collect();
+    let count = rings.len();
+    let newest = rings.into_iter().max_by_key(|r| r.epoch)?;
     for node in &newest.nodes {
         if !asked.contains(&node.address) {
             asked.push(node.address.clone());
         }
     }
-    Some(newest)
+    Some((newest, count))
 }

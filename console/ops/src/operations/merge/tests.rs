@@ -39,7 +39,13 @@ fn what_a_node_lacks_is_found_before_it_leaves_its_cluster() {
         (&["node-1", "x"][..], "--endpoint x:1 leave node-1"),
         (&["node-1"], "--endpoint node-1:1 backup"),
     ] {
-        let refusal = plan(&survey_of(losing)).expect_err("an ID in use").0;
+        let mut case = survey_of(losing);
+        assert!(
+            plan(&case).is_ok(),
+            "at the same address, it is that member's machine"
+        );
+        case.losing[0].status.node.address = "elsewhere:1".to_owned();
+        let refusal = plan(&case).expect_err("an ID in use").0;
         assert!(refusal.contains(way), "{refusal}");
     }
 }

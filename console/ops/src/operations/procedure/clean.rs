@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 
 use ringmaster_shared::{
     api::health::StatusResponse,
-    id::{ClusterId, Epoch, NodeId},
-    member::Lifecycle,
+    id::{Epoch, NodeId},
     quorum::partition_counts,
 };
 
-use super::{Gate, Refusal, lease::LEASE_SECONDS, not_serving, preflight};
+use super::{Refusal, lease::LEASE_SECONDS};
 use crate::{
-    cluster::{Cluster, Target, change::transition},
+    cluster::{Cluster, Target},
+    doctor::needs::{OperationKind, Request},
     format,
     operations::progress::CleanOptions,
 };
@@ -193,7 +193,9 @@ fn replacement(statuses: &[&StatusResponse], options: &CleanOptions) -> Option<S
 pub fn needed(cluster: &Cluster, options: &CleanOptions) -> CleanOptions {
     let merge = cluster.proposed_merge(cluster.picture_ms());
     let silent = cluster.roster().into_iter();
-    let silent = silent.filter(|(_, own)| own.is_err() && merge.is_none());
+    let silent = silent.filter(|(target, own)| {
+        own.is_err() && merge.is_none() && !cluster.is_reached_by_members(&target.id)
+    });
     CleanOptions {
         without: silent.map(|(target, _)| target.id).collect(),
         processes: options.processes,
@@ -201,61 +203,33 @@ pub fn needed(cluster: &Cluster, options: &CleanOptions) -> CleanOptions {
     }
 }
 
-/// Exactly the members that do not answer must be left out.
-fn check_members(cluster: &Cluster, without: &[NodeId]) -> Result<(), Refusal> {
-    let roster = cluster.roster();
-    for id in without {
-        let why = match roster.iter().find(|(target, _)| target.id == *id) {
-            None => "is no member of the ring",
-            Some((_, Ok(_))) => "answers, and would spread the old gossip state",
-            Some((_, Err(_))) => continue,
-        };
-        return Err(Refusal(format!("cannot leave out {id}: it {why}")));
-    }
-    let needed = roster.iter().filter(|(t, _)| !without.contains(&t.id));
-    let missing: Vec<String> = needed
-        .filter_map(|(t, own)| own.err().map(|why| format!("{} ({why})", t.id)))
-        .collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    Err(Refusal(format!(
-        "a clean restart needs every running member, because a missing one would restore the old gossip state: no answer from {}",
-        missing.join(", ")
-    )))
-}
-
 /// Makes the plan, or returns why there is none. `own` is the ID of the procedure if it took over from
 /// another console: the nodes may then be in any state between serving and standby.
 pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Result<Plan, Refusal> {
-    preflight(cluster, own)?;
-    check_members(cluster, &options.without)?;
-    let statuses: Vec<&StatusResponse> = cluster.statuses().collect();
-    let mut ids = statuses.iter().map(|status| &status.cluster.cluster_id);
-    let Some(cluster_id) = ids.find(|id| ClusterId::new(id.as_str()).is_ok()) else {
-        return Err(Refusal(cluster.no_cluster_message()));
-    };
-    if transition(cluster).is_some() {
-        let why = "a ring change is under way; wait until it is done";
-        return Err(Refusal(why.to_owned()));
-    }
-    for status in &statuses {
-        let id = &status.node.id;
-        if status.cluster.cluster_id != *cluster_id {
-            return Err(Refusal(format!("{id} does not belong to a cluster yet")));
-        }
-        let unready = not_serving(id, status).filter(|_| own.is_none());
-        if let Some(why) = unready.as_ref().and_then(Gate::why) {
-            return Err(Refusal(why.to_owned()));
-        }
-    }
-    let strangers = outside(cluster);
-    if !strangers.is_empty() {
+    let members = cluster.targets().into_iter().map(|target| target.id);
+    let (without, nodes): (Vec<_>, _) = members.partition(|id| options.without.contains(id));
+    if let Some(id) = options.without.iter().find(|id| !without.contains(id)) {
         return Err(Refusal(format!(
-            "a clean restart needs every node down at the same time, but can only stop members of the ring: {}",
-            strangers.join("; ")
+            "cannot leave out {id}: it is no member of the ring"
         )));
     }
+    let kind = own.map_or(OperationKind::CleanRestart, |_| OperationKind::TakeOver);
+    let request = Request {
+        procedure: own.map(str::to_owned),
+        ..Request::new(kind, nodes)
+    };
+    request.check(cluster).map_err(Refusal)?;
+    let statuses: Vec<&StatusResponse> = cluster.statuses().collect();
+    if let Some(new) = statuses
+        .iter()
+        .find(|status| status.cluster.cluster_id.is_empty())
+    {
+        return Err(Refusal(format!(
+            "{} does not belong to a cluster yet",
+            new.node.id
+        )));
+    }
+    let cluster_id = &statuses[0].cluster.cluster_id;
     let epochs = || statuses.iter().map(|status| status.cluster.ring_epoch);
     let epoch = epochs().max().unwrap_or(0);
     // `statuses` is sorted by ID, so of several with the newest ring the lowest ID bootstraps
@@ -279,6 +253,7 @@ pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Res
     remaining_problems.extend(is_read_only.then(|| {
         "full disks refuse writes, which no restart can cure: free some space".to_owned()
     }));
+    remaining_problems.extend(waiting_for_seeds(cluster));
     let round_trips = cluster.nodes.values().filter_map(|node| node.fastest_ms);
     Ok(Plan {
         cluster_id: cluster_id.clone(),
@@ -295,32 +270,17 @@ pub fn plan(cluster: &Cluster, options: &CleanOptions, own: Option<&str>) -> Res
     })
 }
 
-/// Reachable nodes outside the ring, and what to do about each. If one kept running, it would spread the
-/// old gossip state to the restarted members.
-fn outside(cluster: &Cluster) -> Vec<String> {
-    let mut outside = BTreeMap::new();
-    for list in cluster.member_lists() {
-        for (id, member) in &list.cluster_members {
-            let in_ring = cluster
-                .topology
-                .as_ref()
-                .is_some_and(|ring| ring.contains(id));
-            if member.status.is_reachable() && !in_ring {
-                outside.insert(id, member.lifecycle);
-            }
-        }
-    }
-    let says = |(id, lifecycle): (&NodeId, Lifecycle)| match lifecycle {
-        Lifecycle::Candidate => {
-            format!("{id} is a candidate: stop it first, or add it to the ring")
-        }
-        Lifecycle::Joining => format!("{id} is joining: stop it first, or wait until it serves"),
-        other => format!(
-            "{id} is {} and not in the ring: stop it first",
-            other.as_str()
-        ),
-    };
-    outside.into_iter().map(says).collect()
+/// The endpoints that belong to no cluster. They take no part in the restart.
+fn waiting_for_seeds(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let new = cluster
+        .all_answers()
+        .filter(|(_, own)| own.cluster.cluster_id.is_empty());
+    new.map(|(at, own)| {
+        format!(
+            "{} at {at} has not joined, which no restart can cure: `ringmaster doctor` has the steps",
+            own.node.id
+        )
+    })
 }
 
 fn notes(statuses: &[&StatusResponse]) -> Vec<String> {

@@ -172,13 +172,7 @@ mod tests {
     /// The dashboard polls only some nodes of a large cluster.
     #[test]
     fn nodes_that_are_not_polled_are_not_reported_as_silent() {
-        let mut scene = fixture::healthy();
-        scene
-            .cluster
-            .nodes
-            .get_mut(&id("node-3"))
-            .expect("a node")
-            .status = None;
+        let mut scene = fixture::one_dead();
         let effects = preview_of(&scene).effects;
         assert!(effects[0].starts_with("without node-3"), "{effects:?}");
         scene

@@ -7,22 +7,16 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use ringmaster_shared::{
-    api::{health::StatusResponse, membership::MembersResponse, ring::ClusterResponse},
+    api::{health::StatusResponse, ring::ClusterResponse},
     id::{Generation, NodeId},
     member::{Lifecycle, MemberStatus},
-    quorum::partition_counts,
 };
 
-use super::{Gate, Refusal, findings::obstacle, not_serving, preflight};
+use super::{Gate, Refusal};
 use crate::{
-    cluster::{
-        Cluster, Target,
-        change::transition,
-        natural,
-        restart::{awaits_restart, is_progressing},
-        state::describe_state,
-    },
+    cluster::{Cluster, Target, natural, restart::is_progressing, state::describe_state},
     collect::Snapshot,
+    doctor::needs::{Need, OperationKind, Request, Unmet, checks::pending_hints, outdated},
     format,
     operations::progress::lanes::Stage,
 };
@@ -67,143 +61,51 @@ pub(super) fn describe_pause(pause: Duration) -> String {
     format!("a pause of {} s", pause.as_secs_f64())
 }
 
-/// Makes the plan, or returns why there is none. `only_outdated`: for nodes that [await a
-/// restart](awaits_restart).
+/// Makes the plan, or returns why there is none. `only_outdated`: for the nodes that are [`outdated`].
 pub fn plan(cluster: &Cluster, only_outdated: bool) -> Result<Plan, Refusal> {
-    preflight(cluster, None)?;
-    let mut roster = cluster.roster();
-    if cluster.statuses().next().is_none() {
-        return Err(Refusal(match roster.first() {
-            Some((_, Err(why))) => format!("no member answers: {why}"),
-            _ => cluster.no_cluster_message(),
-        }));
+    let mut order = cluster.targets();
+    let waiting = outdated(cluster);
+    order.retain(|target| !only_outdated || waiting.contains(&target.id));
+    order.sort_by(|a, b| natural(&a.id, &b.id));
+    let nodes = order.iter().map(|target| target.id.clone());
+    let request = Request::new(OperationKind::RollingRestart, nodes);
+    // with nothing to restart, it matters only that the answers are those of one cluster
+    let matters = |unmet: &Unmet| {
+        !order.is_empty()
+            || matches!(
+                unmet.need,
+                Need::NoOtherRestart | Need::OneCluster | Need::Ring
+            )
+    };
+    if let Some(unmet) = request.unmet(cluster).find(matters) {
+        return Err(Refusal(unmet.refusal(cluster)));
     }
-    roster.retain(|(_, own)| !only_outdated || own.is_ok_and(|own| awaits_restart(&own.node)));
-    if roster.is_empty() {
+    if order.is_empty() {
         let why =
             "every node that answers runs the binary on its disk, and no restart was interrupted";
         return Err(Refusal(why.to_owned()));
     }
-    roster.sort_by(|(a, _), (b, _)| natural(&a.id, &b.id));
-    let plan = Plan {
-        order: roster.into_iter().map(|(target, _)| target).collect(),
-    };
-    if let Some(why) = unsettled(cluster).as_ref().and_then(Gate::why) {
-        return Err(Refusal(why.to_owned()));
-    }
-    if let Some(finding) = obstacle(cluster) {
-        return Err(Refusal(finding.title));
-    }
-    // the restart waits for pending hints, but not for space on a disk
-    let mut hints = pending_hints(cluster.statuses());
-    if let Some((from, to, n)) = hints.find(|(_, to, _)| cluster.is_read_only(to)) {
-        let hints = format::plural(n as usize, "hint");
-        return Err(Refusal(format!(
-            "{to} is read-only and cannot take the {hints} that {from} has for it; free space on its \
-             disk first"
-        )));
-    }
-    for target in &plan.order {
-        if let Some(why) = keeps_quorum(cluster, &target.id).why() {
-            return Err(Refusal(why.to_owned()));
-        }
-    }
-    Ok(plan)
+    Ok(Plan { order })
 }
 
-/// Whether `node` may be restarted now.
+/// Whether `node` may be restarted now, in a procedure that has its lease.
 pub fn may_restart(cluster: &Cluster, node: &NodeId) -> Gate {
-    if let Some(gate) = unsettled(cluster) {
-        return gate;
-    }
-    if let Some(cut) = cluster.cut_path_message(&[]) {
-        return Gate::Waiting(cut);
-    }
-    if let Some(finding) = obstacle(cluster) {
-        return Gate::Waiting(finding.title);
+    let request = Request::new(OperationKind::RollingRestart, [node.clone()]);
+    // the node itself refuses an address that has changed since the plan
+    let matters = |unmet: &Unmet| !matches!(unmet.need, Need::NoOtherRestart | Need::SameAddress);
+    if let Some(unmet) = request.unmet(cluster).find(matters) {
+        return Gate::unmet(
+            unmet.need == Need::Serving && unmet.is_passing,
+            unmet.refusal(cluster),
+        );
     }
     if let Some((from, to, n)) = pending_hints(cluster.statuses()).next() {
         let hints = format::plural(n as usize, "hint");
         return Gate::Working(format!("{from} still has {hints} pending for {to}"));
     }
-    keeps_quorum(cluster, node)
-}
-
-/// The node that has hints, the node that they are for, and their number.
-fn pending_hints<'a>(
-    statuses: impl Iterator<Item = &'a StatusResponse>,
-) -> impl Iterator<Item = (&'a NodeId, &'a NodeId, u64)> {
-    statuses.flat_map(|status| {
-        let pending = status.storage.hints_owed.iter().filter(|(_, n)| **n > 0);
-        pending.map(|(to, n)| (&status.node.id, to, *n))
-    })
-}
-
-/// Why the cluster is not at rest; `None` if every member serves and sees the others, without a ring change.
-fn unsettled(cluster: &Cluster) -> Option<Gate> {
-    let roster = cluster.roster();
-    let of_member = roster
-        .iter()
-        .find_map(|(Target { id, .. }, own)| match own {
-            Err(why) => Some(Gate::Waiting(format!("{id} must answer first: {why}"))),
-            Ok(_) if transition(cluster).is_some() => {
-                Some(Gate::Waiting("a ring change is under way".to_owned()))
-            }
-            Ok(own) => not_serving(id, own),
-        });
-    let not_alive = |list: &MembersResponse| {
-        let viewer = &list.current_node;
-        roster.iter().find_map(
-            |(Target { id, .. }, _)| match list.cluster_members.get(id) {
-                Some(m) if m.status == MemberStatus::Alive => None,
-                Some(m) => Some(format!("{viewer} sees {id} as {}", m.status.as_str())),
-                None => Some(format!("{viewer} does not list {id}")),
-            },
-        )
-    };
-    of_member.or_else(|| {
-        cluster
-            .member_lists()
-            .find_map(not_alive)
-            .map(Gate::Waiting)
-    })
-}
-
-/// Whether every partition keeps its quorum while only `node` is away.
-fn keeps_quorum(cluster: &Cluster, node: &NodeId) -> Gate {
-    let members = cluster.targets().into_iter().map(|target| target.id);
-    let others: BTreeSet<NodeId> = members.filter(|id| id != node).collect();
-    let Some(reach) = cluster.reach() else {
-        return Gate::Waiting("no member shows a ring".to_owned());
-    };
-    let counts = partition_counts(reach.topology(), &others);
-    if counts.unavailable > 0 {
-        return Gate::Waiting(format!(
-            "without {node}, {} of {} partitions would have no quorum; use a clean restart, or add nodes first",
-            counts.unavailable, counts.total
-        ));
-    }
-    let lost = reach.effect_of_stop(std::slice::from_ref(node)).lost;
-    if lost.all > 0 {
-        return Gate::Waiting(format!(
-            "without {node}, {} of {} partitions would have no quorum, because some nodes do not reach each other",
-            lost.all, counts.total
-        ));
-    }
-    let unwritable = lost.writes;
-    if unwritable > 0 {
-        let full = cluster.statuses().filter(|s| s.storage.read_only);
-        let full: Vec<&NodeId> = full.map(|s| &s.node.id).collect();
-        return Gate::Waiting(format!(
-            "without {node}, {unwritable} of {} partitions would take no writes, because {} cannot write \
-             either; free space there first",
-            counts.total,
-            format::names(&full)
-        ));
-    }
+    let total = cluster.partition_counts().map_or(0, |counts| counts.total);
     Gate::Met(format!(
-        "without {node} all {} partitions keep a quorum",
-        counts.total
+        "without {node} all {total} partitions keep a quorum"
     ))
 }
 
@@ -466,6 +368,16 @@ mod tests {
             view.status.node.program_replaced = true;
         }
         assert!(matches!(may_restart(&outdated, &id("a")), Gate::Met(_)));
+    }
+
+    #[test]
+    fn nodes_that_take_no_writes_are_no_grave_finding() {
+        let mut full = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        for view in full.answers[1..].iter_mut().flat_map(|a| &mut a.view) {
+            view.status.storage.read_only = true;
+        }
+        assert!(full.cluster().read_only_partitions() > 0);
+        assert!(matches!(may_restart(&full, &id("b")), Gate::Met(_)));
     }
 
     #[test]

@@ -16,6 +16,7 @@ use super::{
     runner::poll_pause,
 };
 use crate::{
+    cluster::state::describe_state,
     collect::{Collector, Snapshot},
     operations::order::{NodeOrder, NodeResult},
 };
@@ -39,9 +40,21 @@ pub async fn wait_for_effect(
         NodeOrder::Start if matches!(lifecycle, Some(Lifecycle::Standby | Lifecycle::Joining)) => {
             |_, now, node, waited| has_started(now, node, waited)
         }
+        NodeOrder::Seed(_) if lifecycle != Some(Lifecycle::Serving) => {
+            |_, now, node, waited| has_joined(now, node, waited)
+        }
         _ => return None,
     };
     let mut addresses: Vec<String> = before.answering().map(|(t, _)| t.address.clone()).collect();
+    let is_new = |(_, view): &(&str, &ClusterResponse)| {
+        view.status.node.id == *node && view.status.cluster.cluster_id.is_empty()
+    };
+    addresses.extend(
+        before
+            .all_views()
+            .filter(is_new)
+            .map(|(at, _)| at.to_owned()),
+    );
     addresses.extend(sent.moves_to.clone());
     let mut members = before.targets.clone();
     if let [only] = &mut members[..] {
@@ -109,6 +122,32 @@ fn is_in_standby(before: &Snapshot, now: &Snapshot, node: &NodeId) -> Gate {
         _ => {
             not_back(now, node, old).unwrap_or_else(|| Gate::Waiting(format!("{node} is unknown")))
         }
+    }
+}
+
+/// A seed has admitted the node. It copies its data afterwards, which may take long.
+fn has_joined(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
+    let own = now
+        .all_views()
+        .map(|(_, view)| &view.status)
+        .filter(|own| own.node.id == *node);
+    let why = match own.min_by_key(|own| own.cluster.cluster_id.len()) {
+        Some(own) if !own.cluster.cluster_id.is_empty() => {
+            return Gate::Met(
+                "has joined the cluster of its seed; correct the seeds in its settings too"
+                    .to_owned(),
+            );
+        }
+        Some(own) => format!(
+            "has the seed and keeps trying it, but is {}",
+            describe_state(own)
+        ),
+        None => "has the seed, but does not answer".to_owned(),
+    };
+    if waited < SEEN_WITHIN {
+        Gate::Waiting(why)
+    } else {
+        Gate::Failed(why)
     }
 }
 

@@ -9,7 +9,7 @@ use ringmaster_shared::{
 use super::Plan;
 use crate::{
     cluster::{restart::is_progressing, state::describe_state},
-    operations::procedure::{Gate, not_serving},
+    operations::procedure::Gate,
 };
 
 /// No node is stopping: it would accept no orders.
@@ -28,7 +28,7 @@ pub fn none_stops(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate
 pub fn all_serve(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     let unmet = statuses.iter().find_map(|(id, status)| match status {
         Err(why) => Some(Gate::Waiting(format!("{id}: {why}"))),
-        Ok(s) => not_serving(id, s),
+        Ok(s) => (s.node.lifecycle != Lifecycle::Serving).then(|| Gate::not_yet(id, s)),
     });
     unmet.unwrap_or_else(|| Gate::Met(format!("all {} serve", statuses.len())))
 }

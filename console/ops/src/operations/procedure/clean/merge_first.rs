@@ -7,7 +7,7 @@ use crate::{
     cluster::{Cluster, split::Sides},
     format,
     operations::{
-        merge::ON_BOTH_SIDES,
+        merge,
         procedure::Refusal,
         progress::{CleanOptions, Job, Preview},
     },
@@ -29,13 +29,10 @@ pub fn preview(
     };
     let (losing, into) = (names(&sides.losing), names(&sides.into));
     let statuses: Vec<_> = all.iter().map(|(_, own)| *own).collect();
-    let mut effects = vec![
-        format!(
-            "split brain: merges {losing} into the cluster of {into} first; this cannot be undone"
-        ),
-        "a node refuses requests while it merges".to_owned(),
-    ];
-    effects.extend(ON_BOTH_SIDES.map(str::to_owned));
+    let mut effects = vec![format!(
+        "split brain: merges {losing} into the cluster of {into} first; this cannot be undone"
+    )];
+    effects.extend(merge::EFFECTS.map(str::to_owned));
     effects.extend(effects_on_clients(
         replacement(&statuses, options).as_deref(),
     ));
@@ -59,6 +56,6 @@ pub fn preview(
 pub fn needs_all(missing: &str) -> Refusal {
     Refusal(format!(
         "a merge before a clean restart needs every member of every cluster: start {missing} first. \
-         `ringmaster adopt` can merge the other nodes"
+         `ringmaster doctor` has the command that merges the other nodes"
     ))
 }

@@ -1,5 +1,7 @@
 use ringmaster_shared::{api::ring::ClusterResponse, member::MemberStatus};
 
+use ringmaster_shared::member::Lifecycle;
+
 use super::*;
 use crate::collect::Snapshot;
 use crate::fixture::procedure::{CLUSTER, cut, heard, id, members, no_answer, snapshot};
@@ -58,7 +60,7 @@ fn it_is_refused_if_a_member_is_missing_changing_or_foreign() {
         (|v| v.status.cluster.cluster_id.clear(), "b does not belong"),
         (
             |v| v.status.node.lifecycle = Lifecycle::Draining,
-            "b is not serving but draining; resume it",
+            "b is not serving but draining; first run `ringmaster resume b`",
         ),
         (
             |v| {
@@ -124,6 +126,28 @@ fn it_is_refused_while_a_node_outside_the_ring_is_up() {
     ] {
         assert!(with(gone, Lifecycle::Candidate).is_ok(), "{gone:?}");
     }
+}
+
+#[test]
+fn a_member_that_the_others_reach_is_not_left_out() {
+    let mut two = snapshot(&["a", "b"], &[5, 5]);
+    two.answers[1].view = Err(no_answer());
+    let own = &mut two.answers[0].view.as_mut().expect("it answers").status;
+    own.gossip.get_or_insert_default();
+    let options = CleanOptions {
+        without: vec![id("b")],
+        ..CleanOptions::default()
+    };
+    let why = super::plan(&two.cluster(), &options, None)
+        .expect_err("a reaches it")
+        .0;
+    assert!(
+        why.starts_with("cannot leave out b: the other members reach it"),
+        "{why}"
+    );
+    assert_eq!(needed(&two.cluster(), &CleanOptions::default()).without, []);
+    cut(&mut two, "a", "b");
+    assert!(super::plan(&two.cluster(), &options, None).is_ok());
 }
 
 #[test]

@@ -10,11 +10,13 @@ use crate::{
     cluster::{change::transition, split::Sides},
     collect::{Collector, Probes},
     data::siblings,
+    doctor::needs::{Need, OperationKind, Request, Unmet},
     format,
     operations::{
         merge::{
             self,
             order::{Failure, MergeOrder, Note},
+            readiness,
         },
         procedure::{
             Gate, Refusal,
@@ -25,12 +27,19 @@ use crate::{
 };
 
 /// Asks all members of all clusters. A merge cannot be undone, so it is refused if the restart could not follow.
-pub async fn plan(client: &Client, sides: &Sides) -> Result<merge::Plan, Refusal> {
+pub async fn plan(
+    client: &Client,
+    sides: &Sides,
+    waits: impl FnMut(&str),
+) -> Result<merge::Plan, Refusal> {
     let refusal = |error: ClientError| Refusal(error.to_string());
-    let survey = merge::survey_whole(&client.clone().into(), sides).await;
-    let plan = merge::plan(&survey.map_err(refusal)?)?;
-    let remaining = Collector::new(&client.with_endpoints(&sides.into));
-    let remaining = remaining.snapshot(Probes::All).await.map_err(refusal)?;
+    let clients = client.clone().into();
+    let survey = merge::survey_whole(&clients, sides)
+        .await
+        .map_err(refusal)?;
+    let plan = merge::plan(&survey)?;
+    let collector = Collector::new(&client.with_endpoints(&sides.into));
+    let remaining = collector.snapshot(Probes::All).await.map_err(refusal)?;
     let mut missing = plan.left_out.clone();
     for (target, view) in remaining.members() {
         // a member that has lost its data directory may have founded one of the other clusters
@@ -41,14 +50,23 @@ pub async fn plan(client: &Client, sides: &Sides) -> Result<merge::Plan, Refusal
     if !missing.is_empty() {
         return Err(needs_all(&missing.join(", ")));
     }
-    let cut = remaining.cluster().cut_path_message(&[]);
-    cut.map_or(Ok(plan), |why| Err(Refusal(why)))
+    let mut cluster = remaining.cluster();
+    collector.test_restarts(&mut cluster).await;
+    let restart = Request::new(OperationKind::CleanRestart, cluster.ring_members().cloned());
+    let stays = |unmet: &Unmet| {
+        !unmet.is_passing && !matches!(unmet.need, Need::OneCluster | Need::Answers)
+    };
+    if let Some(unmet) = restart.unmet(&cluster).find(stays) {
+        return Err(Refusal(unmet.refusal(&cluster)));
+    }
+    readiness::check(&clients, &sides.into, &survey, &plan, waits).await?;
+    Ok(plan)
 }
 
 impl Runner {
     /// Returns what was merged, when the remaining cluster is ready for its restart.
     pub(super) async fn merge_first(&mut self, sides: &Sides) -> Result<String, Stop> {
-        let mut plan = plan(&self.client, sides).await?;
+        let mut plan = plan(&self.client, sides, |why| self.record.log(why)).await?;
         let nodes: Vec<NodeId> = plan.pending().cloned().collect();
         self.record.lay_out(nodes.clone(), vec!["merge".to_owned()]);
         self.open(0).await?;

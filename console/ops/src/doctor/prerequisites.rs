@@ -1,0 +1,78 @@
+//! Puts first the steps that a remedy needs. A command that would be refused stays visible, but is not proposed.
+
+use super::{
+    case::Case,
+    finding::Finding,
+    fix::Fix,
+    needs::{Need, Unmet},
+};
+
+/// A prerequisite may have its own. No operation needs what it achieves, so only a longer circle could reach this.
+const DEPTH_MAX: usize = 4;
+
+pub(super) fn put_first(case: &Case, finding: &mut Finding) {
+    let proposed = finding.proposed().count();
+    let last_resort = finding.fix.split_off(proposed);
+    let steps = std::mem::take(&mut finding.fix);
+    finding.fix = with_prerequisites(case, steps.clone(), DEPTH_MAX);
+    if finding.fix != steps {
+        finding.brief.clear();
+    }
+    finding.fix.extend(last_resort);
+}
+
+fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
+    let (mut first, mut all) = (Vec::new(), Vec::<Fix>::new());
+    for step in steps {
+        let blocked = step
+            .operation()
+            .and_then(|operation| Some((operation, operation.unmet(case.cluster)?)));
+        let Some((operation, unmet)) = blocked else {
+            all.push(step);
+            continue;
+        };
+        if unmet.need == Need::Redundancy && case.cluster.few_copies().is_some() && depth > 0 {
+            all.pop_if(|step| matches!(step, Fix::Advice(text) if text.ends_with(':')));
+            let advice = "The ring is too small for a rolling restart. Restart one node at a time; requests fail while it is away:";
+            let singles = operation
+                .node_by_node(case.cluster)
+                .into_iter()
+                .map(|single| case.run(single));
+            all.extend(with_prerequisites(
+                case,
+                [Fix::advice(advice)].into_iter().chain(singles).collect(),
+                depth - 1,
+            ));
+            continue;
+        }
+        let command = step.command().unwrap_or_default();
+        if first.is_empty() && all.iter().all(|step| step.operation().is_none()) && depth > 0 {
+            first.push(Fix::Advice(format!(
+                "Another step comes first: {}.",
+                unmet.why
+            )));
+            first.extend(with_prerequisites(case, steps_for(case, &unmet), depth - 1));
+            all.push(Fix::Advice(format!("Afterwards: {command}")));
+        } else {
+            all.push(Fix::Advice(format!(
+                "Not yet, because {}: {command}",
+                unmet.why
+            )));
+        }
+    }
+    first.extend(all);
+    first
+}
+
+fn steps_for(case: &Case, unmet: &Unmet) -> Vec<Fix> {
+    match (unmet.remedy(case.cluster), unmet.need) {
+        (Some(operation), _) => vec![case.run(operation)],
+        (None, Need::Answers | Need::Quorum | Need::KeepsQuorum) => {
+            case.start_advice("", &unmet.nodes)
+        }
+        (None, Need::NextStart) => vec![Fix::advice(
+            "Correct its binary or its settings, and test them with `ringd --check`.",
+        )],
+        (None, _) => Vec::new(),
+    }
+}

@@ -1,0 +1,136 @@
+//! The steps that a remedy needs come first, and no command is proposed that would be refused.
+
+use ringmaster_shared::api::health::ConfigFileStatus;
+use strum::IntoEnumIterator;
+
+use super::*;
+use crate::doctor::needs::{Need, OperationKind, Request};
+
+const UPGRADE: &str = "ringmaster restart --rolling --outdated";
+
+fn with_new_binary(mut scene: Scene) -> Scene {
+    change_status(&mut scene, "node-1", |own| own.node.program_replaced = true);
+    scene
+}
+
+fn with_lifecycle(lifecycle: Lifecycle) -> Scene {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-2", |own| own.node.lifecycle = lifecycle);
+    scene
+}
+
+fn commands_of(scene: &Scene, code: Code) -> Vec<String> {
+    let found = findings(scene)
+        .into_iter()
+        .find(|finding| finding.code == code);
+    let commands = found.expect("the finding").commands().into_iter();
+    commands
+        .map(|line| line.trim_end_matches(AT_FIRST_NODE).to_owned())
+        .collect()
+}
+
+#[test]
+fn an_upgrade_begins_with_the_step_that_it_needs() {
+    let mut broken = fixture::healthy();
+    broken
+        .cluster
+        .refused_restarts
+        .insert(fixture::address(0), "node-1 keeps running".to_owned());
+    let cases = [
+        (fixture::healthy(), Some(UPGRADE)),
+        (fixture::one_dead(), Some("ringd --node-id=node-3")),
+        (
+            with_lifecycle(Lifecycle::Draining),
+            Some("ringmaster resume node-2"),
+        ),
+        (
+            with_lifecycle(Lifecycle::Standby),
+            Some("ringmaster start node-2"),
+        ),
+        (with_lifecycle(Lifecycle::Recovering), None),
+        (
+            fixture::changes::two_clusters(),
+            Some("ringmaster adopt --endpoints localhost:8089"),
+        ),
+        (
+            fixture::scene(fixture::healthy().link, fixture::cluster(2)),
+            Some("ringmaster restart node-1"),
+        ),
+        (broken, None),
+    ];
+    for (scene, expected) in cases {
+        let commands = commands_of(&with_new_binary(scene), Code::UpgradeUnfinished);
+        let first = commands.first();
+        assert_eq!(first.is_some(), expected.is_some(), "{commands:?}");
+        assert!(
+            first
+                .zip(expected)
+                .is_none_or(|(is, expected)| is.starts_with(expected)),
+            "{commands:?}"
+        );
+    }
+}
+
+#[test]
+fn a_refusal_names_the_whole_command_that_ends_it() {
+    let scene = with_lifecycle(Lifecycle::Draining);
+    let request = Request::new(
+        OperationKind::CleanRestart,
+        scene.cluster.ring_members().cloned(),
+    );
+    let why = request
+        .check(&scene.cluster)
+        .expect_err("node-2 is drained");
+    assert!(
+        why.ends_with("first run `ringmaster resume node-2`"),
+        "{why}"
+    );
+}
+
+#[test]
+fn a_node_of_another_cluster_moves_to_its_new_port_before_it_merges() {
+    let mut scene = fixture::changes::two_clusters();
+    let file = ConfigFileStatus {
+        changed: vec!["port".to_owned()],
+        ..ConfigFileStatus::default()
+    };
+    change_status(&mut scene, "node-9", |own| {
+        own.node.config_file = Some(Box::new(file))
+    });
+    let restart = "ringmaster restart node-9 --endpoint localhost:8089";
+    assert_eq!(commands_of(&scene, Code::SplitBrain), [restart]);
+}
+
+#[test]
+fn a_merge_keeps_the_cluster_that_has_keys() {
+    let mut scene = fixture::changes::two_clusters();
+    let kept = |scene: &Scene| {
+        scene
+            .cluster
+            .proposed_merge(scene.now_ms)
+            .expect("a merge")
+            .into
+    };
+    assert_eq!(kept(&scene).len(), 3);
+    for node in ["node-1", "node-2", "node-3"] {
+        change_status(&mut scene, node, |own| own.storage.key_count = 0);
+    }
+    assert_eq!(kept(&scene), ["localhost:8089"]);
+}
+
+/// Otherwise its prerequisites would be a circle.
+#[test]
+fn no_operation_needs_what_it_achieves() {
+    for kind in OperationKind::iter() {
+        assert!(
+            kind.achieves()
+                .is_none_or(|need| !kind.needs().contains(&need)),
+            "{kind:?}"
+        );
+    }
+    let is_used = |need| {
+        OperationKind::iter()
+            .any(|kind| kind.needs().contains(&need) || kind.achieves() == Some(need))
+    };
+    assert_eq!(Need::iter().find(|need| !is_used(*need)), None);
+}
