@@ -38,15 +38,6 @@ pub fn ok_if(is_well: bool) -> Exit {
     if is_well { OK } else { FAILED }
 }
 
-/// The exit code of a subcommand for several members, which has skipped any foreign node at a member's address.
-pub fn of_members(is_well: bool, met_foreign_node: bool) -> Exit {
-    if met_foreign_node {
-        REFUSED
-    } else {
-        ok_if(is_well)
-    }
-}
-
 impl Exit {
     /// That of a command which this program has run.
     pub fn of_command(code: i32) -> Self {

@@ -26,9 +26,6 @@ pub struct NodeJobs {
     /// Why `background` is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// A node of another cluster has its address.
-    #[serde(skip)]
-    pub is_foreign: bool,
 }
 
 /// With `share`, each member first gets that share.
@@ -39,14 +36,12 @@ pub async fn of_members(client: &Client, share: Option<u8>) -> Result<Vec<NodeJo
             Some(share) => node.set_background_share(share).await.map(Some),
             None => node.status().await.map(|status| status.background),
         };
-        let is_foreign = answer.as_ref().is_err_and(ClientError::is_foreign);
         let answer = answer.map_err(|error| error.to_string());
         let answer = answer.and_then(|found| found.ok_or_else(|| TOO_OLD.to_owned()));
         NodeJobs {
             node_id: target.id,
             error: answer.as_ref().err().cloned(),
             background: answer.ok(),
-            is_foreign,
         }
     };
     let targets = Collector::new(client).addresses().await?.targets;

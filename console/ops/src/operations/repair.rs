@@ -28,20 +28,15 @@ pub struct NodeResult {
     /// Whether the node answered; after waiting, whether its round compared everything.
     pub ok: bool,
     pub message: String,
-    /// A node of another cluster has its address.
-    #[serde(skip)]
-    pub is_foreign: bool,
 }
 
 impl NodeResult {
     fn of(target: &Target, started: bool, result: anyhow::Result<String>) -> Self {
-        let error = result.as_ref().err().and_then(|why| why.downcast_ref());
         Self {
             node_id: target.id.clone(),
             endpoint: target.address.clone(),
             started,
             ok: result.is_ok(),
-            is_foreign: error.is_some_and(ClientError::is_foreign),
             message: result.unwrap_or_else(|why| why.to_string()),
         }
     }

@@ -39,11 +39,9 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
     let recorder = Recorder::find_nodes(client).await?;
     let nodes = format::plural(recorder.node_count(), "node");
     report!("watching {nodes} for {} s", WATCH.as_secs());
-    let foreign = recorder.foreign();
-    for error in &foreign {
+    for error in recorder.foreign() {
         report!("{error}; the bundle gets only its status");
     }
-    let exit = exit::of_members(true, !foreign.is_empty());
     let bundle = recorder.record(args.key_names).await;
     let path = args
         .file
@@ -58,7 +56,7 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
     }
     if is_printed {
         print_bytes(&bundle.encode()?);
-        return Ok(exit);
+        return Ok(exit::OK);
     }
     let (verdict, findings) = (bundle.verdict, bundle.findings.len());
     let target = path.clone();
@@ -74,5 +72,5 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
         report!("verdict: {verdict}, {findings}; show it with: ringmaster open {file}");
     }
     output.print(&document, [path.display().to_string()])?;
-    Ok(exit)
+    Ok(exit::OK)
 }

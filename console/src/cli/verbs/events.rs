@@ -31,7 +31,6 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
     for error in &reader.foreign {
         report!("{error}; its events are left out");
     }
-    let exit = exit::of_members(true, !reader.foreign.is_empty());
     if let Some(since) = args.since {
         let from = cluster_time(client)
             .await?
@@ -42,7 +41,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
     let mut limit = args.limit.or(args.since.is_none().then_some(LIMIT));
     if !args.follow && output == Output::Json {
         output.json(&serde_json::json!({"events": latest(&events, limit)}))?;
-        return Ok(exit);
+        return Ok(exit::OK);
     }
     let mut silent = false;
     loop {
@@ -55,7 +54,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
             print_lines(latest(&merged(events.iter()), limit).iter().map(line));
         }
         if !args.follow || is_closed() {
-            return Ok(exit);
+            return Ok(exit::OK);
         }
         tokio::time::sleep(PAUSE).await;
         events = match reader.read(client).await {

@@ -22,10 +22,7 @@ pub async fn run(client: &Client, args: &JobsArgs) -> Result<Exit> {
         .left("PROGRESS", |(.., detail)| detail.as_deref().unwrap_or(""));
     let document = serde_json::json!({"ok": ok, "nodes": nodes});
     args.output.output.print(&document, table.lines())?;
-    Ok(exit::of_members(
-        ok,
-        nodes.iter().any(|node| node.is_foreign),
-    ))
+    Ok(exit::ok_if(ok))
 }
 
 /// One for each job that has work or an error, or else one for the node.

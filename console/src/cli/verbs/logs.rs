@@ -41,8 +41,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> Result<Exit> {
             report!("cannot read the log of {node}: {error}");
         }
         if !args.follow || is_closed() {
-            let is_foreign = errors.iter().any(|(_, error)| error.is_foreign());
-            return Ok(exit::of_members(errors.is_empty(), is_foreign));
+            return Ok(exit::ok_if(errors.is_empty()));
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -25,5 +25,5 @@ pub async fn run(client: &Client, args: &RepairArgs) -> Result<Exit> {
         .left("", |result| &result.message);
     let document = serde_json::json!({"ok": ok, "nodes": results});
     args.output.output.print(&document, table.lines())?;
-    Ok(exit::of_members(ok, results.iter().any(|t| t.is_foreign)))
+    Ok(exit::ok_if(ok))
 }
