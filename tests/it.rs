@@ -1,5 +1,6 @@
 //! Tests with real processes: the operations guide, the API, and the guarantees under faults.
 
+mod advice;
 mod authorization;
 mod checklist;
 mod client;

@@ -1,0 +1,121 @@
+//! Runs the console once, and checks that it never waits in silence.
+
+use std::{
+    process::Stdio,
+    time::{Duration, Instant},
+};
+
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use crate::{
+    accidents::cause_at_once,
+    operator::Operator,
+    story::{Accident, At},
+    verdict::{Rule, Verdict},
+};
+
+/// Without output for so long, the last line has to say what the console waits for.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The clusters are small, so a console that needs longer waits for something that will not come.
+const RUN_MAX: Duration = Duration::from_secs(120);
+/// From the first output, which is the plan, to an accident during the subcommand.
+const ACCIDENT_DELAY: Duration = Duration::from_millis(150);
+
+pub struct Ended {
+    pub code: i32,
+    pub out: String,
+    pub err: String,
+}
+
+impl Ended {
+    pub fn text(&self) -> String {
+        format!("{}{}", self.out, self.err)
+    }
+
+    pub fn last_line(&self) -> String {
+        self.text().lines().last().unwrap_or_default().to_owned()
+    }
+
+    /// Whether the exit code means that nothing was done.
+    pub fn did_nothing(&self) -> bool {
+        (2..=4).contains(&self.code)
+    }
+}
+
+impl Operator {
+    pub async fn console(
+        &mut self,
+        words: &[impl AsRef<str>],
+        mut accident: Option<At<Accident>>,
+    ) -> Verdict<Ended> {
+        let words: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
+        let (line, is_json) = (words.join(" "), words.contains(&"json"));
+        self.note(&format!("$ ringmaster {line}"));
+        let mut command = tokio::process::Command::from(self.site.console(&self.site.endpoints()));
+        command
+            .args(&words)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut child = command
+            .kill_on_drop(true)
+            .spawn()
+            .expect("the console starts");
+        let mut out = BufReader::new(child.stdout.take().expect("piped")).lines();
+        let mut err = BufReader::new(child.stderr.take().expect("piped")).lines();
+        let mut ended = Ended {
+            code: 0,
+            out: String::new(),
+            err: String::new(),
+        };
+        let (began, mut last) = (Instant::now(), String::new());
+        loop {
+            let left = RUN_MAX.saturating_sub(began.elapsed());
+            // a subcommand that reads all keys is at work, and reports that once a minute
+            let explains = words[0] == "backup"
+                || words[0] == "list"
+                || last.starts_with("counting")
+                || ["wait", "epoch ", "trying again"]
+                    .iter()
+                    .any(|word| last.contains(word));
+            let next = async {
+                tokio::select! {
+                    Ok(Some(line)) = out.next_line() => Some((line, &mut ended.out)),
+                    Ok(Some(line)) = err.next_line() => Some((line, &mut ended.err)),
+                    else => None,
+                }
+            };
+            let limit = if explains {
+                left
+            } else {
+                left.min(SILENCE_MAX)
+            };
+            match tokio::time::timeout(limit, next).await {
+                Ok(Some((printed, all))) => {
+                    all.push_str(&printed);
+                    all.push('\n');
+                    last = printed;
+                }
+                Ok(None) => break,
+                Err(_) if limit < left => {
+                    return Rule::ExplainsWaits
+                        .broken(format!("`{line}` is silent after `{last}`"));
+                }
+                Err(_) => {
+                    return Rule::ExplainsWaits.broken(format!("`{line}` does not end: {last}"));
+                }
+            }
+            if !is_json {
+                self.note(&format!("    {last}"));
+            }
+            if let Some(accident) = accident.take() {
+                tokio::time::sleep(ACCIDENT_DELAY).await;
+                self.note(&format!("== {accident}"));
+                cause_at_once(&mut self.site, accident);
+            }
+        }
+        ended.code = child.wait().await.expect("it ends").code().unwrap_or(-1);
+        self.note(&format!("    exit code {}", ended.code));
+        Ok(ended)
+    }
+}

@@ -1,0 +1,422 @@
+//! Follows the doctor: takes the steps of its first finding that has any, and asks again, until none is left.
+//!
+//! The operator knows nothing but the findings. It repairs the network or a machine only where a finding names the cause.
+
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde::Deserialize;
+use test_support::binaries::install;
+
+use crate::{
+    commands::Line,
+    operator::Operator,
+    site::Obstacles,
+    story::{At, Subcommand},
+    verdict::{Rule, Verdict},
+};
+
+/// How long the doctor may find a problem and offer no step.
+const WAIT_MAX: Duration = Duration::from_secs(75);
+const ROUND_PAUSE: Duration = Duration::from_secs(2);
+/// One command more often than this is a circle.
+const REPEATS_MAX: usize = 3;
+
+#[derive(Deserialize)]
+struct Diagnosis {
+    ok: bool,
+    findings: Vec<Finding>,
+}
+
+#[derive(Deserialize)]
+struct Finding {
+    code: String,
+    title: String,
+    evidence: Vec<String>,
+    fix: Vec<String>,
+}
+
+impl Finding {
+    /// The steps before the first alternative to a command, and before the last resort.
+    fn first_remedy(&self) -> impl Iterator<Item = &str> {
+        let mut has_command = false;
+        self.fix.iter().map(String::as_str).take_while(move |step| {
+            let is_alternative = has_command
+                && !step.starts_with("If it is not there")
+                && ["Or ", "or ", "If ", "Otherwise "]
+                    .iter()
+                    .any(|word| step.starts_with(word));
+            has_command |= step.starts_with("$ ")
+                && ["ringd ", "ringmaster ", "kill "]
+                    .iter()
+                    .any(|word| step.contains(word));
+            !is_alternative
+                && !step.contains("will not come back")
+                && !step.starts_with("If it should join")
+        })
+    }
+
+    fn text(&self) -> String {
+        format!(
+            "{}\n{}\n{}",
+            self.title,
+            self.evidence.join("\n"),
+            self.fix.join("\n")
+        )
+    }
+}
+
+impl Operator {
+    pub async fn follow_doctor(&mut self) -> Verdict {
+        let (mut taken, mut waits_since): (Vec<String>, _) = (Vec::new(), Instant::now());
+        loop {
+            self.site.views().await;
+            self.update_client();
+            let diagnosis = self.diagnose().await?;
+            let mut step = None;
+            match &diagnosis {
+                None => step = Some(self.restore_access().await),
+                Some(diagnosis) => {
+                    for finding in &diagnosis.findings {
+                        step = self.take_steps(finding).await?;
+                        if step.is_some() {
+                            break;
+                        }
+                    }
+                }
+            }
+            if let Some(step) = step {
+                let repeats = taken.iter().filter(|earlier| **earlier == step).count();
+                Rule::AdviceHeals.requires(
+                    repeats < REPEATS_MAX,
+                    format!("the advice is a circle: {step}"),
+                )?;
+                // a remedy may need a while to end its finding
+                tokio::time::sleep(ROUND_PAUSE * (repeats * repeats) as u32 * 2).await;
+                taken.push(step);
+                waits_since = Instant::now();
+            } else if let Some(diagnosis) = diagnosis.filter(|diagnosis| !diagnosis.ok) {
+                let first = diagnosis
+                    .findings
+                    .first()
+                    .map_or("no verdict".to_owned(), |f| {
+                        format!("{} {}", f.code, f.title)
+                    });
+                Rule::AdviceHeals.requires(
+                    waits_since.elapsed() < WAIT_MAX,
+                    format!("no step cures {first}"),
+                )?;
+                tokio::time::sleep(ROUND_PAUSE).await;
+            } else {
+                return Ok(());
+            }
+        }
+    }
+
+    /// `None` if no endpoint answers.
+    async fn diagnose(&mut self) -> Verdict<Option<Diagnosis>> {
+        let ended = self.console(&["doctor", "--output", "json"], None).await?;
+        if ended.code == 3 {
+            return Ok(None);
+        }
+        let Ok(diagnosis) = serde_json::from_str::<Diagnosis>(&ended.out) else {
+            return Rule::AdviceWorks.broken(format!("the doctor fails: {}", ended.err));
+        };
+        for finding in &diagnosis.findings {
+            self.note(&format!(
+                "    {} {}",
+                finding.code,
+                finding.text().replace('\n', "\n        ")
+            ));
+        }
+        Ok(Some(diagnosis))
+    }
+
+    /// What a person does if the console reaches no node.
+    async fn restore_access(&mut self) -> String {
+        (self.site.obstacles.tunnel, self.site.obstacles.firewalled) = (None, Vec::new());
+        self.site.apply_obstacles();
+        for n in 0..self.site.machines.len() {
+            self.site.machines[n].signal(Signal::CONT);
+            if !self.site.machines[n].has_process() {
+                self.start_by_hand(n).await;
+            }
+        }
+        "start all nodes".to_owned()
+    }
+
+    /// Returns the last step that it took.
+    async fn take_steps(&mut self, finding: &Finding) -> Verdict<Option<String>> {
+        if let Some(repair) = self.repair_by_hand(finding).await {
+            self.note(&format!("== by hand: {repair}"));
+            return Ok(Some(repair.to_owned()));
+        }
+        // the machine of the test is busy, which the story has not caused
+        if finding.code == "NODE_SLOW" {
+            return Ok(None);
+        }
+        let mut taken = None;
+        for command in finding
+            .first_remedy()
+            .filter_map(|step| step.strip_prefix("$ "))
+        {
+            let has_run = match command.split_once(' ') {
+                Some(("ringmaster", arguments)) => {
+                    self.run_advised(finding, &Line::parse(arguments)).await?
+                }
+                Some((program, _)) if program.ends_with("ringd") => {
+                    self.start_advised(finding, command).await?
+                }
+                Some(("kill", _)) => self.resume_advised(command).await,
+                _ => false,
+            };
+            if has_run {
+                taken = Some(command.to_owned());
+            }
+        }
+        Ok(taken)
+    }
+
+    async fn run_advised(&mut self, finding: &Finding, line: &Line) -> Verdict<bool> {
+        if line.only_reads() {
+            return Ok(false);
+        }
+        let name = line.name();
+        if ["refill", "remove", "replace"].contains(&name.as_str())
+            && finding.code != "VOTES_FORGOTTEN"
+        {
+            let views = self.site.views().await;
+            let is_member = |id: &str| {
+                views
+                    .all()
+                    .any(|(_, view)| view.ring.nodes.iter().any(|node| node.id.as_str() == id))
+            };
+            let mut down = self
+                .site
+                .machines
+                .iter()
+                .enumerate()
+                .filter(|(n, _)| views.of(*n).is_none());
+            if let Some((_, intact)) =
+                down.find(|(_, machine)| !machine.lacks_data && is_member(&machine.id))
+            {
+                return Rule::AdviceKeepsData.broken(format!(
+                    "{} proposes `{name}`, although {} has its data",
+                    finding.code, intact.id
+                ));
+            }
+            let is_needless = name == "refill" && !self.may_have_lost_data;
+            Rule::AdviceKeepsData.requires(
+                !is_needless,
+                "the doctor proposes to accept a loss, although a quorum has the data",
+            )?;
+        }
+        let ended = self.run_judged(line, None).await?.ended;
+        if ended.code == 0 && name == "ring plan" {
+            self.try_step(At(Subcommand::Apply, 0), None).await?;
+        }
+        if ended.code == 0 {
+            self.failed_advice = None;
+            return Ok(true);
+        }
+        // no node reports a cut between two clusters, so only the refusal names it
+        if name == "adopt" && ended.code == 4 && self.repair_network(&ended.err) {
+            return Ok(true);
+        }
+        // the cluster may have changed since the doctor saw it
+        let what = format!(
+            "{} proposes `{name}`, which fails: {}",
+            finding.code,
+            ended.last_line()
+        );
+        Rule::AdviceWorks.requires(self.failed_advice.replace(name.clone()) != Some(name), what)?;
+        Ok(true)
+    }
+
+    /// Whether the message names a cut or a name that does not resolve, which this repairs.
+    fn repair_network(&mut self, message: &str) -> bool {
+        let Obstacles {
+            cuts, unresolved, ..
+        } = &mut self.site.obstacles;
+        let is_named = |words: &[&str]| words.iter().any(|word| message.contains(word));
+        if !cuts.is_empty()
+            && is_named(&[
+                "UDP and TCP",
+                "TCP and UDP",
+                "check its network",
+                "no answer within",
+            ])
+        {
+            cuts.clear();
+        } else if !unresolved.is_empty() && is_named(&["resolve", "lookup", "DNS"]) {
+            unresolved.clear();
+        } else {
+            return false;
+        }
+        self.site.apply_obstacles();
+        true
+    }
+
+    async fn start_advised(&mut self, finding: &Finding, command: &str) -> Verdict<bool> {
+        let id = command
+            .split(' ')
+            .find_map(|word| word.strip_prefix("--node-id="))
+            .unwrap_or_default();
+        let mut machines = self.site.machines.iter_mut();
+        let Some(n) = machines.position(|machine| machine.id == id && !machine.has_process())
+        else {
+            let is_hung = self
+                .site
+                .machines
+                .iter()
+                .any(|machine| machine.id == id && machine.is_paused);
+            let has_checked =
+                finding.text().contains("$ ps ") || (is_hung && command.contains('<'));
+            let what = format!(
+                "{} proposes to start {id}, but a process has its port",
+                finding.code
+            );
+            Rule::AdviceWorks.requires(has_checked, what)?;
+            return Ok(self.revive(id));
+        };
+        self.note(&format!("$ {command}"));
+        if command.contains('<') {
+            // only a person knows the values of placeholders
+            self.start_by_hand(n).await;
+        } else {
+            let words = shlex::split(command).unwrap_or_default();
+            self.site.start_with(n, &words);
+            while !self.has_started(n).await
+                && self.repair_machine(n, &self.site.machines[n].last_words())
+            {
+                self.site.start_with(n, &words);
+            }
+        }
+        // the doctor cannot know that of a node that is down; without the seed, it shows a split brain
+        if !self.site.machines[n].has_process()
+            && self.site.machines[n]
+                .last_words()
+                .contains("the seed belongs to another cluster")
+        {
+            self.start_by_hand(n).await;
+        }
+        let machine = &mut self.site.machines[n];
+        let what = format!(
+            "{} proposes to start {id}, which ends: {}",
+            finding.code,
+            machine.last_words()
+        );
+        Rule::AdviceWorks.requires(machine.has_process(), what)?;
+        self.until_marked_alive(n).await;
+        Ok(true)
+    }
+
+    /// `kill -CONT PID`; without such a process, the advice is to start the node.
+    async fn resume_advised(&mut self, command: &str) -> bool {
+        let pid = command.rsplit(' ').next().and_then(|pid| pid.parse().ok());
+        let Some(n) = self
+            .site
+            .machines
+            .iter()
+            .position(|machine| machine.is_paused && machine.pid() == pid)
+        else {
+            return false;
+        };
+        self.note(&format!("$ {command}"));
+        self.site.machines[n].signal(Signal::CONT);
+        self.until_marked_alive(n).await;
+        true
+    }
+
+    /// For a node whose process exists: resumes it, or repairs the network of its machine. Returns whether either was due.
+    fn revive(&mut self, id: &str) -> bool {
+        let Some(n) = self
+            .site
+            .machines
+            .iter()
+            .position(|machine| machine.id == id)
+        else {
+            return false;
+        };
+        let (machine, obstacles) = (&mut self.site.machines[n], &mut self.site.obstacles);
+        let (was_paused, cuts) = (machine.is_paused, obstacles.cuts.len());
+        machine.signal(Signal::CONT);
+        obstacles.cuts.retain(|(a, b)| *a != n && *b != n);
+        let was_cut = obstacles.cuts.len() < cuts;
+        self.site.apply_obstacles();
+        was_paused || was_cut
+    }
+
+    async fn until_marked_alive(&mut self, n: usize) {
+        let is_marked = |_: &mut _, views: &crate::site::Views| {
+            views
+                .of(n)
+                .is_some_and(|view| view.members.alive_members > 1)
+        };
+        self.site.until(5, is_marked).await;
+    }
+
+    /// The steps that only a person can take, if the finding asks for one that is due.
+    async fn repair_by_hand(&mut self, finding: &Finding) -> Option<&'static str> {
+        let (code, text) = (finding.code.as_str(), finding.text());
+        if self.repair_network(&text) || (code == "PATH_CUT" && self.repair_network("UDP and TCP"))
+        {
+            return Some("repair the network");
+        }
+        let Obstacles {
+            tunnel, firewalled, ..
+        } = &mut self.site.obstacles;
+        let about_console =
+            ["NODE_UNREACHABLE", "CONSOLE_TUNNELLED", "CONSOLE_SEES_ONE"].contains(&code);
+        if about_console && (tunnel.is_some() || !firewalled.is_empty()) {
+            (*tunnel, *firewalled) = (None, Vec::new());
+            self.site.apply_obstacles();
+            return Some("let the console reach all nodes");
+        }
+        self.repair_machines(code, &text).await
+    }
+
+    async fn repair_machines(&mut self, code: &str, text: &str) -> Option<&'static str> {
+        for n in 0..self.site.machines.len() {
+            let machine = &mut self.site.machines[n];
+            let is_named = text
+                .split(|c: char| !c.is_alphanumeric() && c != '-')
+                .any(|word| word == machine.id);
+            let is_older = std::fs::metadata(machine.binary()).ok()?.len()
+                == std::fs::metadata(&self.site.programs.older).ok()?.len();
+            if code == "VERSIONS_MIXED" && is_older {
+                install(&self.site.programs.ringd, &machine.binary());
+                return Some("install the same binary on all machines");
+            }
+            if is_named && text.contains("under its old ID") && machine.id.starts_with("new-") {
+                machine.id.drain(.."new-".len());
+                machine.write_config();
+                machine.lacks_data = false;
+                self.start_by_hand(n).await;
+                return Some("start a renamed node under its old ID");
+            }
+            if text.contains(&format!("{} was removed from the ring: stop", machine.id)) {
+                machine.kill();
+                return Some("stop a node that was removed");
+            }
+            if is_named && text.contains("Stop the node, and start it again") {
+                self.start_by_hand(n).await;
+                return Some("restart a node outside the ring");
+            }
+            let seed = format!(" to the seeds of {},", machine.id);
+            if let Some((_, address)) = text
+                .split_once(&seed)
+                .and_then(|(start, _)| start.rsplit_once(' '))
+            {
+                machine.seeds.push(address.to_owned());
+                machine.write_config();
+                self.start_by_hand(n).await;
+                return Some("add a seed");
+            }
+            if is_named && self.repair_machine(n, text) {
+                return Some("repair a binary or a config file");
+            }
+        }
+        None
+    }
+}
