@@ -14,7 +14,7 @@ use test_support::{
 };
 
 /// Each would reach the dead member. So each exits with 4, and names both clusters.
-const REFUSED: [&str; 21] = [
+const REFUSED: [&str; 12] = [
     "drain node-3",
     "drain node-1 node-3",
     "resume node-3",
@@ -25,17 +25,20 @@ const REFUSED: [&str; 21] = [
     "restart node-3 --yes",
     "restart --clean --yes",
     "restart --rolling --yes",
-    "restart --dismiss",
     "refill node-3 --accept-loss --yes",
     "leave node-3 --yes",
-    "repair",
-    "repair --wait",
-    "jobs",
-    "jobs --share 7",
-    "logs",
-    "logs node-3",
-    "events",
-    "bundle -",
+];
+/// These do their work on the other members, and exit as if that one did not answer.
+const SKIPPING: [(&str, i32); 9] = [
+    ("restart --dismiss", 1),
+    ("repair", 1),
+    ("repair --wait", 1),
+    ("jobs", 1),
+    ("jobs --share 7", 1),
+    ("logs", 1),
+    ("logs node-3", 1),
+    ("events", 0),
+    ("bundle -", 0),
 ];
 /// These judge the cluster, in which the member is dead.
 const JUDGING: [&str; 6] = ["status", "members", "quorum", "doctor", "check", "wait"];
@@ -135,9 +138,10 @@ async fn no_subcommand_reaches(name: &str) {
     let foreign_first: Vec<String> = endpoints(&site.cluster).into_iter().rev().collect();
     let one = &foreign_first[2..];
     for endpoints in [one, &foreign_first] {
-        let all = join_all(REFUSED.map(|line| run(endpoints, line))).await;
-        for (line, ended) in REFUSED.iter().zip(all) {
-            assert_eq!(ended.code, Some(4), "{line}: {ended:?}");
+        let cases = [&REFUSED.map(|line| (line, 4))[..], &SKIPPING].concat();
+        let all = join_all(cases.iter().map(|(line, _)| run(endpoints, line))).await;
+        for ((line, code), ended) in cases.into_iter().zip(all) {
+            assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
             assert!(
                 site.names_both(&(ended.err.clone() + &ended.out)),
                 "{line}: {ended:?}"
@@ -198,7 +202,7 @@ async fn a_bundle_has_only_the_status_of_a_foreign_node() {
         &["bundle", &file.to_string_lossy()],
     )
     .await;
-    assert_eq!(ended.code, Some(4), "{ended:?}");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
     let bundle: Value = serde_json::from_str(&bundle_text(&file)).expect("JSON");
     assert_eq!(bundle["findings"][0]["code"], "SPLIT_BRAIN");
     let nodes = bundle["nodes"].as_array().expect("nodes");
@@ -247,8 +251,9 @@ async fn the_lists_have_every_subcommand() {
         .filter_map(|entry| entry.split(' ').next())
         .filter(|name| !name.is_empty())
         .collect();
-    let refused = REFUSED.iter().filter_map(|line| line.split(' ').next());
-    let listed = refused
+    let lines = REFUSED.into_iter().chain(SKIPPING.map(|(line, _)| line));
+    let listed = lines
+        .filter_map(|line| line.split(' ').next())
         .chain(JUDGING)
         .chain(WITHOUT_IT.split(' '))
         .chain(NOT_TO_MEMBERS.split_whitespace());

@@ -47,10 +47,13 @@ mod verify;
 mod wait;
 mod watch;
 
-use std::{pin::pin, process::ExitCode};
+use std::{pin::pin, process::ExitCode, time::Duration};
 
-use futures_util::{StreamExt, future::LocalBoxFuture};
-use ringmaster_client::{Client, admin::Access};
+use futures_util::{
+    StreamExt,
+    future::{LocalBoxFuture, join_all},
+};
+use ringmaster_client::{Client, Error as ClientError, admin::Access};
 use ringmaster_ops::{collect::connect, data::delete::Prefix};
 
 use crate::{
@@ -63,6 +66,9 @@ use crate::{
     output::{queue, report},
     signals,
 };
+
+/// After this time, a subcommand says that no endpoint answers.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     // local subcommands must work where the token cannot be read
@@ -82,6 +88,9 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
             "warning: {prefix:?} is a literal prefix, not a pattern; you probably mean {meant:?}"
         );
     }
+    if has_long_timeout(verb) {
+        tokio::spawn(report_silence(client.clone()));
+    }
     let call = call(&client, common, verb);
     let changes = call.changes;
     if !is_procedure(verb) {
@@ -97,6 +106,25 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
         .await
         .filter(|_| !is_interrupted);
     end(Ok(signal.map_or(exit, Exit::of_signal)), changes)
+}
+
+/// Whether the subcommand gives a node much longer to answer than [`SILENCE_MAX`].
+fn has_long_timeout(verb: &BatchVerb) -> bool {
+    use BatchVerb as V;
+    matches!(
+        verb,
+        V::Ring(_) | V::Change(_) | V::Import(_) | V::Restore(_) | V::Backup(_) | V::Export(_)
+    )
+}
+
+/// Explains the wait if the endpoints hang.
+async fn report_silence(client: Client) {
+    tokio::time::sleep(SILENCE_MAX).await;
+    let statuses = join_all(client.endpoints().iter().map(|at| client.node(at).status())).await;
+    let errors: Option<Vec<_>> = statuses.into_iter().map(Result::err).collect();
+    if let Some(error) = errors.into_iter().flatten().find(ClientError::is_timeout) {
+        report!("still waiting: {error}");
+    }
 }
 
 /// The prefix by which a subcommand selects keys.

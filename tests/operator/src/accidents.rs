@@ -57,13 +57,19 @@ pub fn cause_at_once(site: &mut Site, At(accident, n): At<Accident>) {
 impl Operator {
     pub async fn cause(&mut self, At(accident, n): At<Accident>) {
         let n = n % self.site.machines.len();
-        cause_at_once(&mut self.site, At(accident, n));
+        // a second Ctrl+C would end the process at once
+        if accident != Accident::Stop {
+            cause_at_once(&mut self.site, At(accident, n));
+        }
         match accident {
             Accident::Kill | Accident::Stop | Accident::Pause | Accident::Isolate => {
+                if accident == Accident::Stop {
+                    self.stop(n).await;
+                }
                 self.until_marked_down(n).await;
             }
             Accident::Wipe | Accident::Split | Accident::Rename => {
-                self.start_empty(accident, n).await
+                self.start_empty(accident, n).await;
             }
             Accident::OldCopy => self.restore_old_copy(n).await,
             Accident::Move => {

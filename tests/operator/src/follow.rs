@@ -1,17 +1,16 @@
 //! Follows the doctor: takes the steps of its first finding that has any, and asks again, until none is left.
 //!
-//! The operator knows nothing but the findings. It repairs the network or a machine only where a finding names the cause.
+//! The operator knows nothing but the findings.
 
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde::Deserialize;
-use test_support::binaries::install;
 
 use crate::{
     commands::Line,
     operator::Operator,
-    site::Obstacles,
+    site::Views,
     story::{At, Subcommand},
     verdict::{Rule, Verdict},
 };
@@ -31,9 +30,23 @@ struct Diagnosis {
 #[derive(Deserialize)]
 struct Finding {
     code: String,
+    severity: String,
     title: String,
     evidence: Vec<String>,
     fix: Vec<String>,
+}
+
+impl Diagnosis {
+    /// The story itself kills nodes, and that warning lasts ten minutes.
+    fn is_content(&self) -> bool {
+        let mut problems = self
+            .findings
+            .iter()
+            .filter(|finding| finding.severity != "info")
+            .peekable();
+        self.ok
+            || (problems.peek().is_some() && problems.all(|finding| finding.code == "NODE_CRASHES"))
+    }
 }
 
 impl Finding {
@@ -41,11 +54,11 @@ impl Finding {
     fn first_remedy(&self) -> impl Iterator<Item = &str> {
         let mut has_command = false;
         self.fix.iter().map(String::as_str).take_while(move |step| {
-            let is_alternative = has_command
-                && !step.starts_with("If it is not there")
-                && ["Or ", "or ", "If ", "Otherwise "]
-                    .iter()
-                    .any(|word| step.starts_with(word));
+            let begins = |words: [&str; 2]| words.iter().any(|word| step.starts_with(word));
+            let is_alternative = begins(["Or ", "or "])
+                || (has_command
+                    && begins(["If ", "Otherwise "])
+                    && !step.starts_with("If it is not there"));
             has_command |= step.starts_with("$ ")
                 && ["ringd ", "ringmaster ", "kill "]
                     .iter()
@@ -75,7 +88,7 @@ impl Operator {
             let diagnosis = self.diagnose().await?;
             let mut step = None;
             match &diagnosis {
-                None => step = Some(self.restore_access().await),
+                None => step = Some(self.restore_access().await.to_owned()),
                 Some(diagnosis) => {
                     for finding in &diagnosis.findings {
                         step = self.take_steps(finding).await?;
@@ -95,7 +108,7 @@ impl Operator {
                 tokio::time::sleep(ROUND_PAUSE * (repeats * repeats) as u32 * 2).await;
                 taken.push(step);
                 waits_since = Instant::now();
-            } else if let Some(diagnosis) = diagnosis.filter(|diagnosis| !diagnosis.ok) {
+            } else if let Some(diagnosis) = diagnosis.filter(|diagnosis| !diagnosis.is_content()) {
                 let first = diagnosis
                     .findings
                     .first()
@@ -132,22 +145,9 @@ impl Operator {
         Ok(Some(diagnosis))
     }
 
-    /// What a person does if the console reaches no node.
-    async fn restore_access(&mut self) -> String {
-        (self.site.obstacles.tunnel, self.site.obstacles.firewalled) = (None, Vec::new());
-        self.site.apply_obstacles();
-        for n in 0..self.site.machines.len() {
-            self.site.machines[n].signal(Signal::CONT);
-            if !self.site.machines[n].has_process() {
-                self.start_by_hand(n).await;
-            }
-        }
-        "start all nodes".to_owned()
-    }
-
     /// Returns the last step that it took.
     async fn take_steps(&mut self, finding: &Finding) -> Verdict<Option<String>> {
-        if let Some(repair) = self.repair_by_hand(finding).await {
+        if let Some(repair) = self.repair_by_hand(&finding.code, &finding.text()).await {
             self.note(&format!("== by hand: {repair}"));
             return Ok(Some(repair.to_owned()));
         }
@@ -233,35 +233,22 @@ impl Operator {
         Ok(true)
     }
 
-    /// Whether the message names a cut or a name that does not resolve, which this repairs.
-    fn repair_network(&mut self, message: &str) -> bool {
-        let Obstacles {
-            cuts, unresolved, ..
-        } = &mut self.site.obstacles;
-        let is_named = |words: &[&str]| words.iter().any(|word| message.contains(word));
-        if !cuts.is_empty()
-            && is_named(&[
-                "UDP and TCP",
-                "TCP and UDP",
-                "check its network",
-                "no answer within",
-            ])
-        {
-            cuts.clear();
-        } else if !unresolved.is_empty() && is_named(&["resolve", "lookup", "DNS"]) {
-            unresolved.clear();
-        } else {
-            return false;
-        }
-        self.site.apply_obstacles();
-        true
-    }
-
     async fn start_advised(&mut self, finding: &Finding, command: &str) -> Verdict<bool> {
         let id = command
             .split(' ')
             .find_map(|word| word.strip_prefix("--node-id="))
             .unwrap_or_default();
+        // a renamed node that has never run: its config file does not fit the command
+        let renamed = format!("new-{id}");
+        if let Some(n) = self
+            .site
+            .machines
+            .iter_mut()
+            .position(|machine| machine.id == renamed && !machine.has_process())
+        {
+            self.undo_rename(n).await;
+            return Ok(true);
+        }
         let mut machines = self.site.machines.iter_mut();
         let Some(n) = machines.position(|machine| machine.id == id && !machine.has_process())
         else {
@@ -328,95 +315,12 @@ impl Operator {
         true
     }
 
-    /// For a node whose process exists: resumes it, or repairs the network of its machine. Returns whether either was due.
-    fn revive(&mut self, id: &str) -> bool {
-        let Some(n) = self
-            .site
-            .machines
-            .iter()
-            .position(|machine| machine.id == id)
-        else {
-            return false;
-        };
-        let (machine, obstacles) = (&mut self.site.machines[n], &mut self.site.obstacles);
-        let (was_paused, cuts) = (machine.is_paused, obstacles.cuts.len());
-        machine.signal(Signal::CONT);
-        obstacles.cuts.retain(|(a, b)| *a != n && *b != n);
-        let was_cut = obstacles.cuts.len() < cuts;
-        self.site.apply_obstacles();
-        was_paused || was_cut
-    }
-
     async fn until_marked_alive(&mut self, n: usize) {
-        let is_marked = |_: &mut _, views: &crate::site::Views| {
+        let is_marked = |_: &mut _, views: &Views| {
             views
                 .of(n)
                 .is_some_and(|view| view.members.alive_members > 1)
         };
         self.site.until(5, is_marked).await;
-    }
-
-    /// The steps that only a person can take, if the finding asks for one that is due.
-    async fn repair_by_hand(&mut self, finding: &Finding) -> Option<&'static str> {
-        let (code, text) = (finding.code.as_str(), finding.text());
-        if self.repair_network(&text) || (code == "PATH_CUT" && self.repair_network("UDP and TCP"))
-        {
-            return Some("repair the network");
-        }
-        let Obstacles {
-            tunnel, firewalled, ..
-        } = &mut self.site.obstacles;
-        let about_console =
-            ["NODE_UNREACHABLE", "CONSOLE_TUNNELLED", "CONSOLE_SEES_ONE"].contains(&code);
-        if about_console && (tunnel.is_some() || !firewalled.is_empty()) {
-            (*tunnel, *firewalled) = (None, Vec::new());
-            self.site.apply_obstacles();
-            return Some("let the console reach all nodes");
-        }
-        self.repair_machines(code, &text).await
-    }
-
-    async fn repair_machines(&mut self, code: &str, text: &str) -> Option<&'static str> {
-        for n in 0..self.site.machines.len() {
-            let machine = &mut self.site.machines[n];
-            let is_named = text
-                .split(|c: char| !c.is_alphanumeric() && c != '-')
-                .any(|word| word == machine.id);
-            let is_older = std::fs::metadata(machine.binary()).ok()?.len()
-                == std::fs::metadata(&self.site.programs.older).ok()?.len();
-            if code == "VERSIONS_MIXED" && is_older {
-                install(&self.site.programs.ringd, &machine.binary());
-                return Some("install the same binary on all machines");
-            }
-            if is_named && text.contains("under its old ID") && machine.id.starts_with("new-") {
-                machine.id.drain(.."new-".len());
-                machine.write_config();
-                machine.lacks_data = false;
-                self.start_by_hand(n).await;
-                return Some("start a renamed node under its old ID");
-            }
-            if text.contains(&format!("{} was removed from the ring: stop", machine.id)) {
-                machine.kill();
-                return Some("stop a node that was removed");
-            }
-            if is_named && text.contains("Stop the node, and start it again") {
-                self.start_by_hand(n).await;
-                return Some("restart a node outside the ring");
-            }
-            let seed = format!(" to the seeds of {},", machine.id);
-            if let Some((_, address)) = text
-                .split_once(&seed)
-                .and_then(|(start, _)| start.rsplit_once(' '))
-            {
-                machine.seeds.push(address.to_owned());
-                machine.write_config();
-                self.start_by_hand(n).await;
-                return Some("add a seed");
-            }
-            if is_named && self.repair_machine(n, text) {
-                return Some("repair a binary or a config file");
-            }
-        }
-        None
     }
 }

@@ -333,9 +333,9 @@ impl Operator {
                 machines[*n].id
             ));
         }
-        moved
-            .iter()
-            .for_each(|(n, ..)| machines[*n].is_unused = false);
+        for (n, ..) in moved {
+            machines[n].is_unused = false;
+        }
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 //! It uses only config files, signals, the console and the REST API. [`verdict::Rule`] lists what it checks.
 
 mod accidents;
+mod by_hand;
 mod client;
 mod commands;
 mod console;

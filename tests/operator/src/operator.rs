@@ -5,13 +5,12 @@ use std::{path::Path, time::Instant};
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use test_support::binaries::install;
 
 use crate::{
     Programs,
-    accidents::{CONTESTED_KEY, TYPO},
+    accidents::CONTESTED_KEY,
     client::Client,
-    site::{Obstacles, POLL, PORT, Site, Views},
+    site::{Machine, Obstacles, POLL, PORT, Site, Views},
     story::{Step, Story},
     verdict::{Report, Rule, Verdict},
 };
@@ -31,6 +30,7 @@ pub struct Operator {
     pub plan_id: Option<String>,
     /// The last command of the doctor, if it has failed.
     pub failed_advice: Option<String>,
+    pub has_started_all: bool,
     began: Instant,
 }
 
@@ -41,6 +41,7 @@ pub async fn play(programs: Programs, root: &Path, story: &Story) -> Report {
         report: Report::default(),
         may_have_lost_data: false,
         plan_id: None,
+        has_started_all: false,
         failed_advice: None,
         began: Instant::now(),
     };
@@ -198,10 +199,7 @@ impl Operator {
         let running: Vec<usize> = self.site.views().await.all().map(|(n, _)| n).collect();
         self.site.obstacles = Obstacles::default();
         self.site.apply_obstacles();
-        self.site
-            .machines
-            .iter_mut()
-            .for_each(crate::site::Machine::kill);
+        self.site.machines.iter_mut().for_each(Machine::kill);
         for n in running {
             self.start_by_hand(n).await;
         }
@@ -214,41 +212,6 @@ impl Operator {
             self.client.stop().await;
         }
         Ok(())
-    }
-
-    /// Starts a node with its config file, and repairs what its error message names.
-    pub async fn start_by_hand(&mut self, n: usize) {
-        self.site.start(n);
-        while !self.has_started(n).await
-            && self.repair_machine(n, &self.site.machines[n].last_words())
-        {
-            self.site.start(n);
-        }
-    }
-
-    pub async fn has_started(&mut self, n: usize) -> bool {
-        self.site
-            .until(FORMS_S, |site, views| {
-                views.of(n).is_some() || !site.machines[n].has_process()
-            })
-            .await;
-        self.site.machines[n].has_process()
-    }
-
-    /// Whether `message` names a broken binary or a typo, which this repairs.
-    pub fn repair_machine(&mut self, n: usize, message: &str) -> bool {
-        let machine = &mut self.site.machines[n];
-        let has_typo = machine.settings.contains(&TYPO) && message.contains("no_such_setting");
-        let is_broken = std::fs::metadata(machine.binary()).is_ok_and(|file| file.len() < 1000)
-            && message.contains("shared libraries");
-        if has_typo {
-            machine.settings.retain(|line| *line != TYPO);
-            machine.write_config();
-        }
-        if is_broken {
-            install(&self.site.programs.ringd, &machine.binary());
-        }
-        has_typo || is_broken
     }
 }
 

@@ -102,7 +102,7 @@ pub enum Subcommand {
 impl Subcommand {
     /// Whether it names a node, so that it matters which.
     pub fn names_node(self) -> bool {
-        use Subcommand::*;
+        use Subcommand::{Drain, Leave, Remove, Restart, RestartCleanWithout, Standby};
         matches!(
             self,
             Drain | Standby | Restart | Leave | Remove | RestartCleanWithout

@@ -256,10 +256,10 @@ fn blocked_tombstones(case: &Case) -> Option<Finding> {
     let members = Vec::from_iter(members);
     let away = case.unavailable(members.iter().copied());
     // a member that runs cannot confirm either, until all replicas of its keys answer
-    let named = if away.is_empty() { &members } else { &away };
+    let blocking = if away.is_empty() { &members } else { &away };
     let (names, does) = (
-        format::names(named),
-        if named.len() == 1 { "does" } else { "do" },
+        format::names(blocking),
+        if blocking.len() == 1 { "does" } else { "do" },
     );
     let how = "Start the node; it confirms them automatically:";
     let mut fix = case.start_advice(how, away.iter().copied());

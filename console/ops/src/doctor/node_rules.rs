@@ -105,7 +105,12 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
                 case.run(Operation::Seed { node, at, seed }),
             ]
         }
-        None => vec![case.curl(&[], &format!("{}/gossip/status", case.seed_for(id)))],
+        None => match case.known_seed(id) {
+            Some(seed) => vec![case.curl(&[], &format!("{seed}/gossip/status"))],
+            None => vec![Fix::advice(
+                "No node of a cluster answers. Start the node at one of its seeds.",
+            )],
+        },
     };
     let finding = of(format!("{id} cannot join the cluster"))
         .explain(

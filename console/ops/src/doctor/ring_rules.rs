@@ -19,7 +19,10 @@ use super::{
     fix::{Fix, Operation},
 };
 use crate::{
-    cluster::change::{self, candidates, seen, words},
+    cluster::{
+        change::{self, candidates, seen, words},
+        same_address,
+    },
     format,
 };
 
@@ -260,7 +263,32 @@ fn few_copies(case: &Case) -> Option<Finding> {
     let explanation = format!("The ring has {members}. {spare} may fail without an interruption.");
     let advice = format!("Start {missing} with{seed}; they join automatically.");
     let finding = Finding::info(Code::FewCopies, format!("Each key has {copies}"));
-    Some(finding.explain(explanation).advise(advice))
+    let silent = silent_endpoints(case).join(", ");
+    let first = (!silent.is_empty()).then(|| {
+        Fix::Advice(format!(
+            "No node answers at {silent}. If one should run there, bring it back first: it may belong to another cluster."
+        ))
+    });
+    Some(finding.explain(explanation).steps(first).advise(advice))
+}
+
+/// The endpoints that the operator has named, and at which no node is known.
+fn silent_endpoints<'a>(case: &Case<'a>) -> Vec<&'a str> {
+    let known = case
+        .cluster
+        .nodes
+        .values()
+        .flat_map(|node| node.answers_at.iter().chain([&node.address]));
+    let known: Vec<&String> = known.chain(case.cluster.outsiders.keys()).collect();
+    let named = case
+        .link
+        .endpoints
+        .iter()
+        .filter(|e| !e.learned && !case.link.has_default_endpoints());
+    let named = named.map(|endpoint| endpoint.address.as_str());
+    named
+        .filter(|at| !known.iter().any(|node| same_address(node, at)))
+        .collect()
 }
 
 fn candidates_wait(case: &Case) -> Option<Finding> {

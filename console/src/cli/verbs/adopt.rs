@@ -50,7 +50,7 @@ pub async fn run(client: &Client, args: &AdoptArgs) -> Result<Exit> {
     };
     let mut plan = merge::plan(&survey).map_err(CliError::refused)?;
     readiness::check(clients, &sides.into, &survey, &plan, |why| {
-        report!("waiting: {why}")
+        report!("waiting: {why}");
     })
     .await?;
     let output = args.output.output;

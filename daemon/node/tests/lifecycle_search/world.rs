@@ -194,10 +194,13 @@ impl World {
         };
         self.was_stopped |= matches!(step, Step::Signal | Step::Fatal);
         self.can_recover &= !matches!(step, Step::RestartItself { merges: true });
-        self.node()
+        let effect = self
+            .node()
             .state
             .on(input)
             .expect("only commands are refused");
+        // the approval of a clean restart ends with its lease
+        self.has_new_fault |= effect == Effect::ReleaseRequests && !self.is_in_place();
         Ok(())
     }
 

@@ -28,7 +28,7 @@ const ATTEMPTS: usize = 8;
 /// Records in key order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordPage {
-    /// Deleted ones are left out.
+    /// Those without a value in any sibling are left out.
     pub records: Vec<(Key, Record)>,
     /// The start of the next page, if there may be one.
     pub after: Option<Key>,
@@ -123,8 +123,13 @@ fn merge(parts: Vec<Part>) -> RecordPage {
             None => drop(merged.insert(key, record)),
         }
     }
-    let present = |record: &Record| record.presence().has_value();
-    let records = merged.into_iter().filter(|(_, record)| present(record));
+    let has_value = |record: &Record| {
+        record
+            .siblings
+            .iter()
+            .any(|sibling| sibling.value.is_some())
+    };
+    let records = merged.into_iter().filter(|(_, record)| has_value(record));
     RecordPage {
         records: records.collect(),
         after,
@@ -188,6 +193,15 @@ mod tests {
         // a replica that missed a key
         let (keys, after) = merged(vec![part(&[], None), part(&[("b", one)], None)]);
         assert_eq!((keys, after), (vec![("b".into(), 1)], None));
+    }
+
+    #[test]
+    fn a_value_behind_a_concurrent_delete_stays() {
+        let parts = vec![
+            part(&[("k", record("a", 1, Some("1")))], None),
+            part(&[("k", record("b", 2, None))], None),
+        ];
+        assert_eq!(merged(parts), (vec![("k".into(), 2)], None));
     }
 
     #[test]

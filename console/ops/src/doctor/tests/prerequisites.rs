@@ -36,7 +36,7 @@ fn an_upgrade_begins_with_the_step_that_it_needs() {
         .cluster
         .refused_restarts
         .insert(fixture::address(0), "node-1 keeps running".to_owned());
-    let cases = [
+    let cases = vec![
         (fixture::healthy(), Some(UPGRADE)),
         (fixture::one_dead(), Some("ringd --node-id=node-3")),
         (
@@ -95,7 +95,7 @@ fn a_node_of_another_cluster_moves_to_its_new_port_before_it_merges() {
         ..ConfigFileStatus::default()
     };
     change_status(&mut scene, "node-9", |own| {
-        own.node.config_file = Some(Box::new(file))
+        own.node.config_file = Some(Box::new(file));
     });
     let restart = "ringmaster restart node-9 --endpoint localhost:8089";
     assert_eq!(commands_of(&scene, Code::SplitBrain), [restart]);

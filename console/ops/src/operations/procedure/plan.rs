@@ -134,7 +134,7 @@ fn unpolled_message(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{self, id};
+    use crate::fixture;
 
     #[test]
     fn two_clusters_block_a_rolling_restart_and_a_clean_one_merges_them() {

@@ -5,6 +5,7 @@ use ringmaster_shared::id::NodeId;
 use super::{effects_on_clients, replacement};
 use crate::{
     cluster::{Cluster, split::Sides},
+    doctor::needs::{Need, OperationKind, Request},
     format,
     operations::{
         merge,
@@ -21,6 +22,7 @@ pub fn preview(
     if !options.without.is_empty() {
         return Err(needs_all(&format::names(&options.without)));
     }
+    check(cluster, sides)?;
     let all = cluster.answers_of_all_clusters(cluster.picture_ms());
     let names = |side: &[String]| {
         let nodes = all.iter().filter(|(at, _)| side.contains(at));
@@ -51,6 +53,23 @@ pub fn preview(
         effects,
         blocked: Vec::new(),
     })
+}
+
+/// The needs of the merge, and those of the restart that the merge does not meet. The runner waits for passing ones.
+fn check(cluster: &Cluster, sides: &Sides) -> Result<(), Refusal> {
+    let members = cluster
+        .ring_members()
+        .filter(|id| !cluster.is_displaced(id));
+    let restart = Request::new(OperationKind::CleanRestart, members.cloned());
+    let merge = Request::merge(sides.clone());
+    let mut all = restart.unmet(cluster).chain(merge.unmet(cluster));
+    match all.find(|unmet| {
+        !unmet.is_passing && !matches!(unmet.need, Need::OneCluster | Need::OthersAreDown)
+    }) {
+        Some(unmet) if unmet.need == Need::Answers => Err(needs_all(&format::names(&unmet.nodes))),
+        Some(unmet) => Err(Refusal(unmet.refusal(cluster))),
+        None => Ok(()),
+    }
 }
 
 pub fn needs_all(missing: &str) -> Refusal {

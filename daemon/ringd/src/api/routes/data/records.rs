@@ -99,7 +99,7 @@ pub async fn records(
     let hidden = found
         .records
         .iter()
-        .filter(|(_, record)| hides_value(record));
+        .filter(|(_, record)| value_of(record).is_none());
     let hidden = hidden.map(|(key, _)| key.clone()).collect();
     let records = found
         .records
@@ -117,14 +117,6 @@ pub async fn records(
     exempt_if_trivial(step, answer.records.len(), answer.after.as_ref());
     drop(turn);
     api.answers.answer(response).await
-}
-
-fn hides_value(record: &Record) -> bool {
-    value_of(record).is_none()
-        && record
-            .by_rank()
-            .iter()
-            .any(|sibling| sibling.value.is_some())
 }
 
 fn answer(

@@ -1,0 +1,178 @@
+//! What only a person can do: repair the network or a machine. Each repair needs a message that names its cause.
+
+use rustix::process::Signal;
+use test_support::binaries::install;
+
+use crate::{accidents::TYPO, operator::Operator, site::Obstacles};
+
+/// For a node to answer or to end.
+const STARTS_S: u64 = 90;
+
+impl Operator {
+    /// What a person does if the console reaches no node.
+    pub async fn restore_access(&mut self) -> &'static str {
+        (self.site.obstacles.tunnel, self.site.obstacles.firewalled) = (None, Vec::new());
+        self.site.apply_obstacles();
+        for n in 0..self.site.machines.len() {
+            self.site.machines[n].signal(Signal::CONT);
+            if !self.site.machines[n].has_process() {
+                self.start_by_hand(n).await;
+            }
+        }
+        "start all nodes"
+    }
+
+    /// Whether the message names a cut or a name that does not resolve, which this repairs.
+    pub fn repair_network(&mut self, message: &str) -> bool {
+        let Obstacles {
+            cuts, unresolved, ..
+        } = &mut self.site.obstacles;
+        let is_named = |words: &[&str]| words.iter().any(|word| message.contains(word));
+        if !cuts.is_empty()
+            && is_named(&[
+                "UDP and TCP",
+                "TCP and UDP",
+                "check its network",
+                "no answer within",
+            ])
+        {
+            cuts.clear();
+        } else if !unresolved.is_empty() && is_named(&["resolve", "lookup", "DNS"]) {
+            unresolved.clear();
+        } else {
+            return false;
+        }
+        self.site.apply_obstacles();
+        true
+    }
+
+    /// For a node whose process exists: resumes it, or repairs the network of its machine. Returns whether either was due.
+    pub fn revive(&mut self, id: &str) -> bool {
+        let Some(n) = self
+            .site
+            .machines
+            .iter()
+            .position(|machine| machine.id == id)
+        else {
+            return false;
+        };
+        let (machine, obstacles) = (&mut self.site.machines[n], &mut self.site.obstacles);
+        let count = |obstacles: &Obstacles| obstacles.cuts.len() + obstacles.firewalled.len();
+        let (was_paused, before) = (machine.is_paused, count(obstacles));
+        machine.signal(Signal::CONT);
+        obstacles.cuts.retain(|(a, b)| *a != n && *b != n);
+        obstacles.firewalled.retain(|other| *other != n);
+        let was_cut = count(obstacles) < before;
+        self.site.apply_obstacles();
+        was_paused || was_cut
+    }
+
+    /// The steps that only a person can take, if the finding asks for one that is due.
+    pub async fn repair_by_hand(&mut self, code: &str, text: &str) -> Option<&'static str> {
+        if self.repair_network(text) || (code == "PATH_CUT" && self.repair_network("UDP and TCP")) {
+            return Some("repair the network");
+        }
+        let Obstacles {
+            tunnel, firewalled, ..
+        } = &mut self.site.obstacles;
+        let about_console =
+            ["NODE_UNREACHABLE", "CONSOLE_TUNNELLED", "CONSOLE_SEES_ONE"].contains(&code);
+        if about_console && (tunnel.is_some() || !firewalled.is_empty()) {
+            (*tunnel, *firewalled) = (None, Vec::new());
+            self.site.apply_obstacles();
+            return Some("let the console reach all nodes");
+        }
+        let asks_for_nodes = ["bring it back first", "Start the node at one of its seeds"]
+            .iter()
+            .any(|words| text.contains(words));
+        // once, because a node that has left the ring does not come back
+        if asks_for_nodes && !std::mem::replace(&mut self.has_started_all, true) {
+            return Some(self.restore_access().await);
+        }
+        self.repair_machines(code, text).await
+    }
+
+    async fn repair_machines(&mut self, code: &str, text: &str) -> Option<&'static str> {
+        for n in 0..self.site.machines.len() {
+            let machine = &mut self.site.machines[n];
+            let is_named = text
+                .split(|c: char| !c.is_alphanumeric() && c != '-')
+                .any(|word| word == machine.id);
+            let is_older = std::fs::metadata(machine.binary()).ok()?.len()
+                == std::fs::metadata(&self.site.programs.older).ok()?.len();
+            if code == "VERSIONS_MIXED" && is_older {
+                install(&self.site.programs.ringd, &machine.binary());
+                return Some("install the same binary on all machines");
+            }
+            if is_named && text.contains("under its old ID") && machine.id.starts_with("new-") {
+                self.undo_rename(n).await;
+                return Some("start a renamed node under its old ID");
+            }
+            if text.contains(&format!("{} was removed from the ring: stop", machine.id)) {
+                machine.kill();
+                return Some("stop a node that was removed");
+            }
+            if is_named && text.contains("Stop the node, and start it again") {
+                self.start_by_hand(n).await;
+                return Some("restart a node outside the ring");
+            }
+            let seed = format!(" to the seeds of {},", machine.id);
+            if let Some((_, address)) = text
+                .split_once(&seed)
+                .and_then(|(start, _)| start.rsplit_once(' '))
+            {
+                machine.seeds.push(address.to_owned());
+                machine.write_config();
+                self.start_by_hand(n).await;
+                return Some("add a seed");
+            }
+            if is_named && self.repair_machine(n, text) {
+                return Some("repair a binary or a config file");
+            }
+        }
+        None
+    }
+
+    pub async fn undo_rename(&mut self, n: usize) {
+        let machine = &mut self.site.machines[n];
+        machine.id.drain(.."new-".len());
+        machine.write_config();
+        machine.lacks_data = false;
+        self.start_by_hand(n).await;
+    }
+
+    /// Starts a node with its config file, and repairs what its error message names.
+    pub async fn start_by_hand(&mut self, n: usize) {
+        self.site.start(n);
+        while !self.has_started(n).await
+            && self.repair_machine(n, &self.site.machines[n].last_words())
+        {
+            self.site.start(n);
+        }
+    }
+
+    pub async fn has_started(&mut self, n: usize) -> bool {
+        self.site
+            .until(STARTS_S, |site, views| {
+                views.of(n).is_some() || !site.machines[n].has_process()
+            })
+            .await;
+        self.site.machines[n].has_process()
+    }
+
+    /// Whether `message` names a broken binary or a typo, which this repairs.
+    pub fn repair_machine(&mut self, n: usize, message: &str) -> bool {
+        let machine = &mut self.site.machines[n];
+        let has_typo = machine.settings.contains(&TYPO) && message.contains("no_such_setting");
+        let is_broken = std::fs::metadata(machine.binary()).is_ok_and(|file| file.len() < 1000)
+            && message.contains("shared libraries");
+        if has_typo {
+            machine.settings.retain(|line| *line != TYPO);
+            machine.write_config();
+        }
+        if is_broken {
+            install(&self.site.programs.ringd, &machine.binary());
+        }
+        has_typo || is_broken
+    }
+}
