@@ -59,7 +59,10 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         snapshot = Collector::new(client).snapshot(Probes::All).await?;
     }
     let mut cluster = snapshot.cluster();
-    Collector::new(client).test_restarts(&mut cluster).await;
+    // the procedure itself has every node test its restart before the first one stops
+    if !args.yes {
+        Collector::new(client).test_restarts(&mut cluster).await;
+    }
     if args.clean {
         Collector::new(client)
             .measure_round_trips(&snapshot, &mut cluster)

@@ -517,7 +517,7 @@ impl<'a> Question<'a> {
         Some(self.fails_for(
             own,
             format!(
-                "the address of {} would change, which needs a restart of that node alone",
+                "{} has to restart alone, because its address would change",
                 own.node.id
             ),
         ))
