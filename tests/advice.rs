@@ -33,6 +33,7 @@ async fn following_the_doctor_leads_to_a_healthy_cluster() {
         "3 split:2 edit-port:2",
         "3 new-binary:1 stop:3 drain:2 restart-rolling",
         "2 new-binary:1 broken-binary:2",
+        "2 split:1 adopt",
         "3 rename:3",
         "3 tunnel:1 restart-clean restart-clean-without:2",
         "1 stray restart-clean-merge wrong-seed restart-clean",

@@ -34,7 +34,7 @@ impl Cluster {
 
     /// The merge that cures a split brain; `None` if there is only one cluster.
     ///
-    /// The clients of the other clusters are refused for a while, and lose their locks. So a cluster with keys remains
+    /// The clients of the other clusters are refused for a while, and lose their locks. So a cluster in use remains
     /// before an empty one, then the largest, then the one with most keys. It has to take the data of the others.
     pub fn proposed_merge(&self, now_ms: u64) -> Option<Sides> {
         let all = self.answers_of_all_clusters(now_ms).into_iter();
@@ -44,11 +44,17 @@ impl Cluster {
             let keys = statuses().map(|s| s.storage.key_count).max();
             // as its own nodes count: this console may know only some of them
             let size = statuses().map(|s| s.replication.total_nodes).max();
-            let can_take_data = **id != self.listed_cluster_id() || self.can_regain_quorum();
+            // a cluster that only holds locks has no keys between them, but their tombstones
+            let is_in_use = statuses().any(|s| s.storage.key_count + s.storage.tombstones > 0);
+            let can_take_data = if **id == self.listed_cluster_id() {
+                self.can_regain_quorum()
+            } else {
+                statuses().any(|s| s.replication.quorum_available)
+            };
             let first = statuses().map(|s| &s.node.id).min();
             (
                 can_take_data,
-                keys > Some(0),
+                is_in_use,
                 size,
                 nodes.len(),
                 keys,

@@ -137,14 +137,17 @@ impl Collector {
 
     /// Has each node with a new binary or changed settings test its next start, and records the refusals. That changes nothing.
     pub async fn test_restarts(&self, cluster: &mut Cluster) {
-        self.test_restarts_at(cluster, |_| true).await;
+        self.test_restarts_of(cluster, |_, own| {
+            own.node.program_replaced || has_changed_settings(own)
+        })
+        .await;
     }
 
-    /// [`Self::test_restarts`] for the nodes at some addresses.
-    pub(crate) async fn test_restarts_at(
+    /// [`Self::test_restarts`] for the nodes that are chosen by their addresses and statuses.
+    pub(crate) async fn test_restarts_of(
         &self,
         cluster: &mut Cluster,
-        is_wanted: impl Fn(&str) -> bool,
+        is_wanted: impl Fn(&str, &StatusResponse) -> bool,
     ) {
         let order = Order::Restart(RestartOrder {
             check_only: true,
@@ -158,13 +161,11 @@ impl Collector {
         };
         // a node with a lease refuses every test, and one that is stopping has passed it
         let is_due = |own: &StatusResponse| {
-            (own.node.program_replaced || has_changed_settings(own))
-                && own.node.procedure.is_none()
-                && DrainCause::of(own) != Some(DrainCause::Stopping)
+            own.node.procedure.is_none() && DrainCause::of(own) != Some(DrainCause::Stopping)
         };
-        let due = cluster
-            .all_answers()
-            .filter(|(at, own)| is_wanted(at) && is_due(own) && cluster.lacks_operate().is_none());
+        let due = cluster.all_answers().filter(|(at, own)| {
+            is_wanted(at, own) && is_due(own) && cluster.lacks_operate().is_none()
+        });
         let refusals = join_all(due.map(test)).await;
         cluster.refused_restarts = refusals.into_iter().flatten().collect();
     }

@@ -26,10 +26,18 @@ impl Case<'_> {
             return Vec::new();
         };
         let down: Vec<&NodeId> = self.ring_members().filter(is_down).collect();
+        // these are of no help either, although they have other remedies
+        let is_taken = |id: &&NodeId| {
+            self.cluster.is_displaced(id) || self.successor_at_address_of(id).is_some()
+        };
+        let away: Vec<&NodeId> = self
+            .ring_members()
+            .filter(|id| down.contains(id) || is_taken(id))
+            .collect();
         let voters = ring.voters();
-        let voting = voters.iter().filter(|id| !down.contains(id)).count();
+        let voting = voters.iter().filter(|id| !away.contains(id)).count();
         let has_majority = voting >= ring.voter_majority();
-        if has_majority && self.keeps_quorums_without(ring, &down) {
+        if has_majority && self.keeps_quorums_without(ring, &away) {
             self.replace_or_remove(ring, first, named.len())
         } else if has_majority || down.len() == 1 {
             self.rebuild(&down)

@@ -59,10 +59,6 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         snapshot = Collector::new(client).snapshot(Probes::All).await?;
     }
     let mut cluster = snapshot.cluster();
-    // the procedure itself has every node test its restart before the first one stops
-    if !args.yes {
-        Collector::new(client).test_restarts(&mut cluster).await;
-    }
     if args.clean {
         Collector::new(client)
             .measure_round_trips(&snapshot, &mut cluster)
@@ -83,6 +79,10 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         _ => RestartAction::Begin(Job::Rolling),
     };
     let pause = args.pause.unwrap_or(PAUSE);
+    // a procedure that begins has every node test its restart before the first one stops
+    if !args.yes || plan(&cluster, &what, pause).is_err() {
+        Collector::new(client).test_restarts(&mut cluster).await;
+    }
     let (title, plan) = plan(&cluster, &what, pause).map_err(|Refusal(why)| {
         let remedy = remedy(client, &cluster, &options, args.yes).filter(|_| args.clean);
         Refusal(why + &remedy.unwrap_or_default())

@@ -17,6 +17,7 @@ use crate::{
         paths::takes_part,
         restart::{DrainCause, is_progressing},
         same_address,
+        split::Sides,
         state::{can_spare, describe_state},
     },
     doctor::{
@@ -137,6 +138,18 @@ impl<'a> Question<'a> {
         all.filter(|(at, _)| addresses.contains(at))
             .map(|(_, own)| own)
             .collect()
+    }
+
+    /// The nodes of the cluster that remains. A node that merges may have the address of one of its members.
+    fn remaining(&self, sides: &Sides) -> Vec<&'a StatusResponse> {
+        let losing = self.statuses_at(&sides.losing);
+        let mut kept = self.statuses_at(&sides.into);
+        kept.retain(|own| {
+            losing
+                .iter()
+                .all(|other| other.cluster.cluster_id != own.cluster.cluster_id)
+        });
+        kept
     }
 
     /// Of those among `ids` that answer; in a merge, of the nodes that leave their cluster.
@@ -362,7 +375,7 @@ impl<'a> Question<'a> {
     fn no_quorum(&self) -> Option<Unmet> {
         let (why, is_own) = match &self.request.sides {
             Some(sides) => {
-                let kept = self.statuses_at(&sides.into);
+                let kept = self.remaining(sides);
                 if kept
                     .iter()
                     .any(|own| own.replication.quorum_available && takes_part(own.node.lifecycle))
@@ -467,7 +480,7 @@ impl<'a> Question<'a> {
     }
 
     fn namesake(&self) -> Option<Unmet> {
-        let kept = self.statuses_at(&self.request.sides.as_ref()?.into);
+        let kept = self.remaining(self.request.sides.as_ref()?);
         let members = self
             .cluster
             .members

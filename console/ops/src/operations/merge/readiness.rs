@@ -55,7 +55,7 @@ pub async fn check(
         }
         let losing: Vec<String> = losing.iter().map(|node| node.endpoint.clone()).collect();
         Collector::new(&clients.losing)
-            .test_restarts_at(&mut cluster, |at| losing.iter().any(|own| own == at))
+            .test_restarts_of(&mut cluster, |at, _| losing.iter().any(|own| own == at))
             .await;
         let Some(unmet) = Request::merge(Sides { losing, into })
             .unmet(&cluster)
