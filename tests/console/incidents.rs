@@ -146,6 +146,7 @@ async fn a_restart_without_its_console_is_taken_over() {
 #[tokio::test]
 async fn a_split_cluster_is_merged_whole() {
     let mut cluster = Cluster::start(3).await;
+    cluster.write(0, "here", &json!("a"), GENEROUS).await;
     let founder = cluster.add(&[]).await;
     let joins = cluster.seed(founder);
     cluster.add(&joins).await;

@@ -39,15 +39,18 @@ impl Cluster {
     pub fn proposed_merge(&self, now_ms: u64) -> Option<Sides> {
         let all = self.answers_of_all_clusters(now_ms).into_iter();
         let mut clusters = by_cluster(all.map(|(at, s)| (&*s.cluster.cluster_id, (at, s))));
+        let others_are_empty = clusters
+            .values()
+            .flatten()
+            .all(|(_, own)| !self.is_foreign(own) || !has_records(own));
         let (&kept, _) = clusters.iter().max_by_key(|(id, nodes)| {
             let statuses = || nodes.iter().map(|(_, status)| status);
             let keys = statuses().map(|s| s.storage.key_count).max();
             // as its own nodes count: this console may know only some of them
             let size = statuses().map(|s| s.replication.total_nodes).max();
-            // a cluster that only holds locks has no keys between them, but their tombstones
-            let is_in_use = statuses().any(|s| s.storage.key_count + s.storage.tombstones > 0);
+            let is_in_use = statuses().any(|status| has_records(status));
             let can_take_data = if **id == self.listed_cluster_id() {
-                self.can_regain_quorum()
+                others_are_empty || self.can_regain_quorum()
             } else {
                 statuses().any(|s| s.replication.quorum_available)
             };
@@ -89,6 +92,11 @@ impl Cluster {
                 .as_ref()
                 .is_none_or(|ring| partition_counts(ring, &left).unavailable == 0)
     }
+}
+
+/// Tombstones count too: a cluster that only holds locks has nothing else between them.
+pub fn has_records(status: &StatusResponse) -> bool {
+    status.storage.key_count + status.storage.tombstones > 0
 }
 
 /// Groups nodes, each given with its cluster ID, and keeps their order.

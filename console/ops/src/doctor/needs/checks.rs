@@ -17,7 +17,7 @@ use crate::{
         paths::takes_part,
         restart::{DrainCause, is_progressing},
         same_address,
-        split::Sides,
+        split::{Sides, has_records},
         state::{can_spare, describe_state},
     },
     doctor::{
@@ -375,6 +375,13 @@ impl<'a> Question<'a> {
     fn no_quorum(&self) -> Option<Unmet> {
         let (why, is_own) = match &self.request.sides {
             Some(sides) => {
+                // an empty member has nothing to push, and needs no ring change to return
+                let is_empty_member = |own: &&StatusResponse| {
+                    !has_records(own) && self.cluster.ring_members().any(|id| *id == own.node.id)
+                };
+                if self.statuses_at(&sides.losing).iter().all(is_empty_member) {
+                    return None;
+                }
                 let kept = self.remaining(sides);
                 if kept
                     .iter()
