@@ -27,7 +27,7 @@ async fn passes(arguments: &[&str]) {
 #[ignore = "needs root"]
 async fn following_the_doctor_leads_to_a_healthy_cluster() {
     passes(&[
-        "--jobs=4",
+        "--jobs=5",
         "play",
         "3 kill:3 split:1 bundle",
         "3 split:2 edit-port:2",
@@ -72,7 +72,7 @@ const CONTROLS: [(&str, &str, &str); 12] = [
     (
         "plan-names-harm",
         "3 restart",
-        "restart*--yes) kill -KILL $(curl -s host-2:8081/api/v1/status | jq .node.pid); real \"$@\"; exit 0",
+        "restart*--yes) real \"$@\"; kill -KILL $(curl -s host-2:8081/api/v1/status | jq .node.pid); exit 0",
     ),
     ("plan-names-harm", "2 standby:2", "standby*600) exit 0"),
     ("explains-waits", "1 jobs", "jobs*) sleep 60"),

@@ -117,12 +117,19 @@ fn has_long_timeout(verb: &BatchVerb) -> bool {
     )
 }
 
-/// Explains the wait if the endpoints hang.
+/// Explains the wait if an endpoint hangs, and no other has a cluster.
 async fn report_silence(client: Client) {
     tokio::time::sleep(SILENCE_MAX).await;
     let statuses = join_all(client.endpoints().iter().map(|at| client.node(at).status())).await;
-    let errors: Option<Vec<_>> = statuses.into_iter().map(Result::err).collect();
-    if let Some(error) = errors.into_iter().flatten().find(ClientError::is_timeout) {
+    if statuses
+        .iter()
+        .flatten()
+        .any(|own| !own.cluster.cluster_id.is_empty())
+    {
+        return;
+    }
+    let mut errors = statuses.into_iter().filter_map(Result::err);
+    if let Some(error) = errors.find(ClientError::is_timeout) {
         report!("still waiting: {error}");
     }
 }

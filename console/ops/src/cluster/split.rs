@@ -5,9 +5,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle, quorum::partition_counts};
+use ringmaster_shared::{
+    api::health::StatusResponse, id::NodeId, member::Lifecycle, quorum::partition_counts,
+};
 
-use super::Cluster;
+use super::{Cluster, same_address};
 
 /// How many nodes of the remaining cluster a merge names.
 const SEEDS_NAMED: usize = 3;
@@ -75,6 +77,14 @@ impl Cluster {
         })
     }
 
+    /// Whether a node with another ID answers at the address of this member.
+    fn has_lost_its_address(&self, id: &NodeId) -> bool {
+        let mut others = self.statuses().filter(|own| own.node.id != *id);
+        self.member(id).is_some_and(|member| {
+            others.any(|own| same_address(&own.node.address, &member.address))
+        })
+    }
+
     /// Whether every partition has a quorum without the members that other clusters have taken. A member that is
     /// recovering waits for their data, so it does not count either.
     fn can_regain_quorum(&self) -> bool {
@@ -86,6 +96,7 @@ impl Cluster {
             self.member(id)
                 .is_none_or(|member| member.lifecycle != Lifecycle::Recovering)
         });
+        left.retain(|id| !self.has_lost_its_address(id));
         taken.is_empty()
             || self
                 .topology

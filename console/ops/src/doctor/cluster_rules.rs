@@ -13,6 +13,7 @@ use ringmaster_shared::{
 use super::{
     case::{CONVERGENCE_MS, Case, names_of},
     code::Code,
+    commands::host_of,
     finding::{Finding, has_code},
     fix::Operation,
     node_rules::join_refusal,
@@ -163,7 +164,15 @@ fn has_merged(case: &Case, event: &Event) -> bool {
     let is_at = |known: &str| address.as_ref().is_some_and(|at| same_address(known, at));
     let mut nodes = case.cluster.nodes.iter();
     let mut joins = case.events(EventCode::MemberJoined);
+    // it may have moved to another port for its merge
+    let is_on_its_host = |node| {
+        address
+            .as_ref()
+            .is_some_and(|at| host_of(at) == host_of(case.address_of(node)))
+    };
+    let mut merges = case.events(EventCode::ClusterAdopted);
     nodes.any(|(node, known)| is_sender(node) || is_at(&known.address))
+        || merges.any(|merge| merge.time > event.time && is_on_its_host(&merge.reporter))
         || joins.any(|join| join.time > event.time && join.subject.as_ref().is_some_and(is_sender))
 }
 

@@ -133,7 +133,8 @@ async fn send(client: &Client, order: &MergeOrder, step: &Step) -> Result<OrderR
 /// The progress of a node that got the order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum MergeState {
-    /// It is a member of the remaining cluster. One that still recovers may need data of those that follow.
+    /// It is a member of the remaining cluster. One that still recovers may need data of those that follow,
+    /// and a candidate waits for an operator.
     Merged,
     /// Why it is not done yet.
     Waiting(String),
@@ -165,7 +166,9 @@ fn merge_state(
     let waiting_for = status.node.waiting_for.as_deref().unwrap_or_default();
     let cluster = &status.cluster.cluster_id;
     match status.node.lifecycle {
-        Lifecycle::Serving | Lifecycle::Recovering if cluster == into => MergeState::Merged,
+        Lifecycle::Serving | Lifecycle::Recovering | Lifecycle::Candidate if cluster == into => {
+            MergeState::Merged
+        }
         Lifecycle::Serving | Lifecycle::Recovering
             if *cluster == step.cluster_id && status.node.generation > before =>
         {
