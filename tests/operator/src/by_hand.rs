@@ -75,8 +75,13 @@ impl Operator {
         let Obstacles {
             tunnel, firewalled, ..
         } = &mut self.site.obstacles;
-        let about_console =
-            ["NODE_UNREACHABLE", "CONSOLE_TUNNELLED", "CONSOLE_SEES_ONE"].contains(&code);
+        let about_console = [
+            "NODE_UNREACHABLE",
+            "CONSOLE_TUNNELLED",
+            "CONSOLE_SEES_ONE",
+            "OTHER_CLUSTER",
+        ]
+        .contains(&code);
         if about_console && (tunnel.is_some() || !firewalled.is_empty()) {
             (*tunnel, *firewalled) = (None, Vec::new());
             self.site.apply_obstacles();

@@ -43,7 +43,7 @@ pub fn pairs() -> Vec<Story> {
 
 /// The subcommands that an operator would think of next. Others are mostly refused.
 fn likely_after(step: Step) -> &'static [Subcommand] {
-    #[expect(clippy::enum_glob_use, reason = "the lists name most variants")]
+    #[allow(clippy::enum_glob_use, reason = "the lists name most variants")]
     use Subcommand::*;
     match step {
         Step::Accident(At(accident, _)) => match accident {

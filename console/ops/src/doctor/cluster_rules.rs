@@ -162,7 +162,13 @@ fn has_merged(case: &Case, event: &Event) -> bool {
     let is_sender = |node: &NodeId| node_id.as_ref() == Some(node);
     let address = address.filter(|_| node_id.is_none());
     let is_at = |known: &str| address.as_ref().is_some_and(|at| same_address(known, at));
-    let mut nodes = case.cluster.nodes.iter();
+    // a member that was down at the time has not merged: the sender has taken its place
+    let was_down = |id| {
+        case.cluster
+            .member(id)
+            .is_some_and(|m| !m.status.is_reachable() && m.status_since <= event.time)
+    };
+    let mut nodes = case.cluster.nodes.iter().filter(|(id, _)| !was_down(id));
     let mut joins = case.events(EventCode::MemberJoined);
     // it may have moved to another port for its merge
     let is_on_its_host = |node| {

@@ -83,7 +83,7 @@ pub enum Need {
 impl OperationKind {
     /// In the order in which they have to be met.
     pub fn needs(self) -> &'static [Need] {
-        #[expect(clippy::enum_glob_use, reason = "the lists name nearly all variants")]
+        #[allow(clippy::enum_glob_use, reason = "the lists name nearly all variants")]
         use Need::*;
         match self {
             Self::Drain => &[Endpoint, Answers, OtherNodeServes],
