@@ -114,7 +114,7 @@ fn a_merge_keeps_the_cluster_that_has_keys() {
     assert_eq!(kept(&scene).len(), 3);
     for node in ["node-1", "node-2", "node-3"] {
         change_status(&mut scene, node, |own| {
-            (own.storage.key_count, own.storage.tombstones) = (0, 1)
+            (own.storage.key_count, own.storage.tombstones) = (0, 1);
         });
     }
     assert_eq!(kept(&scene).len(), 3, "a lock has just been released");
@@ -123,7 +123,7 @@ fn a_merge_keeps_the_cluster_that_has_keys() {
     }
     assert_eq!(kept(&scene), ["localhost:8089"]);
     change_status(&mut scene, "node-9", |own| {
-        own.replication.quorum_available = false
+        own.replication.quorum_available = false;
     });
     assert_eq!(kept(&scene).len(), 3, "the other could not take the data");
 }
