@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse},
     id::NodeId,
+    member::MemberStatus,
 };
 
 use super::{
@@ -85,7 +86,31 @@ impl Cluster {
         cuts.retain(|cut| is_member(&cut.from) && runs(&cut.to));
         cuts.sort_by(|a, b| (&a.from, &a.to).cmp(&(&b.from, &b.to)));
         cuts.dedup_by(|a, b| (&a.from, &a.to) == (&b.from, &b.to));
-        refusal(&cuts)
+        refusal(&cuts).or_else(|| self.running_but_marked_dead())
+    }
+
+    /// A cut counts only after some seconds, and nodes do not probe a member that they have marked dead.
+    fn running_but_marked_dead(&self) -> Option<String> {
+        let runs = |id: &NodeId| {
+            let own = self
+                .own_status(id)
+                .filter(|_| self.ring_members().any(|own| own == id));
+            own.filter(|own| takes_part(own.node.lifecycle))
+        };
+        let mut lists = self
+            .member_lists()
+            .filter(|list| runs(&list.current_node).is_some());
+        lists.find_map(|list| {
+            let (id, _) = list.cluster_members.iter().find(|(id, member)| {
+                member.status == MemberStatus::Dead
+                    && runs(id).is_some_and(|own| own.node.generation == member.generation)
+            })?;
+            Some(format!(
+                "{} has marked {id} dead, although it runs and answers this console. If that lasts some seconds, \
+                 their path is cut (`ringmaster doctor` has the steps)",
+                list.current_node
+            ))
+        })
     }
 
     /// For the case that no node that answers has a ring.

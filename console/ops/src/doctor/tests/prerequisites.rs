@@ -128,6 +128,25 @@ fn a_merge_keeps_the_cluster_that_has_keys() {
     assert_eq!(kept(&scene).len(), 3, "the other could not take the data");
 }
 
+#[test]
+fn a_member_that_runs_and_is_marked_dead_holds_up_a_restart() {
+    let mut cluster = fixture::healthy().cluster;
+    let restart = Request::new(OperationKind::CleanRestart, cluster.ring_members().cloned());
+    let generation = cluster
+        .own_status(&id("node-3"))
+        .expect("it answers")
+        .node
+        .generation;
+    let members = &mut cluster.members.as_mut().expect("members").value;
+    let member = members
+        .cluster_members
+        .get_mut(&id("node-3"))
+        .expect("a member");
+    (member.status, member.generation) = (MemberStatus::Dead, generation);
+    let refusal = restart.check(&cluster).expect_err("refused");
+    assert!(refusal.contains("has marked node-3 dead"), "{refusal}");
+}
+
 /// Otherwise its prerequisites would be a circle.
 #[test]
 fn no_operation_needs_what_it_achieves() {
