@@ -10,11 +10,11 @@ use ringmaster_shared::{
     },
     event::{Event, EventCode, Severity},
     id::NodeId,
-    member::{Lifecycle, MemberStatus},
+    member::MemberStatus,
 };
 
 use crate::{
-    cluster::{Cluster, CutPath, LinkView, NodeError, Trouble, members::is_unseen},
+    cluster::{Cluster, CutPath, FailureCause, LinkView, NodeError, Trouble, members::is_unseen},
     format,
 };
 
@@ -180,14 +180,19 @@ impl<'a> Case<'a> {
         })
     }
 
-    /// The process of a dead member whose port does not refuse this console. It may still exist, and then
+    /// Whether the port of a dead member does not refuse this console. Its process may still exist, and then
     /// a second one cannot start.
+    pub fn may_hang(&self, id: &NodeId) -> bool {
+        let is_dead = self.cluster.gossip_status(id) == Some(MemberStatus::Dead);
+        let hangs =
+            |error: &NodeError| error.cause == FailureCause::Timeout || self.cluster.uses_tunnel();
+        is_dead && self.cluster.error_of(id).is_some_and(hangs)
+    }
+
+    /// The process of a member that [may hang](Self::may_hang), unless no node has seen it.
     pub fn hung_process(&self, id: &NodeId) -> Option<u32> {
-        let is_dead = self.cluster.member(id)?.status == MemberStatus::Dead;
-        let hangs = self.cluster.error_of(id)?.cause == crate::cluster::FailureCause::Timeout
-            || self.cluster.uses_tunnel();
         let pid = self.process_of(id)?.pid;
-        (is_dead && hangs && pid > 0).then_some(pid)
+        (self.may_hang(id) && pid > 0).then_some(pid)
     }
 
     /// The last known address of a node; empty if unknown.
@@ -223,10 +228,9 @@ impl<'a> Case<'a> {
     /// Nodes that lost their data and need that of each other, with their latest reports.
     pub fn blocked_recoveries(&self) -> BTreeMap<&'a NodeId, &'a Event> {
         let report = |id| Some((id, self.event_of_process(id, EventCode::RefillBlocked)?));
-        self.answering()
-            .filter(|(_, status)| status.node.lifecycle == Lifecycle::Recovering)
-            .filter_map(|(id, _)| report(id))
-            .collect()
+        // the event outlasts the operator's decision
+        let blocked = self.reporting(ProblemCode::RefillBlocked).into_iter();
+        blocked.filter_map(|(id, _)| report(id)).collect()
     }
 }
 

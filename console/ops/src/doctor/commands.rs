@@ -104,7 +104,7 @@ impl Case<'_> {
 
     /// Whether starting `id` is all there is to do: it neither runs nor hangs.
     pub fn has_ended(&self, id: &NodeId) -> bool {
-        self.advice_if_running(id).is_none() && self.hung_process(id).is_none()
+        self.advice_if_running(id).is_none() && !self.may_hang(id)
     }
 
     /// How to get `ids` serving again: advice for those that run, then `how` and the commands that
@@ -116,23 +116,12 @@ impl Case<'_> {
     ) -> Vec<Fix> {
         let (mut steps, mut down) = (Vec::new(), Vec::new());
         for id in ids {
-            match (self.advice_if_running(id), self.hung_process(id)) {
-                (Some(advice), _) => steps.extend(advice),
-                (None, Some(pid)) if self.container_of(id).is_none() => steps.extend(
-                    [
-                        self.on_machine(
-                            id,
-                            ", check whether its process exists; state T means paused:",
-                        ),
-                        Fix::Shell(format!("ps -o pid,stat,etime,args -p {pid}")),
-                        Fix::Shell(format!("kill -CONT {pid}")),
-                        Fix::StillThere("If it is not there, start it again:".to_owned()),
-                        self.start_command(id),
-                    ]
-                    .into_iter()
-                    .chain(self.if_service_fails(id)),
-                ),
-                (None, _) => down.push(id),
+            match self.advice_if_running(id) {
+                Some(advice) => steps.extend(advice),
+                None if self.may_hang(id) && self.container_of(id).is_none() => {
+                    steps.extend(self.resume_or_start(id))
+                }
+                None => down.push(id),
             }
         }
         let follows_other_node = !steps.is_empty() && how.is_empty();
@@ -151,6 +140,25 @@ impl Case<'_> {
             steps.push(self.start_command(id));
             steps.extend(self.if_service_fails(id));
         }
+        steps
+    }
+
+    fn resume_or_start(&self, id: &NodeId) -> Vec<Fix> {
+        let (which, pid) = match self.hung_process(id) {
+            Some(pid) => (format!("-p {pid}"), pid.to_string()),
+            None => ("-A | grep '[r]ingd'".to_owned(), "<its PID>".to_owned()),
+        };
+        let mut steps = vec![
+            self.on_machine(
+                id,
+                ", check whether its process exists; state T means paused:",
+            ),
+            Fix::Shell(format!("ps -o pid,stat,etime,args {which}")),
+            Fix::Shell(format!("kill -CONT {pid}")),
+            Fix::StillThere("If it is not there, start it again:".to_owned()),
+            self.start_command(id),
+        ];
+        steps.extend(self.if_service_fails(id));
         steps
     }
 

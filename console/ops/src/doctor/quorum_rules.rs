@@ -51,7 +51,7 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
     }
     let mut fix = Vec::new();
     if let [(only, _)] = case.answering().collect::<Vec<_>>()[..]
-        && missing.iter().all(|id| case.hung_process(id).is_some())
+        && missing.iter().all(|id| case.may_hang(id))
     {
         let advice = format!("If the others run, only {only} is cut off: check its network.");
         fix.push(Fix::Advice(advice));

@@ -94,10 +94,14 @@ fn upgrade(scene: &mut Scene, node: &str) {
 }
 
 fn lose_acceptor_state(scene: &mut Scene, nodes: &[&str]) {
+    report_lost_data(scene, nodes, "VOTES_FORGOTTEN");
+}
+
+fn report_lost_data(scene: &mut Scene, nodes: &[&str], code: &str) {
     for node in nodes {
         change_status(scene, node, |s| {
             s.cluster.problems.push(Problem {
-                code: "VOTES_FORGOTTEN".to_owned(),
+                code: code.to_owned(),
                 severity: Severity::Warning,
                 subject: None,
                 message: "it lost its data directory".to_owned(),
@@ -337,6 +341,7 @@ fn each_problem_has_one_finding() {
         }),
         (Code::RefillBlocked, |scene| {
             add_event(scene, EventCode::RefillBlocked);
+            report_lost_data(scene, &["node-2"], "REFILL_BLOCKED");
             change_status(scene, "node-2", |s| {
                 s.node.lifecycle = Lifecycle::Recovering;
             });

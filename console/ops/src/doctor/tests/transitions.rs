@@ -108,6 +108,16 @@ fn an_unseen_member_is_started_as_the_service_that_all_others_are() {
 }
 
 #[test]
+fn an_unseen_member_that_may_hang_is_looked_for_first() {
+    let mut scene = power_cut();
+    report_status(&mut scene, "node-3", None);
+    let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+    node.error.as_mut().expect("an error").cause = crate::cluster::FailureCause::Timeout;
+    let commands = findings(&scene)[0].commands();
+    assert_eq!(commands[0], "ps -o pid,stat,etime,args -A | grep '[r]ingd'");
+}
+
+#[test]
 fn an_unseen_member_that_answers_is_not_started_again() {
     let mut scene = power_cut();
     report_status(&mut scene, "node-3", Some(&fixture::healthy()));
