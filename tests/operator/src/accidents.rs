@@ -1,6 +1,6 @@
 //! Causes each accident, and waits until its state stands.
 
-use std::fs;
+use std::{fs, time::Instant};
 
 use reqwest::Method;
 use ringmaster_shared::member::Lifecycle;
@@ -9,11 +9,12 @@ use serde_json::json;
 use test_support::{
     binaries::{install, write_program},
     process,
+    program::Program,
 };
 
 use crate::{
     operator::Operator,
-    site::{PORT, Site, Views, run},
+    site::{POLL, PORT, Site, Views, run},
     story::{Accident, At},
 };
 
@@ -71,6 +72,21 @@ impl Operator {
             Accident::Wipe | Accident::Split | Accident::Rename => {
                 self.start_empty(accident, n).await;
             }
+            Accident::WipeTwo => {
+                let next = (n + 1) % self.site.machines.len();
+                self.kill_and_lose_data(next).await;
+                self.start_empty(Accident::Wipe, n).await;
+                self.start_empty(Accident::Wipe, next).await;
+            }
+            Accident::OtherRestart => {
+                self.start_other_console("restart --rolling --pause 600 --yes", "a pause of")
+                    .await;
+            }
+            Accident::LostConsole => {
+                self.start_other_console("restart --clean --yes", "holds until")
+                    .await;
+                self.other_console = None;
+            }
             Accident::OldCopy => self.restore_old_copy(n).await,
             Accident::Move => {
                 self.stop(n).await;
@@ -115,6 +131,29 @@ impl Operator {
                 })
         };
         self.site.until(SETTLES_S, is_marked).await;
+    }
+
+    /// Returns when the console has printed `words` after its plan, or has ended.
+    async fn start_other_console(&mut self, line: &str, words: &str) {
+        let (mut command, log) = (
+            self.site.console(&self.site.endpoints()),
+            self.site.root.join("other-console"),
+        );
+        self.other_console = None;
+        let _ = fs::remove_file(&log);
+        let mut console = Program::start(command.args(line.split(' ')), &log);
+        let printed = || fs::read_to_string(&log).unwrap_or_default();
+        let has_arrived = || {
+            printed()
+                .split_once("preflight")
+                .is_some_and(|(_, rest)| rest.contains(words))
+        };
+        let began = Instant::now();
+        while console.is_running() && !has_arrived() && began.elapsed().as_secs() < SETTLES_S {
+            tokio::time::sleep(POLL / 40).await;
+        }
+        self.note(&printed());
+        self.other_console = Some(console);
     }
 
     async fn stop(&mut self, n: usize) {

@@ -266,7 +266,14 @@ impl Operator {
                     && !printed.contains("no answer")
                     && share.is_some_and(|share| share != 90)
             }),
-            ("bundle", [file]) => {
+            ("restart --finish" | "restart --abort", _) => first_wrong(&|n, view| {
+                let lease = |view: &ClusterResponse| {
+                    Some(view.status.node.procedure.as_ref()?.procedure.id.clone())
+                };
+                let is_held = lease(view).is_some() && lease(view) == before.of(n).and_then(lease);
+                is_held && is_seen(&self.site, n, view, after)
+            }),
+            ("bundle" | "backup", [file]) => {
                 (!self.site.root.join(file).exists()).then(|| "there is no file".to_owned())
             }
             (name @ ("put" | "import" | "del"), _) => {

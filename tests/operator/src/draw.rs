@@ -54,7 +54,8 @@ fn likely_after(step: Step) -> &'static [Subcommand] {
             Accident::WrongSeed => &[StartSeed],
             Accident::Candidate => &[Join, Replace],
             Accident::Joining | Accident::StalledJoin => &[Cancel],
-            Accident::Wipe | Accident::OldCopy => &[Refill, Repair, Leave],
+            Accident::Wipe | Accident::WipeTwo | Accident::OldCopy => &[Refill, Repair, Leave],
+            Accident::OtherRestart | Accident::LostConsole => &[RestartFinish, RestartAbort],
             _ => &[
                 Restart,
                 RestartOutdated,

@@ -9,8 +9,9 @@ use serde::Deserialize;
 
 use crate::{
     commands::Line,
+    judge::older_node_that_moves,
     operator::Operator,
-    site::Views,
+    site::{Machine, Views},
     story::{At, Subcommand},
     verdict::{Rule, Verdict},
 };
@@ -223,6 +224,10 @@ impl Operator {
         if name == "adopt" && ended.code == 4 && self.repair_network(&ended.err) {
             return Ok(true);
         }
+        if let Some(id) = older_node_that_moves(&ended, &self.site.views().await) {
+            return Box::pin(self.run_advised(finding, &Line::parse(&format!("restart {id}"))))
+                .await;
+        }
         // the cluster may have changed since the doctor saw it
         let what = format!(
             "{} proposes `{name}`, which fails: {}",
@@ -252,13 +257,7 @@ impl Operator {
         let mut machines = self.site.machines.iter_mut();
         let Some(n) = machines.position(|machine| machine.id == id && !machine.has_process())
         else {
-            let is_hung = self
-                .site
-                .machines
-                .iter()
-                .any(|machine| machine.id == id && machine.is_paused);
-            let has_checked =
-                finding.text().contains("$ ps ") || (is_hung && command.contains('<'));
+            let has_checked = finding.text().contains("$ ps ");
             let what = format!(
                 "{} proposes to start {id}, but a process has its port",
                 finding.code
@@ -301,12 +300,10 @@ impl Operator {
     /// `kill -CONT PID`; without such a process, the advice is to start the node.
     async fn resume_advised(&mut self, command: &str) -> bool {
         let pid = command.rsplit(' ').next().and_then(|pid| pid.parse().ok());
-        let Some(n) = self
-            .site
-            .machines
-            .iter()
-            .position(|machine| machine.is_paused && machine.pid() == pid)
-        else {
+        let is_meant = |machine: &Machine| {
+            machine.is_paused && pid.is_none_or(|pid| machine.pid() == Some(pid))
+        };
+        let Some(n) = self.site.machines.iter().position(is_meant) else {
             return false;
         };
         self.note(&format!("$ {command}"));

@@ -171,6 +171,7 @@ impl Operator {
                     .iter()
                     .any(|words| why.contains(words));
             let was_accepted = !has_tried_paths
+                && older_node_that_moves(&ended, &before.views).is_none()
                 && plan
                     .as_ref()
                     .is_some_and(|plan| plan.code == 0 && !announces_refusal(plan));
@@ -338,6 +339,18 @@ impl Operator {
         }
         Ok(())
     }
+}
+
+/// A node of 0.6.0 reports its new port only in this refusal, so neither a plan nor the doctor can know it.
+pub fn older_node_that_moves(refusal: &Ended, views: &Views) -> Option<String> {
+    let nodes = views.all().map(|(_, view)| &view.status.node);
+    let older = nodes.filter(|node| node.version == "0.6.0");
+    let mut ids = older.map(|node| node.id.to_string());
+    ids.find(|id| {
+        refusal
+            .err
+            .contains(&format!("{id} keeps running: its address would change"))
+    })
 }
 
 /// The plan of a command for single nodes exits with 0 in any case.

@@ -5,6 +5,7 @@ use std::{path::Path, time::Instant};
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use test_support::program::Program;
 
 use crate::{
     Programs,
@@ -31,6 +32,8 @@ pub struct Operator {
     /// The last command of the doctor, if it has failed.
     pub failed_advice: Option<String>,
     pub has_started_all: bool,
+    /// That of a second operator.
+    pub other_console: Option<Program>,
     began: Instant,
 }
 
@@ -43,6 +46,7 @@ pub async fn play(programs: Programs, root: &Path, story: &Story) -> Report {
         plan_id: None,
         has_started_all: false,
         failed_advice: None,
+        other_console: None,
         began: Instant::now(),
     };
     operator.report.fault = Box::pin(operator.play(story)).await.err();

@@ -16,6 +16,8 @@ pub enum Accident {
     Pause,
     /// It starts with an empty data directory and a seed.
     Wipe,
+    /// It and the next node start with empty data directories at the same time.
+    WipeTwo,
     /// It starts with an older copy of its data directory.
     OldCopy,
     /// It starts with another ID and an empty data directory, at the same address.
@@ -55,6 +57,10 @@ pub enum Accident {
     Tunnel,
     /// The console does not reach this node.
     Firewall,
+    /// Another console pauses between two nodes of its rolling restart.
+    OtherRestart,
+    /// Another console is killed during its clean restart.
+    LostConsole,
 }
 
 /// The subcommands that change something, with the flags that make a difference.
