@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use ringmaster_client::Client;
 use ringmaster_shared::{
-    api::ring::ClusterResponse,
+    api::{health::StatusResponse, ring::ClusterResponse},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -35,7 +35,9 @@ pub async fn wait_for_effect(
     let node = &sent.node_id;
     let lifecycle = before.status_of(node).map(|status| status.node.lifecycle);
     let gate: fn(&Snapshot, &Snapshot, &NodeId, Duration) -> Gate = match order {
-        NodeOrder::Restart => |before, now, node, _| is_back(before, now, node),
+        NodeOrder::Restart => |before, now, node, waited| {
+            still_waits(before, now, node, waited).unwrap_or_else(|| is_back(before, now, node))
+        },
         NodeOrder::Standby { .. } => |before, now, node, _| is_in_standby(before, now, node),
         NodeOrder::Start if matches!(lifecycle, Some(Lifecycle::Standby | Lifecycle::Joining)) => {
             |_, now, node, waited| has_started(now, node, waited)
@@ -87,6 +89,22 @@ pub async fn wait_for_effect(
         }
         tokio::time::sleep(poll_pause(began)).await;
     }
+}
+
+/// A node that waited for an operator or for other replicas does so again, so it will not serve soon.
+fn still_waits(before: &Snapshot, now: &Snapshot, node: &NodeId, waited: Duration) -> Option<Gate> {
+    let (old, new) = (before.status_of(node)?, now.status_of(node)?);
+    let is_recovering = [old, new]
+        .iter()
+        .all(|own| own.node.lifecycle == Lifecycle::Recovering);
+    let copied = |own: &StatusResponse| {
+        own.replication
+            .copying
+            .map_or(0, |progress| progress.copied)
+    };
+    let is_stuck = is_recovering && new.node.generation > old.node.generation && copied(new) == 0;
+    (is_stuck && waited >= SEEN_WITHIN)
+        .then(|| Gate::Met(format!("restarted, and is still {}", describe_state(new))))
 }
 
 /// Its new process serves, also in the view of the peers that considered it alive. The next restart depends on that view.
