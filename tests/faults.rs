@@ -27,6 +27,7 @@ mod resurrection;
 mod returning;
 mod salvage;
 mod space;
+mod stale_listing;
 mod stale_tags;
 mod synced;
 mod unread_log;

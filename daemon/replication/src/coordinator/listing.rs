@@ -50,6 +50,8 @@ struct Page {
 
 /// Partitions, each with the replicas that must answer for it.
 type Listed = [(PartitionId, QuorumRequirement)];
+/// Members, each with the reason.
+type Unreachable = BTreeMap<NodeId, String>;
 type Pages = BTreeMap<NodeId, Page>;
 
 /// The complete part of the merged answers.
@@ -73,7 +75,7 @@ impl Coordinator {
         let began = Instant::now();
         let deadline = began + timeout;
         let (mut walk, mut deadlines) = (Walk::new(request), BTreeMap::new());
-        let mut is_partial = false;
+        let (mut is_partial, mut silent) = (false, Unreachable::new());
         loop {
             match walk.step() {
                 Step::Done => break,
@@ -81,21 +83,29 @@ impl Coordinator {
                 _ if walk.has_advanced() && began.elapsed() > timeout / 2 => break,
                 Step::List { after, limit } => {
                     let (topology, prefix) = (inner.topology()?, &request.prefix);
-                    let listed = inner.listed_partitions(&topology, request);
+                    let listed = inner.listed_partitions(&topology, request, &silent);
                     let is_stale = listed
                         .iter()
                         .any(|(p, need)| *need != topology.requirement(*p, Access::Read));
                     is_partial |=
                         is_stale || listed.len() < usize::from(topology.partition_count());
-                    let pages = inner.pages(
-                        &topology,
-                        &listed,
-                        prefix,
-                        after.as_deref(),
-                        limit,
-                        deadline,
-                    );
-                    if let Some(pages) = pages.await? {
+                    // gossip may not know of a cut, so half of the time is left for the replicas that answer
+                    let may_lower =
+                        (request.allows_stale || request.allows_partial) && silent.is_empty();
+                    let patience = if may_lower {
+                        deadline.min(Instant::now() + timeout / 2)
+                    } else {
+                        deadline
+                    };
+                    let range = (prefix.as_str(), after.as_deref(), limit);
+                    let pages = match inner
+                        .pages(&topology, &listed, range, &mut silent, patience)
+                        .await
+                    {
+                        Err(_) if may_lower && !silent.is_empty() => continue,
+                        pages => pages?,
+                    };
+                    if let Some(pages) = pages {
                         let replicas: Vec<_> = (0..topology.partition_count())
                             .map(|p| topology.requirement(p, Access::Read).replicas())
                             .collect();
@@ -112,9 +122,14 @@ impl Coordinator {
                     }
                 }
                 Step::Check(keys) => {
-                    let checks = keys
-                        .iter()
-                        .map(|key| inner.presence(key.clone(), request.allows_stale, deadline));
+                    let patience = if silent.is_empty() {
+                        deadline
+                    } else {
+                        deadline.min(Instant::now() + timeout / 8)
+                    };
+                    let checks = keys.iter().map(|key| {
+                        inner.presence(key.clone(), request.allows_stale, (patience, deadline))
+                    });
                     let found = try_join_all(checks).await?;
                     walk.checked(&found.iter().map(|p| p.has_value()).collect::<Vec<_>>());
                     for (key, presence) in keys.into_iter().zip(found) {
@@ -184,7 +199,12 @@ impl Coordinator {
 }
 
 impl Inner {
-    fn listed_partitions(&self, topology: &Topology, request: &ListRequest) -> Box<Listed> {
+    fn listed_partitions(
+        &self,
+        topology: &Topology,
+        request: &ListRequest,
+        silent: &Unreachable,
+    ) -> Box<Listed> {
         let is_wanted = |p: &_| {
             request
                 .partitions
@@ -203,7 +223,7 @@ impl Inner {
                     .is_none_or(|m| m.state.lifecycle != Lifecycle::Recovering)
             };
             let reachable: Vec<_> = ids
-                .filter(|id| !unreachable.contains_key(id))
+                .filter(|id| !unreachable.contains_key(id) && !silent.contains_key(id))
                 .filter(has_data)
                 .collect();
             let lowered = all.clone().map(|(p, need)| {
@@ -221,14 +241,13 @@ impl Inner {
     }
 
     /// Asks every reachable replica; fails unless each of the `listed` partitions gets a read quorum. `None` if the
-    /// topology has changed.
+    /// topology has changed. It skips those in `silent`; after a failure, it adds those that have not answered.
     async fn pages(
         &self,
         topology: &Topology,
         listed: &Listed,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
+        (prefix, after, limit): (&str, Option<&str>, usize),
+        silent: &mut Unreachable,
         deadline: Instant,
     ) -> Result<Option<Pages>, ReplicationError> {
         let mut groups = Vec::new();
@@ -240,7 +259,11 @@ impl Inner {
             groups.extend_from_slice(&need.groups);
         }
         let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
-        let reach = self.unreachable_members(topology).into_iter().collect();
+        let reach = silent
+            .clone()
+            .into_iter()
+            .chain(self.unreachable_members(topology))
+            .collect();
         let mut responses =
             QuorumTracker::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
         require_quorums(listed, responses.waiting(), responses.missing())?;
@@ -271,20 +294,35 @@ impl Inner {
         let Some(pages) = pages.await? else {
             return Ok(None);
         };
-        require_quorums(listed, responses.responders(), responses.missing())?;
+        require_quorums(listed, responses.responders(), responses.missing()).inspect_err(|_| {
+            let others = replicas
+                .iter()
+                .filter(|id| !responses.responders().contains(id) && *id != self.ctx.me());
+            let why = |id| {
+                responses
+                    .missing()
+                    .get(id)
+                    .map_or("no answer in time", String::as_str)
+            };
+            silent.extend(others.map(|id| (id.clone(), why(id).to_owned())));
+        })?;
         Ok(Some(pages.into_iter().collect()))
     }
 
-    /// Reads a disputed key with a quorum, which also repairs or expires it.
+    /// Reads a disputed key with a quorum, which also repairs or expires it. A stale listing waits for that only until
+    /// `patience`.
     async fn presence(
         self: &Arc<Self>,
         key: Key,
         allows_stale: bool,
-        deadline: Instant,
+        (patience, deadline): (Instant, Instant),
     ) -> Result<Presence, ReplicationError> {
-        match self.read(&key, Consistency::Quorum, deadline).await {
+        let wait_until = if allows_stale { patience } else { deadline };
+        match self.read(&key, Consistency::Quorum, wait_until).await {
             Ok(outcome) => Ok(outcome.record.presence()),
-            Err(ReplicationError::QuorumNotMet { .. }) if allows_stale => {
+            Err(ReplicationError::QuorumNotMet { .. } | ReplicationError::Deadline { .. })
+                if allows_stale =>
+            {
                 let outcome = Box::pin(self.read(&key, Consistency::One, deadline)).await?;
                 Ok(outcome.record.presence())
             }
