@@ -17,8 +17,8 @@ use serde::Serialize;
 
 use crate::{
     cluster::{
-        duplicates, reach::reached_by, split::several_clusters, state::describe_state,
-        target::members_of,
+        duplicates, reach::reached_by, restart::DrainCause, split::several_clusters,
+        state::describe_state, target::members_of,
     },
     collect::{
         Snapshot,
@@ -113,7 +113,7 @@ pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
     found.epoch = topology.epoch;
 
     let mut serving: BTreeMap<&NodeId, &ClusterResponse> = BTreeMap::new();
-    let mut absent = Vec::new();
+    let (mut absent, mut drained) = (Vec::new(), BTreeSet::new());
     for member in members_of(&newest.ring, &newest.members) {
         found.members += 1;
         let Some((id, view)) = views.get_key_value(&member.id) else {
@@ -123,6 +123,10 @@ pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
             absent.push(format!("{} at {}: {why}", member.id, member.address));
             continue;
         };
+        let is_current = view.ring.epoch == topology.epoch && !view.status.storage.read_only;
+        if is_current && DrainCause::of(&view.status) == Some(DrainCause::Operator) {
+            drained.insert(member.id.clone());
+        }
         match obstacle(view, topology.epoch) {
             Some(why) => absent.push(why),
             None => drop(serving.insert(id, view)),
@@ -146,7 +150,7 @@ pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
     }
     found
         .missing
-        .extend(out_of_reach(&serving, &topology, wanted));
+        .extend(out_of_reach(&serving, &drained, &topology, wanted));
     if !found.missing.is_empty() {
         // they may be the cause; a missing member alone does not matter for this goal
         found.missing.append(&mut absent);
@@ -157,6 +161,7 @@ pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
 /// Serving nodes that cannot reach a quorum, or each other: clients use any of them as coordinator.
 fn out_of_reach(
     serving: &BTreeMap<&NodeId, &ClusterResponse>,
+    drained: &BTreeSet<NodeId>,
     topology: &Topology,
     wanted: usize,
 ) -> Vec<String> {
@@ -164,7 +169,8 @@ fn out_of_reach(
     let of = |(id, view): (&&NodeId, &&ClusterResponse)| {
         let alive = reached_by(&view.status, &view.members.available());
         let sees = &alive & &all;
-        let counts = partition_counts(topology, &sees);
+        // a drained node still counts as a replica
+        let counts = partition_counts(topology, &(&sees | &(&alive & drained)));
         let (without, total) = (counts.unavailable, counts.total);
         if without > 0 && partition_counts(topology, &alive).unavailable == 0 {
             // they have just died, or only this command does not reach them
