@@ -40,7 +40,7 @@ redis: false
 env: []
 
 # Further fields of every pod's spec, such as imagePullSecrets, nodeSelector and tolerations.
-# Maps are merged with those of the chart. Jobs ignore the rules that spread pods, and the update job keeps its account.
+# Maps are merged with those of the chart. Jobs ignore initContainers and the rules that spread pods, and the update job keeps its account.
 pod: {}
 
 backup:

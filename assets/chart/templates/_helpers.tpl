@@ -39,7 +39,7 @@ securityContext:
 
 {{/* The pod of a job. The rules that spread the nodes could leave no machine for it, and it has an account of its own. */}}
 {{- define "ringd.jobPod" -}}
-{{- $given := omit (deepCopy (.Values.pod | default dict)) "affinity" "topologySpreadConstraints" "serviceAccountName" "automountServiceAccountToken" }}
+{{- $given := omit (deepCopy (.Values.pod | default dict)) "affinity" "initContainers" "topologySpreadConstraints" "serviceAccountName" "automountServiceAccountToken" }}
 {{- with ((.Values.pod).affinity).nodeAffinity }}{{ $_ := set $given "affinity" (dict "nodeAffinity" .) }}{{ end }}
 {{- mergeOverwrite (include "ringd.defaults" . | fromYaml) $given | toYaml }}
 {{- end }}
@@ -71,14 +71,17 @@ topologySpreadConstraints:
 {{/* Refuses the values that the chart would override, or that would break its Services and probes. */}}
 {{- define "ringd.check" -}}
 {{- if eq (toString .Values.enabled) "false" }}{{ fail "enabled: false needs `condition: ringmaster.enabled` in the dependency" }}{{ end }}
-{{- range list "containers" "initContainers" "volumes" "restartPolicy" "serviceAccount" "hostname" "subdomain" }}
+{{- range list "containers" "volumes" "restartPolicy" "serviceAccount" "hostname" "subdomain" }}
 {{- if hasKey ($.Values.pod | default dict) . }}{{ fail (printf "the chart sets pod.%s itself" .) }}{{ end }}
 {{- end }}
-{{- $own := list "NODE_ID" "PORT" "BIND" "ADVERTISE" "DATA_DIR" "WAIT_AFTER_LEAVE" "EXISTING_CLUSTER" "TLS_DIR" "TOKENS_FILE" "GOSSIP_KEYRING_FILE" }}
-{{- if .Values.redis }}{{ $own = append $own "REDIS_PORT" }}{{ end }}
-{{- if .Values.zones }}{{ $own = append $own "CONFIG" }}{{ end }}
+{{- /* Each with the value that the chart gives it, which changes nothing. */}}
+{{- $own := dict "NODE_ID" "$(POD_NAME)" "PORT" "8081" "BIND" "0.0.0.0" "ADVERTISE" nil "DATA_DIR" "/var/lib/ringd" "WAIT_AFTER_LEAVE" "true" "EXISTING_CLUSTER" nil "TLS_DIR" "/etc/ringd" "TOKENS_FILE" "/etc/ringd/tokens.toml" "GOSSIP_KEYRING_FILE" "/etc/ringd/keyring" }}
+{{- if .Values.redis }}{{ $_ := set $own "REDIS_PORT" "6379" }}{{ end }}
+{{- if .Values.zones }}{{ $_ := set $own "CONFIG" "/tmp/ringd.toml" }}{{ end }}
 {{- range .Values.env }}
-{{- if and (hasPrefix "RINGD_" .name) (has (trimPrefix "RINGD_" .name) $own) }}{{ fail (printf "env: the chart sets %s itself" .name) }}{{ end }}
+{{- $name := trimPrefix "RINGD_" .name }}
+{{- $is_same := and .value (eq (toString .value) (toString (get $own $name))) }}
+{{- if and (hasPrefix "RINGD_" .name) (hasKey $own $name) (not $is_same) }}{{ fail (printf "env: the chart sets %s itself" .name) }}{{ end }}
 {{- end }}
 {{- end }}
 

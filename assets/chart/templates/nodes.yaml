@@ -39,9 +39,11 @@ spec:
       labels: {app.kubernetes.io/name: {{ $name }}}
       annotations: {kubectl.kubernetes.io/default-container: ringd}
     spec:
-      {{- mergeOverwrite (include "ringd.nodeDefaults" . | fromYaml) (deepCopy (.Values.pod | default dict)) | toYaml | nindent 6 }}
-      {{- if .Values.zones }}
+      {{- mergeOverwrite (include "ringd.nodeDefaults" . | fromYaml) (omit (deepCopy (.Values.pod | default dict)) "initContainers") | toYaml | nindent 6 }}
+      {{- if or .Values.zones (.Values.pod).initContainers }}
       initContainers:
+      {{- end }}
+      {{- if .Values.zones }}
         - name: zone
           {{- include "ringd.container" (.Values.jobImage | default .Values.image) | nindent 10 }}
           command: [ringmaster, kubernetes, zone, $(MACHINE), /tmp/ringd.toml]
@@ -52,6 +54,9 @@ spec:
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      {{- end }}
+      {{- range (.Values.pod).initContainers }}
+        - {{ toJson . }}
       {{- end }}
       containers:
         - name: ringd
