@@ -33,6 +33,12 @@ impl Choice {
     /// The backup at `path`, or the latest trusted one in it. For a `cluster` to restore into, its own backups come
     /// first, and then those of the cluster that it has replaced.
     pub fn of(path: &Path, cluster: Option<&ClusterId>, now: Timestamp) -> anyhow::Result<Self> {
+        if path.is_file() {
+            bail!(
+                "{} is a file, but a backup is a directory; `ringmaster import` reads an export",
+                path.display()
+            );
+        }
         let named = path.join(MANIFEST).exists().then(|| Backup::open(path));
         let unusable = match named {
             Some(Ok(backup)) => return Ok(Self::named(backup, now)),

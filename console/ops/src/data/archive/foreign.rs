@@ -26,6 +26,10 @@ const ENTRY_BYTES_MAX: usize = 16 * MIB;
 /// The default of `limits.value_bytes`.
 const VALUE_BYTES_DEFAULT: usize = MIB;
 
+/// Plain text may look like base64, so only `flags` shows that a list is from Consul.
+const WITHOUT_FLAGS: &str = "no entry has \"flags\", so its values may be base64 or plain. If it is a file for `consul kv import`, \
+    import the output of `jq 'map(.flags = 0)'`; `put --batch` would store the values as they are";
+
 /// Where a file comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
@@ -86,6 +90,8 @@ struct Pair {
     has_lease: bool,
     /// Only Consul has them.
     has_flags: bool,
+    /// Only etcd has one. Its `kvs` alone are a list, like an export of Consul.
+    has_revision: bool,
 }
 
 /// `etcdctl` prints numbers, and etcd's HTTP API prints them as strings.
@@ -130,6 +136,7 @@ pub fn convert(
         current: Pair::default(),
         has_keys: false,
         has_values: false,
+        has_flags: false,
     };
     let mut json =
         serde_json::Deserializer::from_reader(BufReader::new(Limited { from: text, left }));
@@ -144,9 +151,13 @@ pub fn convert(
     }
     json.end()
         .context("more follows the export; import one export at a time")?;
+    ensure!(
+        pairs.source == Source::Etcd || pairs.has_flags || !pairs.has_keys,
+        WITHOUT_FLAGS
+    );
     // etcd omits an empty value, so one key alone does not show the flag
     ensure!(
-        source != Source::Etcd || pairs.has_values || !pairs.has_keys || rules.empty_values,
+        pairs.source != Source::Etcd || pairs.has_values || !pairs.has_keys || rules.empty_values,
         "no key has a value; export them without --keys-only, or give --empty-values if all values are empty"
     );
     Ok(pairs.skipped)
@@ -195,6 +206,7 @@ struct Pairs<'a> {
     current: Pair,
     has_keys: bool,
     has_values: bool,
+    has_flags: bool,
 }
 
 impl Pairs<'_> {
@@ -207,10 +219,10 @@ impl Pairs<'_> {
 
     fn take_current(&mut self) -> anyhow::Result<()> {
         let pair = &self.current;
-        ensure!(
-            self.source == Source::Etcd || pair.has_flags,
-            "it is a list, but not from `consul kv export`; for a list of keys and values use `put --batch`"
-        );
+        self.has_flags |= pair.has_flags;
+        if pair.has_revision && !self.has_keys {
+            self.source = Source::Etcd;
+        }
         let key = pair.key.as_ref().context("an entry has no key")?;
         self.has_keys = true;
         self.has_values |= pair.value.is_some();
@@ -229,7 +241,12 @@ impl Pairs<'_> {
             None => Vec::new(),
             Some(value) => {
                 let bytes = value.contents().and_then(|text| STANDARD.decode(text).ok());
-                bytes.context("its value is not base64")?
+                let is_plain = self.source == Source::Consul && !self.has_flags;
+                bytes.context(if is_plain {
+                    "its value is not base64; for a list of keys and plain values use `put --batch`"
+                } else {
+                    "its value is not base64"
+                })?
             }
         };
         if pair.has_lease && !self.rules.with_leases {
@@ -331,6 +348,7 @@ impl<'de> Visitor<'de> for &mut Pair {
                     self.has_lease = session.is_some_and(|id| !id.is_empty());
                 }
                 _ => {
+                    self.has_revision |= name == "mod_revision";
                     self.has_flags |= name.eq_ignore_ascii_case("flags");
                     map.next_value::<IgnoredAny>()?;
                 }
@@ -369,6 +387,21 @@ mod tests {
         };
         assert_eq!(converted(keys_only, rules).expect("valid").0.len(), 2);
         assert!(refusal(r#"{"header":{},"count":"4"}"#).contains("--count-only"));
+    }
+
+    #[test]
+    fn a_list_is_decoded_only_if_some_entry_shows_its_source() {
+        for list in [
+            r#"[{"key":"a","value":"MQ=="},{"key":"b","flags":0,"value":"Mg=="}]"#,
+            r#"[{"key":"YQ==","mod_revision":4,"value":"MQ=="},{"key":"Yg==","mod_revision":5,"value":"Mg=="}]"#,
+        ] {
+            let (lines, _) = converted(list, Rules::default()).expect(list);
+            assert_eq!(
+                lines,
+                [r#"{"key":"a","value":1}"#, r#"{"key":"b","value":2}"#]
+            );
+        }
+        assert!(refusal(r#"[{"key":"a","value":"MQ=="}]"#).contains("map(.flags = 0)"));
     }
 
     #[test]

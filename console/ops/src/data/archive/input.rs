@@ -114,7 +114,10 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
         if let Some(source) = Source::of(head) {
             return foreign::convert(source, text, rules, add);
         }
-        Lines::new(text, name.to_owned()).try_for_each(|entry| add(entry?))?;
+        let mut lines = Lines::new(text, name.to_owned()).peekable();
+        // what a failed export leaves in a pipe
+        ensure!(lines.peek().is_some(), "it is empty");
+        lines.try_for_each(|entry| add(entry?))?;
         Ok(Skipped::default())
     })
 }
@@ -123,7 +126,8 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
 pub(super) fn collect(
     read: impl FnOnce(&mut dyn FnMut(Entry) -> anyhow::Result<()>) -> anyhow::Result<Skipped>,
 ) -> anyhow::Result<(Input, Skipped)> {
-    let file = tempfile::tempfile().context("cannot create a temporary file")?;
+    let file = tempfile::tempfile()
+        .context("cannot create a file in the directory for temporary files (TMPDIR)")?;
     let mut out = GzEncoder::new(file, Compression::fast());
     let (mut keys, mut has_deadlines, mut has_collections) = (0, false, false);
     let mut known = HashSet::new();
@@ -160,8 +164,12 @@ pub(super) fn collect(
 /// Refuses what is not JSON in UTF-8, with the way to a file that is.
 fn check_format(head: &[u8]) -> anyhow::Result<()> {
     match head {
-        // what a failed export leaves in a pipe
-        [] => bail!("it is empty"),
+        [b'R', b'E', b'D', b'I', b'S', b'0', ..] => {
+            bail!("it is a dump of Redis; load it into a Redis, and import redis://HOST:PORT")
+        }
+        [b'{', b'\n' | b'\r', ..] if Source::of(head).is_none() => {
+            bail!("it is indented, but each entry needs one line; import the output of `jq -c .`")
+        }
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{' | b'[', 0, ..] | [0, b'{' | b'[', ..] => {
             bail!("it is UTF-16 text; convert it with `iconv -f UTF-16 -t UTF-8`")
         }

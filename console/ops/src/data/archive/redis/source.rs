@@ -40,12 +40,14 @@ pub fn parse(
     let url = redis::parse_redis_url(text).context(INVALID)?;
     let mut target = text.into_connection_info().ok().context(INVALID)?;
     let is_socket = url.scheme().ends_with("unix");
-    let is_used =
-        |name: &str| name == "protocol" || (is_socket && ["db", "user", "pass"].contains(&name));
+    let is_used = |name: &str, value: &str| {
+        let repeats_path = name == "db" && url.path().strip_prefix('/') == Some(value);
+        name == "protocol" || repeats_path || (is_socket && ["db", "user", "pass"].contains(&name))
+    };
     let unused: Vec<_> = url
         .query_pairs()
+        .filter(|(name, value)| !is_used(name, value))
         .map(|(name, _)| name)
-        .filter(|name| !is_used(name))
         .collect();
     ensure!(
         !unused.contains(&"db".into()) && url.fragment().is_none(),
