@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    os::unix::fs::{MetadataExt, fchown},
     path::{Path, PathBuf},
 };
 
@@ -92,6 +93,11 @@ impl Catalog {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = rustix::fs::open(&path, flags, Mode::RUSR | Mode::WUSR);
         let file = File::from(file.with_context(|| cannot("open", &path))?);
+        // a lock file of root would block the directory's owner; a second link may lead to any file
+        let (owner, own) = (fs::metadata(dir)?.uid(), file.metadata()?);
+        if own.uid() == 0 && own.nlink() == 1 {
+            let _ = fchown(&file, Some(owner), None);
+        }
         match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::AGAIN | Errno::ACCESS) => {
                 let holder = fcntl_getlk(&file, &FlockType::WriteLock.into());
