@@ -207,3 +207,82 @@ async fn values_beyond_the_limit_of_a_response_are_read_in_several() {
     let get = "ringmaster list k/b | ringmaster get --batch - > /dev/null";
     store.succeeds(get, "").await;
 }
+
+/// A reader that has ended before the first byte, a full disk, and the output of a program that has failed.
+#[tokio::test]
+async fn no_archive_is_cut_off_and_no_input_is_misread_in_silence() {
+    let store = Store::start().await;
+    store.add(["k"]).await;
+    let dir = tempfile::tempdir().expect("temp dir");
+    let closed = r#"cd "$1"; mkfifo p; exec 3<>p 4>p 3<&-; rm p; ringmaster"#;
+    let mut cases = vec![
+        (format!("{closed} export >&4"), 0, "is incomplete"),
+        (format!("{closed} get k --raw >&4"), 0, "is incomplete"),
+        (format!("{closed} bundle - >&4"), 1, "is cut off"),
+        (format!("{closed} list >&4"), 0, ""),
+        (
+            "ringmaster restore /etc/hostname".to_owned(),
+            1,
+            "`ringmaster import`",
+        ),
+        (
+            "ringmaster export | jq . | ringmaster import -".to_owned(),
+            1,
+            "jq -c",
+        ),
+        (
+            "echo REDIS0011 | ringmaster import -".to_owned(),
+            1,
+            "redis://",
+        ),
+        (
+            "ringmaster export | TMPDIR=/none ringmaster import -".to_owned(),
+            1,
+            "TMPDIR",
+        ),
+        (
+            "ringmaster -e 1 get k -e $RINGMASTER_ENDPOINTS".to_owned(),
+            0,
+            "localhost:1 is ignored",
+        ),
+        (
+            "ringmaster start node-1 --seed me:secret@host:9".to_owned(),
+            2,
+            "***@host",
+        ),
+    ];
+    for verb in [
+        "export",
+        "get k",
+        "get k --raw",
+        "list",
+        "bundle -",
+        "ring",
+        "status -o json",
+        "keyring generate",
+    ] {
+        cases.push((
+            format!("ringmaster {verb} > /dev/full"),
+            1,
+            "cannot write the whole answer",
+        ));
+    }
+    for verb in ["import - --yes", "put --batch -", "open /dev/stdin"] {
+        for input in ["", "\\n", " \\r\\n"] {
+            cases.push((
+                format!("printf '{input}' | ringmaster {verb}"),
+                1,
+                "ringmaster: ",
+            ));
+        }
+    }
+    for (script, code, cause) in cases {
+        let ended = store.run(&script, &dir.path().display().to_string()).await;
+        let is_reported = ended.err.contains(cause) && ended.err.is_empty() == cause.is_empty();
+        assert!(
+            ended.code == Some(code) && is_reported,
+            "{script}: {ended:?}"
+        );
+    }
+    assert_eq!(store.keys().await, ["k".to_owned()].into());
+}

@@ -107,6 +107,9 @@ impl Cli {
             Some(_) => Purpose::Local,
         };
         let common = &mut cli.common;
+        common
+            .warnings
+            .extend(overridden_endpoints(&words, &common.endpoints));
         common.use_cluster(purpose, source).map_err(refused)?;
         common.check_spelling(purpose, source).map_err(refused)?;
         if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
@@ -196,10 +199,35 @@ fn with_format_after_verb(mut words: Vec<OsString>) -> Vec<OsString> {
     words
 }
 
+/// An option after the subcommand overrides the same one before it, which an alias may rely on.
+fn overridden_endpoints(words: &[OsString], used: &[String]) -> Option<String> {
+    let mut words = words.iter().skip(1).map(|word| word.to_string_lossy());
+    let mut ignored = Vec::new();
+    while let Some(word) = words.next().filter(|word| word.starts_with('-')) {
+        let value = BEFORE_VERB
+            .contains(&&*word)
+            .then(|| words.next())
+            .flatten();
+        let list = match &*word {
+            "-e" | "--endpoint" => value.as_deref(),
+            word => word.strip_prefix("--endpoint=").or(word.strip_prefix("-e")),
+        };
+        let given = list
+            .into_iter()
+            .flat_map(|list| list.split(','))
+            .flat_map(crate::config::endpoint::endpoint);
+        ignored.extend(given.filter(|given| !used.contains(given)));
+    }
+    let ignored = Some(ignored.join(",")).filter(|ignored| !ignored.is_empty())?;
+    Some(format!(
+        "warning: --endpoint {ignored} is ignored, because another follows the subcommand"
+    ))
+}
+
 const HOW_TO_RESTART: &str = "say how to restart:\n  \
     NODE       only this node\n  \
     --rolling  one node after the other, while the cluster serves\n  \
-    --clean    all nodes at once; reads and writes are refused for some seconds";
+    --clean    all nodes at once; requests wait meanwhile";
 
 /// The verbs that change nothing. Only these are offered after a typo.
 const HARMLESS: [&str; 24] = [

@@ -54,7 +54,7 @@ use futures_util::{
     future::{LocalBoxFuture, join_all},
 };
 use ringmaster_client::{Client, Error as ClientError, admin::Access};
-use ringmaster_ops::{collect::connect, data::delete::Prefix};
+use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect, data::delete::Prefix};
 
 use crate::{
     cli::{
@@ -63,7 +63,7 @@ use crate::{
         one_cluster,
     },
     exit::{self, Exit},
-    output::{queue, report},
+    output::{is_closed, queue, report},
     signals,
 };
 
@@ -93,11 +93,16 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     }
     let call = call(&client, common, verb);
     let changes = call.changes;
+    let work = async {
+        let exit = exit_of(call.run(&client, common).await);
+        explain_end(common, verb, exit);
+        Ok(exit)
+    };
     if !is_procedure(verb) {
-        return end(call.run(&client, common).await, changes);
+        return end(work.await, changes);
     }
     let exit = exit_of(match queue::start() {
-        Ok(()) => call.run(&client, common).await,
+        Ok(()) => work.await,
         Err(error) => Err(error.into()),
     });
     let is_interrupted = exit == exit::INTERRUPTED;
@@ -106,6 +111,20 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
         .await
         .filter(|_| !is_interrupted);
     end(Ok(signal.map_or(exit, Exit::of_signal)), changes)
+}
+
+/// Adds what the subcommand itself cannot know.
+fn explain_end(common: &Common, verb: &BatchVerb, exit: Exit) {
+    let is_read_back =
+        matches!(verb, BatchVerb::Export(_)) || matches!(verb, BatchVerb::Get(args) if args.raw);
+    if is_read_back && is_closed() {
+        report!("warning: the output is incomplete, because the reader has closed the pipe");
+    }
+    if exit == exit::UNREACHABLE && common.endpoints.join(",") == ENDPOINTS_DEFAULT {
+        report!(
+            "these are the default endpoints; name your nodes with --endpoint HOST:PORT or RINGMASTER_ENDPOINTS"
+        );
+    }
 }
 
 /// Whether the subcommand gives a node much longer to answer than [`SILENCE_MAX`].

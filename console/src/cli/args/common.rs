@@ -164,7 +164,12 @@ impl Common {
         // some nodes of the default cluster, as in `ringmaster -e 10.0.0.2:8081 status`
         let cluster = clusters::find(&self.clusters, &name)?;
         let mut endpoints = self.endpoints.iter().filter(|e| !e.is_empty());
-        if endpoints.all(|e| cluster.endpoints.contains(e)) {
+        if endpoints.all(|e| {
+            cluster
+                .endpoints
+                .iter()
+                .any(|own| own.eq_ignore_ascii_case(e))
+        }) {
             let https = self.access.https;
             self.access = self.access_to(cluster, is_given);
             self.access.https |= https;

@@ -99,10 +99,18 @@ pub struct StartArgs {
     #[arg(value_name = "NODE")]
     pub nodes: Vec<NodeId>,
     /// Join through this node; for a new node whose own seeds do not answer. --endpoint must lead to the new node
-    #[arg(long, value_name = "HOST:PORT", requires = "nodes")]
+    #[arg(long, value_name = "HOST:PORT", requires = "nodes", value_parser = seed)]
     pub seed: Option<String>,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+/// The node checks the rest, but would repeat a password in its error.
+fn seed(text: &str) -> Result<String, &'static str> {
+    if text.contains('@') {
+        return Err("a seed is host:port, without a user and a password");
+    }
+    Ok(text.to_owned())
 }
 
 impl StartArgs {

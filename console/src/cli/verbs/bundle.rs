@@ -19,7 +19,7 @@ use crate::{
         long_work::off_thread,
     },
     exit::{self, Exit},
-    output::{Output, print_bytes, report},
+    output::{Output, is_closed, print_bytes, report},
 };
 
 pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<Exit> {
@@ -56,6 +56,11 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
     }
     if is_printed {
         print_bytes(&bundle.encode()?);
+        if is_closed() {
+            return Err(CliError::failed(
+                "the bundle is cut off, because the reader has closed the pipe",
+            ));
+        }
         return Ok(exit::OK);
     }
     let (verdict, findings) = (bundle.verdict, bundle.findings.len());
