@@ -30,7 +30,12 @@ use super::{
     login::Login,
     recording::{Arrival, Recording, Waited},
 };
-use crate::api::{body, error::ApiError, routes::data::wait, server::client_connection::WAITED};
+use crate::api::{
+    body,
+    error::ApiError,
+    routes::data::wait,
+    server::client_connection::{Discarded, REPEATED_IN, WAITED},
+};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static(HEADER_REQUEST_ID);
 const RING_EPOCH: HeaderName = HeaderName::from_static(HEADER_RING_EPOCH);
@@ -111,13 +116,19 @@ pub async fn around<F: Future<Output = Response>>(
     ))
     .catch_unwind()
     .await;
-    let response = answer.unwrap_or_else(|_| {
+    let mut response = answer.unwrap_or_else(|_| {
         tracing::error!("a bug: {method} {route} panicked (request {request_id})");
         ApiError::internal(format!(
             "a bug in ringd; its log says more about request {request_id}"
         ))
         .into_response()
     });
+    if response.status() == StatusCode::SERVICE_UNAVAILABLE
+        && REPEATED_IN.try_with(|hold| hold.is_active()) == Ok(true)
+    {
+        response.extensions_mut().insert(Discarded);
+        return response;
+    }
     let waited = response
         .extensions()
         .get()

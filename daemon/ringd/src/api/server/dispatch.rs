@@ -14,7 +14,7 @@ use std::{
 use axum::{
     body::{Body, HttpBody},
     extract::Request,
-    http::{StatusCode, Uri},
+    http::Uri,
     response::Response,
 };
 use ringd_base::large::LARGE_BYTES;
@@ -27,7 +27,7 @@ use tower::Service;
 
 use super::{
     backend::Backends,
-    client_connection::{SENDING_HALF, WAITED, sending_half::SendingHalf},
+    client_connection::{Discarded, REPEATED_IN, SENDING_HALF, WAITED, sending_half::SendingHalf},
     refused,
 };
 use crate::api::{
@@ -129,12 +129,15 @@ impl Dispatcher {
                 self.client.mark_delayed();
                 drop(hold.wait(Instant::now(), 0).await);
             }
-            let is_overdue = hold.is_active();
             let request = Request::from_parts(head.clone(), Body::empty());
-            let response = WAITED.scope(arrived.elapsed(), self.route(request)).await;
-            let is_interrupted =
-                response.status() == StatusCode::SERVICE_UNAVAILABLE && hold.is_active();
-            if is_overdue || !is_interrupted {
+            let attempt = WAITED.scope(arrived.elapsed(), self.route(request));
+            // a hold that lasts beyond the wait is overdue
+            let response = if hold.is_active() {
+                attempt.await
+            } else {
+                REPEATED_IN.scope(hold.clone(), attempt).await
+            };
+            if response.extensions().get::<Discarded>().is_none() {
                 self.is_busy.store(head.uri.path() == WATCH_PATH, Relaxed);
                 return response;
             }
@@ -155,7 +158,8 @@ impl Dispatcher {
     }
 }
 
-fn is_held(path: &str) -> bool {
+/// Whether it is a path for clients, and not for operators.
+pub fn is_held(path: &str) -> bool {
     HELD.iter().any(|prefix| path.starts_with(prefix))
 }
 
