@@ -308,8 +308,14 @@ impl Inner {
         }
         let side = if offset_ms > 0 { "ahead of" } else { "behind" };
         let seconds = Duration::from_millis(offset_ms.unsigned_abs()).as_secs_f64();
+        let by = match seconds {
+            ..120.0 => format!("{seconds:.1} s"),
+            ..7_200.0 => format!("{:.0} min", seconds / 60.0),
+            ..172_800.0 => format!("{:.0} h", seconds / 3_600.0),
+            _ => format!("{:.0} days", seconds / 86_400.0),
+        };
         let message = format!(
-            "the clock of {id} is {seconds:.1} s {side} those of two other members; correct it: with a second wrong clock, values may expire early"
+            "the clock of {id} is {by} {side} those of two other members; correct it: with a second wrong clock, values may expire early"
         );
         self.ctx
             .events
