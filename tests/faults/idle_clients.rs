@@ -1,9 +1,14 @@
-//! Replicas reach each other while idle clients use all client connections.
+//! Replicas reach each other, and an operator reaches them, while idle clients use all client connections.
 
 use std::time::Duration;
 
 use serde_json::json;
-use test_support::{cluster::Cluster, wait::GENEROUS};
+use test_support::{
+    cluster::Cluster,
+    command::{endpoints, ringmaster, succeeds},
+    dashboard::{open, quits},
+    wait::GENEROUS,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -18,7 +23,7 @@ const SILENT: usize = 200;
 async fn idle_client(port: u16) -> (TcpStream, bool) {
     let stream = TcpStream::connect(("127.0.0.1", port)).await;
     let mut stream = stream.expect("the node listens");
-    let request = b"GET /healthz HTTP/1.1\r\nhost: h\r\n\r\n";
+    let request = b"GET /readyz HTTP/1.1\r\nhost: h\r\nuser-agent: leaky/1\r\n\r\n";
     stream.write_all(request).await.expect("sent");
     let mut status = [0_u8; 12];
     let read = timeout(GENEROUS, stream.read_exact(&mut status)).await;
@@ -65,4 +70,59 @@ async fn replicas_reach_each_other_when_clients_use_all_connections() {
         assert_eq!(reply.status, 200, "write {n}: {}", reply.text());
     }
     drop(connections);
+}
+
+#[tokio::test]
+async fn the_operator_gets_in_and_sees_who_holds_the_connections() {
+    let limits = [
+        ("RINGD_LIMITS_HEADER_TIMEOUT", "10m"),
+        ("RINGD_LIMITS_CONNECTIONS", "64"),
+    ];
+    let cluster = Cluster::start_with(3, &limits).await;
+    let (all, mut leaked) = (endpoints(&cluster), Vec::new());
+    for node in &cluster.nodes {
+        while let (connection, true) = idle_client(node.port).await {
+            leaked.push(connection);
+        }
+    }
+    let api = test_support::client::Api::new(test_support::client::http(), cluster.nodes[0].port);
+    let status = async |path| {
+        api.send(reqwest::Method::GET, path, None)
+            .await
+            .expect("a response")
+            .status
+    };
+    assert_eq!(
+        [
+            status("/healthz").await,
+            status("/metrics").await,
+            status("/api/v1/data/k").await
+        ],
+        [200, 200, 503]
+    );
+    let doctor = ringmaster(&all, &["doctor"]).await.out;
+    assert!(
+        doctor.contains("CONNECTIONS_FULL") && doctor.contains("by 127.0.0.1 (leaky)"),
+        "{doctor}"
+    );
+    let mut console = open(&all);
+    console.wait_for("the holders", GENEROUS, |s| {
+        s.contains("3 of 3 serve") && s.contains("(leaky)")
+    });
+    quits(&mut console);
+    let dir = tempfile::tempdir().expect("a directory");
+    let backup = format!("backup {}", dir.path().display());
+    for line in [
+        "put k 1",
+        &backup,
+        "top",
+        "logs node-1",
+        "limit add --prefix none/ --rate 0",
+        "drain node-3",
+        "resume node-3",
+        "restart --clean --yes",
+        "restart node-2 --yes",
+    ] {
+        succeeds(&all, &line.split(' ').collect::<Vec<_>>()).await;
+    }
 }

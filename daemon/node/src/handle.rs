@@ -283,6 +283,7 @@ impl Node {
             copying: repair.copying,
             votes_forgotten: self.topology.acceptor_state_lost(),
             overloaded: self.admission.pressure().overloaded,
+            connections_full: self.metrics.clients.describe_if_full(unix_ms()),
             background: self.jobs.status(),
             redis_refusals: self.redis.refusals(
                 self.topology

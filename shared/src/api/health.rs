@@ -595,6 +595,8 @@ pub enum ProblemCode {
     /// The node lost its acceptor state, and abstains from ring changes.
     VotesForgotten,
     Overloaded,
+    /// Clients hold all connections.
+    ConnectionsFull,
     /// A background job has panicked.
     JobFailed,
     /// The node listens to the network, and does not enforce TLS.

@@ -7,13 +7,16 @@ use ringmaster_client::{
     admin::{Access, Names, Node},
 };
 pub use ringmaster_pki::provider;
-use ringmaster_shared::{api::top::DASHBOARD_AGENT, rights::Rights};
+use ringmaster_shared::{
+    api::top::{CONSOLE_AGENT, DASHBOARD_AGENT},
+    rights::Rights,
+};
 
 /// Of each request, unless its caller sets another.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const NAMES: Names = Names {
     program: "ringmaster",
-    agent: "ringmaster",
+    agent: CONSOLE_AGENT,
     ca_file: "--ca-file",
     token_file: "--token-file",
 };

@@ -13,6 +13,7 @@ pub enum Code {
     CandidateWaiting,
     CertificateExpires,
     ClockSkew,
+    ConnectionsFull,
     ConsoleDisconnected,
     ConsoleFallback,
     ConsoleSeesOne,
@@ -137,7 +138,8 @@ impl Code {
             | Self::OwnUdpBlocked
             | Self::PathCut
             | Self::UdpBlocked => Check::PathsOpen,
-            Self::DiskSlow
+            Self::ConnectionsFull
+            | Self::DiskSlow
             | Self::LocalHealth
             | Self::NodeCrashes
             | Self::NodeSlow

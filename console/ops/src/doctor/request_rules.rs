@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::{
-    api::{health::StatusResponse, procedure::ProcedureKind},
+    api::{
+        health::{ProblemCode, StatusResponse},
+        procedure::ProcedureKind,
+    },
     error::ErrorCode,
     event::{Details, Event, EventCode, Severity},
     id::NodeId,
@@ -32,8 +35,27 @@ const RELAPSES_WITHIN_MS: u64 = 60_000;
 
 /// Runs after the rules whose findings may explain the failures.
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    found.extend(connections_full(case));
     found.extend(overloaded(case));
     found.extend(failing(case, found));
+}
+
+fn connections_full(case: &Case) -> Option<Finding> {
+    let full = case.reporting(ProblemCode::ConnectionsFull);
+    let since = full.iter().map(|(_, problem)| problem.since).min()?;
+    let holders = full.iter().map(|(_, problem)| problem.message.clone());
+    let title = format!("Clients hold all connections of {}", names_of(&full));
+    let finding = Finding::warning(Code::ConnectionsFull, title)
+        .explain(
+            "New clients are refused, and a dashboard gets no live feed. Connected clients, the other nodes, \
+             /healthz and this console still work.",
+        )
+        .brief(holders.clone().take(1).map(|held| held + "."))
+        .brief(["Restart the program that leaks them, or raise limits.connections.".to_owned()])
+        .evidence(holders)
+        .advise("If one program holds most of them, it probably leaks connections: restart it.")
+        .advise("Otherwise raise limits.connections, and the limit of open files if the node's log names it.");
+    Some(finding.since(since))
 }
 
 fn overloaded(case: &Case) -> Option<Finding> {
@@ -181,7 +203,14 @@ fn explains(case: &Case, finding: &Finding, id: &NodeId, code: Option<ErrorCode>
         // as an error, it takes the place of the finding about the quorum
         Code::NodeStandby | Code::RefillBlocked => finding.severity == Severity::Error,
         Code::HandshakeRefused | Code::LargeMessagesLost | Code::PathCut => case.is_in_cut(id),
+        Code::NodeWontJoin => case
+            .answer_of(id)
+            .is_some_and(|own| own.node.lifecycle == Lifecycle::Joining),
         Code::Overloaded => may_be(ErrorCode::TooBusy) && is_overloaded(),
+        Code::ConnectionsFull => {
+            let mut full = case.reporting(ProblemCode::ConnectionsFull).into_iter();
+            may_be(ErrorCode::TooBusy) && full.any(|(node, _)| node == id)
+        }
         Code::StorageReadOnly => may_be(ErrorCode::ReadOnly),
         Code::StoragePoisoned => may_be(ErrorCode::StorageUnavailable),
         _ => false,

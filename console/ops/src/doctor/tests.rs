@@ -94,10 +94,10 @@ fn upgrade(scene: &mut Scene, node: &str) {
 }
 
 fn lose_acceptor_state(scene: &mut Scene, nodes: &[&str]) {
-    report_lost_data(scene, nodes, "VOTES_FORGOTTEN");
+    report_problem(scene, nodes, "VOTES_FORGOTTEN");
 }
 
-fn report_lost_data(scene: &mut Scene, nodes: &[&str], code: &str) {
+fn report_problem(scene: &mut Scene, nodes: &[&str], code: &str) {
     for node in nodes {
         change_status(scene, node, |s| {
             s.cluster.problems.push(Problem {
@@ -241,7 +241,7 @@ fn a_console_without_a_feed() {
 #[test]
 fn each_problem_has_one_finding() {
     type Change = fn(&mut Scene);
-    let cases: [(Code, Change); 35] = [
+    let cases: [(Code, Change); 36] = [
         (Code::MemberSuspected, |scene| {
             status_of(scene, "node-2", MemberStatus::Suspected);
         }),
@@ -341,13 +341,16 @@ fn each_problem_has_one_finding() {
         }),
         (Code::RefillBlocked, |scene| {
             add_event(scene, EventCode::RefillBlocked);
-            report_lost_data(scene, &["node-2"], "REFILL_BLOCKED");
+            report_problem(scene, &["node-2"], "REFILL_BLOCKED");
             change_status(scene, "node-2", |s| {
                 s.node.lifecycle = Lifecycle::Recovering;
             });
         }),
         (Code::VotesForgotten, |scene| {
             lose_acceptor_state(scene, &["node-2"]);
+        }),
+        (Code::ConnectionsFull, |scene| {
+            report_problem(scene, &["node-2"], "CONNECTIONS_FULL");
         }),
         (Code::SiblingsMany, |scene| {
             add_event(scene, EventCode::SiblingsMany);

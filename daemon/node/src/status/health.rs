@@ -120,6 +120,14 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
         let message = format!("{id} is overloaded; some client requests are refused with 429");
         found.push(finding(ProblemCode::Overloaded, Severity::Warning, message));
     }
+    if let Some(held) = &look.connections_full {
+        let message = format!("{id} refuses new clients, because all {held}");
+        found.push(finding(
+            ProblemCode::ConnectionsFull,
+            Severity::Warning,
+            message,
+        ));
+    }
     let (code, severity) = match look.lifecycle.lifecycle {
         Lifecycle::Serving => return found,
         Lifecycle::Candidate => (ProblemCode::NodeCandidate, Severity::Info),

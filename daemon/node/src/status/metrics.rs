@@ -2,6 +2,7 @@
 //!
 //! All other metrics are read from the parts of the node for each request: [`scrape`] has a row for each.
 
+pub mod connections;
 mod gossip;
 mod jobs;
 pub mod rates;
@@ -71,6 +72,7 @@ pub struct Metrics {
     /// Of probes, seconds; gossip adds to it.
     pub round_trips: Histogram,
     pub rates: Rates,
+    pub clients: connections::Connections,
 }
 
 impl Default for Metrics {
@@ -86,6 +88,7 @@ impl Default for Metrics {
             feeds: Gauge::default(),
             round_trips: Histogram::new(ROUND_TRIP_BUCKETS),
             rates: Rates::default(),
+            clients: connections::Connections::default(),
         }
     }
 }

@@ -109,6 +109,8 @@ pub struct NodeSnapshot {
     pub store: Option<StoreSnapshot>,
     /// Requests were refused within the last seconds.
     pub overloaded: bool,
+    /// Which clients hold the connections, if none is left.
+    pub connections_full: Option<String>,
     pub background: BackgroundStatus,
     pub redis_refusals: Vec<RedisRefusal>,
     pub redis_queues: Option<RedisQueues>,

@@ -33,10 +33,19 @@ use axum::{
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use ringd_node::{admission::CALLER, lifecycle::hold::Hold, status::metrics::Metrics};
+use ringd_node::{
+    admission::CALLER,
+    lifecycle::hold::Hold,
+    status::metrics::{Metrics, connections::Holder},
+};
 use ringd_rpc::{accept::PEER_PATH, tls::Accepted};
 use ringmaster_shared::{
-    api::{HEADER_ENCODED_SLASH, HEADER_REQUEST_ID, watch::WATCH_PATH},
+    api::{
+        HEADER_ENCODED_SLASH, HEADER_REQUEST_ID,
+        limits::agent_name,
+        top::{CONSOLE_AGENT, DASHBOARD_AGENT},
+        watch::WATCH_PATH,
+    },
     error::ErrorCode,
 };
 use tokio::{
@@ -59,7 +68,7 @@ use super::{
 };
 use backend::Backends;
 use connection_slots::ConnectionSlots;
-use dispatch::{Dispatcher, is_watch};
+use dispatch::{Dispatcher, is_held, is_watch};
 use entrance::Entrance;
 use next_head::HeadTimer;
 use refusals::Refusals;
@@ -465,8 +474,15 @@ async fn answer(
 ) -> io::Result<Response> {
     let mut is_over_limit = false;
     if request.uri().path() != PEER_PATH {
-        is_over_limit = !place.admit_client();
-        if is_over_limit && !is_for_operators(request.uri().path()) {
+        let holder = || Holder {
+            address: CONNECTED_FROM.get().to_canonical(),
+            program: agent_of(&request).to_owned(),
+        };
+        is_over_limit = !place.admit_client(holder);
+        if is_over_limit && !is_for_operators(&request) {
+            if is_held(request.uri().path()) {
+                place.count_refusal();
+            }
             return Ok(too_many_connections(&request));
         }
         // a live feed keeps both after the upgrade
@@ -490,10 +506,17 @@ async fn answer(
     Ok(answer)
 }
 
-/// These are answered in the slot of a newcomer, so that an operator can see, drain and restart a node whose clients
-/// hold all connections.
-fn is_for_operators(path: &str) -> bool {
-    path == "/api/v1/status" || path.starts_with("/api/v1/admin/")
+/// These are answered in the slot of a newcomer, so that an operator can see, back up and restart a node whose clients
+/// hold all connections. A stream would keep that slot. The console's name grants nothing else, so it needs no proof.
+fn is_for_operators<B>(request: &hyper::Request<B>) -> bool {
+    let is_stream = request.headers().contains_key(header::UPGRADE) || is_watch(request.uri());
+    let is_of_console = [CONSOLE_AGENT, DASHBOARD_AGENT].contains(&agent_of(request));
+    !is_stream && (is_of_console || !is_held(request.uri().path()))
+}
+
+fn agent_of<B>(request: &hyper::Request<B>) -> &str {
+    let agent = request.headers().get(header::USER_AGENT);
+    agent.map_or("", |text| agent_name(text.as_bytes()))
 }
 
 /// A proxy and this node could read two `Host` headers differently (RFC 9112, 3.2). Nodes of released versions send

@@ -81,7 +81,7 @@ fn replicas_that_wait_for_each_other_are_one_finding_with_one_command() {
         !findings(&scene).iter().any(is_blocked),
         "the loss is accepted"
     );
-    report_lost_data(&mut scene, &["node-1", "node-2"], "REFILL_BLOCKED");
+    report_problem(&mut scene, &["node-1", "node-2"], "REFILL_BLOCKED");
     lose_acceptor_state(&mut scene, &["node-1", "node-2"]);
     let found = findings(&scene);
     let [one] = &found[..] else {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use jiff::Timestamp;
+use ringd_node::status::metrics::connections::Holder;
 use ringd_node::{lifecycle::hold::Pass, redis::scripts};
 use ringd_redis::{Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, Work};
 use ringd_rpc::tls::Tls;
@@ -353,7 +354,12 @@ impl<'a, 'p> Connection<'a, 'p> {
 
     /// Until it has logged in, a client keeps no other one out.
     fn take_slot(&self) -> ApiResult<()> {
-        if self.credentials.is_logged_in() && !self.slot.admit_client() {
+        let holder = || Holder {
+            address: self.credentials.client.from.ip().to_canonical(),
+            program: "Redis".to_owned(),
+        };
+        if self.credentials.is_logged_in() && !self.slot.admit_client(holder) {
+            self.slot.count_refusal();
             return Err(busy("all client connections of this node are in use"));
         }
         Ok(())

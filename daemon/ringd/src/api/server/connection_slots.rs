@@ -13,14 +13,17 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use parking_lot::Mutex;
 use ringd_base::time::unix_ms;
-use ringd_node::status::metrics::Metrics;
+use ringd_node::status::metrics::{
+    Metrics,
+    connections::{Held, Holder},
+};
 use ringmaster_shared::error::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -48,7 +51,7 @@ struct Taken {
 pub struct ConnectionSlot {
     places: Arc<ConnectionSlots>,
     number: u64,
-    is_client: AtomicBool,
+    client: OnceLock<Held>,
     /// Only the task of the connection changes it.
     is_idle: AtomicBool,
     dropped: CancellationToken,
@@ -86,7 +89,7 @@ impl ConnectionSlots {
         Some(ConnectionSlot {
             places: self.clone(),
             number,
-            is_client: AtomicBool::new(false),
+            client: OnceLock::new(),
             is_idle: AtomicBool::new(false),
             dropped,
             _open: open,
@@ -97,7 +100,7 @@ impl ConnectionSlots {
 impl ConnectionSlot {
     /// Called for each request of a client. `false` when all client slots are taken, and when this one was just given
     /// to another connection.
-    pub fn admit_client(&self) -> bool {
+    pub fn admit_client(&self, holder: impl FnOnce() -> Holder) -> bool {
         if self.is_client() {
             let was_idle = self.is_idle.swap(false, Ordering::Relaxed);
             return !was_idle || self.places.taken.lock().idle.remove(&self.number).is_some();
@@ -109,8 +112,10 @@ impl ConnectionSlot {
         }
         if taken.clients >= self.places.clients_max {
             let Some((_, oldest)) = taken.idle.pop_first() else {
-                let rates = &self.places.metrics.rates;
-                rates.record_error(unix_ms(), ErrorCode::TooBusy);
+                self.places
+                    .metrics
+                    .clients
+                    .record_full(unix_ms(), self.places.clients_max);
                 return false;
             };
             oldest.cancel();
@@ -118,12 +123,22 @@ impl ConnectionSlot {
         }
         taken.newcomers.remove(&self.number);
         taken.clients += 1;
-        self.is_client.store(true, Ordering::Relaxed);
+        drop(taken);
+        self.client
+            .get_or_init(|| self.places.metrics.clients.hold(holder()));
         true
     }
 
     pub fn is_client(&self) -> bool {
-        self.is_client.load(Ordering::Relaxed)
+        self.client.get().is_some()
+    }
+
+    /// For a request that fails because [`Self::admit_client`] has.
+    pub fn count_refusal(&self) {
+        self.places
+            .metrics
+            .rates
+            .record_error(unix_ms(), ErrorCode::TooBusy);
     }
 
     /// Offers the slot to new clients until the next request.
@@ -161,6 +176,13 @@ mod tests {
 
     use super::*;
 
+    fn holder() -> Holder {
+        Holder {
+            address: [127, 0, 0, 1].into(),
+            program: String::new(),
+        }
+    }
+
     fn enter(places: &Arc<ConnectionSlots>) -> Option<ConnectionSlot> {
         places.enter().now_or_never().flatten()
     }
@@ -169,14 +191,14 @@ mod tests {
     async fn newcomers_are_accepted_however_many_clients_there_are() {
         let places = ConnectionSlots::new(2, 1, Arc::default());
         let clients = [(); 2].map(|()| enter(&places).expect("room"));
-        assert!(clients.iter().all(ConnectionSlot::admit_client));
+        assert!(clients.iter().all(|client| client.admit_client(holder)));
         assert!(
-            clients.iter().all(ConnectionSlot::admit_client),
+            clients.iter().all(|client| client.admit_client(holder)),
             "asked again"
         );
 
         let silent = enter(&places).expect("room");
-        assert!(!silent.admit_client(), "there are two client slots");
+        assert!(!silent.admit_client(holder), "there are two client slots");
         // the next connection gets the slot of the silent one when that has ended
         let next = places.enter();
         tokio::pin!(next);
@@ -188,8 +210,8 @@ mod tests {
 
         let [first, _second] = clients;
         drop(first);
-        assert!(next.admit_client(), "a client slot is free again");
-        assert!(!enter(&places).expect("room").admit_client());
+        assert!(next.admit_client(holder), "a client slot is free again");
+        assert!(!enter(&places).expect("room").admit_client(holder));
     }
 
     #[test]
@@ -197,22 +219,22 @@ mod tests {
         let places = ConnectionSlots::new(3, 3, Arc::default());
         let [first, second, busy] = [(); 3].map(|()| enter(&places).expect("room"));
         for client in [&first, &second, &busy] {
-            assert!(client.admit_client());
+            assert!(client.admit_client(holder));
         }
         second.set_idle();
         first.set_idle();
-        assert!(enter(&places).expect("room").admit_client());
+        assert!(enter(&places).expect("room").admit_client(holder));
         assert!(first.dropped().now_or_never().is_some());
-        assert!(!first.admit_client(), "its request came too late");
+        assert!(!first.admit_client(holder), "its request came too late");
         assert!(second.dropped().now_or_never().is_none());
         drop(first);
 
         // the client above has ended
         let next = enter(&places).expect("room");
-        assert!(next.admit_client());
-        assert!(second.admit_client(), "it sends a request");
+        assert!(next.admit_client(holder));
+        assert!(second.admit_client(holder), "it sends a request");
         assert!(
-            !enter(&places).expect("room").admit_client(),
+            !enter(&places).expect("room").admit_client(holder),
             "all are busy"
         );
         drop((second, next, busy));
@@ -227,7 +249,7 @@ mod tests {
         let dropped = newcomers.each_ref();
         let dropped = dropped.map(|n| n.dropped().now_or_never().is_some());
         assert_eq!(dropped, [true, false, false]);
-        assert!(!newcomers[0].admit_client());
-        assert!(newcomers[1].admit_client());
+        assert!(!newcomers[0].admit_client(holder));
+        assert!(newcomers[1].admit_client(holder));
     }
 }
