@@ -11,6 +11,7 @@ mod effects;
 mod events;
 mod expiring_backups;
 mod expiring_keys;
+mod figures;
 mod foreign_node;
 mod headlines;
 mod import;

@@ -160,7 +160,11 @@ fn assert_understood(fix: &Fix) {
         (None, command) => assert!(
             matches!(
                 command,
-                Command::Open(_) | Command::Locks | Command::Siblings
+                Command::Open(_)
+                    | Command::Locks
+                    | Command::Siblings
+                    | Command::AddEndpoints(_)
+                    | Command::Type(_)
             ),
             "{line}"
         ),

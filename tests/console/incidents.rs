@@ -46,7 +46,9 @@ fn take_out_node_4(console: &mut Terminal) {
     console.press("X");
     console.wait_for("the plan", GENEROUS, |s| s.contains("Enter apply"));
     console.press("\r");
-    console.wait_for("the question", GENEROUS, |s| s.contains("Type node-4"));
+    console.wait_for("the question", GENEROUS, |s| {
+        s.contains(" and press Enter.")
+    });
     console.press("node-4\r");
 }
 
@@ -154,11 +156,11 @@ async fn a_split_cluster_is_merged_whole() {
     cluster.write(founder, "there", &json!("b"), GENEROUS).await;
     let mut console = open(&endpoints(&cluster)[..4]);
     console.wait_for("the first sign", GENEROUS, |s| {
-        s.contains("NEEDS ATTENTION") && s.contains("other cluster")
+        s.contains("SPLIT BRAIN") && s.contains("What the merge will do")
     });
     console.press("8");
     console.wait_for("the finding", GENEROUS, |s| {
-        s.contains("belong to 2 clusters") && s.contains("Enter plan to merge")
+        s.contains("belong to 2 clusters") && s.contains("Enter plan the merge")
     });
     console.press("\r");
     let seen = console.wait_for("the plan", GENEROUS, |s| s.contains("Merge into cluster"));
@@ -185,7 +187,7 @@ async fn one_merge_unites_three_clusters() {
     console.wait_for("the first sign", GENEROUS, |s| s.contains("Split brain"));
     console.press("8");
     console.wait_for("the finding", GENEROUS, |s| {
-        s.contains("belong to 3 clusters") && s.contains("Enter plan to merge")
+        s.contains("belong to 3 clusters") && s.contains("Enter plan the merge")
     });
     console.press("\r");
     console.wait_for("the plan", GENEROUS, |s| s.contains("Merge into cluster"));

@@ -161,7 +161,7 @@ async fn the_menu_backs_up_without_leaving_the_console() {
     });
     console.press(&format!("\r{path}\r"));
     console.wait_for("its end", GENEROUS, |screen| {
-        screen.contains("return to the dashboard")
+        screen.contains(" done ") && screen.contains("1 key")
     });
     console.press("\r");
     console.wait_for("the dashboard", GENEROUS, |screen| is_well(screen, 3));

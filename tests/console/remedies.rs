@@ -6,7 +6,7 @@ use test_support::{
     binaries::binaries,
     cluster::{Cluster, FAST_DETECTION},
     command::{Ended, LONG, endpoints, ringmaster},
-    dashboard::{accept_proposal, both_are_well, both_show, is_well, open},
+    dashboard::{accept_proposal, both_are_well, both_show, is_well, open, types_what_is_asked},
     network::Traffic,
     wait::{GENEROUS, eventually, holds},
 };
@@ -235,11 +235,7 @@ async fn an_interrupted_upgrade_is_continued() {
         s.contains("Ready to start")
     });
     later.press("\r");
-    let words = "rolling restart";
-    later.wait_for("the question", GENEROUS, |s| {
-        s.contains(&format!("Type {words}"))
-    });
-    later.press(&format!("{words}\r"));
+    types_what_is_asked(later);
     later.wait_for("its end", LONG, |s| {
         s.contains("rolling restart of 2 nodes done in")
     });
@@ -278,12 +274,12 @@ async fn nodes_with_a_wrong_seed_get_one_that_works() {
         test_support::port::free_port()
     )];
     cluster.add(&wrong).await;
-    let mut console = open(&endpoints(&cluster));
+    let all = endpoints(&cluster);
+    let mut console = open(&all[..1]);
+    console.wait_for("its cluster", GENEROUS, |s| is_well(s, 1));
+    console.press(&format!(":endpoint {}\r", all[1]));
     console.wait_for("a warning", GENEROUS, |s| {
-        s.contains("DEGRADED") && s.contains("node-2 cannot join")
-    });
-    console.press_until("8", "the cure", GENEROUS, |s| {
-        s.contains("give a seed to node-2")
+        s.contains("DEGRADED") && s.contains("Press Enter to give node-2 a seed")
     });
     accept_proposal(&mut console);
     cluster.all_agree().await;
@@ -291,6 +287,13 @@ async fn nodes_with_a_wrong_seed_get_one_that_works() {
     cluster.add(&wrong).await;
     cluster.nodes[2].prints("WAITING_FOR_SEED").await;
     let all = endpoints(&cluster);
+    let alone = eventually("the finding", GENEROUS, async || {
+        let doctor = ringmaster(&all[2..], &["doctor"]).await.out;
+        holds(doctor.contains("NODE_WONT_JOIN"), &doctor).map(|()| doctor)
+    });
+    assert!(!alone.await.contains("REPORTED"));
+    let status = cluster.api(2).status().await.expect("an answer");
+    assert_eq!(status.replication.failures, None, "the doctor is no client");
     let seeded = ringmaster(&all[2..], &["start", "node-3", "--seed", &all[0]]).await;
     assert_eq!(seeded.code, Some(0), "{seeded:?}");
     cluster.all_agree().await;

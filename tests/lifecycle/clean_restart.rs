@@ -40,10 +40,10 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
     ];
     open_preview(&mut console, "clean", &steps);
     console.press("\r");
-    let question = "Type clean restart";
+    let question = " and press Enter.";
     console.wait_for("the question", GENEROUS, |s| s.contains(question));
     console.press("yes\r");
-    let refused = "type exactly: clean restart";
+    let refused = "type exactly: ";
     console.wait_for("the refusal", GENEROUS, |s| s.contains(refused));
     for (old, new) in before.iter().zip(cluster.statuses().await) {
         let (old, new) = (old.node.generation, new.node.generation);

@@ -25,6 +25,7 @@ pub mod reach;
 pub mod restart;
 mod roster;
 mod series;
+pub mod side;
 pub mod split;
 pub mod state;
 mod state_age;
@@ -213,6 +214,8 @@ pub enum Report {
     /// The sizes of the top-level folders, which may explain a finding.
     Sizes(Box<SizesResponse>),
     Locks(locks::Locks),
+    /// Of the cluster with this ID, in a split brain.
+    SideUsage(String, side::SideUsage),
     Events(Vec<Event>),
     /// The load of a node before this console knew it.
     History(Box<HistoryResponse>),
@@ -261,6 +264,8 @@ pub struct Cluster {
     pub top: Option<Known<TopResponse>>,
     pub sizes: Option<Known<SizesResponse>>,
     pub locks: Option<Known<locks::Locks>>,
+    /// By cluster ID; requested only in a split brain.
+    pub side_usage: BTreeMap<String, Known<side::SideUsage>>,
     /// Derived from `ring` whenever that changes.
     pub topology: Option<Topology>,
     /// The members, and configured endpoints that are not members; each is queried directly.

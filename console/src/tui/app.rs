@@ -10,6 +10,7 @@ mod merging;
 mod mouse;
 mod orders;
 mod other_cluster;
+mod subcommand;
 mod update;
 
 use std::collections::VecDeque;

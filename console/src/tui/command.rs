@@ -12,7 +12,7 @@ use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use self::table::{Follow, SPECS};
 use crate::{
-    config::clusters::Clusters,
+    config::{clusters::Clusters, endpoint::endpoint},
     tui::{
         action::{Action, ScreenId},
         chord::Hint,
@@ -53,6 +53,11 @@ pub enum Command {
     Cure(Code),
     /// Asks for a confirmation. A start without nodes is for all that are in standby.
     Order(NodeOrder, Vec<NodeId>),
+    AddEndpoints(Vec<String>),
+    /// Opens the prompt with the start of a command.
+    Type(&'static str),
+    /// Opens the data screen, and does there what a key does.
+    OnData(Action),
     /// Shows another cluster of the config file.
     Switch(String),
     /// Opens a panel of the top screen.
@@ -84,7 +89,12 @@ pub fn parse(line: &str) -> Result<Command, String> {
     let line = line.trim().trim_start_matches("ringmaster ");
     let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let (name, rest) = (name.to_lowercase(), rest.trim());
-    let name = name.as_str();
+    let name = match name.as_str() {
+        "nodes" => "members",
+        "keys" => "data",
+        "logs" => "log",
+        name => name,
+    };
     match ScreenId::ALL.into_iter().find(|s| s.command() == name) {
         Some(screen) if rest.is_empty() => return Ok(Command::Open(screen)),
         Some(_) => return Err(format!(":{name} takes no arguments")),
@@ -130,6 +140,16 @@ pub fn parse(line: &str) -> Result<Command, String> {
         "peak" => Command::Peak,
         "unlimit" => Command::Unlimit(rest.parse().map_err(|_| format!("usage: {}", spec.usage))?),
         "cluster" => Command::Switch(needed(rest)?),
+        "endpoint" => {
+            let list = needed(rest)?.replace(',', " ");
+            Command::AddEndpoints(
+                list.split_whitespace()
+                    .map(endpoint)
+                    .collect::<Result<_, _>>()?,
+            )
+        }
+        "search" => Command::OnData(Action::Search),
+        "undo" => Command::OnData(Action::Undo),
         "retry" => Command::RetryNow,
         "freeze" => Command::Freeze,
         "q" => Command::Quit,
@@ -283,6 +303,12 @@ mod tests {
                 }),
             ),
             ("quit", Command::Quit),
+            ("nodes", Command::Open(ScreenId::Members)),
+            ("keys", Command::Open(ScreenId::Data)),
+            (
+                "endpoint 8084,db-1:8081",
+                Command::AddEndpoints(vec!["localhost:8084".into(), "db-1:8081".into()]),
+            ),
         ];
         for (line, want) in cases {
             assert_eq!(parse(line), Ok(want), "{line:?}");
@@ -302,11 +328,13 @@ mod tests {
             (r#"put k "open"#, "quote is not closed"),
             ("put k issue #42", "single quotes"),
             (r"put k C:\tmp", "single quotes"),
+            (r#"put k "a\nb""#, "keeps its backslash"),
             ("put k hello world", "unexpected argument 'world'"),
             ("put k 5 --raw", "--raw works only in a shell"),
             ("put k -", "standard input"),
             ("del --prefix a", "--prefix works only in a shell"),
             ("restore dir --yes", "--yes works only in a shell"),
+            ("bundle -", "only a shell"),
             ("del a b", "one key"),
             ("put k 1e400", "the value cannot be stored"),
             ("restart", "usage: :restart"),

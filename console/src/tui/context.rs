@@ -31,7 +31,7 @@ use crate::{
         target::Targets,
     },
 };
-pub use dialog::{Choice, Confirm, ConfirmAction, LINE_MAX, MenuEntry, Prompt, PromptKind};
+pub use dialog::{Choice, Confirm, ConfirmAction, LINE_MAX, MenuEntry, Output, Prompt, PromptKind};
 pub use notification::{Cause, Toast};
 pub use ringmaster_ops::doctor::timeline::LinkChange;
 use rows::{MemberRow, TableState};
@@ -83,10 +83,15 @@ pub struct Context {
     pub table: TableState,
     /// Whether Overview and Ring highlight the selected node in the ring.
     pub is_highlighted: bool,
+    /// The operator has moved the cursor on Overview, so Enter opens the node instead of curing a problem.
+    pub is_choosing_node: bool,
+    /// The ID of the cluster that the operator wants to keep in a split brain.
+    pub kept_cluster: Option<String>,
     /// The restart or merge that this console runs, or the last one.
     pub progress: Option<Progress>,
     pub prompt: Option<Prompt>,
     pub confirm: Option<Confirm>,
+    pub output: Option<Output>,
     pub toast: Option<Toast>,
     pub read_only: bool,
     /// The clusters of the config file, and the name and colour of the shown one.

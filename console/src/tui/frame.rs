@@ -6,6 +6,7 @@ mod confirm;
 mod footer;
 mod headline;
 mod menu;
+mod output;
 mod prompt;
 mod tabs;
 mod waiting;
@@ -72,6 +73,9 @@ pub fn draw_view(
             cursor = prompt::draw(view, prompt, buf, foot);
         }
         None => footer::draw(live, buf, foot, size),
+    }
+    if let Some(output) = &ctx.output {
+        output::draw(view, output, buf, body);
     }
     if let Some(toast) = ctx.notification() {
         widget::toast::draw(buf, body, &toast.text, toast.tone, theme);

@@ -76,6 +76,10 @@ pub enum Msg {
     Edited(Result<Option<String>, String>),
     /// What each node answered to an order.
     Ordered(Vec<NodeResult>),
+    /// A line of the subcommand's output.
+    Printed(String),
+    /// Whether the subcommand has succeeded, or why it could not run.
+    SubcommandEnded(Result<bool, String>),
     /// The plan to merge these clusters, or why there is none.
     MergePlanned(Sides, Result<Plan, String>),
 }
@@ -87,6 +91,7 @@ pub enum Effect {
     Suspend,
     /// Retry the connection now.
     RetryNow,
+    AddEndpoints(Vec<String>),
     /// Show the named cluster instead.
     Switch(String),
     /// Move to the cluster with this ID, which answers at the same endpoints.
@@ -100,6 +105,8 @@ pub enum Effect {
         after: Option<u64>,
     },
     Subcommand(Subcommand),
+    /// Send SIGINT to the subcommand.
+    Interrupt,
     Procedure(ProcedureCommand),
     Order(NodeOrder, Vec<Target>),
     PlanMerge(Sides),
@@ -137,9 +144,11 @@ pub enum Op {
     Siblings,
     /// Read the reports that name the causes of findings.
     Inquire(Inquiry),
+    /// Read what the cluster with this ID holds and serves.
+    SideUsage(String),
 }
 
-/// A subcommand of the console that runs in the dashboard's terminal.
+/// A subcommand of the console that runs as a process of its own. The dashboard shows its output.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Subcommand {
     pub arguments: Vec<String>,

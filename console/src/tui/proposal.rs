@@ -1,7 +1,12 @@
 //! What the dashboard itself can do about a finding. A proposal does the same as the command that the doctor prints.
 
 use ringmaster_ops::{
-    doctor::{Finding, code::Code, diagnose, fix::Operation},
+    doctor::{
+        Finding,
+        code::Code,
+        diagnose,
+        fix::{ANY_ENDPOINT, Operation},
+    },
     format::names,
     operations::{
         merge::Sides,
@@ -11,7 +16,13 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::api::ring::Change;
 
-use crate::tui::{action::ScreenId, command::Command, context::Context, message::Subcommand};
+use crate::tui::{
+    action::{Needs, ScreenId},
+    command::Command,
+    context::Context,
+    message::Subcommand,
+    view::View,
+};
 
 pub struct Proposal {
     pub command: Command,
@@ -35,9 +46,39 @@ pub fn proposals(finding: &Finding) -> Vec<Proposal> {
 pub fn cure(ctx: &Context, code: Code) -> Result<Command, String> {
     let findings = diagnose(&ctx.cluster, &ctx.link, ctx.now_ms, ctx.utc);
     let finding = findings.iter().find(|finding| finding.code == code);
-    let finding = finding.ok_or("no endpoint of this console has that problem")?;
+    let finding = finding.ok_or("no endpoint has that problem; :endpoint HOST:PORT adds one")?;
     let first = proposals(finding).into_iter().next();
     Ok(first.ok_or("no command cures it; 8 has the steps")?.command)
+}
+
+/// The merge into the side that stays, in a split brain.
+pub fn merge(view: &View) -> Option<Operation> {
+    let kept = view.sides[view.kept_side()?].cluster_id;
+    let Sides { losing, into } = view.cluster.merge_into(kept, view.now_ms)?;
+    Some(Operation::Merge { losing, into })
+}
+
+/// What Enter does about the problem that Overview shows; `None` if its first step has to run elsewhere.
+pub fn of_overview(view: &View) -> Option<Proposal> {
+    let ctx = view.ctx;
+    if ctx.screen != ScreenId::Overview || !ctx.permits(Needs::Operate) {
+        return None;
+    }
+    if let Some(merge) = merge(view) {
+        return Some(Proposal::of(&match merge.unmet(view.cluster) {
+            Some(unmet) => unmet.remedy(view.cluster).unwrap_or(merge),
+            None => merge,
+        }));
+    }
+    let problem = view
+        .shown_problem()
+        .filter(|_| !ctx.is_choosing_node && !view.is_empty())?;
+    let first = problem.proposed().find(|step| step.command().is_some())?;
+    // another console's restart needs no cure
+    let cure = first
+        .operation()
+        .filter(|_| problem.code != Code::RestartUnderWay);
+    cure.map(Proposal::of)
 }
 
 impl Proposal {
@@ -80,7 +121,10 @@ impl Proposal {
                 Command::Order(NodeOrder::Dismiss, nodes),
             ),
             Operation::Start(nodes) => order(NodeOrder::Start, nodes),
-            Operation::Seed { node, seed, .. } => order(NodeOrder::Seed(seed), vec![node]),
+            Operation::Seed { node, seed, .. } => (
+                format!("give {node} a seed"),
+                Command::Order(NodeOrder::Seed(seed), vec![node]),
+            ),
             Operation::Repair => (
                 "start a repair".to_owned(),
                 Command::Order(NodeOrder::Repair, Vec::new()),
@@ -99,7 +143,7 @@ impl Proposal {
             Operation::Rebalance => plan("rebalance".to_owned(), Change::Rebalance {}),
             Operation::CancelChange => plan("cancel the ring change".to_owned(), Change::Cancel {}),
             Operation::Merge { losing, into } => (
-                format!("plan to merge {}", losing.join(", ")),
+                "plan the merge".to_owned(),
                 Command::Merge(Sides { losing, into }),
             ),
             Operation::ListSiblings | Operation::ReadSiblings => {
@@ -109,10 +153,15 @@ impl Proposal {
                 ("open Top".to_owned(), Command::Open(ScreenId::Top))
             }
             Operation::ListLocks => ("show the locks".to_owned(), Command::Locks),
-            Operation::OpenDashboard(at) => {
-                ("open a dashboard there".to_owned(), run(Some(at), None))
+            Operation::OpenDashboard(at) | Operation::Diagnose(at)
+                if at.iter().any(|at| at == ANY_ENDPOINT) =>
+            {
+                ("add an endpoint".to_owned(), Command::Type("endpoint "))
             }
-            Operation::Diagnose(at) => ("run the doctor there".to_owned(), run(Some(at), None)),
+            Operation::OpenDashboard(at) | Operation::Diagnose(at) => (
+                "connect to those nodes, too".to_owned(),
+                Command::AddEndpoints(at),
+            ),
             Operation::ReadCanary(at) => {
                 ("read the test key".to_owned(), run(Some(vec![at]), None))
             }

@@ -123,6 +123,8 @@ struct Loop {
     requests: Requests,
     /// The procedure that was started last.
     procedure: Option<Run>,
+    /// Of the subcommand that was started last.
+    interrupt: Option<mpsc::Sender<()>>,
     /// Set if something has changed since the last draw.
     draw_at: Option<Instant>,
     drawn: Instant,
@@ -164,6 +166,7 @@ impl Loop {
             messages,
             requests: Requests::new(client, sender),
             procedure: None,
+            interrupt: None,
             draw_at: Some(epoch),
             drawn: epoch,
         })
@@ -283,6 +286,11 @@ impl Loop {
             Effect::Quit => return Ok(Some(exit::OK)),
             Effect::Suspend => screen.suspend()?,
             Effect::RetryNow => self.link.retry_now(),
+            Effect::AddEndpoints(added) => {
+                let client = &mut self.requests.client;
+                *client = client.with_endpoints(&[client.endpoints(), &added].concat());
+                self.link.add_endpoints(added);
+            }
             Effect::AcceptCluster(id) => self.link.accept_cluster(id),
             Effect::Switch(name) => {
                 if let Some(mut settings) = self.settings.of(&name) {
@@ -302,11 +310,13 @@ impl Loop {
                     .spawn(|client| read_log(client, target, after));
             }
             Effect::Subcommand(wanted) => {
-                let ended = screen.lend(|| subcommand::run(&wanted, &self.app.ctx.link))?;
-                self.app
-                    .ctx
-                    .warn_on(ended.map_err(|why| format!("{why:#}")));
+                let (interrupt, interrupts) = mpsc::channel(1);
+                self.interrupt = Some(interrupt);
+                let (link, sender) = (self.app.ctx.link.clone(), self.requests.sender.clone());
+                self.requests
+                    .spawn(|_| subcommand::run(wanted, link, sender, interrupts));
             }
+            Effect::Interrupt => self.interrupt.iter().for_each(|to| _ = to.try_send(())),
             Effect::Procedure(command) => self.command(command),
             Effect::Order(order, targets) => {
                 self.requests.spawn(|client| give(client, order, targets));

@@ -10,7 +10,7 @@ use std::{rc::Rc, time::Duration};
 use jiff::Timestamp;
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
-    cluster::{Cluster, Metric, Trouble, sees_only_itself},
+    cluster::{Cluster, Metric, Trouble, sees_only_itself, side::Side},
     doctor::{
         Finding,
         code::{Check, Code},
@@ -74,6 +74,8 @@ pub struct View<'a> {
     /// All known nodes, the worst first.
     pub members: Vec<MemberRow>,
     pub standing: Standing,
+    /// The clusters of a split brain; empty without one.
+    pub sides: Vec<Side<'a>>,
     /// See [`Cluster::restarting`].
     restarting: Vec<NodeId>,
 }
@@ -102,6 +104,7 @@ impl<'a> View<'a> {
             ring: RingView::of(cluster),
             members: rows::worst_first(cluster),
             standing: Standing::default(),
+            sides: cluster.sides(now_ms),
             restarting: cluster.restarting(now_ms),
         };
         view.standing = Standing::of(&view);
@@ -177,6 +180,7 @@ impl<'a> View<'a> {
     pub fn caveat(&self) -> Option<String> {
         let of_finding = |finding: &Finding| match finding.code {
             Code::SplitBrain => Some("Each side has its own values."),
+            Code::ConnectionsFull => Some("New clients are refused."),
             Code::DataSetAside => Some("Keys may be missing."),
             Code::NodeDrained if self.cluster.is_all_drained() => Some("No node answers clients."),
             Code::LargeMessagesLost
@@ -200,6 +204,13 @@ impl<'a> View<'a> {
         let own = self.problems().find(|f| f.absent == [id.clone()]);
         let problem = own.or(self.problems().next())?;
         Some(problem.clone().with_machine_first(id))
+    }
+
+    /// The index of the side that stays in a merge: the operator's choice, or else the doctor's.
+    pub fn kept_side(&self) -> Option<usize> {
+        let index = |id: &str| self.sides.iter().position(|side| side.cluster_id == id);
+        let chosen = self.ctx.kept_cluster.as_deref().and_then(index);
+        chosen.or_else(|| index(self.cluster.proposed_side(&self.sides)?.cluster_id))
     }
 
     pub fn member(&self, id: &NodeId) -> Option<&MemberRow> {

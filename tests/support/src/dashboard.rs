@@ -78,10 +78,10 @@ pub fn open_preview(console: &mut Terminal, kind: &str, steps: &[&str]) {
 
 pub fn confirm(console: &mut Terminal, kind: &str) {
     console.press("\r");
-    let words = format!("{kind} restart");
-    let question = format!("Type {words}");
-    console.wait_for("the question", GENEROUS, |s| s.contains(&question));
-    console.press(&format!("{words}\r"));
+    console.wait_for("the question", GENEROUS, |s| {
+        s.contains(" and press Enter.")
+    });
+    console.press(&format!("{kind} restart\r"));
 }
 
 /// Confirms the open dialog with the name that it asks for.

@@ -66,6 +66,12 @@ impl Cluster {
             Report::Top(top) => self.top = Some(Stamp::new(at, TOP_INTERVAL_MS).of(*top)),
             Report::Sizes(sizes) => self.sizes = Some(Stamp::new(at, SIZES_INTERVAL_MS).of(*sizes)),
             Report::Locks(locks) => self.locks = Some(Stamp::new(at, SIZES_INTERVAL_MS).of(locks)),
+            Report::SideUsage(id, usage) => {
+                self.side_usage
+                    .retain(|_, known| !known.is_stale(at.now_ms));
+                self.side_usage
+                    .insert(id, Stamp::new(at, TOP_INTERVAL_MS).of(usage));
+            }
             Report::Events(events) => self.add_events(events),
             Report::History(history) => self.add_history(&history, at),
             Report::Log(node, answer) => {

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     api::health::StatusResponse, id::NodeId, member::Lifecycle, quorum::partition_counts,
 };
 
-use super::{Cluster, same_address};
+use super::{Cluster, same_address, side::Side};
 
 /// How many nodes of the remaining cluster a merge names.
 const SEEDS_NAMED: usize = 3;
@@ -39,41 +39,51 @@ impl Cluster {
     /// The clients of the other clusters are refused for a while, and lose their locks. So a cluster in use remains
     /// before an empty one, then the largest, then the one with most keys. It has to take the data of the others.
     pub fn proposed_merge(&self, now_ms: u64) -> Option<Sides> {
-        let all = self.answers_of_all_clusters(now_ms).into_iter();
-        let mut clusters = by_cluster(all.map(|(at, s)| (&*s.cluster.cluster_id, (at, s))));
-        let others_are_empty = clusters
-            .values()
-            .flatten()
-            .all(|(_, own)| !self.is_foreign(own) || !has_records(own));
-        let (&kept, _) = clusters.iter().max_by_key(|(id, nodes)| {
-            let statuses = || nodes.iter().map(|(_, status)| status);
+        let sides = self.sides(now_ms);
+        self.merge_into(self.proposed_side(&sides)?.cluster_id, now_ms)
+    }
+
+    /// The cluster that remains in [`Self::proposed_merge`].
+    pub fn proposed_side<'s, 'a>(&self, sides: &'s [Side<'a>]) -> Option<&'s Side<'a>> {
+        let mut nodes = sides.iter().flat_map(|side| &side.nodes);
+        let others_are_empty = nodes.all(|(_, own)| !self.is_foreign(own) || !has_records(own));
+        sides.iter().max_by_key(|side| {
+            let statuses = || side.nodes.iter().map(|(_, status)| *status);
             let keys = statuses().map(|s| s.storage.key_count).max();
-            // as its own nodes count: this console may know only some of them
-            let size = statuses().map(|s| s.replication.total_nodes).max();
-            let is_in_use = statuses().any(|status| has_records(status));
-            let can_take_data = if **id == self.listed_cluster_id() {
+            let is_in_use = statuses().any(has_records);
+            let can_take_data = if side.cluster_id == self.listed_cluster_id() {
                 others_are_empty || self.can_regain_quorum()
             } else {
-                statuses().any(|s| s.replication.quorum_available)
+                side.has_quorum()
             };
             let first = statuses().map(|s| &s.node.id).min();
             (
                 can_take_data,
                 is_in_use,
-                size,
-                nodes.len(),
+                side.members(),
+                side.nodes.len(),
                 keys,
                 Reverse(first),
+                side.cluster_id,
             )
-        })?;
-        let into = clusters.remove(kept)?.into_iter().take(SEEDS_NAMED);
-        (!clusters.is_empty()).then(|| Sides {
-            losing: clusters
-                .values()
-                .flatten()
-                .map(|&(at, _)| at.clone())
-                .collect(),
-            into: into.map(|(at, _)| at.clone()).collect(),
+        })
+    }
+
+    /// The merge of all other clusters into the one with this ID.
+    pub fn merge_into(&self, cluster_id: &str, now_ms: u64) -> Option<Sides> {
+        let (kept, others): (Vec<_>, Vec<_>) = self
+            .sides(now_ms)
+            .into_iter()
+            .partition(|side| side.cluster_id == cluster_id);
+        let addresses = |sides: &[Side]| -> Vec<String> {
+            let nodes = sides.iter().flat_map(|side| &side.nodes);
+            nodes.map(|&(at, _)| at.clone()).collect()
+        };
+        let mut into = addresses(&kept);
+        into.truncate(SEEDS_NAMED);
+        (!into.is_empty()).then(|| Sides {
+            losing: addresses(&others),
+            into,
         })
     }
 

@@ -7,11 +7,13 @@ use ringmaster_shared::{
 };
 
 /// `None` if that is not known. Gossip dates a member's status, but not its lifecycle. The two agree only
-/// for the lifecycles in which a process starts.
+/// for the lifecycles in which a process starts. A node that restarts forgets since when a member is dead.
 pub fn state_since(member: &MemberInfo) -> Option<Timestamp> {
     use Lifecycle::{Candidate, Joining, Standby};
     let is_first = matches!(member.lifecycle, Joining | Candidate | Standby);
-    (member.status != MemberStatus::Alive || is_first).then_some(member.status_since)
+    let is_dated =
+        (member.status != MemberStatus::Alive || is_first) && !super::members::is_unseen(member);
+    is_dated.then_some(member.status_since)
 }
 
 /// A node of 0.2.0 or earlier dates its own status from its start, also in the last report before it ends. That

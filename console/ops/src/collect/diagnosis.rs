@@ -147,7 +147,10 @@ impl Diagnosis {
         Collector::new(&self.client)
             .test_restarts(&mut self.cluster)
             .await;
-        for report in Inquiry::of(&self.findings).ask(&self.client, &viewer).await {
+        for report in Inquiry::of(&self.cluster, &self.findings)
+            .ask(&self.client, &viewer)
+            .await
+        {
             self.cluster.apply(report, at);
         }
         self.findings = diagnose(&self.cluster, &self.link, at.now_ms, at.utc);

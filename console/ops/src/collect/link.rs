@@ -78,6 +78,8 @@ pub enum Input {
     Members(Vec<String>),
     /// Addresses of ring members, which may be older.
     RingMembers(Vec<String>),
+    /// The operator has named a further endpoint.
+    Added(String),
     /// The operator requests an immediate retry.
     RetryNow,
 }
@@ -213,6 +215,7 @@ impl Link {
                 self.endpoints.learn(&addresses, keep.as_deref());
             }
             Input::RingMembers(addresses) => self.endpoints.learn_more(&addresses),
+            Input::Added(address) => self.endpoints.configure(&address),
             Input::RetryNow => self.retry_now(now_ms),
         }
         self.drive(now_ms, roll, &mut out);

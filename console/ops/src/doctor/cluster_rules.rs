@@ -99,7 +99,8 @@ fn split_brain(case: &Case) -> Option<Finding> {
     Some(finding.evidence(all.iter().map(|(_, s)| {
         let (address, alive) = (&s.node.address, s.replication.alive_nodes);
         let (id, cluster) = (&s.node.id, &s.cluster.cluster_id);
-        format!("{id} at {address}: alive_members {alive}, cluster {cluster}")
+        let keys = format::plural(s.storage.key_count as usize, "key");
+        format!("{id} at {address}: alive_members {alive}, cluster {cluster}, {keys}")
     })))
 }
 

@@ -219,7 +219,8 @@ impl Case<'_> {
         let serving = serving.find(|other| other.node.id != *id);
         let listed = || {
             let view = &self.cluster.members.as_ref()?.value;
-            if self.cluster.cluster_of(id).unwrap_or_default() != view.cluster_id {
+            // a node without a cluster admits no other
+            if self.cluster.cluster_of(id) != Some(&view.cluster_id) {
                 return None;
             }
             let others = self.members().filter(|m| m.node_id != *id);

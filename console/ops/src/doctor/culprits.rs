@@ -10,11 +10,15 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     id::NodeId,
+    member::Lifecycle,
 };
 
 use super::{Finding, case::Case, code::Code};
 use crate::{
-    cluster::top::{cause, client_name, is_costly, missing_note, operation_name, rate, share_of},
+    cluster::{
+        Cluster,
+        top::{cause, client_name, is_costly, missing_note, operation_name, rate, share_of},
+    },
     format::{bytes, count, key_line, plural, whole},
 };
 
@@ -33,13 +37,17 @@ pub struct Inquiry {
 }
 
 impl Inquiry {
-    pub fn of(findings: &[Finding]) -> Self {
+    pub fn of(cluster: &Cluster, findings: &[Finding]) -> Self {
+        let serves = cluster.status.iter().any(|viewer| {
+            viewer.value.replication.quorum_available
+                && viewer.value.node.lifecycle == Lifecycle::Serving
+        });
         let has = |codes: &[Code]| findings.iter().any(|f| codes.contains(&f.code));
         Self {
             top: has(&[Code::Overloaded, Code::NodeSlow, Code::RequestsRefused]),
             sizes: has(&[Code::StorageReadOnly, Code::DiskNearlyFull]),
-            // an unavailable cluster has graver problems
-            locks: !has(&[Code::QuorumLost]),
+            // otherwise the node would refuse the request, and count it as that of a client
+            locks: serves && !has(&[Code::QuorumLost]),
         }
     }
 }

@@ -9,6 +9,9 @@ use strum::EnumCount;
 
 use crate::format;
 
+/// In a command, it stands for an address that only the operator knows.
+pub const ANY_ENDPOINT: &str = "HOST:PORT";
+
 /// One step. In JSON it is a string, in which `$ ` marks a command to run as printed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fix {

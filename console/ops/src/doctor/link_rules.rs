@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
+use ringmaster_shared::{
+    api::health::{ProblemCode, StatusResponse},
+    id::NodeId,
+    member::Lifecycle,
+};
 
 use super::{
     access_rules::ADD_THE_TOKEN,
@@ -12,7 +16,7 @@ use super::{
     commands::SET_THE_CLOCK,
     containers::Task,
     finding::Finding,
-    fix::{Fix, Operation},
+    fix::{ANY_ENDPOINT, Fix, Operation},
 };
 use crate::{
     cluster::{
@@ -30,6 +34,8 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         LinkState::Connected => found.extend(clock_skew(case)),
         // the feed of a node that stops moves to another one
         LinkState::Fallback if case.now_ms < case.link.since_ms + WS_TRY_TIMEOUT_MS => {}
+        // a finding of its own explains that
+        LinkState::Fallback if !case.reporting(ProblemCode::ConnectionsFull).is_empty() => {}
         LinkState::Fallback => found.push(fallback(case)),
         LinkState::Disconnected if case.link.is_connecting() => {}
         LinkState::Disconnected => return found.push(disconnected(case)),
@@ -174,7 +180,7 @@ fn disconnected(case: &Case) -> Finding {
         fix.push(Fix::advice(
             "Check the address, or connect to another node:",
         ));
-        fix.push(case.run(Operation::OpenDashboard(vec!["HOST:PORT".to_owned()])));
+        fix.push(case.run(Operation::OpenDashboard(vec![ANY_ENDPOINT.to_owned()])));
         // named endpoints belong to a cluster that exists
         if case.link.has_default_endpoints() {
             let start = "ringd --node-id=node-1 --port=8081 --data-dir=./data/node-1";

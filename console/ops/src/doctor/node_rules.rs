@@ -1,6 +1,6 @@
 //! Single nodes: unable to join, down, in standby, unreachable, with a wrong clock.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use ringmaster_shared::{
     api::{
@@ -18,7 +18,7 @@ use super::{
     code::Code,
     commands::SET_THE_CLOCK,
     finding::{Finding, has_code},
-    fix::{Fix, Operation},
+    fix::{ANY_ENDPOINT, Fix, Operation},
     quorum_rules::replace_quorum_finding,
 };
 use crate::{
@@ -28,6 +28,7 @@ use crate::{
         messages,
         paths::uptime_s,
         restart::is_progressing,
+        state_since,
     },
     format,
 };
@@ -68,7 +69,8 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     let is_listed = case.cluster.member(id).is_some_and(|member| {
         member.status.is_reachable() && member.generation >= status.node.generation
     });
-    let has_joined = is_listed && !case.cluster.status.iter().any(|s| s.value.node.id == *id);
+    let is_viewer = case.cluster.status.iter().any(|s| s.value.node.id == *id);
+    let has_joined = is_listed && !is_viewer;
     let grace_s = if case.is_in_ring(id) {
         RETURNS_S
     } else {
@@ -81,7 +83,7 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     let waiting = waiting.unwrap_or("a reachable seed").trim_end_matches('.');
     let seed = case.known_seed(id);
     // nodes that form a cluster wait for each other
-    let severity = if seed.is_some() && uptime_s(status) >= RETURNS_S {
+    let severity = if is_viewer || (seed.is_some() && uptime_s(status) >= RETURNS_S) {
         Severity::Warning
     } else {
         Severity::Info
@@ -107,11 +109,27 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         }
         None => match case.known_seed(id) {
             Some(seed) => vec![case.curl(&[], &format!("{seed}/gossip/status"))],
-            None => vec![Fix::advice(
-                "No node of a cluster answers. Start the node at one of its seeds.",
-            )],
+            None => vec![
+                Fix::advice("No node of a cluster answers. Start the node at one of its seeds."),
+                Fix::advice(
+                    "Or, if its cluster runs elsewhere, name one of those nodes as an endpoint, too:",
+                ),
+                case.run(Operation::Diagnose(vec![
+                    case.address_of(id).to_owned(),
+                    ANY_ENDPOINT.to_owned(),
+                ])),
+            ],
         },
     };
+    let is_all_empty = case
+        .answering()
+        .all(|(_, own)| own.cluster.cluster_id.is_empty());
+    let found_anew = is_all_empty.then(|| {
+        Fix::LastResort(
+            "If no node has any data, start one without a seed: it founds a new cluster."
+                .to_owned(),
+        )
+    });
     let finding = of(format!("{id} cannot join the cluster"))
         .explain(
             "It keeps trying its seeds, and joins as soon as one of them answers. Until then it \
@@ -129,7 +147,8 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         } else {
             let advice = "Or stop it (Ctrl+C) and start it with that seed:";
             vec![Fix::advice(advice), case.start_command(id)]
-        });
+        })
+        .steps(found_anew);
     Some(finding.caused_by([id]).since(status.node.start_time))
 }
 
@@ -170,7 +189,7 @@ fn members_down(case: &Case, found: &mut Vec<Finding>) {
             } else {
                 member_down(case, m, quorum)
             };
-            found.push(finding.caused_by([&m.node_id]).since(m.status_since));
+            found.push(finding.caused_by([&m.node_id]).since(state_since(m)));
         }
     }
 }
@@ -282,6 +301,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
         .sum();
     let state = match m.status {
         MemberStatus::Stopped => "It announced its shutdown.".to_owned(),
+        _ if is_unseen(m) => format!("It has been {status} for at least {age}."),
         _ => format!("It has been {status} for {age}."),
     };
     let brief = [
@@ -491,6 +511,9 @@ fn clocks(case: &Case) -> Option<Finding> {
         [one] => format!("The clock of {one} is wrong"),
         ref some => format!("The clocks of {} are wrong", format::names(some)),
     };
+    let unexplained = events
+        .iter()
+        .filter(|e| e.subject.as_ref().is_none_or(|id| !off.contains_key(id)));
     let finding = Finding::warning(Code::ClockSkew, title)
         .explain(
             "Which of two concurrent writes wins depends on the clocks, so the later one may lose. \
@@ -501,7 +524,11 @@ fn clocks(case: &Case) -> Option<Finding> {
             let way = if *seconds > 0 { "ahead of" } else { "behind" };
             format!("the clock of {id} is {by} {way} the others")
         }))
-        .evidence(events.iter().map(|e| e.message.clone()))
+        .evidence(
+            unexplained
+                .map(|e| e.message.clone())
+                .collect::<BTreeSet<_>>(),
+        )
         .steps(wrong.first().map(|id| case.on_machine(id, ":")))
         .shell("timedatectl status")
         .shell("chronyc tracking")

@@ -35,10 +35,14 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         let title = problem.message.trim_end_matches('.');
         let explanation = format!("{} reports this with code {}.", node.id, problem.code);
         let target = format!("{}/api/v1/status | jq .cluster.problems", node.address);
+        let advice = match problem.known_code() {
+            Some(_) => format!("If it lasts, read `ringmaster logs {}`.", node.id),
+            None => "Look up the code in the API reference of that node's release.".to_owned(),
+        };
         let finding = Finding::new(problem.severity, Code::Reported, title)
             .explain(explanation)
             .step(case.curl(&["-s"], &target))
-            .advise("Look up the code in the API reference of that node's release.");
+            .advise(advice);
         found.push(finding.caused_by(&problem.subject).since(problem.since));
     }
 }
@@ -70,7 +74,8 @@ fn is_covered(found: &[Finding], problem: &Problem) -> bool {
     match problem.known_code() {
         // their rules also know when there is nothing to report; the header shows an open node
         Some(
-            P::HintsOwed
+            P::ConnectionsFull
+            | P::HintsOwed
             | P::JobFailed
             | P::MemberDead
             | P::MemberDraining
@@ -85,6 +90,7 @@ fn is_covered(found: &[Finding], problem: &Problem) -> bool {
             | P::RingChange,
         ) => true,
         Some(P::NodeCandidate) => has_code(found, Code::CandidateWaiting),
+        Some(P::NodeJoining) => has_code(found, Code::NodeWontJoin),
         Some(P::StorageStopped) => has_code(found, Code::StoragePoisoned),
         // a finding about any other problem has the code of that problem
         _ => found.iter().any(|f| <&str>::from(f.code) == problem.code),

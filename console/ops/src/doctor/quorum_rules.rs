@@ -12,7 +12,10 @@ use super::{
     fix::Fix,
 };
 use crate::{
-    cluster::{CutPath, members::reason_for_status},
+    cluster::{
+        CutPath,
+        members::{is_unseen, reason_for_status},
+    },
     format,
 };
 
@@ -135,7 +138,8 @@ fn describe_missing(case: &Case, id: &NodeId) -> String {
     let ago = case.age_of(member.status_since);
     let why = reason_for_status(member);
     let why = why.map_or(String::new(), |why| format!(": {why}"));
-    format!("{id} is {state}, for {ago}{why}")
+    let least = if is_unseen(member) { "at least " } else { "" };
+    format!("{id} is {state}, for {least}{ago}{why}")
 }
 
 /// Partitions with a quorum of replicas that answer, but not of replicas that take writes.

@@ -173,7 +173,7 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
             .advise(advice)
             .step(case.run(Operation::AcceptLoss(first.clone())))
     } else {
-        let title = format!("Acceptor state lost, no vote on ring changes: {nodes}");
+        let title = format!("A lost data directory keeps {nodes} from voting on ring changes");
         Finding::warning(Code::VotesForgotten, title)
             .explain(
                 "It lost its data directory. It votes again once the other voters have committed a \

@@ -173,6 +173,9 @@ pub struct NodeResult {
     pub moves_to: Option<String>,
 }
 
+/// The [effect](effect_on_clients) if no request fails.
+pub const KEEPS_QUORUM: &str = "every partition keeps its quorum";
+
 /// What clients notice while `nodes` are away.
 pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
     let reach = cluster.reach();
@@ -206,7 +209,7 @@ pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
     };
     let parts = describe_loss(effect.lost).into_iter().chain(already);
     let text = parts.reduce(|loss, already| format!("{loss}; {already}"));
-    text.unwrap_or_else(|| "every partition keeps its quorum".to_owned())
+    text.unwrap_or_else(|| KEEPS_QUORUM.to_owned())
 }
 
 fn partitions(count: u16) -> String {

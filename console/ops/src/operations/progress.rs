@@ -76,6 +76,8 @@ pub struct Preview {
     pub steps: Vec<String>,
     /// What clients will notice, one sentence each.
     pub effects: Vec<String>,
+    /// It fails no request that would succeed without it.
+    pub is_safe: bool,
     /// Why it cannot start now; empty if it can.
     pub blocked: Vec<String>,
 }
@@ -117,6 +119,8 @@ pub struct Progress {
     pub writes_refused_utc: Option<Timestamp>,
     /// No write is known to have succeeded since.
     pub writes_still_refused: bool,
+    /// The nodes that have merged before the restart, and for how long one of them refused requests.
+    pub merged: Option<(Vec<NodeId>, u64)>,
     /// The longest that a node could keep a write waiting; `None` if none held requests.
     pub longest_wait_ms: Option<u64>,
     /// The outcome in a sentence; `None` while it runs.
@@ -156,8 +160,16 @@ impl Progress {
         });
         let waited = self.longest_wait_ms;
         let waited = waited.map(|ms| format!("requests waited up to {}", seconds(ms)));
-        waited
+        let merged = self.merged.as_ref().map(|(nodes, ms)| {
+            format!(
+                "{} refused requests for up to {} in the merge",
+                crate::format::names(nodes),
+                seconds(*ms)
+            )
+        });
+        merged
             .into_iter()
+            .chain(waited)
             .chain(refused)
             .reduce(|first, second| format!("{first}, and {second}"))
     }

@@ -308,7 +308,8 @@ fn document(kind: ProcedureKind, progress: &Progress, ok: bool, message: &str) -
     let steps: Vec<Value> = progress.steps.iter().map(step).collect();
     json!({
         "procedure": kind, "ok": ok, "message": message, "nodes": progress.nodes,
-        "writes_refused_ms": progress.writes_refused_ms, "longest_write_wait_ms": progress.longest_wait_ms,
+        "writes_refused_ms": progress.writes_refused_ms + progress.merged.as_ref().map_or(0, |(_, ms)| *ms),
+        "longest_write_wait_ms": progress.longest_wait_ms,
         "steps": steps, "log": progress.log,
     })
 }

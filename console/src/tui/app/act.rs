@@ -3,9 +3,9 @@
 use ringmaster_ops::operations::progress::{Job, ProcedureCommand};
 use ringmaster_shared::id::NodeId;
 
-use super::{App, menu, merging, orders};
+use super::{App, menu, merging, orders, subcommand};
 use crate::{
-    config::clusters,
+    config::{clusters, endpoint::take_https},
     tui::{
         action::{Action, ScreenId},
         command::Command,
@@ -117,6 +117,15 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         Command::Merge(sides) => merging::ask(ctx, sides)?,
         Command::Cure(code) => run(app, proposal::cure(&app.ctx, code)?)?,
         Command::Order(order, nodes) => orders::ask(ctx, order, nodes)?,
+        Command::AddEndpoints(endpoints) => add_endpoints(ctx, endpoints)?,
+        Command::Type(start) => {
+            ctx.ask(PromptKind::Command, start);
+            menu::update(app);
+        }
+        Command::OnData(action) => {
+            run(app, Command::Open(ScreenId::Data))?;
+            act(app, ScreenId::Data, action);
+        }
         Command::Switch(name) => {
             clusters::find(&ctx.clusters, &name)?;
             ctx.check_idle()?;
@@ -129,7 +138,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             ctx.open(ScreenId::Top);
             screens.top.show_panel(command == Command::Locks);
             if command == Command::Clients {
-                ctx.notify(Tone::Good, "select a client or a prefix, and press L");
+                ctx.notify(Tone::Quiet, "select a client or a prefix, and press L");
             }
         }
         Command::Peak => {
@@ -138,15 +147,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         }
         Command::Unlimit(number) => limit::ask_to_remove(&screens.top, ctx, number)?,
         Command::Siblings => siblings::search(ctx)?,
-        Command::Subcommand(subcommand) => {
-            // the dashboard stands still meanwhile, and could not renew the leases of a restart
-            ctx.check_idle()?;
-            ctx.link.target()?;
-            if subcommand.applies_after.is_some() {
-                ctx.may_operate()?;
-            }
-            ctx.effects.push(Effect::Subcommand(subcommand));
-        }
+        Command::Subcommand(wanted) => subcommand::begin(ctx, wanted)?,
         Command::RetryNow => {
             for screen in ScreenId::ALL {
                 screens.get_mut(screen).reload();
@@ -176,11 +177,14 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
         ConfirmAction::Order { order, targets } => {
             ctx.may_operate()?;
             let nodes: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();
-            let effects = orders::effects(ctx, &order, &nodes);
+            let (effects, is_safe) = (
+                orders::effects(ctx, &order, &nodes),
+                orders::is_safe(ctx, &order, &nodes),
+            );
             if let Some(confirm) = &mut ctx.confirm
                 && confirm.effects != effects
             {
-                confirm.effects = effects;
+                (confirm.effects, confirm.is_safe) = (effects, is_safe);
                 return Err("the effect has changed since the dialog opened; see above".to_owned());
             }
             orders::check(ctx, &order, &nodes)?;
@@ -198,6 +202,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
             ctx.effects.push(Effect::Procedure(command));
         }
         ConfirmAction::AcceptCluster(id) => ctx.effects.push(Effect::AcceptCluster(id)),
+        ConfirmAction::Subcommand(planned) => subcommand::apply(ctx, planned)?,
         ConfirmAction::Cancel => restart::cancel(ctx),
         ConfirmAction::Procedure { job, targets } => {
             let merge_target = restart::merge_target(ctx, &job);
@@ -205,6 +210,20 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
             app.switching.merge_target = merge_target;
         }
     }
+    Ok(())
+}
+
+fn add_endpoints(ctx: &mut Context, mut endpoints: Vec<String>) -> Result<(), String> {
+    if take_https(&mut endpoints) && !ctx.link.access.uses_tls() {
+        return Err(
+            "this console uses no TLS; start it with https:// before an endpoint".to_owned(),
+        );
+    }
+    ctx.notify(
+        Tone::Good,
+        format!("connecting to {}", endpoints.join(", ")),
+    );
+    ctx.effects.push(Effect::AddEndpoints(endpoints));
     Ok(())
 }
 
@@ -222,7 +241,7 @@ fn back(ctx: &mut Context, screen: &mut dyn Screen) {
     } else if ctx.screen != ScreenId::Overview {
         ctx.screen = ScreenId::Overview;
     } else {
-        ctx.notify(Tone::Good, "press Q to quit");
+        ctx.notify(Tone::Quiet, "press Q to quit");
     }
 }
 
@@ -244,6 +263,6 @@ pub(super) fn copy(ctx: &mut Context, text: Option<String>) {
             ctx.effects.push(Effect::Yank(text));
         }
         Some(_) => ctx.notify(Tone::Warn, "too long for a terminal's clipboard"),
-        None => ctx.notify(Tone::Good, "nothing to copy here"),
+        None => ctx.notify(Tone::Quiet, "nothing to copy here"),
     }
 }

@@ -267,9 +267,8 @@ pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) {
         confirm.error = None;
         return;
     }
-    let typed = confirm.input.value().trim();
-    if !confirm.expected.is_empty() && typed != confirm.expected {
-        confirm.error = Some(format!("type exactly: {}", confirm.expected));
+    if !confirm.is_typed() {
+        confirm.error = Some(format!("type exactly: {}", confirm.asked()));
         return;
     }
     let action = confirm.action.clone();
@@ -289,7 +288,7 @@ pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) {
 pub(super) fn paste(app: &mut App, text: &str) {
     if app.ctx.confirm.is_some() {
         let text = "confirmations must be typed, not pasted";
-        return app.ctx.notify(Tone::Good, text);
+        return app.ctx.notify(Tone::Quiet, text);
     }
     let Some(prompt) = &mut app.ctx.prompt else {
         return;

@@ -15,7 +15,7 @@ use crate::tui::{
 const DOUBLE_MS: u64 = 400;
 
 pub(super) fn handle(app: &mut App, event: MouseEvent) {
-    if app.ctx.confirm.is_some() || app.ctx.prompt.is_some() {
+    if app.ctx.confirm.is_some() || app.ctx.prompt.is_some() || app.ctx.output.is_some() {
         return;
     }
     let position = Position::new(event.column, event.row);

@@ -4,7 +4,7 @@ use ringmaster_ops::{
     cluster::Target,
     doctor::needs::Need,
     format,
-    operations::order::{NodeOrder, NodeResult, effect_on_clients},
+    operations::order::{KEEPS_QUORUM, NodeOrder, NodeResult, effect_on_clients},
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
@@ -38,11 +38,15 @@ pub(super) fn ask(
         String::new()
     };
     let title = format!("{} {names}", format::capitalised(order.verb()));
+    let is_safe = is_safe(ctx, &order, &nodes);
     let action = ConfirmAction::Order {
         order,
         targets: targets?,
     };
-    ctx.confirm = Some(Confirm::new(action, title, effects, &expected));
+    ctx.confirm = Some(Confirm {
+        is_safe,
+        ..Confirm::new(action, title, effects, &expected)
+    });
     Ok(())
 }
 
@@ -76,6 +80,10 @@ pub(super) fn effects(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Vec
         effects.push(effect_on_clients(&ctx.cluster, nodes));
     }
     effects
+}
+
+pub(super) fn is_safe(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> bool {
+    *order == NodeOrder::Restart && effect_on_clients(&ctx.cluster, nodes) == KEEPS_QUORUM
 }
 
 fn words(nodes: &[NodeId]) -> String {

@@ -7,7 +7,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::api::procedure::CANCELLED;
 
-use super::{App, act, input, merging, mouse, orders, other_cluster};
+use super::{App, act, input, merging, mouse, orders, other_cluster, subcommand};
 use crate::tui::{
     action::ScreenId,
     context::{Cause, Context, LinkChange, Tone},
@@ -105,6 +105,8 @@ fn handle(app: &mut App, msg: Msg) {
             progressed(ctx, *progress);
         }
         Msg::Ordered(answers) => orders::answered(ctx, &answers),
+        Msg::Printed(line) => subcommand::printed(ctx, line),
+        Msg::SubcommandEnded(result) => subcommand::ended(ctx, result),
         Msg::MergePlanned(sides, plan) => merging::planned(ctx, sides, plan),
     }
 }
@@ -119,7 +121,14 @@ fn press(app: &mut App, key: &KeyEvent) {
     if app.ctx.prompt.is_some() {
         return input::prompt_key(app, key);
     }
-    match keymap::meaning(KEYMAP, key, app.half.take(), app.ctx.screen) {
+    // that screen binds Enter, and leaves the keys that scroll as they are everywhere
+    let screen = if app.ctx.output.is_some() {
+        ScreenId::Doctor
+    } else {
+        app.ctx.screen
+    };
+    match keymap::meaning(KEYMAP, key, app.half.take(), screen) {
+        Meaning::Do(action) if app.ctx.output.is_some() => subcommand::act(&mut app.ctx, action),
         Meaning::Do(action) => act::act(app, app.ctx.screen, action),
         Meaning::Half(letter) => app.half = Some(letter),
         Meaning::Nothing => {}

@@ -35,6 +35,9 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
             FLAGS.split(' ').any(|known| known == flag)
         })?);
     }
+    if words.iter().any(|word| word == "-") {
+        return Err("name a file: only a shell has standard output".to_owned());
+    }
     let arguments: Vec<String> = words.into_iter().map(with_home).collect();
     let asks =
         matches!(read(&arguments, |flag| flag != "yes")?, BatchVerb::Restore(args) if !args.list);
@@ -51,6 +54,13 @@ fn split(text: &str) -> Result<Vec<String>, String> {
     let has_comment = shlex::split(&format!("{text} end")).as_ref() == Some(&words);
     if has_comment || (text.contains('\\') && !text.contains(['\'', '"'])) {
         return Err("put a word with # or \\ in single quotes".to_owned());
+    }
+    if !text.contains('\'')
+        && ["\\n", "\\r", "\\t", "\\u"]
+            .iter()
+            .any(|escape| words.concat().contains(escape))
+    {
+        return Err(r#"as in a shell, "a\nb" keeps its backslash; write 'a\nb' for that, or '"a\nb"' for a JSON string"#.to_owned());
     }
     Ok(words)
 }

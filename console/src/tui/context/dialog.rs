@@ -1,4 +1,6 @@
-//! What lies over a screen: the prompt and a confirmation.
+//! What lies over a screen: the prompt, a confirmation, and the output of a subcommand.
+
+use std::collections::VecDeque;
 
 use ringmaster_ops::{
     cluster::Target,
@@ -10,7 +12,11 @@ use ringmaster_shared::api::{
 };
 use tui_input::Input;
 
-use crate::tui::{action::Action, message::DataOp};
+use crate::tui::{
+    action::Action,
+    message::{DataOp, Subcommand},
+    scroll::Scroll,
+};
 
 /// Longest line that can be typed or pasted, characters.
 pub const LINE_MAX: usize = 8 * 1024;
@@ -131,6 +137,8 @@ pub enum ConfirmAction {
         /// Nodes of the cluster that remains.
         into: Vec<String>,
     },
+    /// Runs the subcommand whose plan was shown again, with `--yes`.
+    Subcommand(Subcommand),
     /// Switches to the cluster with this ID.
     AcceptCluster(String),
 }
@@ -144,6 +152,8 @@ pub struct Confirm {
     pub effects: Vec<String>,
     /// The text to type: [`Confirm::UNDOABLE`], or the name of the object. If empty, Enter is enough.
     pub expected: String,
+    /// The action fails no request, so [`Confirm::UNDOABLE`] is accepted as well.
+    pub is_safe: bool,
     pub input: Input,
     /// Why the last Enter was refused.
     pub error: Option<String>,
@@ -169,8 +179,43 @@ impl Confirm {
             title,
             effects,
             expected: expected.to_owned(),
+            is_safe: false,
             input: Input::default(),
             error: None,
         }
+    }
+
+    /// The shortest text that confirms it.
+    pub fn asked(&self) -> &str {
+        if self.is_safe {
+            Self::UNDOABLE
+        } else {
+            &self.expected
+        }
+    }
+
+    pub fn is_typed(&self) -> bool {
+        self.expected.is_empty()
+            || [self.asked(), &self.expected].contains(&self.input.value().trim())
+    }
+}
+
+/// A subcommand that runs, or has ended.
+#[derive(Debug, Clone, Default)]
+pub struct Output {
+    pub subcommand: Subcommand,
+    /// The latest ones.
+    pub lines: VecDeque<String>,
+    /// `None` while it runs.
+    pub has_succeeded: Option<bool>,
+    /// In lines from the end.
+    pub scroll: Scroll,
+}
+
+impl Output {
+    /// What the operator has to type to apply the plan that this shows.
+    pub fn confirmation(&self) -> Option<&str> {
+        let word = self.subcommand.applies_after.as_deref();
+        word.filter(|_| self.has_succeeded == Some(true))
     }
 }

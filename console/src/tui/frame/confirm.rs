@@ -87,7 +87,7 @@ fn lines(confirm: &Confirm, theme: &Theme, width: usize) -> Vec<Line<'static>> {
     } else {
         Line::from(vec![
             Span::raw("Type "),
-            Span::styled(format::printable(&confirm.expected), theme.key()),
+            Span::styled(format::printable(confirm.asked()), theme.key()),
             Span::raw(" and press Enter."),
         ])
     });

@@ -10,6 +10,7 @@ use ringmaster_ops::format;
 use crate::tui::{
     action::{Action, ScreenId},
     context::moment::time_of,
+    proposal,
     target::Target,
     theme::Tone,
     view::{Size, View, standing::Level},
@@ -25,6 +26,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
     let is_bar = matches!(tone, Tone::Warn | Tone::Bad) && level != Level::FewCopies;
     let word = match level {
         Level::Disconnected => view.ctx.link.state.label().to_owned(),
+        Level::NeedsAttention if !view.sides.is_empty() => "SPLIT BRAIN".to_owned(),
         _ => level.word().to_uppercase(),
     };
     let word = format!(" {} {word}{GAP}", theme.glyph(tone));
@@ -36,6 +38,9 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
     };
     let is_urgent =
         is_bar || is_restarting || level == Level::FewCopies || view.problems().next().is_some();
+    // with several problems, Enter may cure another one than this row names
+    let is_about_cure = !is_restarting && (view.problems().count() == 1 || !view.sides.is_empty());
+    let cure = proposal::of_overview(view).filter(|_| is_about_cure);
     let is_frozen = view.ctx.frozen.is_some();
     let (long, short) = match past.map(|step| format::clock(time_of(step))) {
         _ if is_frozen => (
@@ -46,6 +51,10 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
             format!("looking back at {time}: press Esc "),
             format!("below: {time} Esc "),
         ),
+        _ if cure.is_some() => {
+            let what = cure.map(|cure| cure.label).unwrap_or_default();
+            (format!("press Enter to {what} "), "press Enter ".to_owned())
+        }
         _ if is_urgent && view.ctx.screen == screen => (String::new(), String::new()),
         _ if is_urgent => {
             let what = if is_restarting {

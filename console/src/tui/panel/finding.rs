@@ -50,13 +50,19 @@ pub fn panel<'a>(view: &View, finding: &Finding, area: Rect) -> Panel<'a> {
         .tone(tone)
 }
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect, finding: &Finding) {
+/// `cure` is what Enter does about it; that takes the place of its commands.
+pub fn draw(view: &View, buf: &mut Buffer, area: Rect, finding: &Finding, cure: Option<&str>) {
     let doctor = match view.findings.len() {
         ..=1 => "doctor".to_owned(),
         all => format!("doctor, {}", format::plural(all - 1, "more finding")),
     };
     let doctor = Action::Open(ScreenId::Doctor).hint(&doctor);
-    let keys: Vec<_> = copy_hint(finding).into_iter().chain([doctor]).collect();
+    let enter = cure.map(|what| Action::Enter.hint(what));
+    let keys: Vec<_> = enter
+        .or_else(|| copy_hint(finding))
+        .into_iter()
+        .chain([doctor])
+        .collect();
     let inside = panel(view, finding, area).keys(&keys).draw(view, buf, area);
     let width = usize::from(inside.text.width);
     let height = usize::from(inside.text.height);
@@ -64,7 +70,14 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, finding: &Finding) {
         return;
     }
     let steps = Steps::of(finding);
-    let commands = commands(view, &steps, width, height.saturating_sub(1));
+    let commands = match cure.filter(|_| height > 0) {
+        Some(what) => vec![Line::from(vec![
+            Span::raw("Press "),
+            Span::styled("Enter", view.theme.key()),
+            Span::raw(format!(" to {what}.")),
+        ])],
+        None => commands(view, &steps, width, height.saturating_sub(1)),
+    };
     let text = text(finding, &steps, width, height - commands.len());
     let mut spare = height.saturating_sub(text.len() + commands.len());
     let mut takes_row = |is_wanted: bool| {

@@ -130,9 +130,19 @@ fn value(view: &View, node: Option<&NodeId>, metric: Metric) -> Option<f64> {
     }
     let (from_s, to_s) = match view.ctx.moment {
         Some(step) => (step * STEP_S, (step + 1) * STEP_S - 1),
-        None => (now_s(view).saturating_sub(FIGURE_S - 1), now_s(view)),
+        None => return latest(view, node, metric),
     };
     view.mean(node, metric, from_s, to_s)
+}
+
+/// The figure of a graph without a cursor. Tables show the same, so that their rows add up to it.
+pub fn latest(view: &View, node: Option<&NodeId>, metric: Metric) -> Option<f64> {
+    view.mean(
+        node,
+        metric,
+        now_s(view).saturating_sub(FIGURE_S - 1),
+        now_s(view),
+    )
 }
 
 /// Of one node, or of the whole cluster.

@@ -143,13 +143,8 @@ fn hints(view: &View) -> Line<'static> {
         _ => format::plural(targets.len(), "node"),
     };
     let all: u64 = counts.iter().sum();
-    let verb = if all == 1 {
-        "write waits"
-    } else {
-        "writes wait"
-    };
     Line::from(vec![
         Span::styled(format::count(all), view.theme.strong(Tone::Warn)),
-        Span::raw(format!(" {verb} for {whom}")),
+        Span::raw(format!(" pending for {whom}")),
     ])
 }

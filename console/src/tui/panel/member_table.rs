@@ -300,7 +300,14 @@ fn cell(view: &View, row: &MemberRow, column: MemberColumn, name_max: usize) -> 
         MemberColumn::Zone => Cell::from(format::printable(&row.zone)),
         MemberColumn::Address => quiet(&row.address),
         MemberColumn::Keys => last(row.last_load.map(|l| format::count(l.keys))),
-        MemberColumn::Requests => number(row.requests().map(format::count)),
+        MemberColumn::Requests => {
+            let measured =
+                || graphs::latest(view, Some(&row.id), Metric::Requests).map(format::whole);
+            number(
+                row.requests()
+                    .map(|gossiped| format::count(measured().unwrap_or(gossiped))),
+            )
+        }
         MemberColumn::P99 => number(
             row.load
                 .map(|l| l.p99_us)

@@ -10,7 +10,7 @@ use std::{
 
 use ringmaster_client::{Client, admin::Scope};
 use ringmaster_ops::{
-    cluster::link::ClusterIds,
+    cluster::{Report, link::ClusterIds, side::SideUsage},
     data::{siblings, watch::batches},
     operations::change,
 };
@@ -167,6 +167,10 @@ async fn run(task: Task, op: Op, folder_stop: watch::Receiver<()>) {
         Op::Siblings => {
             let keys = siblings::first(&task.pinned_client(), SIBLINGS_MAX).await;
             Msg::Siblings(keys.map_err(|why| format!("{why:#}")))
+        }
+        Op::SideUsage(cluster_id) => {
+            let usage = SideUsage::ask(client, endpoint, &cluster_id).await;
+            Msg::Report(Report::SideUsage(cluster_id, usage))
         }
         Op::Inquire(inquiry) => {
             for report in inquiry.ask(client, endpoint).await {

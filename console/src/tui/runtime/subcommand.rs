@@ -1,51 +1,86 @@
-//! Runs a subcommand of the console in the dashboard's terminal, which must be free.
+//! Runs a subcommand of the console as a child process, and sends its output line by line.
 
-use std::{
-    fs::File,
-    io::{Write, stdin, stdout},
-    os::unix::process::CommandExt,
-    process::Command,
-};
+use std::{fs::File, process::Stdio};
 
 use anyhow::Context;
 use ringmaster_ops::cluster::LinkView;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncRead, BufReader},
+    process::{Child, Command},
+    sync::mpsc,
+};
 
-use crate::tui::message::Subcommand;
+use crate::tui::message::{Msg, Subcommand};
 
-/// Returns once the operator has read its output.
-pub fn run(subcommand: &Subcommand, link: &LinkView) -> anyhow::Result<()> {
-    let is_planned = start(subcommand, link, &[])?;
-    if let Some(word) = subcommand.applies_after.as_ref().filter(|_| is_planned) {
-        if ask(&format!(
-            "Type {word} and press Enter to apply this. Anything else changes nothing:"
-        ))? != *word
-        {
-            return Ok(());
+/// Interrupts the process if the dashboard ends before it.
+struct Running(Child);
+
+impl Running {
+    fn interrupt(&self) {
+        // a child has no ID once it was waited for
+        if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process(pid, Signal::INT);
         }
-        start(subcommand, link, &["--yes"])?;
     }
-    let saved = subcommand
-        .output
-        .map(|file| format!("The output is in {file}. "));
-    ask(&format!(
-        "{}Press Enter to return to the dashboard.",
-        saved.unwrap_or_default()
-    ))
-    .map(drop)
 }
 
-/// Returns whether it has succeeded.
-fn start(subcommand: &Subcommand, link: &LinkView, further: &[&str]) -> anyhow::Result<bool> {
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.interrupt();
+    }
+}
+
+/// Returns the last message. Each of `interrupts` sends it SIGINT.
+pub async fn run(
+    subcommand: Subcommand,
+    link: LinkView,
+    sender: mpsc::Sender<Msg>,
+    mut interrupts: mpsc::Receiver<()>,
+) -> Msg {
+    let ended = async {
+        let mut child = Running(start(&subcommand, &link)?);
+        let (out, err) = (child.0.stdout.take(), child.0.stderr.take());
+        let mut printed =
+            std::pin::pin!(async { tokio::join!(forward(out, &sender), forward(err, &sender)) });
+        loop {
+            tokio::select! {
+                _ = &mut printed => return anyhow::Ok(child.0.wait().await?.success()),
+                Some(()) = interrupts.recv() => child.interrupt(),
+            }
+        }
+    };
+    Msg::SubcommandEnded(ended.await.map_err(|why| format!("{why:#}")))
+}
+
+async fn forward(from: Option<impl AsyncRead + Unpin>, to: &mpsc::Sender<Msg>) {
+    let Some(from) = from else {
+        return;
+    };
+    let mut lines = BufReader::new(from).split(b'\n');
+    while let Ok(Some(line)) = lines.next_segment().await {
+        let _ = to
+            .send(Msg::Printed(String::from_utf8_lossy(&line).into_owned()))
+            .await;
+    }
+}
+
+fn start(subcommand: &Subcommand, link: &LinkView) -> anyhow::Result<Child> {
     let connected = link.endpoint.iter().cloned().collect();
     let endpoints = subcommand.endpoints.clone().unwrap_or(connected).join(",");
     let scheme = if link.access.https { "https://" } else { "" };
+    let out = match subcommand.output {
+        Some(file) => File::create_new(file)
+            .with_context(|| format!("cannot create {file}"))?
+            .into(),
+        None => Stdio::piped(),
+    };
     // an upgrade may have replaced the file of this program
     let mut command = Command::new("/proc/self/exe");
     command
         .arg0("ringmaster")
         .arg(format!("--endpoint={scheme}{endpoints}"))
         .args(&subcommand.arguments)
-        .args(further)
         .env_remove("RINGMASTER_CLUSTER")
         .env(
             "RINGMASTER_CA_FILE",
@@ -54,22 +89,9 @@ fn start(subcommand: &Subcommand, link: &LinkView, further: &[&str]) -> anyhow::
         .env(
             "RINGMASTER_TOKEN_FILE",
             link.access.token_file.clone().unwrap_or_default(),
-        );
-    if let Some(file) = subcommand.output {
-        command.stdout(File::create_new(file).with_context(|| format!("cannot create {file}"))?);
-    }
-    writeln!(
-        stdout(),
-        "\n$ ringmaster {}",
-        subcommand.arguments.join(" ")
-    )?;
-    Ok(command.status()?.success())
-}
-
-fn ask(question: &str) -> anyhow::Result<String> {
-    write!(stdout(), "\n{question} ")?;
-    stdout().flush()?;
-    let mut line = String::new();
-    stdin().read_line(&mut line)?;
-    Ok(line.trim().to_owned())
+        )
+        .stdin(Stdio::null())
+        .stdout(out)
+        .stderr(Stdio::piped());
+    Ok(command.spawn()?)
 }

@@ -182,7 +182,7 @@ impl Ring {
         let has_events = view.problems().next().is_none() && rows.left() >= wanted + EVENTS_MIN;
         let place = rows.take(if has_events { wanted } else { rows.left() });
         match (view.problems().next(), transition(view.cluster)) {
-            (Some(problem), _) => finding::draw(view, buf, place, problem),
+            (Some(problem), _) => finding::draw(view, buf, place, problem, None),
             (None, Some(transition)) => change::draw(view, buf, place, transition),
             (None, None) => draw_legend(view, buf, place),
         }

@@ -30,6 +30,8 @@ pub const KEYS: Keys = Keys { topic: "Top", screens: &[ScreenId::Top], bindings:
     on(&[Char('s')], Action::Sort, ("s", "sort prefixes by load, size or keys")),
     on(&[Char('b')], Action::LargestKeys, ("b", "largest keys, or hot keys")),
     on(&[Char('p')], Action::Peak, ("p", "the peak of the last hour")),
+    on(&[Char(',')], Action::InTime(-1), (",", "5 seconds earlier; . later")),
+    on(&[Char('<')], Action::InTime(-12), ("<", "a minute earlier; > later")),
     on(&[Char('L')], Action::Limit, ("L", "limit or block the client or prefix; asks first")),
     on(&[Char('x')], Action::ReleaseLock, ("x", "release the lock; asks first")),
 ]};

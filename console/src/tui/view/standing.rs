@@ -172,6 +172,9 @@ impl Standing {
                 Some(viewer) => format!("{} does not see the other nodes", viewer.node.id),
                 None => "No ring data received yet".to_owned(),
             }],
+            Level::NeedsAttention if !view.sides.is_empty() => {
+                vec![format!("The nodes form {} clusters", view.sides.len())]
+            }
             _ => causes(view, level),
         };
         let caveat = view

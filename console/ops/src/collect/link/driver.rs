@@ -53,6 +53,7 @@ pub enum Update {
 pub enum LinkCommand {
     RetryNow,
     AcceptCluster(String),
+    AddEndpoints(Vec<String>),
 }
 
 /// The console's handle of the link. Dropping it ends the link.
@@ -65,6 +66,10 @@ impl LinkHandle {
     /// Reconnects if needed, and requests the status of every node. Never blocks; if the queue is full, a retry is already pending.
     pub fn retry_now(&self) {
         let _ = self.commands.try_send(LinkCommand::RetryNow);
+    }
+
+    pub fn add_endpoints(&self, addresses: Vec<String>) {
+        let _ = self.commands.try_send(LinkCommand::AddEndpoints(addresses));
     }
 
     /// Moves to the cluster with this ID. The view names it before any of its data arrives.
@@ -174,6 +179,7 @@ impl<M: From<Update>> Driver<M> {
                 order = orders.recv() => match order {
                     Some(LinkCommand::RetryNow) => self.retry_now().await,
                     Some(LinkCommand::AcceptCluster(id)) => self.accept_cluster(id).await,
+                    Some(LinkCommand::AddEndpoints(addresses)) => self.add_endpoints(addresses).await,
                     None => return,
                 },
                 Some(report) = seen.recv() => self.take(report).await,
@@ -198,6 +204,13 @@ impl<M: From<Update>> Driver<M> {
         self.asked_ms.clear();
         self.ask_nodes();
         self.input(Input::RetryNow).await
+    }
+
+    async fn add_endpoints(&mut self, addresses: Vec<String>) -> Result<(), Gone> {
+        for address in addresses {
+            self.input(Input::Added(address)).await?;
+        }
+        self.retry_now().await
     }
 
     async fn accept_cluster(&mut self, id: String) -> Result<(), Gone> {

@@ -50,6 +50,21 @@ impl Endpoints {
         }
     }
 
+    /// Adds an address that stays, like a configured one. In a full list it replaces the last learned one.
+    pub(super) fn configure(&mut self, address: &str) {
+        let is_known = |e: &Entry| same_address(&e.view.address, address);
+        if self.all.len() == ENDPOINTS_MAX
+            && !self.all.iter().any(is_known)
+            && let Some(last) = self.all.iter().rposition(|e| e.view.learned)
+        {
+            self.all.remove(last);
+        }
+        self.add(address, false);
+        for entry in self.all.iter_mut().filter(|e| is_known(e)) {
+            entry.view.learned = false;
+        }
+    }
+
     /// Adds the members' addresses, and removes learned ones that no member has, except the one in
     /// use.
     pub(super) fn learn(&mut self, members: &[String], keep: Option<&str>) {
@@ -190,6 +205,10 @@ mod tests {
         let many: Vec<String> = (0..500).map(|n| format!("n{n}:1")).collect();
         e.learn(&many, None);
         assert_eq!(e.addresses().len(), ENDPOINTS_MAX);
+        e.configure("added:1");
+        e.configure("n0:1");
+        e.learn(&[], None);
+        assert_eq!(e.addresses(), ["localhost:1", "a:2", "n0:1", "added:1"]);
     }
 
     #[test]

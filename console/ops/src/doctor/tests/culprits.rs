@@ -126,7 +126,7 @@ fn a_full_disk_names_a_prefix_that_matters_for_it() {
 fn other_findings_need_no_report() {
     let scene = fixture::one_dead();
     let found = diagnose(&scene.cluster, &scene.link, scene.now_ms, scene.utc);
-    let inquiry = Inquiry::of(&found);
+    let inquiry = Inquiry::of(&scene.cluster, &found);
     assert!(!inquiry.top && !inquiry.sizes, "{inquiry:?}");
 }
 

@@ -16,11 +16,10 @@ fn split_brain_with_two_clusters() {
         found[0].title,
         "Split brain: the nodes belong to 2 clusters"
     );
-    assert!(
-        found[0]
-            .evidence
-            .contains(&"node-3 at localhost:8083: alive_members 1, cluster 7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned())
-    );
+    assert!(found[0].evidence.iter().any(|line| {
+        line.starts_with("node-3 at localhost:8083: alive_members 1, cluster 7777c1e0-")
+            && line.ends_with(" keys")
+    }));
     assert_eq!(
         found[0].fix[1],
         "$ ringmaster adopt --endpoints localhost:8083 \

@@ -82,6 +82,7 @@ fn a_member_that_no_node_has_seen_is_dead() {
         panic!("{:#?}", findings(&scene));
     };
     assert_eq!(dead.title, "node-3 is dead; quorum holds");
+    assert_eq!(dead.since, None, "no node knows when it has died");
     assert!(dead.commands()[0].starts_with("ringd --node-id=node-3 --port=8083"));
     assert!(
         dead.fix

@@ -91,6 +91,11 @@ impl Plan {
         steps
     }
 
+    /// Whether all requests wait, and none for so long that it fails.
+    pub fn is_safe(&self) -> bool {
+        self.replacement.is_none() && self.round_trip_ms * HOLD_ROUND_TRIPS <= DEFAULT_WAIT_MAX_MS
+    }
+
     /// What clients will notice, and existing problems.
     pub fn effects(&self) -> Vec<String> {
         let mut effects = self.remaining_problems.clone();

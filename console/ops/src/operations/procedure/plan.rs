@@ -35,21 +35,22 @@ pub fn plan(
 }
 
 fn plan_begin(cluster: &Cluster, job: Job, pause: Duration) -> Result<Preview, Refusal> {
-    let (steps, effects, order) = if let Job::Clean(options) = &job {
+    let (steps, effects, is_safe, order) = if let Job::Clean(options) = &job {
         if let Some(sides) = &options.merge {
             return clean::merge_first::preview(cluster, sides, options);
         }
         let plan = clean::plan(cluster, options, None)?;
-        (plan.steps(), plan.effects(), plan.order)
+        (plan.steps(), plan.effects(), plan.is_safe(), plan.order)
     } else {
         let plan = rolling::plan(cluster, job == Job::Upgrade)?;
-        (plan.steps(), plan.effects(pause), plan.order)
+        (plan.steps(), plan.effects(pause), true, plan.order)
     };
     Ok(Preview {
         job,
         nodes: order.into_iter().map(|t| t.id).collect(),
         steps,
         effects,
+        is_safe,
         blocked: Vec::new(),
     })
 }
@@ -73,6 +74,7 @@ fn plan_takeover(cluster: &Cluster, action: &RestartAction) -> Result<(String, P
         nodes,
         steps,
         effects,
+        is_safe: false,
         blocked: Vec::new(),
     };
     Ok((title, plan))
@@ -88,6 +90,7 @@ pub fn preview(job: &Job, cluster: &Cluster, asked: &[EndpointView], now_ms: u64
         nodes: Vec::new(),
         steps: Vec::new(),
         effects: Vec::new(),
+        is_safe: false,
         blocked: vec![why],
     };
     if cluster.is_stale(now_ms) {

@@ -19,8 +19,6 @@ pub struct Record {
     to: mpsc::Sender<Progress>,
     step_started: Instant,
     refused_since: Option<Instant>,
-    /// Of the merge before a clean restart, in which one node after the other refuses writes.
-    pub merge_time: Duration,
 }
 
 impl Record {
@@ -31,12 +29,16 @@ impl Record {
             to,
             step_started: Instant::now(),
             refused_since: None,
-            merge_time: Duration::ZERO,
         }
     }
 
     pub fn progress(&self) -> &Progress {
         &self.progress
+    }
+
+    /// In a merge, one node after the other refuses requests.
+    pub fn merge_took(&mut self, nodes: Vec<NodeId>, time: Duration) {
+        self.progress.merged = Some((nodes, time.as_millis() as u64));
     }
 
     pub fn set_procedure(&mut self, id: String) {
@@ -188,7 +190,6 @@ impl Record {
             self.close(StepState::Failed, why.clone());
         }
         self.progress.waiting_for = None;
-        self.progress.writes_refused_ms += self.merge_time.as_millis() as u64;
         self.progress.writes_still_refused = self.are_writes_refused();
         self.progress.outcome = Some(outcome);
         self.progress.ended_utc = Some(Timestamp::now());

@@ -1,5 +1,6 @@
 //! State changes by message.
 
+mod cures;
 mod cursor;
 mod labels;
 mod log;
@@ -52,6 +53,7 @@ fn plan(app: &App) -> ringmaster_ops::operations::progress::Preview {
         nodes: members.value.cluster_members.keys().cloned().collect(),
         steps: vec![],
         effects: vec![],
+        is_safe: false,
         blocked: vec![],
     }
 }

@@ -66,9 +66,13 @@ fn draw_check(view: &View, buf: &mut Buffer, row: Rect, (check, is_ok): (Check, 
     widget::draw_line(buf, row, &line.into());
 }
 
-fn figure(checks: &[(Check, bool)]) -> String {
+/// Access control that is off neither passes nor fails.
+fn figure(view: &View, checks: &[(Check, bool)]) -> String {
+    let is_off =
+        checks.contains(&(Check::AccessEnforced, true)) && !check::has_access_control(view.cluster);
     let passed = checks.iter().filter(|(_, is_ok)| *is_ok).count();
-    format!("{passed} of {} checks pass", checks.len())
+    let [passed, all] = [passed, checks.len()].map(|count| count - usize::from(is_off));
+    format!("{passed} of {all} checks pass")
 }
 
 /// Rows of the panel: one for each failed check, and its border.
@@ -80,7 +84,7 @@ pub(super) fn height(view: &View) -> u16 {
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let checks = check::outcomes(view.cluster, &view.findings);
     let inside = Panel::new("Checks")
-        .figure(figure(&checks))
+        .figure(figure(view, &checks))
         .draw(view, buf, area);
     let failed = checks.into_iter().filter(|(_, is_ok)| !is_ok);
     for (check, row) in failed.zip(inside.text.rows()) {
@@ -98,7 +102,7 @@ pub(super) fn draw_all_well(view: &View, buf: &mut Buffer, area: Rect) {
     }
     let checks = check::outcomes(view.cluster, &view.findings);
     let inside = Panel::new("Findings")
-        .figure(figure(&checks))
+        .figure(figure(view, &checks))
         .draw(view, buf, area);
     let large = digits::large("OK", area.height >= TALL);
     let (upper, lower) = (cells(large.len() + 2), cells(checks.len().div_ceil(2)));

@@ -37,7 +37,7 @@ impl Doctor {
         let Some(endpoint) = ctx.link.endpoint.clone().filter(|_| !ctx.link.is_file) else {
             return;
         };
-        let mut inquiry = Inquiry::of(&View::live(ctx).findings);
+        let mut inquiry = Inquiry::of(&ctx.cluster, &View::live(ctx).findings);
         let [top_due, sizes_due, locks_due] = &mut self.due_ms;
         for (is_wanted, due_ms, interval_ms) in [
             (&mut inquiry.top, top_due, TOP_INTERVAL_MS),
@@ -108,7 +108,7 @@ impl Doctor {
             return proposal(finding, ctx, 0);
         };
         if selected.operation.is_none() {
-            ctx.notify(Tone::Good, "this is a command for a shell; y copies it");
+            ctx.notify(Tone::Quiet, "this is a command for a shell; y copies it");
         }
         Some(Proposal::of(selected.operation.as_ref()?).command)
     }
@@ -132,7 +132,7 @@ pub(super) fn proposal(finding: &Finding, ctx: &mut Context, which: usize) -> Op
         } else {
             "y copies this command for a shell; Tab selects another, and Enter runs those of ringmaster"
         };
-        ctx.notify(Tone::Good, text);
+        ctx.notify(Tone::Quiet, text);
     }
     proposal.map(|proposal| proposal.command)
 }

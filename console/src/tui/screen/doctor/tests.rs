@@ -84,7 +84,7 @@ fn only_a_current_view_passes_checks() {
         operator.types("8");
         operator
     };
-    doctor(fixture::healthy()).sees(&["No problems found", "16 of 16 checks pass"]);
+    doctor(fixture::healthy()).sees(&["No problems found", "15 of 15 checks pass"]);
     doctor(fixture::one_dead()).sees(&["▲ A member does not respond"]);
     doctor(fixture::one_dead()).sees_no("Keys have a quorum");
     doctor(fixture::disconnected()).sees_no("checks pass");

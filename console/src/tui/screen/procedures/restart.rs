@@ -59,7 +59,10 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
         job: preview.job,
         targets: targets(ctx, &preview.nodes),
     };
-    ctx.confirm = Some(Confirm::new(action, title, preview.effects, &expected));
+    ctx.confirm = Some(Confirm {
+        is_safe: preview.is_safe,
+        ..Confirm::new(action, title, preview.effects, &expected)
+    });
 }
 
 fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
@@ -111,6 +114,9 @@ fn still_planned(ctx: &Context, job: &Job, agreed: &[Target]) -> Result<(), Stri
     }
     if now.job != *job || targets(ctx, &now.nodes) != agreed {
         return Err("the members changed since the preview; open it again".to_owned());
+    }
+    if !now.is_safe && ctx.confirm.as_ref().is_some_and(|confirm| confirm.is_safe) {
+        return Err("it would fail requests, unlike in the preview; open that again".to_owned());
     }
     Ok(())
 }

@@ -127,7 +127,7 @@ pub fn choose(state: &mut Procedures, ctx: &mut Context, verb: ChangeVerb) {
     let choices = change::choices(verb, &ctx.cluster);
     state.change.plan = None;
     match choices.as_slice() {
-        [] => ctx.notify(Tone::Good, change::nothing_for(verb, &ctx.cluster)),
+        [] => ctx.notify(Tone::Quiet, change::nothing_for(verb, &ctx.cluster)),
         [only] if matches!(verb, ChangeVerb::Rebalance | ChangeVerb::Cancel) => {
             plan(state, ctx, only.clone());
         }

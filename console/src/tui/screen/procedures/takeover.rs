@@ -13,7 +13,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
         return ctx.notify(Tone::Warn, why);
     }
     let Some(running) = ctx.remote_restart() else {
-        return ctx.notify(Tone::Good, "no other console is running a restart");
+        return ctx.notify(Tone::Quiet, "no other console is running a restart");
     };
     let nodes = &running.procedure.nodes;
     let known = nodes.iter().filter_map(|id| ctx.cluster.target(id));

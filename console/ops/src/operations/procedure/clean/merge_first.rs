@@ -51,6 +51,7 @@ pub fn preview(
             "put all in standby, clear their gossip state, start them together, verify".to_owned(),
         ],
         effects,
+        is_safe: false,
         blocked: Vec::new(),
     })
 }

@@ -91,7 +91,7 @@ impl Runner {
             ended = merge::run(&self.client, &order, &mut plan, note) => Some(ended),
             _ = self.cancel.wait_for(|cancelled| *cancelled) => None,
         };
-        self.record.merge_time = began.elapsed();
+        self.record.merge_took(nodes.clone(), began.elapsed());
         let Some(ended) = ended else {
             self.record
                 .log("a node that has its order to merge continues; no node was restarted. Repeat the command: \

@@ -136,6 +136,7 @@ fn quitting_during_a_procedure_takes_two_presses() {
         writes_refused_ms: 0,
         writes_refused_utc: None,
         writes_still_refused: false,
+        merged: None,
         longest_wait_ms: None,
         outcome: None,
         log: vec![],

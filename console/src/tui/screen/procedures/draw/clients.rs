@@ -43,7 +43,7 @@ pub struct Period {
     pub ended: Option<Timestamp>,
     /// The Unix milliseconds in which the runner knows that writes were refused.
     pub outage: Option<Range<i64>>,
-    /// Nodes in standby report no load, so after a clean restart the count would be too low.
+    /// Nodes in standby or in another cluster report no load, so after a clean restart or a merge the count would be too low.
     pub counts_refusals: bool,
 }
 
@@ -61,7 +61,10 @@ impl Period {
             },
             started: progress.started_utc,
             ended: progress.ended_utc,
-            counts_refusals: outage.is_none() && progress.writes_refused_ms == 0,
+            counts_refusals: outage.is_none()
+                && progress.writes_refused_ms == 0
+                && progress.title != MERGE_TITLE
+                && progress.merged.is_none(),
             outage: outage.filter(|_| !progress.writes_still_refused),
         }
     }

@@ -6,18 +6,18 @@ use ratatui::{
 };
 use ringmaster_ops::{
     format,
-    operations::progress::{Preview, StepState, lanes::Lanes},
+    operations::progress::{Preview, StepState},
 };
 
 use super::{
-    Page, lanes,
+    Page,
     text::{self, Lines},
 };
 use crate::tui::{
     action::{Action, ScreenId},
     keymap::{BACK, MOVE},
     panel::{Panel, events},
-    screen::procedures::{LANES, TEXT},
+    screen::procedures::TEXT,
     theme::{Theme, Tone},
     widget::{self, cells},
 };
@@ -28,25 +28,15 @@ pub fn draw(page: Page, buf: &mut Buffer, preview: &Preview) {
     }
     let (view, theme, kind) = (page.view, &page.view.theme, preview.job.kind());
     let nodes = format::plural(preview.nodes.len(), "node");
-    let lanes = Lanes::new(kind, &preview.nodes);
-    // on a small screen the words have priority over the empty lanes
-    let [top, lower] = page.split(if page.is_compact() {
-        3
-    } else {
-        lanes::height(page, &lanes)
-    });
+    let [top, lower] = page.split(3);
     let panel = Panel::new(format!("{} of {nodes}", kind.title()))
         .figure("not started; this is the plan")
         .keys(&[Action::Enter.hint("confirm"), BACK]);
-    let inside = panel.focused(true).scrolls(LANES).draw(view, buf, top);
+    let inside = panel.focused(true).draw(view, buf, top);
     let ready = format!("{} Ready to start.", theme.glyphs.good);
     let ready = Line::styled(ready, theme.strong(Tone::Good));
     let phases = text::phases(page, &nodes, 0, StepState::Running);
-    if page.is_compact() {
-        widget::draw_ends(buf, inside.text, phases, &ready);
-    } else {
-        lanes::draw(page, buf, inside, [phases, ready], &lanes, "");
-    }
+    widget::draw_ends(buf, inside.text, phases, &ready);
     let words = plan_lines(theme, preview, page.text_width());
     let scrolls = cells(words.len() + 2) > lower.height;
     let panel = Panel::new("Plan").figure(format::plural(preview.steps.len(), "step"));

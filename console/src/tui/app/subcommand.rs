@@ -1,0 +1,82 @@
+//! A subcommand in the dashboard: its output, the keys while that is open, and the confirmation of its plan.
+
+use crate::tui::{
+    action::Action,
+    context::{Confirm, ConfirmAction, Context, Output, push_bounded},
+    message::{Effect, Subcommand},
+};
+
+const LINES_MAX: usize = 1_000;
+
+pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), String> {
+    // its output would cover the progress of a restart
+    ctx.check_idle()?;
+    ctx.link.target()?;
+    if subcommand.applies_after.is_some() {
+        ctx.may_operate()?;
+    }
+    ctx.effects.push(Effect::Subcommand(subcommand.clone()));
+    ctx.output = Some(Output {
+        subcommand,
+        ..Output::default()
+    });
+    Ok(())
+}
+
+pub(super) fn apply(ctx: &mut Context, mut planned: Subcommand) -> Result<(), String> {
+    ctx.may_operate()?;
+    planned.applies_after = None;
+    planned.arguments.push("--yes".to_owned());
+    begin(ctx, planned)
+}
+
+pub(super) fn printed(ctx: &mut Context, line: String) {
+    if let Some(output) = &mut ctx.output {
+        push_bounded(&mut output.lines, LINES_MAX, line);
+    }
+}
+
+pub(super) fn ended(ctx: &mut Context, result: Result<bool, String>) {
+    let Some(output) = &mut ctx.output else {
+        return;
+    };
+    output.has_succeeded = Some(result == Ok(true));
+    let saved = output.subcommand.output.filter(|_| result == Ok(true));
+    output.lines.extend(
+        saved
+            .map(|file| format!("The output is in {file}."))
+            .or(result.err()),
+    );
+}
+
+/// It stays open while it runs, so that the operator sees how far it came.
+pub(super) fn act(ctx: &mut Context, action: Action) {
+    let page = ctx.page();
+    let Some(output) = &mut ctx.output else {
+        return;
+    };
+    match (action, output.confirmation()) {
+        (Action::Step(by) | Action::Edge(by), _) => output.scroll.by(-by),
+        (Action::HalfPage(by) | Action::Page(by), _) => output.scroll.by(-by * page / 2),
+        (Action::Back | Action::Quit, _) if output.has_succeeded.is_none() => {
+            ctx.effects.push(Effect::Interrupt)
+        }
+        (Action::Enter, Some(word)) => {
+            let line = output.subcommand.arguments.join(" ");
+            let effects = vec![format!(
+                "runs `ringmaster {line} --yes`, with the plan that was shown"
+            )];
+            let action = ConfirmAction::Subcommand(output.subcommand.clone());
+            ctx.confirm = Some(Confirm::new(
+                action,
+                "Apply the plan".to_owned(),
+                effects,
+                word,
+            ));
+        }
+        (Action::Enter | Action::Back | Action::Quit, _) if output.has_succeeded.is_some() => {
+            ctx.output = None
+        }
+        _ => {}
+    }
+}
