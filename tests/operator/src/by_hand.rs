@@ -94,6 +94,14 @@ impl Operator {
         if asks_for_nodes && !std::mem::replace(&mut self.has_started_all, true) {
             return Some(self.restore_access().await);
         }
+        if text.contains("it founds a new cluster")
+            && self.site.machines.iter().all(|machine| machine.lacks_data)
+        {
+            self.site.machines[0].seeds.clear();
+            self.site.machines[0].write_config();
+            self.start_by_hand(0).await;
+            return Some("found a new cluster");
+        }
         self.repair_machines(code, text).await
     }
 
@@ -165,7 +173,7 @@ impl Operator {
         self.site.machines[n].has_process()
     }
 
-    /// Whether `message` names a broken binary or a typo, which this repairs.
+    /// Whether `message` names a broken binary, a typo or an old copy of the data directory, which this repairs.
     pub fn repair_machine(&mut self, n: usize, message: &str) -> bool {
         let machine = &mut self.site.machines[n];
         let has_typo = machine.settings.contains(&TYPO) && message.contains("no_such_setting");
@@ -178,6 +186,9 @@ impl Operator {
         if is_broken {
             install(&self.site.programs.ringd, &machine.binary());
         }
-        has_typo || is_broken
+        let is_outdated =
+            machine.lacks_data && message.contains("or start with an empty --data-dir");
+        let is_emptied = is_outdated && std::fs::remove_dir_all(machine.data_dir()).is_ok();
+        has_typo || is_broken || is_emptied
     }
 }
