@@ -157,3 +157,29 @@ async fn a_member_without_data_that_joins_through_a_stale_node_re_replicates() {
             .await;
     }
 }
+
+/// As after the revert of a virtual machine's disk.
+#[tokio::test]
+async fn a_node_with_an_older_copy_of_its_directory_loses_no_new_write() {
+    let mut cluster = Cluster::start(3).await;
+    let (dir, seed) = (cluster.data_dir(0), cluster.seed(1));
+    let copy = dir.with_extension("copy");
+    assert!(cluster.nodes[0].stop().await.success());
+    let copied = test_support::process::command("cp")
+        .arg("-a")
+        .args([&dir, &copy])
+        .status();
+    assert!(copied.expect("it starts").success());
+    for values in [1..6, 6..7] {
+        cluster.run(0, &seed).await;
+        cluster.agree().await;
+        for value in values.clone() {
+            cluster.write(0, "k", &json!(value), GENEROUS).await;
+        }
+        let read = cluster.api(1).value("k").await.expect("a response");
+        assert_eq!(read, Some(json!(values.end - 1)));
+        cluster.nodes[0].kill9();
+        std::fs::remove_dir_all(&dir).expect("removed");
+        let _ = std::fs::rename(&copy, &dir);
+    }
+}

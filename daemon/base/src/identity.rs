@@ -43,7 +43,7 @@ use crate::{
     durable,
     time::{WRITTEN_UNIX_MS, unix_ms},
 };
-use dots::{DOT_LEASE, Dots};
+use dots::{DOT_LEASE, DOTS_PER_MS, Dots};
 use file::{IdentityFile, Persisted};
 
 pub use cluster_merge::{ClusterMerge, MergeRoute};
@@ -186,6 +186,11 @@ impl IdentityStore {
         }
         let generation = now.max(state.leased_generation.saturating_add(1));
         state.leased_generation = generation.saturating_add(GENERATIONS_LEASED);
+        // an older copy of the data directory has an older lease, but the clock has moved past the dots used since
+        let by_clock = now
+            .saturating_sub(state.actor_epoch)
+            .saturating_mul(DOTS_PER_MS);
+        state.dots_leased_to = state.dots_leased_to.max(by_clock);
         let next = state.dots_leased_to.saturating_add(1);
         state.dots_leased_to = state.dots_leased_to.saturating_add(DOT_LEASE);
         file.write(&state)?;

@@ -7,8 +7,10 @@ use ringmaster_shared::version::{Actor, Dot};
 use super::{IdentityError, IdentityStore, file::Persisted};
 use crate::{failpoints::broken, time::unix_ms};
 
-/// Dots leased at a time; a crash wastes at most as many.
+/// Dots leased at a time. Starts in quick succession must not lease faster than [`DOTS_PER_MS`].
 pub(super) const DOT_LEASE: u64 = 1_000_000;
+/// A start skips so many counters for each millisecond of its actor's age. No node issues dots that fast.
+pub(super) const DOTS_PER_MS: u64 = 16_384;
 
 /// The unused dot counters of an actor.
 pub(super) struct Dots {

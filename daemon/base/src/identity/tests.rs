@@ -240,6 +240,27 @@ fn dots_never_repeat() {
 }
 
 #[test]
+fn an_older_copy_of_the_directory_repeats_no_dot() {
+    let dir = TempDir::new().expect("temp dir");
+    let at = |ms| IdentityStore::open_at(dir.path(), &id("node-1"), ms).expect("opens");
+    let began = unix_ms();
+    drop(at(began));
+    let files = ["identity.json", "identity.json.tmp"].map(|name| dir.path().join(name));
+    let copy = files.clone().map(|file| fs::read(file).ok());
+    let used = at(began + 1_000).next_dots(50_000).expect("dots");
+    for (file, bytes) in files.iter().zip(copy) {
+        bytes
+            .map_or_else(|| fs::remove_file(file), |bytes| fs::write(file, bytes))
+            .expect("restored");
+    }
+    let next = at(began + 2_000).next_dots(1).expect("a dot");
+    assert!(
+        next.actor == used.actor && next.counter > used.counter,
+        "{next:?} after {used:?}"
+    );
+}
+
+#[test]
 fn dots_stay_unique_while_the_actor_is_renewed() {
     let dir = TempDir::new().expect("temp dir");
     let mut issued = BTreeSet::new();
