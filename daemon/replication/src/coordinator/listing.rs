@@ -50,7 +50,7 @@ struct Page {
 
 /// Partitions, each with the replicas that must answer for it.
 type Listed = [(PartitionId, QuorumRequirement)];
-/// Members, each with the reason.
+/// The members that a listing does not ask, each with the reason.
 type Unreachable = BTreeMap<NodeId, String>;
 type Pages = BTreeMap<NodeId, Page>;
 
@@ -75,7 +75,9 @@ impl Coordinator {
         let began = Instant::now();
         let deadline = began + timeout;
         let (mut walk, mut deadlines) = (Walk::new(request), BTreeMap::new());
-        let (mut is_partial, mut silent) = (false, Unreachable::new());
+        let (mut is_partial, mut unresponsive) = (false, Unreachable::new());
+        // gossip may not know of a cut, so half of the time is left for the replicas that respond
+        let mut may_lower = request.allows_stale || request.allows_partial;
         loop {
             match walk.step() {
                 Step::Done => break,
@@ -83,29 +85,34 @@ impl Coordinator {
                 _ if walk.has_advanced() && began.elapsed() > timeout / 2 => break,
                 Step::List { after, limit } => {
                     let (topology, prefix) = (inner.topology()?, &request.prefix);
-                    let listed = inner.listed_partitions(&topology, request, &silent);
+                    let listed = inner.listed_partitions(&topology, request, &unresponsive);
                     let is_stale = listed
                         .iter()
                         .any(|(p, need)| *need != topology.requirement(*p, Access::Read));
-                    is_partial |=
-                        is_stale || listed.len() < usize::from(topology.partition_count());
-                    // gossip may not know of a cut, so half of the time is left for the replicas that answer
-                    let may_lower =
-                        (request.allows_stale || request.allows_partial) && silent.is_empty();
-                    let patience = if may_lower {
+                    let first_deadline = if may_lower {
                         deadline.min(Instant::now() + timeout / 2)
                     } else {
                         deadline
                     };
                     let range = (prefix.as_str(), after.as_deref(), limit);
-                    let pages = match inner
-                        .pages(&topology, &listed, range, &mut silent, patience)
-                        .await
-                    {
-                        Err(_) if may_lower && !silent.is_empty() => continue,
+                    let pages =
+                        inner.pages(&topology, &listed, range, &mut unresponsive, first_deadline);
+                    let pages = match pages.await {
+                        Err(_) if std::mem::take(&mut may_lower) => {
+                            // without them nothing could be listed, so they get the other half
+                            if inner
+                                .available_partitions(&topology, request, &unresponsive)
+                                .is_empty()
+                            {
+                                unresponsive.clear();
+                            }
+                            continue;
+                        }
                         pages => pages?,
                     };
                     if let Some(pages) = pages {
+                        is_partial |=
+                            is_stale || listed.len() < usize::from(topology.partition_count());
                         let replicas: Vec<_> = (0..topology.partition_count())
                             .map(|p| topology.requirement(p, Access::Read).replicas())
                             .collect();
@@ -122,13 +129,17 @@ impl Coordinator {
                     }
                 }
                 Step::Check(keys) => {
-                    let patience = if silent.is_empty() {
+                    let quorum_deadline = if unresponsive.is_empty() {
                         deadline
                     } else {
                         deadline.min(Instant::now() + timeout / 8)
                     };
                     let checks = keys.iter().map(|key| {
-                        inner.presence(key.clone(), request.allows_stale, (patience, deadline))
+                        inner.presence(
+                            key.clone(),
+                            request.allows_stale,
+                            (quorum_deadline, deadline),
+                        )
                     });
                     let found = try_join_all(checks).await?;
                     walk.checked(&found.iter().map(|p| p.has_value()).collect::<Vec<_>>());
@@ -199,55 +210,55 @@ impl Coordinator {
 }
 
 impl Inner {
+    /// If the request allows less than a quorum, those that are available; otherwise, or without any, all.
     fn listed_partitions(
         &self,
         topology: &Topology,
         request: &ListRequest,
-        silent: &Unreachable,
+        unresponsive: &Unreachable,
     ) -> Box<Listed> {
-        let is_wanted = |p: &_| {
-            request
-                .partitions
-                .as_ref()
-                .is_none_or(|range| range.contains(p))
+        let allows_less = request.allows_partial || request.allows_stale;
+        let available =
+            allows_less.then(|| self.available_partitions(topology, request, unresponsive));
+        let available = available.filter(|available| !available.is_empty());
+        available.unwrap_or_else(|| requested_partitions(topology, request).collect())
+    }
+
+    fn available_partitions(
+        &self,
+        topology: &Topology,
+        request: &ListRequest,
+        unresponsive: &Unreachable,
+    ) -> Box<Listed> {
+        let unreachable = self.unreachable_members(topology);
+        let ids = topology.members.iter().map(|member| member.id.clone());
+        let has_data = |id: &NodeId| {
+            self.ctx
+                .client
+                .member(id)
+                .is_none_or(|m| m.state.lifecycle != Lifecycle::Recovering)
         };
-        let all = (0..topology.partition_count()).filter(is_wanted);
-        let all = all.map(|p| (p, topology.requirement(p, Access::Read)));
-        if request.allows_partial || request.allows_stale {
-            let unreachable = self.unreachable_members(topology);
-            let ids = topology.members.iter().map(|member| member.id.clone());
-            let has_data = |id: &NodeId| {
-                self.ctx
-                    .client
-                    .member(id)
-                    .is_none_or(|m| m.state.lifecycle != Lifecycle::Recovering)
-            };
-            let reachable: Vec<_> = ids
-                .filter(|id| !unreachable.contains_key(id) && !silent.contains_key(id))
-                .filter(has_data)
-                .collect();
-            let lowered = all.clone().map(|(p, need)| {
-                let is_lowered = request.allows_stale && !need.is_met_by(&reachable);
-                (p, if is_lowered { need.one() } else { need })
-            });
-            let available: Box<Listed> = lowered
-                .filter(|(_, need)| need.is_met_by(&reachable))
-                .collect();
-            if !available.is_empty() {
-                return available;
-            }
-        }
-        all.collect()
+        let reachable: Vec<_> = ids
+            .filter(|id| !unreachable.contains_key(id) && !unresponsive.contains_key(id))
+            .filter(has_data)
+            .collect();
+        let lowered = requested_partitions(topology, request).map(|(p, need)| {
+            let is_lowered = request.allows_stale && !need.is_met_by(&reachable);
+            (p, if is_lowered { need.one() } else { need })
+        });
+        lowered
+            .filter(|(_, need)| need.is_met_by(&reachable))
+            .collect()
     }
 
     /// Asks every reachable replica; fails unless each of the `listed` partitions gets a read quorum. `None` if the
-    /// topology has changed. It skips those in `silent`; after a failure, it adds those that have not answered.
+    /// topology has changed. It skips those in `unresponsive`; after a failure, it adds those that have not answered.
     async fn pages(
         &self,
         topology: &Topology,
         listed: &Listed,
         (prefix, after, limit): (&str, Option<&str>, usize),
-        silent: &mut Unreachable,
+        unresponsive: &mut Unreachable,
         deadline: Instant,
     ) -> Result<Option<Pages>, ReplicationError> {
         let mut groups = Vec::new();
@@ -259,7 +270,7 @@ impl Inner {
             groups.extend_from_slice(&need.groups);
         }
         let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
-        let reach = silent
+        let reach = unresponsive
             .clone()
             .into_iter()
             .chain(self.unreachable_members(topology))
@@ -304,20 +315,24 @@ impl Inner {
                     .get(id)
                     .map_or("no answer in time", String::as_str)
             };
-            silent.extend(others.map(|id| (id.clone(), why(id).to_owned())));
+            unresponsive.extend(others.map(|id| (id.clone(), why(id).to_owned())));
         })?;
         Ok(Some(pages.into_iter().collect()))
     }
 
     /// Reads a disputed key with a quorum, which also repairs or expires it. A stale listing waits for that only until
-    /// `patience`.
+    /// `quorum_deadline`.
     async fn presence(
         self: &Arc<Self>,
         key: Key,
         allows_stale: bool,
-        (patience, deadline): (Instant, Instant),
+        (quorum_deadline, deadline): (Instant, Instant),
     ) -> Result<Presence, ReplicationError> {
-        let wait_until = if allows_stale { patience } else { deadline };
+        let wait_until = if allows_stale {
+            quorum_deadline
+        } else {
+            deadline
+        };
         match self.read(&key, Consistency::Quorum, wait_until).await {
             Ok(outcome) => Ok(outcome.record.presence()),
             Err(ReplicationError::QuorumNotMet { .. } | ReplicationError::Deadline { .. })
@@ -410,6 +425,20 @@ impl Inner {
             Timestamp::now(),
         )
     }
+}
+
+fn requested_partitions(
+    topology: &Topology,
+    request: &ListRequest,
+) -> impl Iterator<Item = (PartitionId, QuorumRequirement)> {
+    let is_wanted = |p: &_| {
+        request
+            .partitions
+            .as_ref()
+            .is_none_or(|range| range.contains(p))
+    };
+    let all = (0..topology.partition_count()).filter(is_wanted);
+    all.map(|p| (p, topology.requirement(p, Access::Read)))
 }
 
 /// Whether `have` is a read quorum of every `listed` partition.
