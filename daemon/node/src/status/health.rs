@@ -121,7 +121,7 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
         found.push(finding(ProblemCode::Overloaded, Severity::Warning, message));
     }
     if let Some(held) = &look.connections_full {
-        let message = format!("{id} refuses new clients, because all {held}");
+        let message = format!("{id} has reached its limit; {held}");
         found.push(finding(
             ProblemCode::ConnectionsFull,
             Severity::Warning,

@@ -73,6 +73,8 @@ pub struct Metrics {
     pub round_trips: Histogram,
     pub rates: Rates,
     pub clients: connections::Connections,
+    /// Clients that found all connections in use.
+    pub connections_refused: Counter,
 }
 
 impl Default for Metrics {
@@ -89,6 +91,7 @@ impl Default for Metrics {
             round_trips: Histogram::new(ROUND_TRIP_BUCKETS),
             rates: Rates::default(),
             clients: connections::Connections::default(),
+            connections_refused: Counter::default(),
         }
     }
 }

@@ -68,7 +68,7 @@ use super::{
 };
 use backend::Backends;
 use connection_slots::ConnectionSlots;
-use dispatch::{Dispatcher, is_held, is_watch};
+use dispatch::{Dispatcher, is_for_clients, is_watch};
 use entrance::Entrance;
 use next_head::HeadTimer;
 use refusals::Refusals;
@@ -480,10 +480,13 @@ async fn answer(
         };
         is_over_limit = !place.admit_client(holder);
         if is_over_limit && !is_for_operators(&request) {
-            if is_held(request.uri().path()) {
+            if is_for_clients(request.uri().path()) {
                 place.count_refusal();
             }
             return Ok(too_many_connections(&request));
+        }
+        if is_over_limit {
+            place.protect();
         }
         // a live feed keeps both after the upgrade
         if request.headers().contains_key(header::UPGRADE) {
@@ -511,7 +514,7 @@ async fn answer(
 fn is_for_operators<B>(request: &hyper::Request<B>) -> bool {
     let is_stream = request.headers().contains_key(header::UPGRADE) || is_watch(request.uri());
     let is_of_console = [CONSOLE_AGENT, DASHBOARD_AGENT].contains(&agent_of(request));
-    !is_stream && (is_of_console || !is_held(request.uri().path()))
+    !is_stream && (is_of_console || !is_for_clients(request.uri().path()))
 }
 
 fn agent_of<B>(request: &hyper::Request<B>) -> &str {

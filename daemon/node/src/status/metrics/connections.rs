@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::HashMap, net::IpAddr, sync::Arc};
 
 use parking_lot::Mutex;
 
-/// The connections count as used up for so long after one was missing, unless a tenth of them has been closed.
+/// The connections count as used up for so long after the limit was hit, unless a tenth of them has been closed.
 const FULL_MS: u64 = 30_000;
 const HOLDERS_NAMED: usize = 3;
 
@@ -39,13 +39,14 @@ impl Connections {
         self.0.lock().full = Some((now_ms, limit));
     }
 
-    /// `64 client connections are in use: 60 by 10.0.0.7 (Redis), 4 by 10.0.0.8 (curl)`, while they are used up.
+    /// `64 of 64 client connections are in use: 60 by 10.0.0.7 (Redis), 4 by 10.0.0.8 (curl)`, while they are used up.
     pub fn describe_if_full(&self, now_ms: u64) -> Option<String> {
         let state = self.0.lock();
         let (_, limit) = state
             .full
             .filter(|(at_ms, _)| now_ms.abs_diff(*at_ms) < FULL_MS)?;
-        if state.open.values().sum::<usize>() * 10 < limit * 9 {
+        let open = state.open.values().sum::<usize>().min(limit);
+        if open * 10 < limit * 9 {
             return None;
         }
         let mut holders: Vec<_> = state.open.iter().collect();
@@ -61,7 +62,7 @@ impl Connections {
                     },
                 );
         Some(format!(
-            "{limit} client connections are in use: {}",
+            "{open} of {limit} client connections are in use: {}",
             named.collect::<Vec<_>>().join(", ")
         ))
     }
@@ -95,7 +96,7 @@ mod tests {
             "no client has missed one"
         );
         connections.record_full(1_000, 3);
-        let named = "3 client connections are in use: 2 by 10.0.0.7 (Redis), 1 by 10.0.0.8";
+        let named = "3 of 3 client connections are in use: 2 by 10.0.0.7 (Redis), 1 by 10.0.0.8";
         assert_eq!(connections.describe_if_full(2_000).as_deref(), Some(named));
         assert_eq!(connections.describe_if_full(1_000 + FULL_MS), None);
         held.pop();

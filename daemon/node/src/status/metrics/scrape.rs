@@ -129,6 +129,7 @@ impl Scrape {
         let help = "Requests in flight that this node forwards, or that wait for a node that serves";
         rows.metric("http_requests_elsewhere", help, None, &metrics.elsewhere)?;
         rows.metric("http_connections", "Open connections", None, &metrics.connections)?;
+        rows.metric("connections_refused", "Clients refused because all connections were in use", None, &metrics.connections_refused)?;
         rows.metric("feeds", "Open live feeds", None, &metrics.feeds)
     }
 

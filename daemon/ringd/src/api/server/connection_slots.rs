@@ -11,7 +11,7 @@
 //! When all client slots are taken, a new client gets that of the oldest idle one.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -32,6 +32,7 @@ pub struct ConnectionSlots {
     /// One permit for each open connection.
     open: Arc<Semaphore>,
     clients_max: usize,
+    protected_max: usize,
     taken: Mutex<Taken>,
     metrics: Arc<Metrics>,
 }
@@ -42,7 +43,9 @@ struct Taken {
     clients: usize,
     /// The oldest first, each with the token that drops it.
     newcomers: BTreeMap<u64, CancellationToken>,
-    /// In the same order.
+    /// Newcomers that are not dropped; see [`ConnectionSlot::protect`].
+    protected: BTreeSet<u64>,
+    /// The oldest first, too.
     idle: BTreeMap<u64, CancellationToken>,
     next: u64,
 }
@@ -63,6 +66,7 @@ impl ConnectionSlots {
         Arc::new(Self {
             open: Arc::new(Semaphore::new(clients + newcomers.max(1))),
             clients_max: clients,
+            protected_max: newcomers / 2,
             taken: Mutex::default(),
             metrics,
         })
@@ -133,8 +137,20 @@ impl ConnectionSlot {
         self.client.get().is_some()
     }
 
+    /// For a request that is served although [`Self::admit_client`] has failed: further connections do not drop it.
+    /// Half of the newcomers' slots stay free of such requests, so that other nodes get in.
+    pub fn protect(&self) {
+        let mut taken = self.places.taken.lock();
+        if taken.protected.len() < self.places.protected_max
+            && taken.newcomers.remove(&self.number).is_some()
+        {
+            taken.protected.insert(self.number);
+        }
+    }
+
     /// For a request that fails because [`Self::admit_client`] has.
     pub fn count_refusal(&self) {
+        self.places.metrics.connections_refused.inc();
         self.places
             .metrics
             .rates
@@ -166,6 +182,7 @@ impl Drop for ConnectionSlot {
             taken.idle.remove(&self.number);
         } else {
             taken.newcomers.remove(&self.number);
+            taken.protected.remove(&self.number);
         }
     }
 }
@@ -239,6 +256,21 @@ mod tests {
         );
         drop((second, next, busy));
         assert_eq!(places.taken.lock().clients, 0);
+    }
+
+    #[test]
+    fn a_request_of_an_operator_outlasts_newer_connections_but_never_takes_all_slots() {
+        let places = ConnectionSlots::new(0, 2, Arc::default());
+        let [first, second] = [(); 2].map(|()| enter(&places).expect("room"));
+        first.protect();
+        second.protect();
+        assert!(enter(&places).is_none(), "both are still open");
+        assert_eq!(
+            [&first, &second].map(|slot| slot.dropped().now_or_never().is_some()),
+            [false, true]
+        );
+        drop(first);
+        assert!(places.taken.lock().protected.is_empty());
     }
 
     #[test]

@@ -79,7 +79,7 @@ impl Dispatcher {
     pub async fn answer(&self, request: Request) -> Response {
         self.is_busy.store(false, Relaxed);
         let mut pass = None;
-        if is_held(request.uri().path()) {
+        if is_for_clients(request.uri().path()) {
             // both are rare, so boxed: their state would enlarge the future of every request
             if is_watch(request.uri()) && request.method().is_safe() {
                 return Box::pin(self.watch(request)).await;
@@ -158,8 +158,8 @@ impl Dispatcher {
     }
 }
 
-/// Whether it is a path for clients, and not for operators.
-pub fn is_held(path: &str) -> bool {
+/// Whether the path is for clients, and not for operators. Only these wait in a clean restart.
+pub fn is_for_clients(path: &str) -> bool {
     HELD.iter().any(|prefix| path.starts_with(prefix))
 }
 
@@ -177,7 +177,7 @@ mod tests {
         let for_keys = crate::api::data_keys().into_openapi().paths.paths;
         for path in crate::api::public().into_openapi().paths.paths.keys() {
             let waits = for_keys.contains_key(path) || [WATCH_PATH, "/readyz"].contains(&&**path);
-            assert_eq!(is_held(path), waits, "{path}");
+            assert_eq!(is_for_clients(path), waits, "{path}");
         }
     }
 }
