@@ -3,7 +3,11 @@
 use rustix::process::Signal;
 use test_support::binaries::install;
 
-use crate::{accidents::TYPO, operator::Operator, site::Obstacles};
+use crate::{
+    accidents::TYPO,
+    operator::Operator,
+    site::{Machine, Obstacles},
+};
 
 /// For a node to answer or to end.
 const STARTS_S: u64 = 90;
@@ -95,12 +99,25 @@ impl Operator {
             return Some(self.restore_access().await);
         }
         if text.contains("it founds a new cluster")
-            && self.site.machines.iter().all(|machine| machine.lacks_data)
+            && self.site.machines.iter_mut().all(Machine::runs)
         {
             self.site.machines[0].seeds.clear();
             self.site.machines[0].write_config();
             self.start_by_hand(0).await;
             return Some("found a new cluster");
+        }
+        let undone = text
+            .split_once("run both: start new-")
+            .and_then(|(_, rest)| rest.split(' ').next());
+        if let Some(old) = undone.and_then(|id| {
+            self.site
+                .machines
+                .iter()
+                .position(|machine| machine.id == id)
+        }) && code == "QUORUM_LOST"
+        {
+            self.start_beside(old).await;
+            return Some("start a renamed node under both IDs");
         }
         self.repair_machines(code, text).await
     }
@@ -144,6 +161,23 @@ impl Operator {
             }
         }
         None
+    }
+
+    /// Starts the ID that a machine had before [`Self::undo_rename`] on a new one, with that data directory.
+    pub async fn start_beside(&mut self, old: usize) {
+        let seeds = (0..self.site.machines.len())
+            .map(|n| self.site.address(n))
+            .collect();
+        let (id, dir) = (
+            format!("new-{}", self.site.machines[old].id),
+            self.site.machines[old].dir.clone(),
+        );
+        let n = self.site.add(seeds, Vec::new());
+        let machine = &mut self.site.machines[n];
+        (machine.id, machine.lacks_data) = (id, true);
+        machine.write_config();
+        let _ = std::fs::rename(dir.join(format!("data-{}", machine.id)), machine.data_dir());
+        self.start_by_hand(n).await;
     }
 
     pub async fn undo_rename(&mut self, n: usize) {

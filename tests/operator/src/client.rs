@@ -8,7 +8,7 @@ use std::{
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
 use serde_json::{Value, json};
-use test_support::client::Api;
+use test_support::client::{Api, Reply};
 
 const REQUEST_PAUSE: Duration = Duration::from_millis(200);
 
@@ -16,6 +16,8 @@ const REQUEST_PAUSE: Duration = Duration::from_millis(200);
 struct Key {
     /// What a read may return: the last acknowledged state, and a later write that has failed.
     allowed: Vec<Option<Value>>,
+    /// Each write with its time and response, for the transcript.
+    writes: Vec<String>,
     is_busy: bool,
     /// Its writes fall under an exception of the guarantees.
     is_excused: bool,
@@ -74,7 +76,7 @@ impl Client {
             keys.push(Key {
                 allowed: vec![None],
                 is_busy: true,
-                is_excused: false,
+                ..Key::default()
             });
             keys.len() - 1
         };
@@ -89,6 +91,7 @@ impl Client {
                 allowed,
                 is_busy: is_busy @ false,
                 is_excused: false,
+                ..
             } if matches!(allowed[..], [Some(_)]) => {
                 *is_busy = true;
                 allowed[0].clone()
@@ -116,6 +119,11 @@ impl Client {
             }
         };
         let key = &mut self.state().keys[key];
+        let response = reply.as_ref().map(Reply::text).map_err(ToString::to_string);
+        key.writes.push(format!(
+            "{} {value:?}: {response:?}",
+            jiff::Timestamp::now()
+        ));
         if reply.is_ok_and(|reply| reply.status == 200) {
             key.allowed = vec![value];
         }
@@ -153,7 +161,10 @@ impl Client {
         };
         let wrong = checked().filter(|((key, found), _)| !key.allowed.contains(found));
         let wrong: Vec<_> = wrong
-            .map(|((key, found), name)| format!("{name} is {found:?}, not {:?}", key.allowed))
+            .map(|((key, found), name)| {
+                eprintln!("writes of {name}: {:#?}", key.writes);
+                format!("{name} is {found:?}, not {:?}", key.allowed)
+            })
             .collect();
         Some(match wrong.first() {
             None => Ok(checked().count()),

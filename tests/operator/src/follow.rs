@@ -243,15 +243,20 @@ impl Operator {
             .split(' ')
             .find_map(|word| word.strip_prefix("--node-id="))
             .unwrap_or_default();
-        // a renamed node that has never run: its config file does not fit the command
+        // a renamed node that has never run, or has moved too: only a person knows that it is the same machine
         let renamed = format!("new-{id}");
-        if let Some(n) = self
-            .site
-            .machines
-            .iter_mut()
-            .position(|machine| machine.id == renamed && !machine.has_process())
-        {
+        if let Some(n) = self.site.machines.iter_mut().position(|machine| {
+            machine.id == renamed && (!machine.has_process() || machine.name.starts_with("new-"))
+        }) {
             self.undo_rename(n).await;
+            return Ok(true);
+        }
+        // after a rename was undone, the new ID needs a machine of its own
+        let is_undone = |machine: &Machine| format!("new-{}", machine.id) == id;
+        if let Some(old) = self.site.machines.iter().position(is_undone)
+            && self.site.machines.iter().all(|machine| machine.id != id)
+        {
+            self.start_beside(old).await;
             return Ok(true);
         }
         let mut machines = self.site.machines.iter_mut();

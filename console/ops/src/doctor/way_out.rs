@@ -91,6 +91,12 @@ impl Case<'_> {
                     Fix::Advice(format!("Otherwise start {id} at another address.")),
                 ]
             }
+            Some(ring) if ring.contains(new) => vec![
+                Fix::Advice(format!("{taken} If it was renamed, {undo}.")),
+                Fix::Advice(format!(
+                    "If keys lack a quorum with either of them, run both: start {id} at another address."
+                )),
+            ],
             _ => vec![Fix::Advice(format!("{taken} If it was renamed, {undo}."))],
         }
     }
