@@ -144,9 +144,12 @@ async fn counts_stay_true_through_restarts() {
     });
     succeeds(&all, &["restart", "--clean", "--without=node-3", "--yes"]).await;
     console.wait_for(
-        "no time of death, which the nodes have forgotten",
+        "no count of its keys, which the nodes have forgotten",
         LONG,
-        |screen| screen.contains("✖ dead   ") && screen.contains("It has been dead for at least"),
+        |screen| {
+            let row = screen.lines().find(|row| row.contains("node-3  ✖ dead"));
+            row.is_some_and(|row| !row.contains(" 0 "))
+        },
     );
     let seed = cluster.seed(0);
     cluster.nodes[2].start(&seed);

@@ -16,6 +16,7 @@ use ringmaster_shared::{
 };
 
 use super::Cluster;
+use super::members::is_unseen;
 
 /// `None` where the node has not reported a figure.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -58,7 +59,8 @@ impl Cluster {
         let reported = self
             .relayed(id, self.picture_ms())
             .and_then(|figures| figures.load);
-        reported.or_else(|| self.member(id).map(|member| member.load))
+        let gossiped = self.member(id).filter(|member| !is_unseen(member));
+        reported.or(gossiped.map(|member| member.load))
     }
 
     /// The hints that the nodes that answer hold for `target`.

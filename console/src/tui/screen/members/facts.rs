@@ -9,7 +9,10 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{
-    cluster::{NodeRecord, members::reason_for_status},
+    cluster::{
+        NodeRecord,
+        members::{is_unseen, reason_for_status},
+    },
     format,
 };
 use ringmaster_shared::{
@@ -229,7 +232,8 @@ impl<'a> Node<'a> {
     fn main(&self) -> impl Iterator<Item = Fact> {
         let pid = self.status.map(|status| status.node.pid.to_string());
         let tombstones = self.current().map(|status| status.storage.tombstones);
-        let epoch = self.info.map(|info| info.ring_epoch.to_string());
+        let heard = self.info.filter(|info| !is_unseen(info));
+        let epoch = heard.map(|info| info.ring_epoch.to_string());
         let all = [
             self.cpu(),
             self.memory(),
@@ -259,6 +263,7 @@ impl<'a> Node<'a> {
         });
         let state = format!("{}{}", self.view.mark(row).word, since.unwrap_or_default());
         let health = (row.health == Some(0)).then(|| "ok, responds in time".to_owned());
+        let info = info.filter(|info| !is_unseen(info));
         let generation = info.map(|i| format!("{}, incarnation {}", i.generation, i.incarnation));
         let ring = info.map(|i| format!("epoch {}, digest {}", i.ring_epoch, i.ring_digest));
         let all = [
@@ -304,7 +309,7 @@ impl<'a> Node<'a> {
             .disk_free_bytes
             .map(|bytes| format!(", {} free", format::bytes(bytes)));
         let size = format!(
-            "{}, {}, {}{}",
+            "{}, {}, {} on disk{}",
             format::plural(storage.key_count as usize, "key"),
             format::plural(storage.tombstones as usize, "tombstone"),
             format::bytes(storage.bytes_on_disk),
