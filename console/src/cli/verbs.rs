@@ -312,7 +312,12 @@ impl Call<'_> {
             let mut interrupts = pin!(signals::interrupts()?);
             tokio::select! {
                 ended = self.work => ended,
-                _ = interrupts.next() => Err(CliError::interrupted()),
+                _ = interrupts.next() => {
+                    if self.changes {
+                        report!("what was done so far stays; the same command does the rest");
+                    }
+                    Err(CliError::interrupted())
+                }
             }
         });
         self

@@ -45,10 +45,13 @@ pub async fn run(
             std::pin::pin!(async { tokio::join!(forward(out, &sender), forward(err, &sender)) });
         loop {
             tokio::select! {
-                _ = &mut printed => return anyhow::Ok(child.0.wait().await?.success()),
+                _ = &mut printed => break,
                 Some(()) = interrupts.recv() => child.interrupt(),
             }
         }
+        let status = child.0.wait().await?;
+        anyhow::ensure!(status.code().is_some(), "it ended by {status}");
+        Ok(status.success())
     };
     Msg::SubcommandEnded(ended.await.map_err(|why| format!("{why:#}")))
 }
