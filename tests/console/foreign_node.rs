@@ -220,7 +220,7 @@ async fn the_dashboard_neither_changes_nor_reads_a_foreign_node() {
     let before = site.foreign_state().await;
     let mut console = open(&endpoints(&site.cluster)[..1]);
     console.wait_for("both clusters", GENEROUS, |s| {
-        s.contains("Split brain") && connected_to(s).is_some()
+        s.contains("SPLIT BRAIN") && connected_to(s).is_some()
     });
     let refuses = |screen: &str| {
         screen

@@ -204,11 +204,10 @@ async fn output_errors_are_reported() {
              ringmaster --read-only put k v 2>&1 | true; echo ${{PIPESTATUS[0]}}"
         );
         let ended = shell(&cluster, &script).await;
-        assert_eq!(
-            (ended.out.as_str(), ended.err.as_str()),
-            ("0\n4\n", ""),
-            "{verb}"
-        );
+        assert_eq!(ended.out, "0\n4\n", "{verb}");
+        // it warns only if the reader has ended before the last write
+        let may_warn = verb.ends_with("--raw") && ended.err.contains("the output is incomplete");
+        assert!(ended.err.is_empty() || may_warn, "{verb}: {ended:?}");
     }
 }
 

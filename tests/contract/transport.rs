@@ -154,7 +154,7 @@ async fn connections_over_the_limit_are_rejected() {
         let client = TcpStream::connect(("127.0.0.1", port)).await;
         let mut client = client.expect("the node listens");
         // the node cannot distinguish clients from other nodes before the first request
-        let request = b"GET /healthz HTTP/1.1\r\nhost: h\r\n\r\n";
+        let request = b"GET /api/v1/data/k HTTP/1.1\r\nhost: h\r\n\r\n";
         client.write_all(request).await.expect("sent");
         clients.push(client);
     }

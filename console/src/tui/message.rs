@@ -158,6 +158,8 @@ pub struct Subcommand {
     pub output: Option<&'static str>,
     /// It shows a plan, and runs again with `--yes` if the operator then types this.
     pub applies_after: Option<String>,
+    /// It changes a node and has no plan, so the operator confirms it before it runs.
+    pub asks_first: bool,
 }
 
 impl Subcommand {

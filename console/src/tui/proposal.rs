@@ -46,7 +46,7 @@ pub fn proposals(finding: &Finding) -> Vec<Proposal> {
 pub fn cure(ctx: &Context, code: Code) -> Result<Command, String> {
     let findings = diagnose(&ctx.cluster, &ctx.link, ctx.now_ms, ctx.utc);
     let finding = findings.iter().find(|finding| finding.code == code);
-    let finding = finding.ok_or("no endpoint has that problem; :endpoint HOST:PORT adds one")?;
+    let finding = finding.ok_or("first add the node with :endpoint HOST:PORT")?;
     let first = proposals(finding).into_iter().next();
     Ok(first.ok_or("no command cures it; 8 has the steps")?.command)
 }
@@ -83,11 +83,12 @@ pub fn of_overview(view: &View) -> Option<Proposal> {
 
 impl Proposal {
     pub fn of(operation: &Operation) -> Self {
-        let run = |endpoints, applies_after| {
+        let run = |endpoints, applies_after: Option<String>| {
             let arguments = operation.arguments("").unwrap_or_default();
             Command::Subcommand(Subcommand {
                 endpoints,
                 output: operation.output_file(),
+                asks_first: matches!(operation, Operation::At(..)) && applies_after.is_none(),
                 applies_after,
                 ..Subcommand::of(arguments.split_whitespace())
             })
@@ -166,11 +167,14 @@ impl Proposal {
                 ("read the test key".to_owned(), run(Some(vec![at]), None))
             }
             Operation::At(at, operation) => {
-                let confirmed = match *operation {
+                let confirmed = match &*operation {
                     Operation::Restart(node) => Some(node.to_string()),
                     _ => None,
                 };
-                (format!("run it at {at}"), run(Some(vec![at]), confirmed))
+                (
+                    format!("{} at {at}", Self::of(&operation).label),
+                    run(Some(vec![at]), confirmed),
+                )
             }
             Operation::SaveRing => ("save the ring".to_owned(), run(None, None)),
             Operation::EnableDatabases => (

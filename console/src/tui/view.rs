@@ -180,7 +180,7 @@ impl<'a> View<'a> {
     pub fn caveat(&self) -> Option<String> {
         let of_finding = |finding: &Finding| match finding.code {
             Code::SplitBrain => Some("Each side has its own values."),
-            Code::ConnectionsFull => Some("New clients are refused."),
+            Code::ConnectionsFull => Some("A node without free connections refuses new clients."),
             Code::DataSetAside => Some("Keys may be missing."),
             Code::NodeDrained if self.cluster.is_all_drained() => Some("No node answers clients."),
             Code::LargeMessagesLost

@@ -16,7 +16,7 @@ pub const PAST_SECONDS: u64 = 3600;
 pub const SLOW_MS: u64 = 100;
 /// The `User-Agent` of the dashboard. What it reads to draw its screens counts as no load.
 pub const DASHBOARD_AGENT: &str = "ringmaster-dashboard";
-/// That of the console's subcommands.
+/// The `User-Agent` of the console's subcommands.
 pub const CONSOLE_AGENT: &str = "ringmaster";
 /// Rows of each list, unless the request has a `limit`.
 pub const ROWS_DEFAULT: usize = 50;

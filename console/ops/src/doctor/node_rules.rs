@@ -305,7 +305,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
         _ => format!("It has been {status} for {age}."),
     };
     let brief = [
-        format!("{state} Others keep its writes."),
+        format!("{state} Others keep hints for it."),
         case.how_to_start_container(id)
             .unwrap_or("Start it on its machine, and it will catch up:")
             .to_owned(),

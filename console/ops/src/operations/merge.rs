@@ -290,7 +290,7 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
 /// What ends on the nodes that merge, and what happens to the keys that several clusters know.
 pub const EFFECTS: [&str; 4] = [
     "a node refuses requests while it merges",
-    "its clients lose their locks with a TTL, whose commands stop, and their tags, limits and loaded scripts",
+    "its clients lose their tags, limits, loaded scripts and locks with a TTL; a command under such a lock stops",
     "keys written in several clusters keep all values as siblings",
     "a key that one cluster deleted after another wrote it reads as deleted; `list --siblings` finds the value",
 ];

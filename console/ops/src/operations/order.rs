@@ -179,8 +179,10 @@ pub const KEEPS_QUORUM: &str = "every partition keeps its quorum";
 /// What clients notice while `nodes` are away.
 pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
     let reach = cluster.reach();
-    let Some(reach) = reach.filter(|_| cluster.isolated_viewer(cluster.picture_ms()).is_none())
-    else {
+    let mut statuses = nodes.iter().filter_map(|id| cluster.last_status(id));
+    let is_known = cluster.isolated_viewer(cluster.picture_ms()).is_none()
+        && !statuses.any(|own| cluster.is_foreign(own));
+    let Some(reach) = reach.filter(|_| is_known) else {
         return "the effect on the quorum is not known".to_owned();
     };
     let effect = reach.effect_of_stop(nodes);

@@ -1,5 +1,7 @@
 //! A subcommand in the dashboard: its output, the keys while that is open, and the confirmation of its plan.
 
+use ringmaster_ops::format;
+
 use crate::tui::{
     action::Action,
     context::{Confirm, ConfirmAction, Context, Output, push_bounded},
@@ -12,8 +14,22 @@ pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), Str
     // its output would cover the progress of a restart
     ctx.check_idle()?;
     ctx.link.target()?;
-    if subcommand.applies_after.is_some() {
+    if subcommand.applies_after.is_some() || subcommand.asks_first {
         ctx.may_operate()?;
+    }
+    if subcommand.asks_first {
+        let (line, at) = (
+            subcommand.arguments.join(" "),
+            subcommand.endpoints.clone().unwrap_or_default(),
+        );
+        let effects = vec![format!("runs `ringmaster {line}` at {}", at.join(", "))];
+        ctx.confirm = Some(Confirm::new(
+            ConfirmAction::Subcommand(subcommand),
+            format::capitalised(&line),
+            effects,
+            "",
+        ));
+        return Ok(());
     }
     ctx.effects.push(Effect::Subcommand(subcommand.clone()));
     ctx.output = Some(Output {
@@ -25,8 +41,10 @@ pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), Str
 
 pub(super) fn apply(ctx: &mut Context, mut planned: Subcommand) -> Result<(), String> {
     ctx.may_operate()?;
-    planned.applies_after = None;
-    planned.arguments.push("--yes".to_owned());
+    planned.asks_first = false;
+    planned
+        .arguments
+        .extend(planned.applies_after.take().map(|_| "--yes".to_owned()));
     begin(ctx, planned)
 }
 
@@ -49,7 +67,7 @@ pub(super) fn ended(ctx: &mut Context, result: Result<bool, String>) {
     );
 }
 
-/// It stays open while it runs, so that the operator sees how far it came.
+/// The output stays open while the subcommand runs, so that the operator sees how far it came.
 pub(super) fn act(ctx: &mut Context, action: Action) {
     let page = ctx.page();
     let Some(output) = &mut ctx.output else {
@@ -59,12 +77,12 @@ pub(super) fn act(ctx: &mut Context, action: Action) {
         (Action::Step(by) | Action::Edge(by), _) => output.scroll.by(-by),
         (Action::HalfPage(by) | Action::Page(by), _) => output.scroll.by(-by * page / 2),
         (Action::Back | Action::Quit, _) if output.has_succeeded.is_none() => {
-            ctx.effects.push(Effect::Interrupt)
+            ctx.effects.push(Effect::Interrupt);
         }
         (Action::Enter, Some(word)) => {
             let line = output.subcommand.arguments.join(" ");
             let effects = vec![format!(
-                "runs `ringmaster {line} --yes`, with the plan that was shown"
+                "runs `ringmaster {line} --yes`, which makes the plan again and applies it"
             )];
             let action = ConfirmAction::Subcommand(output.subcommand.clone());
             ctx.confirm = Some(Confirm::new(

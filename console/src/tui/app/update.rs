@@ -121,7 +121,7 @@ fn press(app: &mut App, key: &KeyEvent) {
     if app.ctx.prompt.is_some() {
         return input::prompt_key(app, key);
     }
-    // that screen binds Enter, and leaves the keys that scroll as they are everywhere
+    // the output uses Doctor's bindings, which have Enter and redefine no key that scrolls
     let screen = if app.ctx.output.is_some() {
         ScreenId::Doctor
     } else {

@@ -137,7 +137,7 @@ pub enum ConfirmAction {
         /// Nodes of the cluster that remains.
         into: Vec<String>,
     },
-    /// Runs the subcommand whose plan was shown again, with `--yes`.
+    /// Runs the subcommand; with `--yes` if it has shown its plan.
     Subcommand(Subcommand),
     /// Switches to the cluster with this ID.
     AcceptCluster(String),
@@ -204,7 +204,7 @@ impl Confirm {
 #[derive(Debug, Clone, Default)]
 pub struct Output {
     pub subcommand: Subcommand,
-    /// The latest ones.
+    /// The latest lines of its output.
     pub lines: VecDeque<String>,
     /// `None` while it runs.
     pub has_succeeded: Option<bool>,

@@ -22,6 +22,7 @@ use crate::tui::{
         ring::{self, Selection},
     },
     proposal,
+    theme::Tone,
     widget::{above, beside},
 };
 
@@ -50,6 +51,9 @@ impl Screen for Overview {
             (Action::Matrix, _) => return Some(Command::Act(ScreenId::Members, action)),
             (Action::Sideways(by) | Action::Step(by) | Action::Edge(by), Some(kept)) => {
                 keep_side(ctx, kept.saturating_add_signed(by));
+            }
+            (Action::OnNode(_) | Action::Search, Some(_)) => {
+                ctx.notify(Tone::Quiet, "Members (2) has the nodes of this cluster")
             }
             (Action::NextNode, _) => {
                 ctx.is_choosing_node = true;

@@ -93,7 +93,7 @@ impl Catalog {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = rustix::fs::open(&path, flags, Mode::RUSR | Mode::WUSR);
         let file = File::from(file.with_context(|| cannot("open", &path))?);
-        // a lock file of root would block the directory's owner; a second link may lead to any file
+        // a lock file of root would block the directory's owner; a hard link may lead to any file
         let (owner, own) = (fs::metadata(dir)?.uid(), file.metadata()?);
         if own.uid() == 0 && own.nlink() == 1 {
             let _ = fchown(&file, Some(owner), None);

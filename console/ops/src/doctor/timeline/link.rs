@@ -10,6 +10,8 @@ use crate::{cluster::LinkState, format};
 
 /// A first connection within this time counts as immediate.
 const FIRST_MS: u64 = 2_000;
+/// A state that lasted less is not worth naming.
+const UNNOTICED_MS: u64 = 100;
 
 /// A change of the connection's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +48,7 @@ impl LinkChange {
     fn before(&self) -> String {
         let lasted = format::age(Duration::from_millis(self.lasted_ms));
         match self.from {
+            Some(_) if self.lasted_ms < UNNOTICED_MS => String::new(),
             Some(from) => format!(", previously {} for {lasted}", from.label()),
             None if self.lasted_ms < FIRST_MS => String::new(),
             None => format!(", after trying for {lasted}"),

@@ -105,9 +105,27 @@ fn consequences(view: &View, sides: &[Side], kept: usize, width: usize) -> Vec<L
             view.theme.plain(),
         )
     });
+    let has_clients = |side: &Side| {
+        side.usage.locks > Some(0)
+            || side
+                .usage
+                .traffic
+                .is_some_and(|traffic| traffic.clients > 0)
+    };
+    let in_use = sides
+        .iter()
+        .filter(|side| has_clients(side) && !has_clients(&sides[kept]));
+    let in_use = in_use.take(1).map(|side| {
+        let id = format::cluster_id(side.cluster_id);
+        (
+            format!("{id} has clients, and {into} has none; ←→ chooses which stays."),
+            view.theme.strong(Tone::Warn),
+        )
+    });
     let all = obstacle
         .into_iter()
         .chain([(first, view.theme.bold())])
+        .chain(in_use)
         .chain(effects);
     let lines = |(text, style): (String, _)| {
         paragraph(&text, width)

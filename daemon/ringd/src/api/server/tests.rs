@@ -3,6 +3,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
+/// The limit on connections applies to requests for keys.
+const KEY: &str = "/api/v1/data/k";
+
 struct Running {
     address: SocketAddr,
     server: Server,
@@ -26,6 +29,7 @@ async fn start_with(limits: &ServerLimits) -> Running {
     };
     let router = Router::new()
         .route("/", get(async || "hello"))
+        .route(KEY, get(async || "hello"))
         .route("/slow", get(slow))
         .route(ENDS_WITH_CLIENT, get(std::future::pending::<&str>));
     let hold = Arc::new(Hold::new(Duration::from_secs(5)));
@@ -104,11 +108,11 @@ async fn an_idle_connection_outlives_those_of_load_balancers() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_connection_makes_room_for_a_new_client() {
     let running = start(1).await;
-    let (mut idle, _) = exchange(running.address, "/").await;
-    let (_, refused) = exchange(running.address, "/").await;
+    let (mut idle, _) = exchange(running.address, KEY).await;
+    let (_, refused) = exchange(running.address, KEY).await;
     assert_eq!(refused, "HTTP/1.1 503", "the other may be about to send");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let (_open, answer) = exchange(running.address, "/").await;
+    let (_open, answer) = exchange(running.address, KEY).await;
     assert_eq!(answer, "HTTP/1.1 200");
     assert!(received(&mut idle).await.ends_with("hello"));
 }
@@ -142,7 +146,7 @@ async fn connections_are_limited_and_closed_on_stop() {
     let running = start(1).await;
     let mut first = TcpStream::connect(running.address).await.expect("open");
     first
-        .write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        .write_all(b"GET /api/v1/data/k HTTP/1.1\r\nHost: x\r\n\r\n")
         .await
         .expect("sent");
     let mut start_of_answer = [0_u8; 15];
@@ -153,7 +157,7 @@ async fn connections_are_limited_and_closed_on_stop() {
     assert_eq!(&start_of_answer, b"HTTP/1.1 200 OK");
 
     let mut second = TcpStream::connect(running.address).await.expect("open");
-    let request = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n";
+    let request = b"GET /api/v1/data/k HTTP/1.1\r\nHost: x\r\n\r\n";
     second.write_all(request).await.expect("sent");
     let refusal = received(&mut second).await;
     assert!(refusal.starts_with("HTTP/1.1 503"), "{refusal}");

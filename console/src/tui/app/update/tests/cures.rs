@@ -127,6 +127,7 @@ fn only_a_restart_that_fails_no_request_accepts_y() {
     for (scene, keys, words, is_safe) in [
         (scenes::healthy(), ":restart node-2\n", "node-2", true),
         (scenes::one_dead(), ":restart node-2\n", "node-2", false),
+        (split(), ":restart node-9\n", "node-9", false),
         (scenes::healthy(), ":standby node-2\n", "node-2", false),
         (
             scenes::healthy(),

@@ -155,7 +155,7 @@ fn backlogs(work: &Work) -> [(&'static str, Tone, String); BACKLOGS as usize] {
     let count = format::count(tombstones);
     let (tombstone, kept) = match tombstones {
         0 => (Tone::Good, "none".to_owned()),
-        _ if awaited.is_empty() => (Tone::Good, format!("{count} on all replicas")),
+        _ if awaited.is_empty() => (Tone::Good, format!("{count}, summed over the nodes")),
         _ => {
             let awaited = format::names(&Vec::from_iter(awaited));
             (Tone::Busy, format!("{count}; GC waits for {awaited}"))
