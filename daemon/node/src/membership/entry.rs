@@ -181,13 +181,24 @@ async fn restart_with_higher_generation(
     earlier: Generation,
     welcome: Welcome,
 ) -> Result<Entered, Failure> {
+    /// Each start raises the generation by a second, so quick restarts carry it ahead of a correct clock.
+    const BY_RESTARTS_MS: u64 = 60 * GENERATIONS_LEASED;
+    let ahead_ms = earlier.saturating_sub(node.facts.generation);
+    let is_by_clock = ahead_ms > BY_RESTARTS_MS;
+    let cause = if is_by_clock {
+        "Its clock was ahead then"
+    } else {
+        "It restarted in quick succession, or its clock was ahead"
+    };
     let why = format!(
-        "the members know an earlier process of {} with a generation {} s ahead of this one, and {} has no record of it. Its clock was ahead then, so this node restarts with a higher generation",
+        "the members know an earlier process of {} with a generation {} s ahead of this one, and {} has no record of it. {cause}, so this node restarts with a higher generation",
         node.facts.id,
-        earlier.saturating_sub(node.facts.generation).div_ceil(1000),
+        ahead_ms.div_ceil(1000),
         node.config.data_dir.display()
     );
-    node.warn(EventCode::ClockSkew, why.clone());
+    if is_by_clock {
+        node.warn(EventCode::ClockSkew, why.clone());
+    }
     let remembered = to_remember(&welcome, node);
     on_disk(node, move |identity| {
         identity.start_above(earlier)?;
