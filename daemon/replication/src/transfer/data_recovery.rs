@@ -89,9 +89,10 @@ struct RecoveryState {
 }
 
 impl DataRecovery {
-    /// The blocked recovery, if there is one.
+    /// The blocked recovery, if there is one that waits for the operator.
     pub fn stuck(&self) -> Option<BlockedRecovery> {
-        self.state.lock().stuck.clone()
+        let state = self.state.lock();
+        state.stuck.clone().filter(|_| !state.accepted)
     }
 
     /// Accepts the loss of writes that the other replicas do not have. `None` if no recovery is blocked.
