@@ -165,9 +165,9 @@ impl<'a> Question<'a> {
 
     fn other_restart(&self) -> Option<Unmet> {
         use OperationKind::{CleanRestart, RollingRestart, TakeOver};
-        let other = self
-            .cluster
-            .procedure_under_way(self.cluster.picture_ms())?;
+        let Some(other) = self.cluster.procedure_under_way(self.cluster.picture_ms()) else {
+            return self.restart_of_other_side();
+        };
         let is_held = || {
             self.statuses_of(&self.request.nodes)
                 .iter()
@@ -182,6 +182,16 @@ impl<'a> Question<'a> {
                 other.sentence()
             ))
         })
+    }
+
+    /// No console can take that over during a split brain.
+    fn restart_of_other_side(&self) -> Option<Unmet> {
+        let merging = self.statuses_at(&self.request.sides.as_ref()?.losing);
+        let held = merging.iter().find(|own| own.node.procedure.is_some())?;
+        let id = &held.node.id;
+        Some(self.fails(format!(
+            "{id} takes part in a restart; wait until that is done, or its lease has expired"
+        )))
     }
 
     fn no_ring(&self) -> Option<Unmet> {
