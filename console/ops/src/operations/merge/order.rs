@@ -23,6 +23,8 @@ use crate::{
 };
 
 const POLL: Duration = Duration::from_millis(200);
+/// A node answers in every stage of its merge, so one that is silent for so long has stopped.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The same for all nodes of a merge.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +71,7 @@ pub(super) async fn merge_one(
     let before = current_generation(client, step, into_cluster).await?;
     let answer = send(client, order, step).await?;
     note(Note::Answered(with_node_id(&step.node_id, &answer.message)));
-    let deadline = began + order.timeout;
+    let (deadline, mut answered) = (began + order.timeout, Instant::now());
     loop {
         let status = client.node(&step.endpoint).status().await;
         let why = match merge_state(&status, into_cluster, step, before) {
@@ -82,8 +84,11 @@ pub(super) async fn merge_one(
             MergeState::Declined => return Err(Failure(declined(step), Cause::Incomplete)),
             MergeState::Waiting(why) => why,
         };
-        if Instant::now() >= deadline {
-            let waited = order.timeout.as_secs();
+        if status.is_ok() {
+            answered = Instant::now();
+        }
+        if Instant::now() >= deadline.min(answered + SILENCE_MAX) {
+            let waited = began.elapsed().min(order.timeout).as_secs();
             let next = what_next(&status, step);
             let text = format!("timed out after {waited} s: {why}; {next}");
             return Err(Failure(text, Cause::Incomplete));
