@@ -95,13 +95,21 @@ impl Cluster {
         })
     }
 
+    /// Whether this member is down, while a node with its ID serves another cluster.
+    fn may_have_moved_away(&self, id: &NodeId) -> bool {
+        let mut all = self.answers_of_all_clusters(self.picture_ms()).into_iter();
+        self.own_status(id).is_none()
+            && !self.is_reached_by_members(id)
+            && all.any(|(_, other)| other.node.id == *id && self.is_foreign(other))
+    }
+
     /// Whether every partition has a quorum without the members that other clusters have taken. A member that is
     /// recovering waits for their data, so it does not count either.
     fn can_regain_quorum(&self) -> bool {
         let (taken, mut left): (BTreeSet<_>, _) = self
             .ring_members()
             .cloned()
-            .partition(|id| self.is_displaced(id));
+            .partition(|id| self.is_displaced(id) || self.may_have_moved_away(id));
         left.retain(|id| {
             self.member(id)
                 .is_none_or(|member| member.lifecycle != Lifecycle::Recovering)
