@@ -86,7 +86,8 @@ impl Client {
             response => ControlFlow::Break(response),
         };
         let order = self.endpoints.in_order();
-        let response = self.hedged(order, self.timeout, request, accept).await;
+        let round = self.hedged(order, self.timeout, request, accept);
+        let response = self.retry.reporting_silence(self.endpoints(), round).await;
         response.unwrap_or(Err(last))
     }
 

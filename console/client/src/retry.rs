@@ -99,6 +99,25 @@ impl Retry {
         }
     }
 
+    /// A round waits for a silent endpoint until its timeout, which may be long, even if the others have refused.
+    pub(crate) async fn reporting_silence<T>(
+        &self,
+        endpoints: &[String],
+        round: impl Future<Output = T>,
+    ) -> T {
+        let mut round = std::pin::pin!(round);
+        if let Some(report) = self.report {
+            if let Ok(ended) = tokio::time::timeout(2 * REPORT_AFTER, &mut round).await {
+                return ended;
+            }
+            report(&format!(
+                "waiting for a result from {}",
+                endpoints.join(", ")
+            ));
+        }
+        round.await
+    }
+
     pub(crate) async fn run<T, F>(&self, effect: Effect, attempt: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
