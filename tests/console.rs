@@ -14,6 +14,7 @@ mod expiring_keys;
 mod figures;
 mod foreign_node;
 mod headlines;
+mod history;
 mod import;
 mod incidents;
 mod jobs;

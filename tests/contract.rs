@@ -27,5 +27,6 @@ mod times;
 mod transport;
 mod unread_responses;
 mod usage;
+mod versions;
 mod watch;
 mod web_pages;

@@ -8,6 +8,7 @@ mod features;
 mod figures;
 mod folders;
 mod formats;
+mod history;
 mod lock;
 mod redis;
 mod scripts;

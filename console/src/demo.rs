@@ -33,6 +33,7 @@ use ringmaster_ops::{
         clean::gates::{agreed, seen_up},
     },
 };
+use ringmaster_shared::api::versions::ALL_KEYS;
 use ringmaster_shared::id::NodeId;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -350,6 +351,7 @@ fn spawn(
         .arg("--exit-with-parent")
         // 0.3.0 would refuse the flag
         .env("RINGD_REDIS_PORT", redis_port.to_string())
+        .env("RINGD_HISTORY_PREFIXES", ALL_KEYS)
         .stdin(Stdio::piped())
         .stdout(out.try_clone()?)
         .stderr(out)

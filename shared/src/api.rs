@@ -22,6 +22,7 @@ pub mod observations;
 pub mod procedure;
 pub mod ring;
 pub mod top;
+pub mod versions;
 pub mod watch;
 
 /// Response header with the request ID.

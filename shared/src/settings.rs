@@ -117,6 +117,7 @@ const LOGS: &str = "Logs";
 const GOSSIP: &str = "Gossip (use the same values on all nodes)";
 const LIMITS: &str = "Limits";
 const STORAGE: &str = "Storage";
+const HISTORY: &str = "Key history (use the same prefixes on all nodes)";
 
 /// In the order of the manual.
 pub static SETTINGS: &[Setting] = &[
@@ -479,6 +480,33 @@ pub static SETTINGS: &[Setting] = &[
         "How long tombstones are kept at least; the same on all nodes",
     )
     .remark("If it differs, the longest value applies (SETTINGS_DIFFER)"),
+    repeatable(setting(
+        HISTORY,
+        "history.prefixes",
+        AnyRestart,
+        "PREFIX",
+        None,
+        "Keep the earlier and deleted values of the keys with this prefix; may be repeated; * for all keys",
+    ))
+    .remark("At most 16, of which none begins with another"),
+    setting(
+        HISTORY,
+        "history.bytes",
+        AnyRestart,
+        "BYTES",
+        Some("67108864"),
+        "Disk space for the history of each prefix; the oldest changes make room",
+    )
+    .remark("1 MiB to 1 GiB"),
+    setting(
+        HISTORY,
+        "history.max_age",
+        AnyRestart,
+        "AGE",
+        Some("30d"),
+        "Older changes are deleted from the history",
+    )
+    .remark("1h to 3650d"),
     setting(
         GOSSIP,
         "gossip.interval",

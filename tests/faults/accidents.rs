@@ -61,6 +61,7 @@ impl Cell {
                 | Files::TableSettings
                 | Files::StoreId
                 | Files::LogEnd
+                | Files::History
                 | Files::Disposable => false,
             }
     }
@@ -166,6 +167,8 @@ async fn a_lone_node_survives_or_reports_accidents_to_its_other_files() {
         Cell(Identity, Zeroed, Running),
         Cell(Identity, Truncated, Stopped),
         Cell(Identity, Older, Stopped),
+        Cell(History, Zeroed, Killed),
+        Cell(History, Deleted, Running),
         Cell(Disposable, Zeroed, Killed),
     ];
     check(Scope::Lone, cells).await;

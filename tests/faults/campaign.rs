@@ -12,7 +12,7 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use reqwest::Method;
 use test_support::{
-    checks::{Check, ended::FinalState, expiry, mixed, record::Seen},
+    checks::{Check, ended::FinalState, expiry, key_history, mixed, record::Seen},
     cluster::Cluster,
     crowd::{
         Clients,
@@ -139,6 +139,8 @@ struct Campaign {
     overdue: usize,
     /// Failed writes whose life had ended in the history.
     outlived: usize,
+    /// Acknowledged writes that a complete key history had to show.
+    journaled: usize,
 }
 
 impl Campaign {
@@ -151,6 +153,7 @@ impl Campaign {
             empty.network().set_round_trip(round_trip);
             empty.set_env("RINGD_REDIS_OVERLAP", "true");
         }
+        empty.set_env("RINGD_HISTORY_PREFIXES", "*");
         let seed = seed(name);
         Self {
             name,
@@ -162,6 +165,7 @@ impl Campaign {
             all_killed: 0,
             overdue: 0,
             outlived: 0,
+            journaled: 0,
         }
     }
 
@@ -260,6 +264,9 @@ impl Campaign {
         assert!(checked > 0, "no key was checked for linearizability");
         let killed = recorder.run_checks(&end).examined(Check::Durability);
         self.all_killed += killed;
+        let journaled = key_history::check(&recorder, &nodes[0].1).await;
+        eprintln!("the key history has {journaled} acknowledged writes that it must have");
+        self.journaled += journaled;
         let report = expiry::run_checks(&expiring.stop().await);
         eprint!("{report}");
         report.must_hold(&EXPIRY_CHECKS);
@@ -379,6 +386,7 @@ async fn kill_cycles() {
             .await;
     }
     campaign.check_all_rounds().await;
+    assert!(campaign.journaled > 0, "the key history was never complete");
     assert!(campaign.overdue > 0, "no request came after a deadline");
     let done = &campaign.nemesis.done;
     let seconds = began.elapsed().as_secs();

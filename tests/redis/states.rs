@@ -41,10 +41,7 @@ struct Table {
 
 impl Table {
     async fn calm() -> Self {
-        Self::of(Cluster::start_with_redis(3).await)
-            .await
-            .prepared()
-            .await
+        Self::of(formed().await).await.prepared().await
     }
 
     async fn of(cluster: Cluster) -> Self {
@@ -229,8 +226,20 @@ async fn with_neighbour() -> Table {
     table
 }
 
+fn empty() -> Cluster {
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.set_env("RINGD_HISTORY_PREFIXES", "*");
+    cluster
+}
+
+async fn formed() -> Cluster {
+    let mut cluster = empty();
+    cluster.form(3).await;
+    cluster
+}
+
 async fn mixed() -> Table {
-    let mut cluster = Cluster::start_with_redis(3).await;
+    let mut cluster = formed().await;
     cluster.nodes[0].stop().await;
     cluster.nodes[0].set_program(LATEST.programs().ringd);
     cluster.run(0, &[]).await;
@@ -273,7 +282,7 @@ async fn a_limit() {
 #[ignore = "needs root and redis-server"]
 async fn full_disks() {
     const REQUIRED_MIB: u64 = 2_000;
-    let mut cluster = Cluster::empty().with_redis();
+    let mut cluster = empty();
     for (name, mib) in [("SEGMENT", 1), ("RESERVE", 8), ("MIN_FREE", REQUIRED_MIB)] {
         cluster.set_env(
             &format!("RINGD_STORAGE_{name}_BYTES"),
@@ -305,7 +314,7 @@ async fn a_narrow_token() {
     let files = AccessFiles::create(3);
     files.add_token("app", &["--write", "t:"]);
     let path = |name| files.path(name).display().to_string();
-    let mut cluster = Cluster::empty().with_redis();
+    let mut cluster = empty();
     cluster.form_secure(3, &files).await;
     let table = Table {
         token: Some(

@@ -9,6 +9,7 @@ mod error;
 mod expiry;
 mod failover;
 mod heartbeat;
+pub mod history;
 mod http;
 mod keys;
 mod list;

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod data;
+mod history;
 mod identity;
 mod top;
 mod watch;

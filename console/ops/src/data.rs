@@ -1,9 +1,10 @@
-//! Work on the users' keys: backups, imports, deletes, locks and watches.
+//! Work on the users' keys: backups, imports, deletes, history, locks and watches.
 
 pub mod archive;
 pub mod backup;
 pub mod bulk;
 pub mod delete;
+pub mod history;
 pub mod key_lines;
 pub mod lifetime;
 pub mod lock;

@@ -8,6 +8,7 @@ mod common;
 pub mod completion;
 mod data;
 mod groups;
+mod history;
 mod kubernetes;
 mod limit;
 mod operate;
@@ -40,6 +41,7 @@ use common::Purpose;
 pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
+pub use history::{HistoryArgs, RevertArgs};
 pub use kubernetes::{KubernetesVerb, UpdateArgs};
 pub use limit::{LimitVerb, seconds as limit_seconds};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartArgs};
@@ -368,6 +370,8 @@ pub enum BatchVerb {
     /// Delete a key, or several
     #[command(visible_aliases = ["rm", "delete"])]
     Del(DelArgs),
+    History(HistoryArgs),
+    Revert(RevertArgs),
     Watch(WatchArgs),
     Lock(LockArgs),
     Backup(BackupArgs),

@@ -17,6 +17,7 @@ mod du;
 mod events;
 mod export;
 mod get;
+mod history;
 mod import;
 pub mod init;
 pub mod install;
@@ -37,6 +38,7 @@ mod renew;
 mod repair;
 mod restart;
 mod restore;
+mod revert;
 mod ring;
 mod status;
 #[cfg(test)]
@@ -187,6 +189,7 @@ fn is_procedure(verb: &BatchVerb) -> bool {
         | V::Ring(_)
         | V::Backup(_)
         | V::Restore(_)
+        | V::Revert(_)
         | V::Import(_) => true,
         V::Del(args) => args.prefix.is_some(),
         _ => false,
@@ -222,6 +225,14 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
             .refuses_split()
             .interruptible(),
         V::Del(args) => changes(del::run(client, args)).warns_of_split(),
+        V::History(args) if args.purge => changes_if(args.yes, history::run(client, args))
+            .or_plans()
+            .refuses_split(),
+        V::History(args) => reads(history::run(client, args)).warns_of_split(),
+        V::Revert(args) => changes_if(args.writes(), revert::run(client, args))
+            .or_plans()
+            .refuses_split()
+            .interruptible(),
         V::Watch(args) => reads(watch::run(client, args)).refuses_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),

@@ -11,10 +11,13 @@ use ringmaster_client::{
     admin::{Access, Names},
 };
 use ringmaster_ops::collect::connect::provider;
+use serde_json::Value;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
+
+use super::examples;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Before an application tries again, and before a standby competes with the first holder.
@@ -31,6 +34,7 @@ pub enum App {
     Gateway,
     Worker,
     Cron,
+    Deploy,
 }
 
 /// A client for each [`App`].
@@ -48,13 +52,32 @@ impl Clients {
             let client = Client::with_access(&[], &Access::default(), names, provider(), TIMEOUT)?;
             Ok(client.checking_after(Duration::MAX))
         };
-        let all = ["web", "gateway", "worker", "cron"].into_iter().map(client);
+        let all = ["web", "gateway", "worker", "cron", "deploy"]
+            .into_iter()
+            .map(client);
         all.collect::<Result<_, _>>().map(Self)
     }
 
     /// It has no endpoints yet.
     pub fn of(&self, app: App) -> Client {
         self.0[app as usize].clone()
+    }
+}
+
+/// Points the production services at the staging database, once, for the operator to find and revert.
+pub async fn deploy_badly(client: Client, nodes: Serving) {
+    /// It comes so long after the start, so that its changes stand apart in the history.
+    const DELAY: Duration = Duration::from_secs(10);
+    sleep(DELAY).await;
+    let mut left = examples::bad_deploy();
+    while let Some((key, value)) = left.last() {
+        let node = client.with_endpoints(&nodes.borrow());
+        let is_stored = matches!(node.get::<Value>(key).await, Ok(Some(_)));
+        if is_stored && node.put(key, value).await.is_ok() {
+            left.pop();
+        } else {
+            sleep(PAUSE).await;
+        }
     }
 }
 

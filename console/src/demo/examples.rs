@@ -214,6 +214,18 @@ fn basket(rng: &mut impl Rng) -> (Vec<Value>, f64) {
     (items, f64::from(cents) / 100.0)
 }
 
+/// The database settings of production, with the values of staging.
+pub fn bad_deploy() -> Vec<(String, Value)> {
+    let mut all = all();
+    all.retain(|e| {
+        e.kind == Kind::Config && matches!(config_path(e.number), ("prod", _, "database"))
+    });
+    // the same setting of staging has the next number
+    all.iter()
+        .map(|e| (e.key(), config(e.number + 1)))
+        .collect()
+}
+
 /// Stage, service and setting.
 fn config_path(n: usize) -> (&'static str, &'static str, &'static str) {
     let (stage, rest) = (n % STAGES.len(), n / STAGES.len());

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    apps::{App, Clients, Job, PAUSE, Serving, keep_watching},
+    apps::{App, Clients, Job, PAUSE, Serving, deploy_badly, keep_watching},
     examples::{self, Example, Kind},
 };
 
@@ -78,6 +78,7 @@ impl Traffic {
         for (app, job) in JOBS {
             jobs.spawn(job.repeat(clients.of(app), nodes.clone(), stopped.clone()));
         }
+        tasks.spawn(deploy_badly(clients.of(App::Deploy), nodes.clone()));
         tasks.spawn(find_serving(client, cluster_id, serving));
         tasks.spawn(send_requests(clients, nodes));
         Ok(Self { tasks, jobs, stop })

@@ -137,6 +137,8 @@ pub enum Action {
     /// Takes over and finishes another console's restart.
     Finish,
     ToggleLog,
+    OpenHistory,
+    UndoFolder,
     /// Carries out the second proposal of the doctor.
     Alternative,
     /// Shows the selected prefix or key on the data screen.
@@ -168,11 +170,11 @@ impl Action {
     pub fn needs(self) -> Needs {
         use Action::{
             Cancel, DeleteKey, EditFile, EditKey, EditTtl, Finish, KeepSibling, Limit, OnNode,
-            PutKey, ReleaseLock, Undo,
+            PutKey, ReleaseLock, Undo, UndoFolder,
         };
         match self {
             Limit | Cancel | Finish | OnNode(_) => Needs::Operate,
-            PutKey | EditKey | EditFile | EditTtl | DeleteKey | Undo | KeepSibling
+            PutKey | EditKey | EditFile | EditTtl | DeleteKey | Undo | UndoFolder | KeepSibling
             | ReleaseLock => Needs::Write,
             _ => Needs::Nothing,
         }

@@ -121,9 +121,8 @@ pub fn parse(line: &str) -> Result<Command, String> {
         }
     };
     Ok(match spec.names[0] {
-        verb @ ("get" | "put" | "del" | "drain" | "resume" | "standby" | "backup" | "restore") => {
-            shell::parse(verb, &needed(rest)?)?
-        }
+        verb @ ("get" | "put" | "del" | "drain" | "resume" | "standby" | "backup" | "restore"
+        | "revert") => shell::parse(verb, &needed(rest)?)?,
         "locate" => Command::Locate(key(&needed(rest)?)?),
         "node" => Command::Node(NodeId::new(&needed(rest)?).map_err(|e| e.to_string())?),
         "filter" => Command::Filter(rest.to_owned()),

@@ -14,6 +14,7 @@ use ringmaster_ops::{
     cluster::{LinkView, Report, Target},
     collect::link::driver::Update,
     data::{
+        history::{self, Changes},
         lifetime::{Lifetime, set_ttl},
         watch::batches::Batch,
     },
@@ -58,6 +59,7 @@ pub enum Msg {
     Keys(u64, Result<ListResponse, KeysFailure>),
     /// The answer to [`Op::Sizes`]: empty after a failure, and `None` if the node's version reports no sizes.
     Sizes(u64, Option<Vec<PrefixSize>>),
+    History(u64, Result<Changes, String>),
     Folder(u64, folder::FolderRequest, Box<folder::FolderAnswer>),
     /// The answer to [`Op::Follow`].
     Followed(Box<DataAnswer>),
@@ -135,6 +137,7 @@ pub enum Op {
     Keys(KeysRequest),
     /// Read the sizes of this folder's subfolders, in place of those on their way.
     Sizes(String),
+    History(history::Wanted),
     Folder(folder::FolderRequest),
     /// Read a report for the top screen, in place of the one of its kind that is on its way.
     Top(top::Request),
@@ -160,9 +163,21 @@ pub struct Subcommand {
     pub applies_after: Option<String>,
     /// It changes a node and has no plan, so the operator confirms it before it runs.
     pub asks_first: bool,
+    /// It gets a file of the dashboard with this flag, to save its plan there or to apply it.
+    pub plan_flag: Option<&'static str>,
 }
 
 impl Subcommand {
+    /// The preview of a revert.
+    pub fn revert(arguments: Vec<String>) -> Self {
+        Self {
+            arguments,
+            applies_after: Some("revert".to_owned()),
+            plan_flag: Some("--plan"),
+            ..Self::default()
+        }
+    }
+
     pub fn of<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
         Self {
             arguments: arguments.into_iter().map(str::to_owned).collect(),

@@ -125,6 +125,8 @@ struct Loop {
     procedure: Option<Run>,
     /// Of the subcommand that was started last.
     interrupt: Option<mpsc::Sender<()>>,
+    /// For the plan of a revert, which holds values. It is deleted when the dashboard ends.
+    plan_dir: Option<tempfile::TempDir>,
     /// Set if something has changed since the last draw.
     draw_at: Option<Instant>,
     drawn: Instant,
@@ -167,6 +169,7 @@ impl Loop {
             requests: Requests::new(client, sender),
             procedure: None,
             interrupt: None,
+            plan_dir: None,
             draw_at: Some(epoch),
             drawn: epoch,
         })
@@ -312,9 +315,13 @@ impl Loop {
             Effect::Subcommand(wanted) => {
                 let (interrupt, interrupts) = mpsc::channel(1);
                 self.interrupt = Some(interrupt);
+                if wanted.plan_flag.is_some() && self.plan_dir.is_none() {
+                    self.plan_dir = tempfile::tempdir().ok();
+                }
+                let plan = self.plan_dir.as_ref().map(|dir| dir.path().join("plan"));
                 let (link, sender) = (self.app.ctx.link.clone(), self.requests.sender.clone());
                 self.requests
-                    .spawn(|_| subcommand::run(wanted, link, sender, interrupts));
+                    .spawn(|_| subcommand::run(wanted, link, plan, sender, interrupts));
             }
             Effect::Interrupt => self.interrupt.iter().for_each(|to| _ = to.try_send(())),
             Effect::Procedure(command) => self.command(command),

@@ -7,6 +7,7 @@ pub(crate) mod cache_size;
 mod data_dir;
 mod environment;
 mod file;
+pub(crate) mod history;
 mod hosts;
 pub mod image;
 pub mod layers;
@@ -28,6 +29,7 @@ use std::{
 use ringd_base::{duration, failure::Failure};
 use ringd_gossip::{GossipConfig, Lifeguard, encryption::Verify};
 use ringd_replication::watch::WatchLimits;
+use ringd_storage::journal::JournalConfig;
 use ringmaster_shared::{api::health::ConfigFileStatus, id::NodeId};
 use tracing::Level;
 
@@ -78,6 +80,7 @@ pub struct Config {
     pub access: AccessConfig,
     pub limits: Limits,
     pub storage: StorageConfig,
+    pub history: JournalConfig,
     /// Flags that start this node with the same settings; see [`start_flags`].
     pub start_flags: Vec<String>,
     /// The process runs in the container image.
@@ -265,6 +268,7 @@ impl Config {
             },
             limits: limits(layers)?,
             storage: storage(layers)?,
+            history: history::resolve(layers)?,
             node_id,
         };
         config.start_flags = start_flags::of(layers, &config);

@@ -36,6 +36,7 @@ pub mod survey;
 #[path = "../../../tests/fixtures/node.rs"]
 pub mod testing;
 pub mod usage;
+pub mod versions;
 
 pub use build_info::Build;
 pub use handle::{Node, SharedNode};

@@ -43,7 +43,7 @@ pub struct Recorder {
     log: Mutex<RequestLog>,
     watchers: watchers::Registry,
     /// One report of each kind is computed at a time, which bounds the CPU time and memory of reports.
-    turns: [Arc<Semaphore>; 3],
+    turns: [Arc<Semaphore>; 4],
 }
 
 impl Default for Recorder {

@@ -14,6 +14,7 @@
 //! Requests enter through [`Coordinator`]. Reads, renewals, listings and backups continue in [`reads`], [`expiry`],
 //! [`listing`] and [`records`].
 
+pub mod authors;
 mod combining;
 mod driver;
 mod error;
@@ -231,10 +232,11 @@ impl Coordinator {
     /// The timeout counts from `arrived`, and the write gets no timestamp after it.
     pub async fn write_then(
         &self,
-        request: WriteRequest,
+        mut request: WriteRequest,
         arrived: Instant,
         ended: impl FnOnce(&WriteResult) + Send + 'static,
     ) -> WriteResult {
+        request.authors.extend(self.inner.author_of(&request.key));
         let slot = self.inner.admit()?;
         let (caller, answer) = Caller::new(arrived, request.timeout, move |result| {
             drop(slot);
@@ -266,11 +268,14 @@ impl Coordinator {
     /// differ, their timeouts are equal, and they are at most `BATCH_MAX`. They count as one operation.
     pub async fn write_batch_then(
         &self,
-        requests: Vec<WriteRequest>,
+        mut requests: Vec<WriteRequest>,
         arrived: Instant,
         ended: impl FnOnce(&[WriteResult]) + Send + 'static,
     ) -> Result<Vec<WriteResult>, ReplicationError> {
         let (slot, inner) = (self.inner.admit()?, self.inner.clone());
+        for request in &mut requests {
+            request.authors.extend(inner.author_of(&request.key));
+        }
         let writing = tokio::spawn(async move {
             let results = batches::write(&inner, requests, arrived).await;
             drop(slot);

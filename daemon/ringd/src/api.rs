@@ -127,6 +127,7 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(admin::adopt))
         .routes(routes!(admin::refill))
         .routes(routes!(admin::clear_gossip))
+        .routes(routes!(data::versions::purge))
 }
 
 fn membership_and_ring() -> OpenApiRouter<ApiState> {
@@ -158,6 +159,7 @@ fn data_keys() -> OpenApiRouter<ApiState> {
         .routes(routes!(data::batch::delete))
         .routes(routes!(data::batch::renew))
         .routes(routes!(usage::locks))
+        .routes(routes!(data::versions::versions))
 }
 
 /// `GET /api/v1/openapi.json`.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use ringmaster_shared::{clock::Hlc, key::Key, version::Record};
+use ringmaster_shared::{api::versions::JournalStatus, clock::Hlc, key::Key, version::Record};
 use thiserror::Error;
 
 #[cfg(doc)]
@@ -49,6 +49,7 @@ pub struct RecoveryReport {
 /// Statistics for status, metrics and gossip.
 #[derive(Debug, Clone, Default)]
 pub struct StoreStats {
+    pub journals: Vec<JournalStatus>,
     pub keys: u64,
     /// Keys with a value that has a deadline.
     pub expiring_keys: u64,

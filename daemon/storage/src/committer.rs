@@ -46,6 +46,7 @@ use super::{
     commit_log::{CommitError, CommitLog, LogOp},
     compactor::Compactor,
     core::{Core, split_item_key},
+    journal::Journals,
     last_entry::Recorder,
     space::guard::{Change, Guard},
     table::{TableError, TableStamp},
@@ -85,6 +86,7 @@ pub(super) struct Parts {
     pub guard: Arc<Guard>,
     pub log: CommitLog,
     pub last_entry: Arc<Recorder>,
+    pub journals: Arc<Journals>,
     pub applier: Arc<Applier>,
     pub checkpointer: Arc<Checkpointer>,
     pub compactor: Arc<Compactor>,
@@ -177,6 +179,10 @@ impl Committer {
     }
 
     fn close(&mut self, reply: Reply<()>) -> End {
+        let lsn = self.parts.core.last_lsn.load(Ordering::Acquire);
+        self.parts
+            .journals
+            .close(lsn, !self.parts.guard.is_read_only());
         let restored = self.parts.compactor.restore_lost_files();
         self.parts.compactor.end();
         let restored = restored.map_err(|e| format!("the table has lost files: {}", e.why()));
@@ -258,7 +264,8 @@ impl Committer {
     /// Stages the queued requests, starting with `first`, and those that arrive while it pays to wait.
     fn take(&mut self, first: Option<Ticket>) -> Taken {
         let core = Arc::clone(&self.parts.core);
-        let mut batch = Batch::new(core, self.before.clone(), self.look());
+        let journals = Arc::clone(&self.parts.journals);
+        let mut batch = Batch::new(core, journals, self.before.clone(), self.look());
         let mut closing = None;
         let mut permits = Vec::new();
         let (mut bytes, mut large) = (0, 0);
@@ -396,6 +403,7 @@ impl Committer {
             if self.parts.core.poisoned().is_some() {
                 batch.refuse(&self.parts.core.poison_error());
             } else {
+                batch.journal();
                 batch.answer();
             }
             return Ok(());
@@ -407,6 +415,7 @@ impl Committer {
         };
         let (requests, queued) = (permits.len(), self.parts.line.newcomers());
         self.gather.synced(requests, queued, started.elapsed());
+        batch.journal();
         let sealed = Arc::new(sealed);
         let work = Work {
             sealed: Arc::clone(&sealed),
@@ -426,6 +435,10 @@ impl Committer {
 
     fn append(&mut self, ops: &[LogOp]) -> Result<u64, CommitFailure> {
         self.replace_lost_segment()?;
+        let before = self.parts.core.last_lsn.load(Ordering::Acquire);
+        self.parts
+            .journals
+            .expect(before, before + ops.len() as u64);
         let began = Instant::now();
         let first = self.parts.log.commit(ops).map_err(|e| self.log_failed(e))?;
         let last = first + ops.len() as u64 - 1;

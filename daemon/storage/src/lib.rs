@@ -4,7 +4,7 @@
 //! A commit log is the source of truth ([`commit_log`]); it feeds a table in sled ([`table`]). One
 //! thread commits ([`committer`]), another applies synced batches to the table. Readers go straight to
 //! the table, so they see only synced data. Its small records reach sled later, through a memtable.
-//! [`recovery`] opens the store.
+//! [`recovery`] opens the store. The [`journal`]s keep earlier versions of some keys.
 //!
 //! Versions are data here: the engine merges records, and knows nothing of the meaning of a write, the
 //! owners of a partition, or the time.
@@ -25,6 +25,7 @@ mod gc_watermarks;
 mod handover;
 mod hinting;
 mod hints;
+pub mod journal;
 mod last_entry;
 mod own_files;
 mod pinned;
@@ -83,6 +84,7 @@ use self::{
         request::{Reply, Request, Ticket},
     },
     core::Core,
+    journal::{JournalConfig, Journals},
     last_entry::Recorder,
     own_files::Directory,
     read_only::Origin,
@@ -121,6 +123,7 @@ pub struct StoreConfig {
     pub quiet: Duration,
     /// Paces the compaction.
     pub jobs: Jobs,
+    pub history: JournalConfig,
 }
 
 impl StoreConfig {
@@ -152,6 +155,7 @@ struct Inner {
     closed: AtomicBool,
     guard: Arc<Guard>,
     last_entry: Arc<Recorder>,
+    journals: Arc<Journals>,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
     /// Released last.
     lock: File,
@@ -209,7 +213,8 @@ impl Store {
         let guard = Arc::new(recovered.guard);
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS);
         let last_entry = Arc::new(Recorder::open(&config.dir, applied));
-        let started = threads::start(config, &core, &guard, log, &last_entry, requests);
+        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), applied));
+        let started = threads::start(config, &core, &guard, log, &last_entry, &journals, requests);
         let inner = Inner {
             core,
             queue: Some(queue),
@@ -217,6 +222,7 @@ impl Store {
             closed: AtomicBool::new(false),
             guard,
             last_entry,
+            journals,
             threads: Mutex::new(started.map_err(failed)?),
             lock: recovered.lock,
         };
@@ -437,10 +443,15 @@ impl Store {
 
     pub fn stats(&self) -> StoreStats {
         let mut stats = self.inner.core.stats();
+        stats.journals = self.inner.journals.stats();
         stats.read_only = self.inner.guard.reason();
         stats.disk_free_bytes = self.inner.guard.free();
         stats.transfer_room_bytes = self.inner.guard.transfer_room(stats.data_bytes);
         stats
+    }
+
+    pub fn journals(&self) -> &Arc<Journals> {
+        &self.inner.journals
     }
 
     /// The last entry of the log that is on disk. It never decreases, also across restarts.

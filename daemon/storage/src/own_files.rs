@@ -13,7 +13,7 @@ use ringd_base::{
     permissions::{self, Need},
 };
 
-use crate::{commit_log::files::is_log_file, last_entry, table::compaction};
+use crate::{commit_log::files::is_log_file, journal, last_entry, table::compaction};
 
 /// A directory that the store writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +26,7 @@ pub(crate) enum Directory {
     /// One directory for each tree.
     Bodies,
     BodiesOfTree,
+    History,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +50,8 @@ impl Directory {
             (Self::Store, "table") | (Self::Table, compaction::DIRECTORY) => {
                 Own::Directory(Self::Table)
             }
+            (Self::Store, journal::DIRECTORY) => Own::Directory(Self::History),
+            (Self::History, _) if journal::is_own_file(name) => Own::Disposable,
             (Self::Table, "blobs") => Own::Directory(Self::Blobs),
             (Self::Table, "bodies") => Own::Directory(Self::Bodies),
             (Self::Bodies, "records" | "hints" | "proposals") => Own::Directory(Self::BodiesOfTree),
@@ -88,6 +91,10 @@ impl Directory {
 
     /// Fails at the first own file that this process could not use. Changes nothing.
     pub fn check_permissions(self, path: &Path) -> io::Result<()> {
+        // no start depends on it
+        if self == Self::History {
+            return Ok(());
+        }
         permissions::check(path, Need::Write)?;
         // there may be millions, and a start opens none
         if self == Self::BodiesOfTree {

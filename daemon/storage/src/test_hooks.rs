@@ -20,6 +20,7 @@ impl super::StoreConfig {
             min_free_bytes: 0,
             quiet: Duration::from_secs(3600),
             jobs: Jobs::default(),
+            history: super::JournalConfig::default(),
         }
     }
 }

@@ -18,6 +18,7 @@ use super::{
     },
     compactor::Compactor,
     core::Core,
+    journal::Journals,
     last_entry::Recorder,
     space::guard::{Change, Guard},
 };
@@ -30,6 +31,7 @@ pub(super) fn start(
     guard: &Arc<Guard>,
     log: CommitLog,
     last_entry: &Arc<Recorder>,
+    journals: &Arc<Journals>,
     queue: mpsc::Receiver<Ticket>,
 ) -> io::Result<Vec<JoinHandle<()>>> {
     let last_lsn = core.last_lsn.load(Ordering::Acquire);
@@ -57,6 +59,7 @@ pub(super) fn start(
         guard: Arc::clone(guard),
         log,
         last_entry: Arc::clone(last_entry),
+        journals: Arc::clone(journals),
         applier: Arc::clone(&applier),
         checkpointer: Arc::clone(&checkpointer),
         compactor: Arc::clone(&compactor),

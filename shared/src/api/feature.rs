@@ -49,6 +49,8 @@ features! {
     SET_LIMIT: "post /api/v1/limits", "limit clients";
     SIZES: "get /api/v1/sizes", "report the sizes of prefixes";
     LOCKS: "get /api/v1/locks", "list locks";
+    VERSIONS: "get /api/v1/versions", "keep the history of keys";
+    PURGE_VERSIONS: "post /api/v1/versions/purge", "keep the history of keys";
     RECORDS: "get /api/v1/records", "read whole partitions";
     BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
     BATCH_IF_ABSENT: "post /api/v1/batch/put ?if_absent", "write only the absent keys of a batch";

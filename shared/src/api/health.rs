@@ -429,6 +429,9 @@ pub struct StorageStatus {
     /// Absent once the operator has removed that directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
+    /// The journals of key history, one for each of `history.prefixes`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub journals: Vec<super::versions::JournalStatus>,
     /// Pending hints on this node, by target node.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub hints_owed: BTreeMap<NodeId, u64>,

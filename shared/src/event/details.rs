@@ -102,6 +102,7 @@ pub enum AdminCommand {
     ExchangeMembers,
     ChangeRing,
     ChangeKeys,
+    PurgeHistory,
     BeginRestart {
         kind: ProcedureKind,
     },

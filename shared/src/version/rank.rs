@@ -37,7 +37,8 @@ impl Sibling {
         self
     }
 
-    pub(super) fn rank(&self) -> (Hlc, Option<&Dot>, Hlc, &Dot) {
+    /// Of two versions of a key, the one with the higher rank took effect later.
+    pub fn rank(&self) -> (Hlc, Option<&Dot>, Hlc, &Dot) {
         match &self.anchor {
             Some(anchor) => (anchor.hlc, anchor.dot.as_ref(), self.hlc, &self.dot),
             None => (self.hlc, Some(&self.dot), self.hlc, &self.dot),

@@ -146,6 +146,8 @@ async fn count_nodes(ringd: &Path, value_bytes: usize) -> anyhow::Result<Vec<Cou
     let callgrind = Callgrind::prepare().await?;
     let mut cluster = Cluster::empty();
     cluster.set_program(ringd);
+    // history is on, and covers none of the keys
+    cluster.set_env("RINGD_HISTORY_PREFIXES", "config/");
     cluster.form(NODES).await;
     keys::preload(&ringd::target_of(&cluster), STORED, value_bytes).await?;
     // replicas beyond the quorum may still be writing

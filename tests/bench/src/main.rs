@@ -13,7 +13,7 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `flood.rs`,
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `flood.rs`, `history.rs`,
 //! `gossip.rs`, `slow_disk.rs`, `steady.rs` and `watch.rs`.
 
 #![expect(
@@ -31,6 +31,7 @@ mod echo;
 mod etcd;
 mod flood;
 mod gossip;
+mod history;
 mod keys;
 mod load;
 mod program;
@@ -97,6 +98,9 @@ struct Args {
     /// Only write and delete this number of keys, and wait for tombstone GC.
     #[arg(long, value_name = "KEYS")]
     deletes: Option<u64>,
+    /// Only measure what key history costs.
+    #[arg(long)]
+    history: bool,
     /// The grace period of tombstones for --deletes.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     grace_seconds: u64,
@@ -184,6 +188,9 @@ async fn main() -> anyhow::Result<()> {
             deletes::run(keys, value_bytes, grace, program).await?;
         }
         return Ok(());
+    }
+    if args.history {
+        return history::run(&ringd, value_bytes).await;
     }
     if args.watch {
         return compare_watches(&args, &ringd, dir.path()).await;

@@ -20,12 +20,13 @@ pub enum Files {
     StoreId,
     LogEnd,
     Identity,
+    History,
     /// All that the manual calls safe to delete.
     Disposable,
 }
 
 impl Files {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Log,
         Self::Table,
         Self::Snapshot,
@@ -35,6 +36,7 @@ impl Files {
         Self::StoreId,
         Self::LogEnd,
         Self::Identity,
+        Self::History,
         Self::Disposable,
     ];
 
@@ -49,6 +51,7 @@ impl Files {
             ("store/last-entry", _) => Self::LogEnd,
             ("store/table/db", _) => Self::Table,
             ("store/table/conf", _) => Self::TableSettings,
+            _ if name.starts_with("store/history/") => Self::History,
             (_, Some("log")) => Self::Log,
             _ if name.starts_with("store/table/snap.") => Self::Snapshot,
             _ if name.starts_with("store/table/bodies/") => Self::Bodies,

@@ -58,6 +58,7 @@ impl Site {
     pub async fn new(scope: Scope, ringd: &Path) -> Self {
         let mut cluster = Cluster::empty();
         cluster.set_program(ringd);
+        cluster.set_env("RINGD_HISTORY_PREFIXES", "*");
         cluster.set_env("RINGD_STORAGE_SEGMENT_BYTES", "65536");
         cluster.set_env("RINGD_STORAGE_RESERVE_BYTES", "1048576");
         cluster.set_env("RINGD_STORAGE_MIN_FREE_BYTES", "1048576");

@@ -21,7 +21,7 @@ const VALUE_OPTIONS: [&str; 9] = [
     "--prefix",
     "--rate",
 ];
-/// Written by `put`, `import` and `restore`, and deleted by `del`.
+/// Written by `put`, `import` and `restore`, and deleted by `del` and `revert`.
 const KEY: &str = "by-console";
 
 /// The arguments of the console, from a story or from advice.
@@ -94,6 +94,7 @@ impl Line {
             "refill",
             "import",
             "restore",
+            "revert",
             "enable-databases",
         ];
         self.operands()
@@ -134,6 +135,7 @@ impl Operator {
             Subcommand::Backup => "backup backups".to_owned(),
             Subcommand::Restore if !site.root.join("backups").exists() => return None,
             Subcommand::Restore => format!("restore backups --prefix {KEY}"),
+            Subcommand::Revert => format!("revert {KEY} --to=1h --delete --incomplete"),
             Subcommand::Bundle => {
                 let _ = std::fs::remove_file(site.root.join("bundle.json.gz"));
                 "bundle bundle.json.gz".to_owned()
@@ -280,14 +282,14 @@ impl Operator {
             ("bundle" | "backup", [file]) => {
                 (!self.site.root.join(file).exists()).then(|| "there is no file".to_owned())
             }
-            (name @ ("put" | "import" | "del"), _) => {
+            (name @ ("put" | "import" | "del" | "revert"), _) => {
                 for (n, _) in after.all() {
                     if self
                         .site
                         .api(n)
                         .value(KEY)
                         .await
-                        .is_ok_and(|value| value.is_some() == (name != "del"))
+                        .is_ok_and(|value| value.is_some() == matches!(name, "put" | "import"))
                     {
                         return None;
                     }

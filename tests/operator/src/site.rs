@@ -209,6 +209,8 @@ impl Site {
 
     pub fn start_with(&mut self, n: usize, words: &[String]) {
         let mut command = self.command_on(n + 1);
+        // a variable, because an older binary would refuse the key in its config file
+        command.env("RINGD_HISTORY_PREFIXES", "*");
         let machine = &mut self.machines[n];
         machine.kill();
         machine.process = Some(Program::start(

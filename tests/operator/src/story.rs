@@ -72,6 +72,7 @@ pub enum Subcommand {
     Import,
     Backup,
     Restore,
+    Revert,
     Bundle,
     Limit,
     Jobs,

@@ -16,6 +16,7 @@ pub mod dots;
 pub mod durability;
 pub mod ended;
 pub mod expiry;
+pub mod key_history;
 pub mod loss;
 pub mod mixed;
 pub mod record;

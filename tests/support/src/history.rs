@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashSet},
     ops::Range,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use linearizability::{Action, Operation, Timing, Violation, check};
@@ -88,6 +88,17 @@ impl Recorder {
     /// The current time of the recording.
     pub fn now(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    /// A time of the recording, by the clock of this machine.
+    pub fn wall_time(&self, at: u64) -> SystemTime {
+        SystemTime::now() - Duration::from_nanos(self.now() - at)
+    }
+
+    pub fn writes(&self) -> Vec<Op> {
+        let history = self.history();
+        let writes = history.ops.iter().filter(|op| op.write().is_some());
+        writes.cloned().collect()
     }
 
     pub fn add(&self, op: Op) {

@@ -28,6 +28,7 @@ pub enum Code {
     HandshakeRefused,
     HintsPending,
     HintsPilingUp,
+    HistoryShortened,
     InconsistentViews,
     LargeMessagesLost,
     LimitActive,
@@ -162,6 +163,7 @@ impl Code {
             | Self::ConsoleTunnelled
             | Self::DiskFilling
             | Self::FewCopies
+            | Self::HistoryShortened
             | Self::LimitActive
             | Self::LockHeldLong
             | Self::NoRoomToRemove

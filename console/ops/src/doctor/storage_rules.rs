@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use ringmaster_shared::{
     api::health::StorageStatus,
+    api::versions::JournalStatus,
     event::{Event, EventCode},
     export::{SALVAGE_FILE, SALVAGE_WARNING},
     id::NodeId,
@@ -40,6 +41,38 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     blocked_recovery(case, found);
     found.extend(siblings(case));
     found.extend(no_room_to_remove(case));
+    found.extend(shortened_history(case));
+}
+
+/// Only a note: the store does not depend on its journals, and a busy prefix may be meant to fill its own.
+fn shortened_history(case: &Case) -> Option<Finding> {
+    let journals = case
+        .answering()
+        .flat_map(|(id, s)| s.storage.journals.iter().map(move |journal| (id, journal)));
+    let short: Vec<_> = journals
+        .filter(|(_, journal)| journal.full || journal.error.is_some())
+        .collect();
+    let (_, shortest) = short
+        .iter()
+        .max_by_key(|(_, journal)| journal.complete_since)?;
+    let line = |(id, journal): &(&NodeId, &JournalStatus)| match &journal.error {
+        Some(error) => format!("{id} cannot write its journal: {error}"),
+        None => format!(
+            "{id} keeps {} of {:?} in {}",
+            case.age_of(journal.complete_since),
+            journal.prefix,
+            format::bytes(journal.limit_bytes)
+        ),
+    };
+    let title = format!(
+        "The history of {:?} reaches back only {}",
+        shortest.prefix,
+        case.age_of(shortest.complete_since)
+    );
+    let finding = Finding::info(Code::HistoryShortened, title)
+        .explain("A journal drops its oldest changes at history.bytes, and misses those that it cannot write. `revert` cannot go back further.")
+        .evidence_up_to(6, short.iter().map(line).collect::<Vec<_>>());
+    Some(finding.advise("Raise history.bytes, or leave busy keys out of history.prefixes."))
 }
 
 /// The most severe finding about one node's disk.

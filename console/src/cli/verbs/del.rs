@@ -7,6 +7,7 @@ use ringmaster_client::{
 use ringmaster_ops::{
     data::{
         delete::{self, Prefix, Tally},
+        history,
         key_lines::KeyLines,
         lock::describe,
     },
@@ -128,6 +129,9 @@ async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) 
     });
     output.print(&document, lines)?;
     if !yes && tally.keys > 0 {
+        if let Some(outlook) = history::outlook(client, prefix.as_str(), tally.keys).await {
+            report!("{outlook}");
+        }
         report!("this is only the plan, nothing was changed; --yes applies it");
     }
     Ok(exit::OK)

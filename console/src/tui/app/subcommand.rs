@@ -14,7 +14,9 @@ pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), Str
     // its output would cover the progress of a restart
     ctx.check_idle()?;
     ctx.link.target()?;
-    if subcommand.applies_after.is_some() || subcommand.asks_first {
+    if subcommand.plan_flag.is_some() {
+        ctx.may_write()?;
+    } else if subcommand.applies_after.is_some() || subcommand.asks_first {
         ctx.may_operate()?;
     }
     if subcommand.asks_first {
@@ -40,6 +42,16 @@ pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), Str
 }
 
 pub(super) fn apply(ctx: &mut Context, mut planned: Subcommand) -> Result<(), String> {
+    if planned.plan_flag.is_some() {
+        let plan_flag = Some("--apply");
+        return begin(
+            ctx,
+            Subcommand {
+                plan_flag,
+                ..Subcommand::of(["revert"])
+            },
+        );
+    }
     ctx.may_operate()?;
     planned.asks_first = false;
     planned
@@ -80,17 +92,25 @@ pub(super) fn act(ctx: &mut Context, action: Action) {
             ctx.effects.push(Effect::Interrupt);
         }
         (Action::Enter, Some(word)) => {
-            let line = output.subcommand.arguments.join(" ");
-            let effects = vec![format!(
-                "runs `ringmaster {line} --yes`, which makes the plan again and applies it"
-            )];
+            let (line, is_revert) = (
+                output.subcommand.arguments.join(" "),
+                output.subcommand.plan_flag.is_some(),
+            );
+            let effects = if is_revert {
+                vec![
+                    "writes the keys of this plan, except those that have changed since".to_owned(),
+                    "the history keeps their present values, so it can be reverted".to_owned(),
+                ]
+            } else {
+                vec![format!(
+                    "runs `ringmaster {line} --yes`, which makes the plan again and applies it"
+                )]
+            };
             let action = ConfirmAction::Subcommand(output.subcommand.clone());
-            ctx.confirm = Some(Confirm::new(
-                action,
-                "Apply the plan".to_owned(),
-                effects,
-                word,
-            ));
+            ctx.confirm = Some(Confirm {
+                is_safe: is_revert,
+                ..Confirm::new(action, "Apply the plan".to_owned(), effects, word)
+            });
         }
         (Action::Enter | Action::Back | Action::Quit, _) if output.has_succeeded.is_some() => {
             ctx.output = None

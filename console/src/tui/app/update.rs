@@ -94,6 +94,11 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Replicas(id, replicas) => operation::compared(data, id, *replicas),
         Msg::Keys(id, page) => data.browser.answered(ctx, id, page),
         Msg::Sizes(id, sizes) => data.browser.sizes.answered(ctx.now_ms, id, sizes),
+        Msg::History(id, answer) => {
+            if let Some(list) = &mut data.history {
+                list.answered(ctx.now_ms, id, answer);
+            }
+        }
         Msg::Folder(id, request, answer) => deletion::answered(data, ctx, id, &request, *answer),
         Msg::Followed(answer) => operation::followed(data, ctx, *answer),
         Msg::Watched(id, batch) => live::watched(data, ctx, id, batch),

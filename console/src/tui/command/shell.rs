@@ -18,7 +18,7 @@ use crate::{
 /// The flags that [`of_verb`] applies.
 const FLAGS: &str = "abort clean finish hold outdated reason rolling seed ttl";
 /// These run as they do in a shell, with all their flags.
-const SUBCOMMANDS: [&str; 3] = ["backup", "bundle", "restore"];
+const SUBCOMMANDS: [&str; 4] = ["backup", "bundle", "restore", "revert"];
 
 pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
     let mut words = if verb == "put" {
@@ -39,6 +39,10 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
         return Err("name a file: only a shell has standard output".to_owned());
     }
     let arguments: Vec<String> = words.into_iter().map(with_home).collect();
+    if verb == "revert" {
+        read(&arguments, |flag| !["yes", "plan", "apply"].contains(&flag))?;
+        return Ok(Command::Subcommand(Subcommand::revert(arguments)));
+    }
     let asks =
         matches!(read(&arguments, |flag| flag != "yes")?, BatchVerb::Restore(args) if !args.list);
     Ok(Command::Subcommand(Subcommand {

@@ -53,6 +53,7 @@ pub static SPECS: &[Spec] = &[
     spec(&["limit"], [":limit", "slow or block a client that floods the cluster", "limit add"], Follow::Nothing, Needs::Operate),
     spec(&["unlimit"], [":unlimit NUMBER", "remove a limit, counted as Top lists them", ""], Follow::Text, Needs::Operate),
     spec(&["locks", "unlock"], [":locks", "show or release locks", "list --locks"], Follow::Nothing, Needs::Nothing),
+    spec(&["revert"], [":revert KEY|--prefix P --to TIME", "put keys back as they were; h on Data shows their history", "revert"], Follow::Text, Needs::Write),
     spec(&["backup"], [":backup DIR", "back up all keys into a directory", "backup"], Follow::Text, Needs::Nothing),
     spec(&["restore"], [":restore DIR", "restore the keys of a backup; shows the plan first", "restore"], Follow::Text, Needs::Operate),
     spec(&["bundle"], [":bundle [FILE]", "save a bundle of the incident for a colleague", "bundle"], Follow::Text, Needs::Nothing),

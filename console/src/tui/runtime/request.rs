@@ -11,6 +11,7 @@ use std::{
 use ringmaster_client::{Client, admin::Scope};
 use ringmaster_ops::{
     cluster::{Report, link::ClusterIds, side::SideUsage},
+    data::history,
     data::{siblings, watch::batches},
     operations::change,
 };
@@ -48,6 +49,7 @@ enum Slot {
     Follow,
     Keys,
     Sizes,
+    History,
     Top(Discriminant<top::Request>),
 }
 
@@ -76,6 +78,7 @@ impl Requests {
             Op::Follow(_) => Some(Slot::Follow),
             Op::Keys(_) => Some(Slot::Keys),
             Op::Sizes(_) => Some(Slot::Sizes),
+            Op::History(_) => Some(Slot::History),
             Op::Top(report) => Some(Slot::Top(mem::discriminant(report))),
             _ => None,
         };
@@ -148,6 +151,10 @@ async fn run(task: Task, op: Op, folder_stop: watch::Receiver<()>) {
             Err(error) if error.is_unsupported() => Msg::Sizes(id, None),
             sizes => Msg::Sizes(id, Some(sizes.unwrap_or_default().prefixes)),
         },
+        Op::History(wanted) => {
+            let changes = history::changes(&task.pinned_client(), &wanted).await;
+            Msg::History(id, changes.map_err(|error| error.why().to_owned()))
+        }
         Op::Folder(request) => folder::run(&task, request, folder_stop).await,
         Op::Top(report) => Msg::Top(id, Box::new(report.send(client, endpoint).await)),
         Op::Change(ChangeRequest::Plan(wanted)) => {

@@ -1,12 +1,19 @@
 //! Runs a subcommand of the console as a child process, and sends its output line by line.
 
-use std::{fs::File, process::Stdio};
+use std::{
+    ffi::OsString,
+    fs::File,
+    io::{self, PipeWriter},
+    path::PathBuf,
+    process::Stdio,
+};
 
 use anyhow::Context;
 use ringmaster_ops::cluster::LinkView;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
-    io::{AsyncBufReadExt, AsyncRead, BufReader},
+    io::{AsyncBufReadExt, BufReader},
+    net::unix::pipe::Receiver,
     process::{Child, Command},
     sync::mpsc,
 };
@@ -35,17 +42,18 @@ impl Drop for Running {
 pub async fn run(
     subcommand: Subcommand,
     link: LinkView,
+    plan: Option<PathBuf>,
     sender: mpsc::Sender<Msg>,
     mut interrupts: mpsc::Receiver<()>,
 ) -> Msg {
     let ended = async {
-        let mut child = Running(start(&subcommand, &link)?);
-        let (out, err) = (child.0.stdout.take(), child.0.stderr.take());
-        let mut printed =
-            std::pin::pin!(async { tokio::join!(forward(out, &sender), forward(err, &sender)) });
+        // one pipe for both streams keeps their lines in order
+        let (output, input) = io::pipe()?;
+        let mut child = Running(start(&subcommand, &link, plan, input)?);
+        let mut printed = std::pin::pin!(forward(Receiver::from_owned_fd(output.into())?, &sender));
         loop {
             tokio::select! {
-                _ = &mut printed => break,
+                () = &mut printed => break,
                 Some(()) = interrupts.recv() => child.interrupt(),
             }
         }
@@ -56,10 +64,7 @@ pub async fn run(
     Msg::SubcommandEnded(ended.await.map_err(|why| format!("{why:#}")))
 }
 
-async fn forward(from: Option<impl AsyncRead + Unpin>, to: &mpsc::Sender<Msg>) {
-    let Some(from) = from else {
-        return;
-    };
+async fn forward(from: Receiver, to: &mpsc::Sender<Msg>) {
     let mut lines = BufReader::new(from).split(b'\n');
     while let Ok(Some(line)) = lines.next_segment().await {
         let _ = to
@@ -68,7 +73,12 @@ async fn forward(from: Option<impl AsyncRead + Unpin>, to: &mpsc::Sender<Msg>) {
     }
 }
 
-fn start(subcommand: &Subcommand, link: &LinkView) -> anyhow::Result<Child> {
+fn start(
+    subcommand: &Subcommand,
+    link: &LinkView,
+    plan: Option<PathBuf>,
+    pipe: PipeWriter,
+) -> anyhow::Result<Child> {
     let connected = link.endpoint.iter().cloned().collect();
     let endpoints = subcommand.endpoints.clone().unwrap_or(connected).join(",");
     let scheme = if link.access.https { "https://" } else { "" };
@@ -76,14 +86,19 @@ fn start(subcommand: &Subcommand, link: &LinkView) -> anyhow::Result<Child> {
         Some(file) => File::create_new(file)
             .with_context(|| format!("cannot create {file}"))?
             .into(),
-        None => Stdio::piped(),
+        None => Stdio::from(pipe.try_clone()?),
     };
+    let mut arguments: Vec<OsString> = subcommand.arguments.iter().map(Into::into).collect();
+    if let Some(flag) = subcommand.plan_flag {
+        let plan = plan.context("cannot create a temporary directory for the plan")?;
+        arguments.splice(1..1, [flag.into(), plan.into()]);
+    }
     // an upgrade may have replaced the file of this program
     let mut command = Command::new("/proc/self/exe");
     command
         .arg0("ringmaster")
         .arg(format!("--endpoint={scheme}{endpoints}"))
-        .args(&subcommand.arguments)
+        .args(arguments)
         .env_remove("RINGMASTER_CLUSTER")
         .env(
             "RINGMASTER_CA_FILE",
@@ -95,6 +110,6 @@ fn start(subcommand: &Subcommand, link: &LinkView) -> anyhow::Result<Child> {
         )
         .stdin(Stdio::null())
         .stdout(out)
-        .stderr(Stdio::piped());
+        .stderr(pipe);
     Ok(command.spawn()?)
 }

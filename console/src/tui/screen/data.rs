@@ -2,6 +2,7 @@
 
 pub mod browser;
 pub mod caret;
+mod changes;
 mod countdown;
 mod cursor;
 pub mod deletion;
@@ -26,7 +27,7 @@ use std::{cell::Cell, collections::VecDeque};
 
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
-use ringmaster_client::{Outcome, admin::Condition};
+use ringmaster_client::{Outcome, admin::Condition, history};
 use ringmaster_ops::{data::lifetime::Lifetime, format};
 
 use super::interface::{
@@ -38,6 +39,7 @@ use crate::tui::{
     scroll::{Scroll, Window},
 };
 use browser::Browser;
+use changes::ChangeList;
 use cursor::Focus;
 use live::Live;
 
@@ -53,7 +55,9 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Char('E')], Action::EditFile, ("E", "edit the value in $EDITOR")),
     on(&[Char('t')], Action::EditTtl, ("t", "set or remove the time to live")),
     on(&[Char('x')], Action::DeleteKey, ("x", "delete key or folder; asks first")),
-    on(&[Char('u')], Action::Undo, ("u", "undo the last change; asks first")),
+    on(&[Char('h')], Action::OpenHistory, ("h", "history of the key or folder")),
+    on(&[Char('u')], Action::Undo, ("u", "undo your last change; in a history, revert the key")),
+    on(&[Char('U')], Action::UndoFolder, ("U", "in a history: revert the folder")),
     on(&[Char('J')], Action::ScrollValue(1), ("J", "scroll the value down")),
     on(&[Char('K')], Action::ScrollValue(-1), ("K", "scroll the value up")),
     on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
@@ -61,13 +65,14 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Char('n')], Action::NextKeyWithSiblings, ("n", "next key with siblings")),
     on(&[Char('o')], Action::GetKey, ("o", "read another key")),
     on(&[Char('p')], Action::PutKey, ("p", "create a key")),
-    on(&[Char('H')], Action::ToggleLog, ("H", "history of reads and writes")),
+    on(&[Char('H')], Action::ToggleLog, ("H", "your requests and their outcomes")),
 ]};
 
 /// The names of the panels and of their rows, for the mouse.
 const TREE: &str = "folders";
 const LIST: &str = "keys";
 const VALUE: &str = "value";
+const CHANGES: &str = "changes";
 
 #[derive(Debug, Clone, Default)]
 pub struct Data {
@@ -108,6 +113,8 @@ pub struct Data {
     /// Earlier operations, newest last.
     pub log: VecDeque<DataLine>,
     pub shows_log: bool,
+    /// Shown in place of the browser.
+    pub history: Option<ChangeList>,
     pub scroll: Scroll,
     /// Of the tree, the list and the edited text.
     windows: [Window; 3],
@@ -147,6 +154,15 @@ impl Data {
         in_tree.or(self.subfolder.as_deref())
     }
 
+    /// The listed folder if nothing is selected.
+    fn selected_keys(&self, ctx: &Context) -> history::Keys {
+        let listed = self.key.is_empty().then_some(self.browser.folder.as_str());
+        match self.selected_folder(ctx).or(listed) {
+            Some(folder) => history::Keys::Prefix(folder.to_owned()),
+            None => history::Keys::Key(self.key.clone()),
+        }
+    }
+
     /// The prompt begins with the listed folder, unless that needs quotes.
     fn ask_new_key(&self, ctx: &mut Context) -> Result<(), String> {
         ctx.may_write()?;
@@ -166,6 +182,9 @@ fn quoted(key: &str) -> String {
 
 impl Screen for Data {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        if let Some(list) = &mut self.history {
+            return list.act(ctx, action);
+        }
         let (key, mut result) = (self.key.clone(), Ok(()));
         self.is_pinned = false;
         match action {
@@ -203,6 +222,9 @@ impl Screen for Data {
             Action::NextSibling => operation::next_sibling(self, ctx),
             Action::KeepSibling => result = siblings::keep(self, ctx),
             Action::NextKeyWithSiblings => result = siblings::open_next(self, ctx),
+            Action::OpenHistory => {
+                self.history = Some(ChangeList::of(self.selected_keys(ctx), ctx))
+            }
             Action::ToggleLog => self.shows_log = !self.shows_log,
             Action::Open(ScreenId::Ring) if !key.is_empty() && ctx.shown().topology.is_some() => {
                 return Some(Command::Locate(key));
@@ -217,6 +239,7 @@ impl Screen for Data {
     fn point(&mut self, _: &mut Context, target: &Target) -> Option<Command> {
         self.has_moved = true;
         match *target {
+            Target::Item(CHANGES, row) => self.history.as_mut()?.select(row),
             Target::Item(LIST, row) => {
                 self.focus = Focus::Keys;
                 self.select_row(row);
@@ -236,7 +259,17 @@ impl Screen for Data {
         None
     }
 
-    fn scroll(&mut self, _: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+    fn scroll(&mut self, ctx: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+        if let Some(list) = &mut self.history {
+            return list.act(
+                ctx,
+                if panel == VALUE {
+                    Action::ScrollValue(by)
+                } else {
+                    Action::Step(by)
+                },
+            );
+        }
         self.has_moved = true;
         match panel {
             TREE => self.move_in_tree(by),
@@ -252,11 +285,19 @@ impl Screen for Data {
     }
 
     fn back(&mut self, ctx: &mut Context) -> bool {
-        self.deletion.back(ctx) || std::mem::take(&mut self.shows_log) || self.end_search()
+        self.history.take().is_some()
+            || self.deletion.back(ctx)
+            || std::mem::take(&mut self.shows_log)
+            || self.end_search()
     }
 
-    /// The folder, or the value, or else the key.
+    /// The time of a change, the folder, the value, or else the key.
     fn selection(&self, ctx: &Context) -> Option<String> {
+        if let Some(list) = &self.history {
+            return Some(ringmaster_ops::data::history::time_text(
+                list.change()?.version.at,
+            ));
+        }
         let text = match (self.selected_folder(ctx), self.content()) {
             (Some(folder), _) => folder.to_owned(),
             (None, Some(content)) => text::copied(&content),
@@ -278,6 +319,9 @@ impl Screen for Data {
         }
         live::poll(self, ctx);
         if is_open && let Ok(endpoint) = ctx.connected_endpoint() {
+            if let Some(list) = &mut self.history {
+                list.poll(ctx, &endpoint);
+            }
             operation::follow(self, ctx, &endpoint);
             self.browser.follow(&self.key);
             self.last_row = self.row().unwrap_or_else(|row| row);
@@ -288,9 +332,15 @@ impl Screen for Data {
         }
     }
 
+    fn opened(&mut self) {
+        self.history = None;
+        self.reload();
+    }
+
     fn reload(&mut self) {
         self.browser.reload();
         self.browser.sizes.reload();
+        self.history.iter_mut().for_each(ChangeList::reload);
         self.live = Live::default();
         // the outcome of a write stays, because nothing else reports it
         self.answer
@@ -369,7 +419,7 @@ impl Answered {
     }
 }
 
-/// An entry in the history of data operations.
+/// An entry in the list of the operator's requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataLine {
     pub at: Timestamp,

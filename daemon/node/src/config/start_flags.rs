@@ -39,7 +39,7 @@ pub fn of(layers: &Layers, resolved: &Config) -> Vec<String> {
             "tokens_file" => absolute(resolved.access.tokens_file.as_deref()?),
             // the form that needs no quotes in a shell
             "discovery_service" => given?.parse::<Service>().ok()?.to_string(),
-            "allowed_hosts" => {
+            "allowed_hosts" | "history.prefixes" => {
                 let all = layers.all(&[s.key]).into_iter().map(|g| g.text);
                 given.and(Some(all.collect::<Vec<_>>().join(",")))?
             }

@@ -62,6 +62,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         min_free_bytes: node.config.storage.min_free_bytes,
         quiet: STORE_QUIET,
         jobs: node.jobs.clone(),
+        history: node.config.history.clone(),
     };
     let opened = blocking("opening the store", move || Store::open(config)).await?;
     let (store, report) = opened.map_err(|e| Failure::Failed(e.to_string()))?;

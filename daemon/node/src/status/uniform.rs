@@ -13,7 +13,7 @@ use crate::{
         Access,
         summary::{fingerprint, set},
     },
-    config::Config,
+    config::{Config, history::spelled},
 };
 
 /// What the node does not use is absent: tokens, TLS and gossip keys are introduced one node at a time.
@@ -28,7 +28,20 @@ pub fn of(
     });
     // the primary key may differ, as every key decrypts
     let keys = encryption.map(|keys| set(keys.fingerprints().iter().map(ToString::to_string)));
+    let prefixes = set(config
+        .history
+        .prefixes
+        .iter()
+        .map(|prefix| spelled(prefix).to_owned()));
     let files = [
+        (
+            "history.prefixes",
+            Some(if prefixes.is_empty() {
+                "none".to_owned()
+            } else {
+                prefixes
+            }),
+        ),
         ("tokens", access.token_summary()),
         ("trusted_cas", authorities),
         ("gossip_keys", keys),

@@ -362,6 +362,7 @@ fn storage_status(store: &StoreSnapshot) -> StorageStatus {
         disk_free_bytes: store.stats.disk_free_bytes,
         transfer_room_bytes: store.stats.transfer_room_bytes,
         full_in_seconds: store.full_in_seconds,
+        journals: store.stats.journals.clone(),
         set_aside: (store.stats.only_copy.as_ref()).map(|dir| dir.display().to_string()),
         sync_us: store.stats.recent_sync_us,
         dirty_partitions: store.dirty.clone(),

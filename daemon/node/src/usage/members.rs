@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{Scope, limits, locks, size_sample, top};
-use crate::{Node, SharedNode, stage::Running, survey};
+use crate::{Node, SharedNode, stage::Running, survey, versions};
 
 /// A member does not begin a report that it could not start within this time.
 const TURN_WAIT: Duration = Duration::from_secs(3);
@@ -41,6 +41,7 @@ pub(crate) enum Question {
         after: Option<String>,
         rows: usize,
     },
+    History(versions::report::Question),
 }
 
 pub(crate) struct Answers<T> {
@@ -109,7 +110,10 @@ async fn ask_one(
         Err(PeerError::Unsupported { .. }) => Err(Absence::TooOld),
         // how 0.4.0 answers a question that it does not know
         Ok(Response::NotReady { .. })
-            if matches!(question, Question::PastTop(_) | Question::Limits(_)) =>
+            if matches!(
+                question,
+                Question::PastTop(_) | Question::Limits(_) | Question::History(_)
+            ) =>
         {
             Err(Absence::TooOld)
         }
@@ -136,12 +140,15 @@ pub(super) fn is_alive(running: &Running, id: &NodeId) -> bool {
 
 /// The response to another member's [`Request::Usage`].
 pub(crate) async fn respond(node: SharedNode, json: &str) -> Option<Response> {
-    let json = report(node, serde_json::from_str(json).ok()?).await?;
+    let question = serde_json::from_str(json).ok()?;
+    // no response would mean that this release does not know the question
+    let failure = matches!(question, Question::History(_)).then(|| "null".to_owned());
+    let json = report(node, question).await.or(failure)?;
     Some(Response::Usage { json })
 }
 
 async fn report(node: SharedNode, question: Question) -> Option<String> {
-    let [top, sizes, locks] = &node.recorder.turns;
+    let [top, sizes, locks, history] = &node.recorder.turns;
     let turns = match question {
         Question::Limits(ref theirs) => {
             return serde_json::to_string(&limits::exchange::answer(&node, theirs).await).ok();
@@ -154,6 +161,7 @@ async fn report(node: SharedNode, question: Question) -> Option<String> {
         Question::Top(_) | Question::PastTop(_) => top,
         Question::Sizes { .. } => sizes,
         Question::Locks { .. } => locks,
+        Question::History(_) => history,
     };
     let asked = std::time::Instant::now();
     let turn = timeout(TURN_WAIT, turns.clone().acquire_owned()).await;
@@ -172,6 +180,9 @@ fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Opti
         Question::Top(asked) => serde_json::to_string(&top::of_member(&node.recorder, asked)),
         Question::PastTop(asked) => serde_json::to_string(&top::of_past(node, asked, asked.at?)),
         Question::Limits(_) | Question::LoadScript(_) | Question::Scripts => return None,
+        Question::History(question) => {
+            serde_json::to_string(&versions::report::answer(&node.running()?.store, question)?)
+        }
         Question::Sizes {
             scope,
             partitions,

@@ -61,6 +61,7 @@ fn write(
         consistency: Consistency::Quorum,
         timeout,
         time: None,
+        authors: Vec::new(),
         keeps_deadline: false,
         ttl: None,
     };

@@ -133,6 +133,7 @@ async fn a_timeout_says_whether_the_write_may_have_been_stored() {
             consistency: Consistency::Quorum,
             timeout: Duration::from_millis(800),
             time: None,
+            authors: Vec::new(),
             keeps_deadline: false,
             ttl: None,
         };
@@ -161,6 +162,7 @@ async fn creating_an_existing_key_is_refused() {
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(10),
         time: None,
+        authors: Vec::new(),
         keeps_deadline: false,
         ttl: None,
     };
@@ -198,6 +200,7 @@ async fn later_reads_return_the_version_that_a_refusal_showed() {
             consistency: Consistency::Quorum,
             timeout: Duration::from_secs(10),
             time: None,
+            authors: Vec::new(),
             keeps_deadline: false,
             ttl: None,
         };
@@ -350,6 +353,7 @@ async fn a_write_is_in_flight_until_it_ends_even_if_its_client_disconnected() {
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(5),
         time: None,
+        authors: Vec::new(),
         keeps_deadline: false,
         ttl: None,
     };
@@ -450,6 +454,7 @@ async fn a_retry_with_a_context_keeps_a_write_of_unknown_outcome() {
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(if n == 2 { 1 } else { 30 }),
         time: None,
+        authors: Vec::new(),
         keeps_deadline: false,
         ttl: None,
     };

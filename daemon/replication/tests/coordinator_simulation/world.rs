@@ -448,6 +448,7 @@ pub fn request_for(value: u64, condition: Condition) -> WriteRequest {
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
         time: None,
+        authors: Vec::new(),
         keeps_deadline: false,
         ttl: None,
     }

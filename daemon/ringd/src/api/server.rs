@@ -38,6 +38,7 @@ use ringd_node::{
     lifecycle::hold::Hold,
     status::metrics::{Metrics, connections::Holder},
 };
+use ringd_replication::coordinator::authors::AUTHOR;
 use ringd_rpc::{accept::PEER_PATH, tls::Accepted};
 use ringmaster_shared::{
     api::{
@@ -255,7 +256,7 @@ impl Server {
                             is_backlog,
                         },
                     );
-                    let serving = CALLER.scope(Cell::default(), serving);
+                    let serving = CALLER.scope(Cell::default(), AUTHOR.scope(None.into(), serving));
                     self.connections
                         .spawn(CONNECTED_FROM.scope(from.ip(), serving));
                 }

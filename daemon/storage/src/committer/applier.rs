@@ -282,6 +282,7 @@ mod tests {
     use crate::{
         FileDisk, StorageError,
         committer::request::Request,
+        journal::Journals,
         recovery,
         testing::{key, record},
         tests::disk_full::SmallDisk,
@@ -306,7 +307,8 @@ mod tests {
             recovery::recover(&config, &mut FileDisk::new(1 << 20)).expect("opens");
         let core = Arc::new(recovered.core);
         let applier = Applier::new(Arc::clone(&core), Arc::new(recovered.guard), 0);
-        let mut batch = Batch::new(Arc::clone(&core), None, None);
+        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), 0));
+        let mut batch = Batch::new(Arc::clone(&core), journals, None, None);
         let mut ask = |names: &[&str], len| {
             let (reply, answer) = oneshot::channel();
             let entries = names.iter().map(|name| (key(name), record("a", 1, 1, len)));
@@ -351,7 +353,8 @@ mod tests {
         guard.look();
         let applier = Applier::new(Arc::clone(&core), Arc::clone(&guard), 0);
         disk.fill(0);
-        let mut batch = Batch::new(Arc::clone(&core), None, None);
+        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), 0));
+        let mut batch = Batch::new(Arc::clone(&core), journals, None, None);
         let (reply, mut answer) = oneshot::channel();
         batch.stage(Request::Merge {
             origin: crate::read_only::Origin::Coordinator,

@@ -29,6 +29,7 @@ use crate::{
     MergeResult, StorageError,
     commit_log::LogOp,
     core::Core,
+    journal::{Change, Journals, entry},
     read_only::{self, Origin},
     record::Brief,
     table::TableError,
@@ -51,6 +52,9 @@ pub(super) struct ReadOnly {
 
 pub(super) struct Batch {
     core: Arc<Core>,
+    journals: Arc<Journals>,
+    /// What the journals get if this batch is committed.
+    changes: Vec<Change>,
     /// The previous batch, while it may not be applied.
     before: Option<Arc<Sealed>>,
     ops: Vec<LogOp>,
@@ -80,9 +84,16 @@ fn unreadable(key: &Key, e: &TableError) -> StorageError {
 
 impl Batch {
     /// With `read_only`, only requests that add no value are accepted.
-    pub fn new(core: Arc<Core>, before: Option<Arc<Sealed>>, read_only: Option<ReadOnly>) -> Self {
+    pub fn new(
+        core: Arc<Core>,
+        journals: Arc<Journals>,
+        before: Option<Arc<Sealed>>,
+        read_only: Option<ReadOnly>,
+    ) -> Self {
         Self {
             core,
+            journals,
+            changes: Vec::new(),
             before,
             ops: Vec::new(),
             records: HashMap::new(),
@@ -196,6 +207,12 @@ impl Batch {
         }
     }
 
+    /// Appends the changes of covered keys to their journals. The batch is synced, and not answered yet.
+    pub fn journal(&mut self) {
+        let changes = std::mem::take(&mut self.changes);
+        self.journals.append(changes, self.read_only.is_none());
+    }
+
     /// Answers the requests that touched a single entry, if `is_done` says that the entry at its index is
     /// applied. All earlier batches are.
     pub fn answer_some(&mut self, is_done: impl Fn(usize) -> bool) {
@@ -220,6 +237,7 @@ impl Batch {
     /// Refuses the requests that add something and answers the others. The previous batch must be
     /// applied.
     pub fn refuse_new(self, error: &StorageError) {
+        self.journals.append(self.changes, false);
         for waiter in self.waiters {
             if waiter.adds_nothing {
                 waiter.answer.give();
@@ -261,8 +279,26 @@ impl Batch {
     ) -> Option<Answer> {
         self.ops.reserve(entries.len());
         self.records.reserve(entries.len());
-        let merge = |(key, incoming)| self.merge(origin, key, incoming, issued);
+        let merge = |(key, incoming): (Key, Record)| {
+            let change = self.change(origin, &key, &incoming);
+            let merged = self.merge(origin, key, incoming, issued)?;
+            self.changes.extend(change);
+            Ok(merged)
+        };
         answer_each(reply, entries.into_iter().map(merge).collect())
+    }
+
+    /// What a journal keeps of this merge. A stored record that cannot be read is left out.
+    fn change(&self, origin: Origin, key: &Key, incoming: &Record) -> Option<Change> {
+        let journal = self.journals.covering(key.as_str())?;
+        let stored = self.current(key, self.records.get(key).copied());
+        let versions =
+            entry::of_merge(origin, stored.ok().flatten().unwrap_or_default(), incoming)?;
+        Some(Change {
+            journal,
+            key: key.clone(),
+            versions,
+        })
     }
 
     fn merge(&mut self, origin: Origin, key: Key, incoming: Record, issued: Hlc) -> MergeResult {

@@ -38,6 +38,7 @@ pub(super) fn config(dir: &Path) -> StoreConfig {
         min_free_bytes: 4 << 20,
         quiet: Duration::from_secs(3600),
         jobs: ringd_base::jobs::Jobs::default(),
+        history: crate::JournalConfig::default(),
     }
 }
 

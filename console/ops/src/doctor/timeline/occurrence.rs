@@ -154,6 +154,7 @@ impl Kind {
             | A::Repair
             | A::SetBackgroundShare
             | A::ChangeLimit
+            | A::PurgeHistory
             | A::ExchangeMembers
             | A::Unknown => Self::Plain,
         }

@@ -182,7 +182,7 @@ fn ask(ctx: &mut Context, prefix: &str, tally: &Tally) -> Result<(), String> {
         let which = if tally.locked > 1 { ", such as" } else { ":" };
         format!("keeps {locks}{which} {} of {}", short(key), lock.holder)
     }));
-    effects.push("u cannot undo it".to_owned());
+    effects.push("u cannot undo it; h can, if history covers the folder".to_owned());
     let title = format!("Delete the folder {}", format::printable(prefix));
     let action = ConfirmAction::DeleteFolder(prefix.to_owned());
     ctx.confirm = Some(Confirm::new(action, title, effects, &Confirm::name(prefix)));

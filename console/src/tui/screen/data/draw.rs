@@ -3,10 +3,11 @@
 //! The compact layout has only the list and the value.
 
 mod answer;
+mod changes;
 mod code;
-mod history;
 mod list;
 mod replicas;
+mod requests;
 mod tree;
 mod value;
 
@@ -25,9 +26,9 @@ pub use answer::Lines;
 /// The size of the panel of the replicas, with room for five.
 const REPLICAS_WIDTH: u16 = 56;
 const REPLICAS_HEIGHT: u16 = 8;
-const HISTORY_HEIGHT: u16 = 15;
-/// With this much beside the replicas, the history is always shown.
-const HISTORY_WIDTH: u16 = 52;
+const REQUESTS_HEIGHT: u16 = 15;
+/// With this much beside the replicas, the requests are always shown.
+const REQUESTS_WIDTH: u16 = 52;
 /// So long the last value stays while the next one is read. An empty panel between two values would flicker.
 const LINGER_MS: u64 = 400;
 
@@ -37,6 +38,9 @@ pub fn has_tree(ctx: &Context) -> bool {
 }
 
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
+    if let Some(list) = &data.history {
+        return changes::draw(view, list, buf, area);
+    }
     let prompt = view.ctx.prompt.as_ref();
     let editing = prompt.filter(|prompt| prompt.kind == PromptKind::Value);
     let size = Size::of(area);
@@ -60,7 +64,7 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
     list::draw(view, data, buf, list, is_in_list, has_tree);
 
     let below = match (has_tree, data.shows_log) {
-        (true, true) => HISTORY_HEIGHT,
+        (true, true) => REQUESTS_HEIGHT,
         (true, false) => REPLICAS_HEIGHT,
         (false, true) => right.height / 3,
         (false, false) => 0,
@@ -71,12 +75,12 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
         Some(prompt) => value::draw_editor(view, data, prompt, buf, value),
         None => value::draw(view, data, shown, buf, value, has_tree),
     }
-    if below.width >= REPLICAS_WIDTH + 8 + HISTORY_WIDTH && has_tree {
-        let [replicas, history] = beside(below, REPLICAS_WIDTH + 8);
+    if below.width >= REPLICAS_WIDTH + 8 + REQUESTS_WIDTH && has_tree {
+        let [replicas, requests] = beside(below, REPLICAS_WIDTH + 8);
         replicas::draw(view, data, shown, buf, replicas);
-        history::draw(view, data, buf, history, false);
+        requests::draw(view, data, buf, requests, false);
     } else if data.shows_log {
-        history::draw(view, data, buf, below, true);
+        requests::draw(view, data, buf, below, true);
     } else if has_tree {
         replicas::draw(view, data, shown, buf, below);
     }

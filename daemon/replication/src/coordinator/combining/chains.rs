@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use ringmaster_shared::clock::Now;
-use ringmaster_shared::{key::Key, version::Value};
+use ringmaster_shared::{api::top::ClientId, key::Key, version::Value};
 use tokio::time::Instant;
 
 use super::{Caller, due_values};
@@ -30,6 +30,7 @@ pub struct Updated {
 
 pub struct WaitingUpdate {
     pub update: Arc<dyn Update>,
+    pub author: Option<Box<ClientId>>,
     pub caller: Caller<Updated>,
 }
 
@@ -37,14 +38,18 @@ pub struct WaitingUpdate {
 pub async fn run(
     inner: &Arc<Inner>,
     key: Key,
-    waiting: Vec<WaitingUpdate>,
+    mut waiting: Vec<WaitingUpdate>,
     lock: KeyGuard,
     until: Instant,
 ) {
     let started = Instant::now();
+    let authors = waiting
+        .iter_mut()
+        .filter_map(|w| Some(*w.author.take()?))
+        .collect();
     let (updates, callers): (Vec<_>, Vec<_>) =
         waiting.into_iter().map(|w| (w.update, w.caller)).unzip();
-    match store(inner, key, updates, lock, until).await {
+    match store(inner, key, updates, authors, lock, until).await {
         Ok((evaluation, waited)) => {
             for (at, caller) in callers.into_iter().enumerate() {
                 let answer = Updated {
@@ -68,13 +73,17 @@ async fn store(
     inner: &Arc<Inner>,
     key: Key,
     updates: Vec<Arc<dyn Update>>,
+    authors: Vec<ClientId>,
     lock: KeyGuard,
     until: Instant,
 ) -> Result<(Arc<Evaluation>, Duration), ReplicationError> {
     let (now, since) = (inner.time_to_show(), Instant::now());
     let chain = Chain::new(updates, move || now + since.elapsed().as_millis() as u64);
     let locked = Locked {
-        request: WriteRequest::update(key, chain),
+        request: WriteRequest {
+            authors,
+            ..WriteRequest::update(key, chain)
+        },
         purpose: Purpose::Write { dots: 1 },
         lock,
     };

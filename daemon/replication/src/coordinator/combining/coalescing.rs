@@ -34,9 +34,16 @@ pub async fn run(
     deadline: Instant,
 ) {
     let (started, dots) = (Instant::now(), writes.len() as u64);
-    let Some(WaitingWrite { request, caller }) = writes.pop() else {
+    let Some(WaitingWrite {
+        mut request,
+        caller,
+    }) = writes.pop()
+    else {
         return;
     };
+    for earlier in &mut writes {
+        request.authors.append(&mut earlier.request.authors);
+    }
     let locked = Locked {
         request,
         purpose: Purpose::Write { dots },

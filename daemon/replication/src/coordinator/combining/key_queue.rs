@@ -54,7 +54,12 @@ pub fn write(inner: &Arc<Inner>, request: WriteRequest, caller: Caller<WriteOutc
 
 pub fn update(inner: &Arc<Inner>, key: Key, update: Arc<dyn Update>, caller: Caller<Updated>) {
     let kind = PlaceKind::Updates(update.scope());
-    let waiter = Waiter::Update(WaitingUpdate { update, caller });
+    let author = inner.author_of(&key).map(Box::new);
+    let waiter = Waiter::Update(WaitingUpdate {
+        update,
+        author,
+        caller,
+    });
     enqueue(inner, key, kind, waiter);
 }
 

@@ -28,6 +28,7 @@ use super::{
 use crate::{
     coordinator::{
         Inner, ReplicationError, WriteOutcome, WriteResult,
+        authors::Authorship,
         protocol::{
             in_place::InPlace,
             operation::{Replicas, Step, WriteOperation},
@@ -113,6 +114,7 @@ struct Write {
     operation: WriteOperation,
     context: Option<VersionVector>,
     dots: u64,
+    authorship: Option<Box<Authorship>>,
     /// `None` once it has ended, or continues alone.
     lock: Option<KeyGuard>,
 }
@@ -150,7 +152,8 @@ impl Writes {
             driver.avoid_read_only();
         }
         let write = |(at, locked): (usize, Locked)| {
-            let (request, replicas) = (locked.request, driver.replicas(at));
+            let (mut request, replicas) = (locked.request, driver.replicas(at));
+            let authorship = Authorship::take_from(&mut request);
             let (context, me) = (request.context.clone(), driver.inner.ctx.me().clone());
             let (operation, dots) = match locked.purpose {
                 Purpose::Write { dots } => (WriteOperation::new(request, replicas, me), dots),
@@ -163,6 +166,7 @@ impl Writes {
                 operation,
                 context,
                 dots,
+                authorship,
                 lock: Some(locked.lock),
             }
         };
@@ -300,6 +304,7 @@ impl Writes {
             operation: write.operation.clone(),
             context: write.context.take(),
             dots: write.dots,
+            authorship: write.authorship.take(),
             lock: write.lock.take(),
         };
         let alone = Self {
@@ -318,6 +323,9 @@ impl Writes {
         if write.lock.is_none() {
             self.take_after_end(at, input);
             return Step::Wait;
+        }
+        if let (Some(authorship), Input::Response(_, response)) = (&mut write.authorship, &input) {
+            authorship.observe(response);
         }
         let operation = &mut write.operation;
         match input {
@@ -372,7 +380,12 @@ impl Writes {
                 Step::Stamp { seen } => {
                     driver.multiplexer.drop_pending(at);
                     match driver.issue(at, write, seen).await {
-                        Ok((dot, hlc)) => write.operation.stamp(dot, hlc),
+                        Ok((dot, hlc)) => {
+                            if let Some(authorship) = &mut write.authorship {
+                                authorship.hlc = hlc;
+                            }
+                            write.operation.stamp(dot, hlc)
+                        }
                         Err(error) => return self.end(at, Ending::Ended(Err(error))),
                     }
                 }
@@ -428,6 +441,10 @@ impl Writes {
     fn end(&mut self, at: usize, ending: Ending) {
         let write = &mut self.keys[at];
         self.driver.note_outcome(at, &write.operation);
+        if let Some(authorship) = write.authorship.take() {
+            self.driver
+                .note_authors(at, *authorship, &write.operation, &ending);
+        }
         // acknowledged or failed: the next write of the key may issue its dot
         write.lock = None;
         if write.confirmed_record().is_none() {
@@ -568,6 +585,23 @@ impl Driver {
         if let Some(state) = operation.dot_state() {
             let key = self.multiplexer.key(at);
             self.inner.unresolved.dots().record(key, &state);
+        }
+    }
+
+    fn note_authors(
+        &self,
+        at: usize,
+        authorship: Authorship,
+        operation: &WriteOperation,
+        ending: &Ending,
+    ) {
+        let stored = match ending {
+            Ending::Ended(Ok(outcome)) => Some(&*outcome.record),
+            _ => None,
+        };
+        if let Some(authors) = authorship.finish(operation, stored) {
+            let journals = self.inner.ctx.replica.store.journals();
+            journals.note_authors(self.multiplexer.key(at), authors);
         }
     }
 

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
-    api::data::Consistency,
+    api::{data::Consistency, top::ClientId},
     clock::Hlc,
     id::NodeId,
     key::Key,
@@ -36,6 +36,8 @@ pub struct WriteRequest {
     pub timeout: Duration,
     /// The cluster's time, if the coordinator knows it. The condition holds or fails only for a value that is not due.
     pub time: Option<u64>,
+    /// Its clients, if key history covers the key. The coordinator fills it in.
+    pub authors: Vec<ClientId>,
 }
 
 /// The requirements of the current topology.
@@ -70,6 +72,7 @@ impl WriteRequest {
             consistency: Consistency::Quorum,
             timeout,
             time: None,
+            authors: Vec::new(),
         }
     }
 

@@ -348,6 +348,7 @@ impl Turn<'_> {
         let context =
             |known| -> VersionVector { self.known(known).clock.clone().without_decision() };
         let mut request = WriteRequest {
+            authors: Vec::new(),
             key: key("k"),
             value: (!matches!(op, Op::Delete(_) | Op::Renew(..))).then_some(value),
             context: None,

@@ -23,6 +23,7 @@ use ringd_node::{
     admission::{Caller, set_caller},
     usage::{Access, Client, Recorder, limits::Kind},
 };
+use ringd_replication::coordinator::authors::set_author;
 use ringmaster_shared::{
     api::{
         HEADER_COORDINATOR,
@@ -187,7 +188,7 @@ impl Arrival {
         }
     }
 
-    /// Names its caller for admission control, and counts it against the operators' limits.
+    /// Names its client for admission control and key history, and counts it against the operators' limits.
     pub fn admit(
         &self,
         recorder: &Recorder,
@@ -201,6 +202,9 @@ impl Arrival {
         };
         let client = self.client();
         set_caller(Caller::of(client, may_keep_lock));
+        if self.operation.is_write() {
+            set_author(client.token, client.address, client.agent);
+        }
         if !recorder.limits.has_any() {
             return Ok(());
         }

@@ -6,6 +6,8 @@ use ringd_node::{
     usage::{Client, limits::Kind},
 };
 
+use ringd_replication::coordinator::authors::set_author;
+
 use crate::api::{error::ApiResult, middleware::login::Permit, routes::limits};
 
 /// What sends the commands of a connection.
@@ -27,6 +29,9 @@ impl Sender<'_> {
         let may_keep_lock =
             second.is_none() && matches!(name, "EVAL" | "EVALSHA" | "EXPIRE" | "PEXPIRE" | "DEL");
         set_caller(Caller::of(self.client, may_keep_lock).with_key(first.unwrap_or_default()));
+        if is_write && !node.config.history.prefixes.is_empty() {
+            set_author(self.client.token, self.client.address, self.client.agent);
+        }
         let keys = first.into_iter().chain(second).chain(keys);
         let kind = Kind {
             may_keep_lock,

@@ -10,6 +10,7 @@ use ringd_node::{
     admission::{CALLER, caller},
 };
 use ringd_redis::{Following, Job, PIPELINE_BYTES_MAX, PIPELINE_COMMANDS_MAX, Pipeline, next_runs};
+use ringd_replication::coordinator::authors::{AUTHOR, author};
 use ringmaster_shared::key::Key;
 use tokio::{task::JoinSet, time::Instant};
 
@@ -172,7 +173,7 @@ impl Window {
                 is_first && may_refuse,
                 began,
             );
-            let running = CALLER.scope(caller().into(), running);
+            let running = CALLER.scope(caller().into(), AUTHOR.scope(author(), running));
             self.runs.spawn(async { (numbers, running.await) });
         }
     }

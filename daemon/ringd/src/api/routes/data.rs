@@ -9,6 +9,7 @@ pub mod records;
 pub mod renew;
 pub mod service;
 mod value;
+pub mod versions;
 pub mod wait;
 pub mod watch;
 

@@ -73,8 +73,8 @@ fn scope(prefix: String, permit: Option<&Permit>) -> ApiResult<Scope> {
     Ok(Scope { prefix, readable })
 }
 
-fn slot(api: &SharedApi) -> ApiResult<SemaphorePermit<'_>> {
-    let why = "too many reports of load, sizes and locks are requested at once";
+pub fn slot(api: &SharedApi) -> ApiResult<SemaphorePermit<'_>> {
+    let why = "too many reports of load, sizes, locks and history are requested at once";
     let slot = api.reports.try_acquire();
     slot.map_err(|_| ApiError::new(ErrorCode::TooBusy, why).retry_after(1))
 }

@@ -37,11 +37,12 @@ use crate::api::{
 
 const BATCHES: &str = "/api/v1/batch/";
 /// Prefixes of the paths that wait. Without `/readyz`, a load balancer would take all nodes out.
-const HELD: [&str; 6] = [
+const HELD: [&str; 7] = [
     "/api/v1/data",
     BATCHES,
     "/api/v1/records",
     "/api/v1/locks",
+    "/api/v1/versions",
     WATCH_PATH,
     "/readyz",
 ];

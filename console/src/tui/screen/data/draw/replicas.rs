@@ -34,7 +34,7 @@ pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer
     let inside = Panel::new("Replicas")
         .figure(figure.unwrap_or_default())
         .key_if(partition.is_some(), on_ring)
-        .keys(&[Action::ToggleLog.hint("history")])
+        .keys(&[Action::ToggleLog.hint("requests")])
         .draw(view, buf, area);
 
     let Some((answer, replicas)) = answer.zip(replicas) else {

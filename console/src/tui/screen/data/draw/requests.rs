@@ -18,7 +18,7 @@ use crate::tui::{
 
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool) {
     let theme = &view.theme;
-    let panel = Panel::new("History").key_if(closes, Action::ToggleLog.hint("close"));
+    let panel = Panel::new("Requests").key_if(closes, Action::ToggleLog.hint("close"));
     let inside = panel.draw(view, buf, area);
     let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
     if data.log.is_empty() {

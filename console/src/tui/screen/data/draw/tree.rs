@@ -35,10 +35,11 @@ fn size_column(size: Size, is_narrow: bool) -> String {
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: bool) {
     let theme = &view.theme;
     let keys = [
-        Action::Sideways(1).hint("close, open").labelled("←→"),
+        Action::Sideways(1).hint("open").labelled("→"),
+        Action::OpenHistory.hint("history"),
         Action::DeleteKey.hint("delete"),
     ];
-    let keys = &keys[..=usize::from(!view.ctx.read_only)];
+    let keys = &keys[..keys.len() - usize::from(view.ctx.read_only)];
     let (tree, is_narrow) = (data.browser.tree(), area.width < WIDE);
     let size_of = |prefix| Some(size_column(data.browser.sizes.of(prefix)?, is_narrow));
     let widths = tree.iter().filter_map(|branch| size_of(branch.prefix));

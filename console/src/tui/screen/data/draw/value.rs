@@ -25,6 +25,7 @@ use crate::tui::{
 const EDIT: KeyHint = Action::EditKey.hint("edit");
 const EDITOR: KeyHint = Action::EditFile.hint("editor");
 const TTL: KeyHint = Action::EditTtl.hint("time to live");
+const HISTORY: KeyHint = Action::OpenHistory.hint("history");
 const COPY: KeyHint = Action::Yank.hint("copy");
 const READ: KeyHint = Action::Enter.hint("read again");
 const SIBLING: KeyHint = Action::NextSibling.hint("next sibling");
@@ -63,9 +64,9 @@ pub fn draw(
     let figure = Line::raw(body.as_ref().map_or("", |body| body.kind.as_str()));
     let has_siblings = data.read().is_some_and(|read| read.siblings.is_some());
     let keys: &[KeyHint] = match (view.ctx.read_only, has_siblings) {
-        (false, false) => &[EDIT, EDITOR, TTL, COPY, READ],
+        (false, false) => &[EDIT, HISTORY, EDITOR, TTL, COPY, READ],
         (false, true) => &[SIBLING, KEEP, NEXT_KEY, EDIT, EDITOR, COPY],
-        (true, false) => &[COPY, READ],
+        (true, false) => &[HISTORY, COPY, READ],
         (true, true) => &[SIBLING, COPY, READ],
     };
     let key = shown.map_or(data.key.as_str(), |shown| shown.answer.op.key());
@@ -216,7 +217,7 @@ fn draw_folder(view: &View, data: &Data, folder: &str, buf: &mut Buffer, area: R
     }
     let panel = Panel::new(title(folder, &figure, area)).figure(figure);
     let inside = panel
-        .keys(&[Action::Enter.hint("open")])
+        .keys(&[Action::Enter.hint("open"), HISTORY])
         .key_if(!view.ctx.read_only, Action::DeleteKey.hint("delete"))
         .draw(view, buf, area);
     let [text, _] = beside(inside.text, 52);

@@ -95,6 +95,7 @@ fn begin(condition: Condition, context: Option<VersionVector>) -> WriteMachine {
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
         time: None,
+        authors: Vec::new(),
         keeps_deadline: false,
         ttl: None,
     };

@@ -26,6 +26,7 @@ fn intent() -> WriteRequest {
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
         time: None,
+        authors: Vec::new(),
         keeps_deadline: false,
         ttl: None,
     }

@@ -1,0 +1,254 @@
+//! The history of keys, and reverts. The cluster keeps it for the prefixes in its setting `history.prefixes`.
+//!
+//! A revert has two steps, so that it never overwrites a change that its preview did not show:
+//!
+//! ```no_run
+//! # async fn example(client: ringmaster_client::Client, time: jiff::Timestamp) -> ringmaster_client::Result<()> {
+//! use ringmaster_client::history::{Keys, Planned, Step};
+//!
+//! let mut query = Step::query(Keys::Prefix("config/".into()), time);
+//! loop {
+//!     let page = client.history(&query).await?;
+//!     assert!(page.coverage.complete_since.is_some_and(|since| since <= time));
+//!     for key in page.keys {
+//!         if let Planned::Restore(step) = Step::plan(key, time) {
+//!             println!("{}: {:?}", step.key(), client.revert(&step).await?);
+//!         }
+//!     }
+//!     query.after = page.next;
+//!     if query.after.is_none() {
+//!         return Ok(());
+//!     }
+//! }
+//! # }
+//! ```
+
+use jiff::Timestamp;
+pub use ringmaster_shared::api::versions::{
+    ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, PurgeResponse, VersionsQuery,
+    VersionsResponse,
+};
+use ringmaster_shared::{json_text::JsonText, version::ValueType};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
+
+use crate::{
+    Client, Error, ErrorCode, Result,
+    lock::is_lock_value,
+    node::{Condition, Mutation, PAGE_MAX},
+    value::Content,
+};
+
+/// Each further one means that tombstone GC has changed the context again.
+const ATTEMPTS: usize = 4;
+
+/// The write that puts one key back. It can be stored, and applied later.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Step {
+    key: String,
+    /// Of the preview.
+    context: String,
+    /// For a key that had no value at the preview: the time of its last change. Its context does not show later ones,
+    /// because tombstone GC resets it.
+    deleted_at: Option<Timestamp>,
+    /// `None` deletes the key.
+    target: Option<Target>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Target {
+    value: JsonText,
+    raw: ValueType,
+}
+
+/// What a revert has to do with one key.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Planned {
+    /// It is as it was.
+    Equal,
+    /// It had another value.
+    Restore(Step),
+    /// It had no value, and has one now.
+    Delete(Step),
+    /// It cannot be reverted.
+    Skip(Skip),
+}
+
+/// Why a key cannot be reverted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Skip {
+    /// It is a lock, which belongs to a running process.
+    Lock,
+    /// Its value had a TTL.
+    Expiring,
+    /// A purge has removed its value.
+    Purged,
+    /// Its value came from a write that failed, and may never have taken effect.
+    OutcomeUnknown,
+    /// No quorum of its replicas has answered.
+    Unreadable,
+}
+
+/// How the revert of a key has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reverted {
+    /// The step has written the key.
+    Done,
+    /// The key was as the step leaves it, as after an earlier attempt.
+    Already,
+    /// The key has changed since the preview, and stays as it is.
+    Changed,
+}
+
+impl Target {
+    fn of(version: &KeyVersion) -> Option<Self> {
+        Some(Self {
+            value: version.value.clone()?,
+            raw: version.raw.unwrap_or_default(),
+        })
+    }
+}
+
+/// The versions that the key has, the winner first.
+fn current(history: &KeyHistory) -> impl Iterator<Item = &KeyVersion> {
+    let all = history.versions.iter().chain(&history.before);
+    all.filter(|version| version.current && history.exists)
+}
+
+fn holds(history: &KeyHistory, target: Option<&Target>) -> bool {
+    match Vec::from_iter(current(history))[..] {
+        [only] => {
+            target.is_some() && only.expires_at.is_none() && Target::of(only).as_ref() == target
+        }
+        _ => !history.exists && target.is_none(),
+    }
+}
+
+impl Step {
+    /// The query for the first page of the preview of a revert to the time `to`.
+    pub fn query(keys: Keys, to: Timestamp) -> VersionsQuery {
+        VersionsQuery {
+            since: Some(to),
+            limit: Some(PAGE_MAX as usize),
+            // the second one reveals siblings
+            versions: Some(2),
+            values: true,
+            ..VersionsQuery::of(keys)
+        }
+    }
+
+    /// For a key in the response to [`Step::query`].
+    pub fn plan(history: KeyHistory, to: Timestamp) -> Planned {
+        let Some(newest) = history.versions.first() else {
+            return history
+                .context
+                .map_or(Planned::Skip(Skip::Unreadable), |_| Planned::Equal);
+        };
+        let then = history.before.as_ref();
+        let then = then.filter(|version| version.expires_at.is_none_or(|deadline| deadline > to));
+        let target = then.and_then(Target::of);
+        let mut values = current(&history)
+            .chain(then)
+            .filter_map(|version| version.value.as_ref());
+        let skip = match then {
+            _ if history.context.is_none() => Some(Skip::Unreadable),
+            _ if values.any(is_lock_value) => Some(Skip::Lock),
+            Some(then) if then.purged => Some(Skip::Purged),
+            Some(then) if then.expires_at.is_some() => Some(Skip::Expiring),
+            _ if holds(&history, target.as_ref()) => return Planned::Equal,
+            // unless the time names this very version
+            Some(then) if then.outcome_unknown && to.duration_since(then.at).as_millis() > 0 => {
+                Some(Skip::OutcomeUnknown)
+            }
+            _ => None,
+        };
+        drop(values);
+        if let Some(skip) = skip {
+            return Planned::Skip(skip);
+        }
+        let step = Self {
+            deleted_at: (!history.exists).then_some(newest.at),
+            context: history.context.unwrap_or_default(),
+            key: history.key,
+            target,
+        };
+        if step.deletes() {
+            Planned::Delete(step)
+        } else {
+            Planned::Restore(step)
+        }
+    }
+
+    /// The key that it writes.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// Whether it deletes its key.
+    pub fn deletes(&self) -> bool {
+        self.target.is_none()
+    }
+}
+
+impl Client {
+    /// A page of the history of a key or prefix.
+    pub async fn history(&self, query: &VersionsQuery) -> Result<VersionsResponse> {
+        // a second node would have all members read their journals again
+        let client = self.without_hedging();
+        client.read(|node| node.key_history(query)).await
+    }
+
+    /// Removes the values of these keys from the journals of all members. It is complete if no member has `failed`.
+    pub async fn purge_history(&self, keys: &Keys) -> Result<PurgeResponse> {
+        self.write(|node| node.purge_history(keys)).await
+    }
+
+    /// Puts one key back, unless it has changed since the preview. After any error, the call can be repeated.
+    pub async fn revert(&self, step: &Step) -> Result<Reverted> {
+        let mut context = step.deleted_at.is_none().then(|| step.context.clone());
+        for _ in 0..ATTEMPTS {
+            if let Some(context) = context.take() {
+                let value = step.target.clone().map(|to| Content::of(to.value, to.raw));
+                let mutation = Mutation {
+                    value,
+                    ..Mutation::default()
+                }
+                .with_condition(Some(Condition::Match(context)));
+                match self
+                    .write(|node| node.write::<IgnoredAny>(&step.key, &mutation))
+                    .await
+                {
+                    Err(error) if error.is(ErrorCode::PreconditionFailed) => {}
+                    written => return written.map(|_| Reverted::Done),
+                }
+            }
+            let query = VersionsQuery {
+                versions: Some(2),
+                values: true,
+                ..VersionsQuery::of(Keys::Key(step.key.clone()))
+            };
+            let found = self.history(&query).await?.keys.pop();
+            let Some(now) = found.filter(|now| now.context.is_some()) else {
+                // for the reason
+                self.read(|node| node.versions(&step.key)).await?;
+                continue;
+            };
+            if holds(&now, step.target.as_ref()) {
+                return Ok(Reverted::Already);
+            }
+            let last_change = now.versions.first().map(|version| version.at);
+            if now.exists || step.deleted_at.is_none() || last_change > step.deleted_at {
+                return Ok(Reverted::Changed);
+            }
+            context = now.context;
+        }
+        Err(Error::invalid(format!(
+            "cannot read a steady state of {:?}; try again",
+            step.key
+        )))
+    }
+}

@@ -1,0 +1,42 @@
+//! The routes of key history.
+
+use std::time::Duration;
+
+use ringmaster_shared::api::{
+    feature::Feature,
+    versions::{Keys, PurgeResponse, VersionsQuery, VersionsResponse},
+};
+
+use super::{Node, PATIENT_TIMEOUT, get, path};
+use crate::Result;
+
+/// Each member rewrites its journal.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Node<'_> {
+    pub async fn key_history(self, query: &VersionsQuery) -> Result<VersionsResponse> {
+        let text = |flag: bool| flag.then(|| "true".to_owned());
+        let parameters = [
+            ("key", query.key.clone()),
+            ("prefix", query.prefix.clone()),
+            ("since", query.since.map(|time| time.to_string())),
+            ("until", query.until.map(|time| time.to_string())),
+            ("after", query.after.clone()),
+            ("latest", text(query.latest)),
+            ("limit", query.limit.map(|keys| keys.to_string())),
+            ("versions", query.versions.map(|count| count.to_string())),
+            ("values", text(query.values)),
+        ];
+        let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
+        let response = patient
+            .call(get(path("/api/v1/versions", &parameters)))
+            .await;
+        self.using(Feature::VERSIONS, response).await
+    }
+
+    pub async fn purge_history(self, keys: &Keys) -> Result<PurgeResponse> {
+        let patient = self.with_timeout(PURGE_TIMEOUT.max(self.timeout));
+        let response = patient.post("/api/v1/versions/purge", keys).await;
+        self.using(Feature::PURGE_VERSIONS, response).await
+    }
+}

@@ -1,0 +1,236 @@
+//! The changes of a key or prefix in the order of time, and the sentences about them.
+
+pub mod diff;
+pub mod revert;
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use jiff::{RoundMode, Timestamp, TimestampRound, Unit};
+use ringmaster_client::{
+    Client,
+    admin::PAGE_MAX,
+    history::{Coverage, Gap, KeyHistory, KeyVersion, Keys, VersionsQuery},
+};
+use ringmaster_shared::{api::top::ClientId, id::NodeId};
+use serde::Serialize;
+
+use crate::format;
+
+/// Of one listing.
+pub const CHANGES_MAX: usize = 500;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Wanted {
+    pub keys: Keys,
+    pub since: Option<Timestamp>,
+    pub until: Option<Timestamp>,
+    pub limit: usize,
+    pub has_values: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Change {
+    pub key: String,
+    #[serde(flatten)]
+    pub version: KeyVersion,
+    /// The version before it, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous: Option<KeyVersion>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub struct Changes {
+    /// The latest first.
+    pub changes: Vec<Change>,
+    /// There are earlier ones.
+    pub more: bool,
+    #[serde(flatten)]
+    pub coverage: Coverage,
+}
+
+pub async fn changes(client: &Client, wanted: &Wanted) -> ringmaster_client::Result<Changes> {
+    // the keys that changed last need not be those that changed last before some time
+    let latest = wanted.until.is_none();
+    let mut query = VersionsQuery {
+        since: wanted.since,
+        until: wanted.until,
+        latest,
+        limit: Some(if latest {
+            wanted.limit
+        } else {
+            PAGE_MAX as usize
+        }),
+        versions: Some(wanted.limit + 1),
+        values: wanted.has_values,
+        ..VersionsQuery::of(wanted.keys.clone())
+    };
+    let (mut all, mut known_from) = (Changes::default(), None);
+    loop {
+        let page = client.history(&query).await?;
+        all.coverage = weaker(query.after.is_some().then_some(all.coverage), page.coverage);
+        if latest && page.next.is_some() {
+            known_from = page
+                .keys
+                .last()
+                .and_then(|key| Some(key.versions.first()?.at));
+            all.more = true;
+        }
+        for key in page.keys {
+            known_from = known_from.max(key.versions.last().filter(|_| key.more).map(|v| v.at));
+            all.more |= key.more;
+            all.changes.extend(of_key(key));
+        }
+        if let Keys::Prefix(_) = wanted.keys {
+            all.changes
+                .retain(|change| Some(change.version.at) >= known_from);
+            all.changes.sort_by_key(|change| Reverse(change.version.at));
+        }
+        all.more |= all.changes.len() > wanted.limit;
+        all.changes.truncate(wanted.limit);
+        query.after = page.next.filter(|_| !latest);
+        if query.after.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// Without a last version whose predecessor is unknown, unless it is the only one.
+fn of_key(history: KeyHistory) -> Vec<Change> {
+    let before = history.before.as_ref().filter(|_| !history.more);
+    let earlier = history.versions.iter().skip(1).map(Some).chain([before]);
+    let count = history.versions.len() - usize::from(history.more && history.versions.len() > 1);
+    let change = |(version, previous): (&KeyVersion, Option<&KeyVersion>)| Change {
+        key: history.key.clone(),
+        version: version.clone(),
+        previous: previous.cloned(),
+    };
+    history
+        .versions
+        .iter()
+        .zip(earlier)
+        .take(count)
+        .map(change)
+        .collect()
+}
+
+/// What holds for both pages.
+fn weaker(so_far: Option<Coverage>, page: Coverage) -> Coverage {
+    let begin = |coverage: &Coverage| coverage.complete_since.unwrap_or(Timestamp::MAX);
+    so_far
+        .filter(|so_far| begin(so_far) > begin(&page))
+        .unwrap_or(page)
+}
+
+/// With milliseconds, rounded up: a revert to this text includes the version of that time.
+pub fn time_text(at: Timestamp) -> String {
+    let up = TimestampRound::new()
+        .smallest(Unit::Millisecond)
+        .mode(RoundMode::Ceil);
+    format!("{:.3}", at.round(up).unwrap_or(at))
+}
+
+impl Change {
+    /// `deleted`, or `changed (outcome unknown)`.
+    pub fn kind(&self) -> String {
+        let doubt = if self.version.outcome_unknown {
+            " (outcome unknown)"
+        } else {
+            ""
+        };
+        format::word(&self.version.change) + doubt
+    }
+
+    /// One field of its clients, each text once; `-` for none.
+    pub fn clients(&self, field: impl Fn(&ClientId) -> &str) -> String {
+        let mut texts: Vec<&str> = self
+            .version
+            .clients
+            .iter()
+            .map(field)
+            .filter(|t| !t.is_empty())
+            .collect();
+        texts.sort_unstable();
+        texts.dedup();
+        match texts[..] {
+            [] if self.version.clients.is_empty() => "unknown".to_owned(),
+            [] => "-".to_owned(),
+            [_] | [_, _] => texts.join(", "),
+            [first, ..] => format!("{first} and {} more", texts.len() - 1),
+        }
+    }
+}
+
+/// Whether no member keeps the history of all these keys.
+pub fn is_off(coverage: &Coverage) -> bool {
+    let gaps = || coverage.missing.values();
+    coverage.complete_since.is_none()
+        && gaps().any(|gap| *gap == Gap::NotCovered)
+        && !gaps().any(|gap| *gap == Gap::BeginsLater)
+}
+
+/// `the history is complete since …`, or why it is not.
+pub fn completeness(coverage: &Coverage) -> String {
+    match coverage.complete_since {
+        Some(since) => format!("the history is complete since {}", time_text(since)),
+        None => format!("the history is incomplete: {}", gaps(coverage)),
+    }
+}
+
+/// Why a history does not reach further back.
+pub fn gaps(coverage: &Coverage) -> String {
+    let mut by_gap: BTreeMap<Gap, Vec<&NodeId>> = BTreeMap::new();
+    for (id, gap) in &coverage.missing {
+        by_gap.entry(*gap).or_default().push(id);
+    }
+    let sentence = |(gap, ids): (Gap, Vec<&NodeId>)| {
+        let names = format::names(&ids);
+        match gap {
+            Gap::NotCovered => {
+                format!("the setting history.prefixes of {names} does not cover these keys")
+            }
+            Gap::BeginsLater => format!("no earlier journal is whole on {names}"),
+            Gap::TooOld => format!("the release on {names} keeps no history"),
+            Gap::Gone => format!("{names} left the cluster"),
+            Gap::Unreachable => format!("{names} did not answer"),
+        }
+    };
+    let all: Vec<String> = by_gap.into_iter().map(sentence).collect();
+    if all.is_empty() {
+        return "no journal began earlier".to_owned();
+    }
+    all.join("; ")
+}
+
+/// For the preview of a delete of `keys` keys with this prefix: whether it can be reverted. `None` if that is unknown.
+pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String> {
+    /// Of the versions and the author of a delete, without the key and the value.
+    const ENTRY_BYTES: u64 = 200;
+    let status = client
+        .read(ringmaster_client::admin::Node::status)
+        .await
+        .ok()?;
+    let journals = &status.storage.journals;
+    let Some(journal) = journals
+        .iter()
+        .find(|journal| prefix.starts_with(&journal.prefix))
+    else {
+        return Some(
+            "history.prefixes does not cover this prefix, so `revert` cannot undo the delete"
+                .to_owned(),
+        );
+    };
+    let sizes = client.read(|node| node.sizes(prefix, 1)).await.ok()?;
+    let replication = &status.replication;
+    let copies = u64::from(replication.replication_factor).min(replication.total_nodes as u64);
+    let needed =
+        (sizes.total.bytes + keys * ENTRY_BYTES) * copies / (replication.total_nodes as u64).max(1);
+    Some(if needed > journal.limit_bytes / 10 * 9 {
+        format!(
+            "its history takes about {} on each node, and history.bytes is {}, so `revert` may not undo all of it",
+            format::bytes(needed),
+            format::bytes(journal.limit_bytes)
+        )
+    } else {
+        "history covers this prefix and has room, so `revert` can undo the delete".to_owned()
+    })
+}

@@ -1,0 +1,248 @@
+//! `ringmaster revert`: the preview and its plan, and the application of a plan.
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context;
+use ringmaster_client::{Client, history::Skip};
+use ringmaster_ops::{
+    data::history::{
+        self,
+        revert::{self, Applied, Count, Preview, Wanted},
+    },
+    doctor::fix::connection_flags,
+    format::{self, key_line},
+};
+use serde::Serialize;
+use tempfile::NamedTempFile;
+
+use crate::{
+    cli::{
+        args::RevertArgs,
+        error::{CliError, Result},
+        long_work::OBSERVER,
+    },
+    exit::{self, Exit},
+    output::{Output, report},
+};
+
+/// Keys that a table names in each group.
+const NAMED: usize = 10;
+const TEMPORARY: &str = "ringmaster-revert-";
+
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    preview: Option<&'a Preview>,
+    plan: Option<&'a Path>,
+    applied: Option<&'a Applied>,
+}
+
+pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
+    let output = args.output.output;
+    if let Some(path) = &args.apply {
+        let refuse = |why: anyhow::Error| CliError::refused(format!("{}: {why:#}", path.display()));
+        let plan = File::open(path).map_err(|error| refuse(error.into()))?;
+        let steps = revert::check(&plan).map_err(refuse)?;
+        let exit = apply(client, (&plan, steps), None, output).await?;
+        // it holds values, and the operator has not chosen its place
+        if path
+            .file_name()
+            .is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY))
+        {
+            drop(fs::remove_file(path));
+        }
+        return Ok(exit);
+    }
+    let wanted = Wanted {
+        keys: args.keys(),
+        to: args.to.unwrap_or_default(),
+        deletes: args.delete,
+    };
+    let plan = new_plan(args.plan.as_deref())?;
+    let preview = revert::preview(client, &wanted, plan.as_file(), OBSERVER).await;
+    let preview = preview.map_err(|error| {
+        error
+            .downcast()
+            .map_or_else(CliError::Other, CliError::Read)
+    })?;
+    check(&preview, &wanted, args.incomplete)?;
+    output.lines(lines(&preview, &wanted));
+    if args.yes {
+        return apply(
+            client,
+            (plan.as_file(), preview.steps()),
+            Some(&preview),
+            output,
+        )
+        .await;
+    }
+    let path = save(plan, args.plan.as_deref(), preview.steps())?;
+    output.json(&Document {
+        preview: Some(&preview),
+        plan: path.as_deref(),
+        applied: None,
+    })?;
+    match path.filter(|_| preview.steps() > 0) {
+        None => report!("there is nothing to do"),
+        Some(_) if args.plan.is_some() => report!("this is only the plan, nothing was changed"),
+        Some(path) => {
+            let endpoints = format::shell_word(&client.endpoints().join(","));
+            let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
+            let path = format::shell_word(&path.to_string_lossy());
+            report!(
+                "this is only the plan, nothing was changed; to apply it: ringmaster revert --apply {path} {flags}"
+            );
+        }
+    }
+    Ok(exit::OK)
+}
+
+/// Only its owner can read it.
+fn new_plan(place: Option<&Path>) -> anyhow::Result<NamedTempFile> {
+    let place = place.map(std::path::absolute).transpose()?;
+    let dir = place
+        .as_deref()
+        .and_then(Path::parent)
+        .map_or_else(std::env::temp_dir, Path::to_owned);
+    let created = tempfile::Builder::new()
+        .prefix(TEMPORARY)
+        .suffix(".jsonl")
+        .tempfile_in(&dir);
+    created.with_context(|| format!("cannot write the plan in {}", dir.display()))
+}
+
+fn save(plan: NamedTempFile, place: Option<&Path>, steps: u64) -> anyhow::Result<Option<PathBuf>> {
+    let Some(place) = place else {
+        return Ok((steps > 0)
+            .then(|| plan.keep())
+            .transpose()?
+            .map(|(_, path)| path));
+    };
+    let is_plan = || File::open(place).is_ok_and(|old| revert::check(&old).is_ok());
+    let is_free = fs::metadata(place)
+        .ok()
+        .is_none_or(|old| old.is_file() && (old.len() == 0 || is_plan()));
+    anyhow::ensure!(
+        is_free,
+        "{} exists, and is no plan of a revert",
+        place.display()
+    );
+    plan.persist(place)
+        .with_context(|| format!("cannot write {}", place.display()))?;
+    Ok(Some(place.to_owned()))
+}
+
+fn check(preview: &Preview, wanted: &Wanted, may_be_incomplete: bool) -> Result<()> {
+    if let Some(unreadable) = preview.skipped.get(&Skip::Unreadable) {
+        let keys = format::plural(unreadable.count as usize, "key");
+        return Err(CliError::refused(format!(
+            "{keys} cannot be read, such as {:?}; `ringmaster doctor` says why",
+            unreadable.keys[0]
+        )));
+    }
+    if preview.is_complete(wanted.to) {
+        return Ok(());
+    }
+    let mut why = history::completeness(&preview.coverage);
+    if preview.coverage.complete_since.is_some() {
+        why = format!(
+            "{why}, and not since {:.3}: {}",
+            wanted.to,
+            history::gaps(&preview.coverage)
+        );
+    }
+    if !may_be_incomplete {
+        return Err(CliError::refused(format!(
+            "{why}; --incomplete reverts what it has"
+        )));
+    }
+    report!("warning: {why}");
+    Ok(())
+}
+
+fn group(count: &Count, heading: impl FnOnce(String) -> String) -> Vec<String> {
+    if count.count == 0 {
+        return Vec::new();
+    }
+    let mut lines = vec![heading(format::plural(count.count as usize, "key"))];
+    lines.extend(
+        count
+            .keys
+            .iter()
+            .take(NAMED)
+            .map(|key| format!("  {}", key_line(key))),
+    );
+    let more = count.count.saturating_sub(NAMED as u64);
+    lines.extend((more > 0).then(|| format!("  and {} more", format::count(more))));
+    lines
+}
+
+fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
+    let mut lines = vec![format!("back to {:.3}", wanted.to)];
+    lines.extend(group(&preview.restore, |keys| format!("restore {keys}")));
+    lines.extend(group(&preview.delete, |keys| {
+        format!("delete {keys} that had no value then")
+    }));
+    lines.extend(group(&preview.created, |keys| {
+        format!("keep {keys} that had no value then; --delete deletes those")
+    }));
+    for (why, count) in &preview.skipped {
+        let why = match why {
+            Skip::Lock => "locks belong to running processes",
+            Skip::Expiring => "the value had a TTL",
+            Skip::Purged => "the value was purged",
+            _ => "the write of that value failed; to restore it anyway, give its time",
+        };
+        lines.extend(group(count, |keys| format!("skip {keys}: {why}")));
+    }
+    lines
+}
+
+async fn apply(
+    client: &Client,
+    (plan, steps): (&File, u64),
+    preview: Option<&Preview>,
+    output: Output,
+) -> Result<Exit> {
+    let mut applied = Applied::default();
+    let ended = revert::apply(client, plan, steps, OBSERVER, &mut applied).await;
+    let keys = |count: u64| format::plural(count as usize, "key");
+    let written = applied.restored + applied.deleted;
+    if let Err(error) = ended {
+        let done = keys(written);
+        return Err(CliError::failed(format!(
+            "{error:#}; reverted at least {done}, run the command again for the rest"
+        )));
+    }
+    let mut lines = vec![format!("restored {}", keys(applied.restored))];
+    lines.extend((applied.deleted > 0).then(|| format!("deleted {}", keys(applied.deleted))));
+    lines.extend(
+        (applied.already > 0).then(|| format!("found {} reverted already", keys(applied.already))),
+    );
+    lines.extend(group(&applied.changed, |keys| {
+        format!("left {keys} that changed after the preview")
+    }));
+    output.print(
+        &Document {
+            preview,
+            plan: None,
+            applied: Some(&applied),
+        },
+        lines,
+    )?;
+    let skipped = |why| {
+        preview
+            .and_then(|preview| preview.skipped.get(&why))
+            .map_or(0, |keys| keys.count)
+    };
+    let left = applied.changed.count + skipped(Skip::Purged) + skipped(Skip::OutcomeUnknown);
+    let why = format!("did not revert {}", keys(left));
+    match (left, written) {
+        (0, _) => Ok(exit::OK),
+        (_, 0) => Err(CliError::refused(why)),
+        _ => Err(CliError::failed(why)),
+    }
+}

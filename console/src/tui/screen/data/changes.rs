@@ -1,0 +1,152 @@
+//! The history of the selected key or folder, in place of the browser, and the reverts that begin there.
+
+use jiff::{SignedDuration, Timestamp};
+use ringmaster_client::history::{ChangeKind, Keys};
+use ringmaster_ops::data::history::{
+    Change, Changes, Wanted,
+    diff::{self, Mark},
+};
+use ringmaster_shared::api::versions::ALL_KEYS;
+
+use crate::tui::{
+    action::Action,
+    command::Command,
+    context::Context,
+    message::{Op, Subcommand},
+    scroll::{Scroll, Window},
+};
+
+const LIMIT: usize = 200;
+const EVERY_MS: u64 = 5_000;
+/// Lines by which `J` and `K` scroll the difference.
+const SCROLL: isize = 5;
+
+#[derive(Debug, Clone)]
+pub struct ChangeList {
+    pub keys: Keys,
+    /// The last answer, which stays while requests fail.
+    pub found: Option<Changes>,
+    pub error: Option<String>,
+    pub selected: usize,
+    /// Of the selected change.
+    pub diff: Vec<(Mark, String)>,
+    pub has_values: bool,
+    pub window: Window,
+    pub scroll: Scroll,
+    awaited: Option<u64>,
+    /// Console clock.
+    due_ms: u64,
+}
+
+impl ChangeList {
+    pub fn of(keys: Keys, ctx: &Context) -> Self {
+        Self {
+            has_values: ctx.token_may_write(keys.prefix()).is_ok(),
+            keys,
+            found: None,
+            error: None,
+            selected: 0,
+            diff: Vec::new(),
+            window: Window::default(),
+            scroll: Scroll::default(),
+            awaited: None,
+            due_ms: 0,
+        }
+    }
+
+    pub fn changes(&self) -> &[Change] {
+        self.found.as_ref().map_or(&[], |found| &found.changes)
+    }
+
+    pub fn change(&self) -> Option<&Change> {
+        self.changes().get(self.selected)
+    }
+
+    pub fn select(&mut self, row: usize) {
+        self.selected = row.min(self.changes().len().saturating_sub(1));
+        self.diff = self
+            .change()
+            .filter(|_| self.has_values)
+            .map(diff::lines)
+            .unwrap_or_default();
+    }
+
+    pub fn reload(&mut self) {
+        (self.awaited, self.due_ms) = (None, 0);
+    }
+
+    pub fn poll(&mut self, ctx: &mut Context, endpoint: &str) {
+        if ctx.output.is_some() {
+            // a revert shows as soon as its report is closed
+            self.due_ms = 0;
+        } else if self.awaited.is_none()
+            && ctx.now_ms >= self.due_ms
+            && (ctx.frozen.is_none() || self.found.is_none())
+        {
+            let wanted = Wanted {
+                keys: self.keys.clone(),
+                since: None,
+                until: None,
+                limit: LIMIT,
+                has_values: self.has_values,
+            };
+            self.awaited = Some(ctx.request(endpoint, Op::History(wanted)));
+        }
+    }
+
+    pub fn answered(&mut self, now_ms: u64, id: u64, answer: Result<Changes, String>) {
+        if self.awaited.take_if(|awaited| *awaited == id).is_none() {
+            return;
+        }
+        self.due_ms = now_ms + EVERY_MS;
+        self.error = answer.as_ref().err().cloned();
+        if let Ok(found) = answer {
+            let is_selected = |new: &Change| {
+                self.change()
+                    .is_some_and(|old| (&old.key, old.version.at) == (&new.key, new.version.at))
+            };
+            let row = found.changes.iter().position(is_selected);
+            self.found = Some(found);
+            self.select(row.unwrap_or(0));
+        }
+    }
+
+    pub fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        match action {
+            Action::Step(by) | Action::Edge(by) => {
+                self.scroll = Scroll::default();
+                self.select(self.selected.saturating_add_signed(by));
+            }
+            Action::ScrollValue(by) => self.scroll.by(by * SCROLL),
+            Action::Undo | Action::UndoFolder => {
+                let revert = self.revert(ctx, action == Action::UndoFolder);
+                return revert.map_err(|why| ctx.warn_on(Err(why))).ok();
+            }
+            Action::Open(screen) => return Some(Command::Open(screen)),
+            _ => {}
+        }
+        None
+    }
+
+    /// To the moment before the selected change.
+    fn revert(&self, ctx: &Context, is_of_folder: bool) -> Result<Command, String> {
+        let change = self.change().ok_or("there is no change to revert")?;
+        ctx.may_write()?;
+        let to: Timestamp = change.version.at - SignedDuration::from_nanos(1);
+        let mut arguments = vec!["revert".to_owned()];
+        match &self.keys {
+            Keys::Prefix(prefix) if is_of_folder => {
+                let prefix = if prefix.is_empty() { ALL_KEYS } else { prefix };
+                arguments.extend([format!("--prefix={prefix}"), format!("--to={to}")]);
+            }
+            _ => {
+                arguments.push(format!("--to={to}"));
+                arguments.extend(
+                    (change.version.change == ChangeKind::Created).then(|| "--delete".to_owned()),
+                );
+                arguments.extend(["--".to_owned(), change.key.clone()]);
+            }
+        }
+        Ok(Command::Subcommand(Subcommand::revert(arguments)))
+    }
+}

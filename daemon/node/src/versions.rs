@@ -1,0 +1,214 @@
+//! Key history: collects the journals of all members, and joins them.
+//!
+//! 1. For a prefix, each member names its keys that have changed.
+//! 2. A quorum read of these keys gives their contexts. It also repairs stale replicas, which journal what they had.
+//! 3. Each member reports its versions and authors of the keys ([`report`]), and [`found`] joins them by their dots.
+//!
+//! [`completeness`] says since when the result lacks no acknowledged write.
+
+pub mod completeness;
+pub mod found;
+pub(crate) mod report;
+#[cfg(test)]
+mod simulation;
+pub(crate) mod upkeep;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use ringd_replication::coordinator::SINGLES_AT_ONCE;
+use ringmaster_shared::{
+    api::{
+        data::{BATCH_MAX, Consistency::Quorum},
+        top::Absence,
+        versions::{Coverage, Gap, Keys, PurgeResponse},
+    },
+    clock::Hlc,
+    id::NodeId,
+    key::Key,
+    version::{Record, Value},
+};
+use serde::de::DeserializeOwned;
+
+pub use self::report::Page;
+use self::{
+    found::{Found, Window},
+    report::{Changed, Question, Versions},
+};
+use crate::{SharedNode, stage::Running, usage::members};
+
+/// For a member's report, which may have to index its journal first.
+const ANSWER_TIME: Duration = Duration::from_secs(5);
+const PURGE_TIME: Duration = Duration::from_secs(50);
+/// A page ends after the key whose values exceed this.
+const PAGE_BYTES: usize = 4 << 20;
+
+pub struct History {
+    pub keys: Vec<KeyFound>,
+    /// The last key that was considered, if more have changed.
+    pub next: Option<Key>,
+    pub coverage: Coverage,
+}
+
+pub struct KeyFound {
+    pub key: Key,
+    /// `None` if the quorum read has failed.
+    pub current: Option<Arc<Record>>,
+    pub found: Found,
+}
+
+/// The reports of the members, and why the others have sent none.
+async fn ask<T: DeserializeOwned>(
+    (node, running): (&SharedNode, &Running),
+    question: Question,
+    time: Duration,
+) -> BTreeMap<NodeId, Result<T, Gap>> {
+    let question = members::Question::History(question);
+    let answers = members::ask_all::<String>(node, running, &question, time).await;
+    let reports = answers.reports.into_iter();
+    let reports = reports.map(|(id, text)| (id, report::decode(&text).ok_or(Gap::Unreachable)));
+    let gap = |absence| match absence {
+        Absence::TooOld => Gap::TooOld,
+        Absence::Restarted | Absence::Unreachable => Gap::Unreachable,
+    };
+    let missing = answers.missing.into_iter();
+    reports
+        .chain(missing.map(|(id, absence)| (id, Err(gap(absence)))))
+        .collect()
+}
+
+pub async fn of_cluster(
+    node: &SharedNode,
+    running: &Running,
+    keys: &Keys,
+    page: Page,
+    window: Window,
+) -> History {
+    let (asking, prefix) = ((node, running), keys.prefix().to_owned());
+    let mut silent = BTreeMap::new();
+    let mut wanted = Vec::from_iter(Key::new(&prefix));
+    if let Keys::Prefix(_) = keys {
+        let question = Question::Changed(prefix.clone(), page.clone());
+        let mut changed = Vec::new();
+        for (id, report) in ask::<Changed>(asking, question, ANSWER_TIME).await {
+            match report {
+                Ok(keys) => changed.extend(keys),
+                Err(gap) => drop(silent.insert(id, gap)),
+            }
+        }
+        wanted = page
+            .first(changed)
+            .into_iter()
+            .map(|(key, _)| key)
+            .collect();
+    }
+    let count = wanted.len();
+    wanted.truncate(page.rows);
+    let mut current = read(node, running, &wanted).await;
+    wanted.truncate(current.len());
+    let question = Question::Versions(prefix, wanted.clone(), window);
+    let mut reports = ask::<Versions>(asking, question, ANSWER_TIME).await;
+    reports.extend(silent.into_iter().map(|(id, gap)| (id, Err(gap))));
+    let journals = reports.iter().map(|(id, report)| {
+        let report = report.as_ref().map_err(|gap| *gap);
+        (
+            id.clone(),
+            report.and_then(|report| report.complete_since.ok_or(Gap::NotCovered)),
+        )
+    });
+    let own = running.store.journals().rings();
+    let rings = reports.values().flatten().flat_map(|report| &report.rings);
+    let coverage = completeness::of(rings.chain(&own), &journals.collect());
+    let mut parts: Vec<_> = reports
+        .into_values()
+        .flatten()
+        .map(|r| r.keys.into_iter())
+        .collect();
+    wanted.truncate(
+        parts
+            .iter()
+            .map(ExactSizeIterator::len)
+            .min()
+            .unwrap_or(count),
+    );
+    let next = wanted.last().filter(|_| wanted.len() < count).cloned();
+    let join = |(key, current): (Key, Option<Arc<Record>>)| {
+        let parts = parts.iter_mut().filter_map(Iterator::next);
+        let found = Found::join(parts, current.as_deref(), &window);
+        KeyFound {
+            key,
+            current,
+            found,
+        }
+    };
+    let keys = wanted
+        .into_iter()
+        .zip(current.drain(..))
+        .map(join)
+        .collect();
+    History {
+        keys,
+        next,
+        coverage,
+    }
+}
+
+/// The records of the first keys, as many as fit into a page.
+async fn read(node: &SharedNode, running: &Running, keys: &[Key]) -> Vec<Option<Arc<Record>>> {
+    let (coordinator, time) = (&running.coordinator, node.config.limits.request_timeout);
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for batch in keys.chunks(BATCH_MAX) {
+        let Ok(results) = coordinator.read_batch(batch, Quorum, time).await else {
+            records.resize(records.len() + batch.len(), None);
+            continue;
+        };
+        let finish = |(result, key): (Option<_>, Key)| async move {
+            match result {
+                Some(result) => result,
+                None => coordinator.read(key, Quorum, time).await,
+            }
+        };
+        let reads: Vec<_> = results
+            .into_iter()
+            .zip(batch.to_vec())
+            .map(finish)
+            .collect();
+        let mut reads = stream::iter(reads).buffered(SINGLES_AT_ONCE);
+        while let Some(read) = reads.next().await {
+            let record = read.ok().map(|read| read.record);
+            let values = record
+                .iter()
+                .flat_map(|r| &r.siblings)
+                .flat_map(|s| &s.value);
+            bytes += values.map(Value::len).sum::<usize>();
+            records.push(record);
+            if bytes > PAGE_BYTES {
+                return records;
+            }
+        }
+    }
+    records
+}
+
+/// Has every member remove the values of these keys from its journals.
+pub async fn purge(node: &SharedNode, running: &Running, keys: Keys) -> PurgeResponse {
+    let through = Hlc::from_parts(node.cluster_time_ms().await, u16::MAX);
+    let question = Question::Purge(keys, through);
+    let mut response = PurgeResponse::default();
+    for (id, report) in ask::<Result<u64, String>>((node, running), question, PURGE_TIME).await {
+        let why = match report {
+            Ok(Ok(entries)) => {
+                response.purged.insert(id, entries);
+                continue;
+            }
+            Ok(Err(why)) => why,
+            Err(Gap::TooOld) => {
+                "its release keeps no history; after a rollback, delete its store/history"
+                    .to_owned()
+            }
+            Err(_) => "it does not answer".to_owned(),
+        };
+        response.failed.insert(id, why);
+    }
+    response
+}

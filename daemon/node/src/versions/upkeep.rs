@@ -1,0 +1,60 @@
+//! Keeps the journals of this node in order: records each ring, appends the authors, and deletes what is too old.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use ringd_base::time::unix_ms;
+use ringd_storage::journal::Ring;
+use ringmaster_shared::{quorum::quorum_size, topology::Topology};
+use tokio::{task::spawn_blocking, time::interval};
+
+use crate::{SharedNode, stage::Running};
+
+/// In runs of one second.
+const REMOVE_EVERY: u64 = 60;
+
+/// During a ring change, a write needs a quorum of the old replicas, too.
+pub(super) fn ring_of(topology: &Topology, seen_ms: u64) -> Ring {
+    let replicas: BTreeSet<_> = topology.table.iter().flatten().collect();
+    let member = |at: &u16| Some(topology.members.get(usize::from(*at))?.id.clone());
+    let copies = topology.table.iter().map(Vec::len).min().unwrap_or(1);
+    Ring {
+        cluster: topology.cluster_id.clone(),
+        epoch: topology.epoch,
+        seen_ms,
+        members: replicas.into_iter().filter_map(member).collect(),
+        quorum: quorum_size(copies, copies),
+    }
+}
+
+pub async fn run(node: SharedNode, running: Arc<Running>) {
+    let journals = running.store.journals();
+    if !journals.has_files() {
+        return;
+    }
+    let (mut rings, mut ticks) = (node.topology.watch(), interval(Duration::from_secs(1)));
+    rings.mark_changed();
+    let mut runs = 0;
+    loop {
+        tokio::select! {
+            biased;
+            Ok(()) = rings.changed() => {
+                if let Some(topology) = rings.borrow_and_update().as_deref() {
+                    journals.note_ring(ring_of(topology, unix_ms()));
+                }
+            }
+            _ = ticks.tick() => {
+                runs += 1;
+                // by then the other members answer
+                let now = if runs % REMOVE_EVERY == 0 { Some(node.cluster_time_ms().await) } else { None };
+                let (journals, has_space) = (journals.clone(), !running.store.is_read_only());
+                let maintaining = spawn_blocking(move || {
+                    if let Some(now) = now {
+                        journals.remove_old(now);
+                    }
+                    journals.maintain(has_space);
+                });
+                drop(maintaining.await);
+            }
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The journals of key history: for each covered prefix, the versions that this replica has stored and replaced.
+//!
+//! - A write is in its journal before the store acknowledges it, or the journal reports a later
+//!   [`complete_since`](Reader::complete_since).
+//! - No failure here reaches a write or a start.
+//! - Appends are not synced. After a power failure, [`position`] reveals that.
+//!
+//! [`entry`] says what is kept, [`segment`] has the files, and [`state`] what is known about them. [`reading`] and
+//! [`purge`] use them.
+
+pub mod entry;
+mod position;
+mod purge;
+mod reading;
+mod segment;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use ringd_base::{durable::sync_dir, failpoints::broken, time::unix_ms};
+use ringmaster_shared::{api::versions::JournalStatus, key::Key};
+
+use self::{
+    entry::{Authors, Entry, Version},
+    position::Position,
+    purge::Purges,
+    reading::Indexes,
+    state::State,
+};
+pub use self::{reading::Reader, state::Ring};
+
+/// Inside the directory of the store.
+pub(crate) const DIRECTORY: &str = "history";
+/// So many bytes of authors may wait for the next append. Beyond that, the authors of writes stay unknown.
+const AUTHORS_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Debug, Clone, Default)]
+pub struct JournalConfig {
+    /// None begins with another one.
+    pub prefixes: Vec<String>,
+    /// For each prefix.
+    pub bytes_max: u64,
+    pub max_age: Duration,
+}
+
+pub struct Journals {
+    dir: PathBuf,
+    config: JournalConfig,
+    state: Mutex<State>,
+    purges: Mutex<Purges>,
+    /// Encoded entries, by the index of their prefix.
+    authors: Mutex<Vec<Vec<u8>>>,
+    /// Held by a reader or a purge.
+    indexes: Mutex<Indexes>,
+    /// Held while the state file is written.
+    saving: Mutex<()>,
+}
+
+/// The versions of one write, which wait for the sync of their batch.
+pub struct Change {
+    /// The index of its prefix.
+    pub journal: usize,
+    pub key: Key,
+    pub versions: Vec<Version>,
+}
+
+pub(crate) fn is_own_file(name: &str) -> bool {
+    let name = name.strip_suffix(".new").unwrap_or(name);
+    [position::NAME, state::NAME, purge::NAME].contains(&name) || segment::is_name(name)
+}
+
+impl Journals {
+    /// For a store whose log ends at `lsn`. It reads no segment.
+    pub fn open(store_dir: &Path, config: JournalConfig, lsn: u64) -> Self {
+        let dir = store_dir.join(DIRECTORY);
+        if !config.prefixes.is_empty() {
+            // a failure shows at the first append
+            drop(fs::create_dir(&dir));
+        }
+        let is_continuous = position::continues_at(&dir, lsn) || broken("history-position");
+        let state = State::load(&dir, &config.prefixes, is_continuous, unix_ms());
+        let journals = Self {
+            purges: Mutex::new(Purges::load(&dir)),
+            authors: Mutex::new(vec![Vec::new(); config.prefixes.len()]),
+            state: Mutex::new(state),
+            indexes: Mutex::default(),
+            saving: Mutex::default(),
+            dir,
+            config,
+        };
+        if journals.is_on() {
+            let mut state = journals.state.lock();
+            state.position = Position::open(&journals.dir, lsn);
+            drop(state);
+            journals.save();
+        } else {
+            position::forget(&journals.dir);
+        }
+        journals
+    }
+
+    pub fn is_on(&self) -> bool {
+        !self.config.prefixes.is_empty()
+    }
+
+    /// Whether there is anything to [maintain](Self::maintain).
+    pub fn has_files(&self) -> bool {
+        self.is_on() || self.state.lock().has_segments()
+    }
+
+    /// The index of the covered prefix with which this key or prefix begins.
+    #[inline]
+    pub fn covering(&self, key: &str) -> Option<usize> {
+        let mut prefixes = self.config.prefixes.iter();
+        prefixes.position(|prefix| key.starts_with(prefix))
+    }
+
+    /// Called before the log grows from the entry `before` to the entry `after`.
+    pub fn expect(&self, before: u64, after: u64) {
+        if self.is_on() {
+            self.state.lock().position.expect(before, after);
+        }
+    }
+
+    /// Called when the changes are synced, and before they are acknowledged.
+    pub fn append(&self, changes: Vec<Change>, has_space: bool) {
+        if changes.is_empty() {
+            return;
+        }
+        let mut frames = vec![Vec::new(); self.config.prefixes.len()];
+        let purges = self.purges.lock();
+        for mut change in changes {
+            purges.apply(&change.key, &mut change.versions);
+            let entry = Entry::Versions(change.versions);
+            segment::push_frame(&mut frames[change.journal], &change.key, &entry);
+        }
+        // still with the purges, so that one that begins now finds these frames
+        let (mut state, now) = (self.state.lock(), unix_ms());
+        for (journal, frames) in frames.iter().enumerate().filter(|(_, f)| !f.is_empty()) {
+            if !has_space || !self.write(&mut state, journal, frames, now) {
+                state.note_gap(journal, now);
+            }
+        }
+    }
+
+    fn write(&self, state: &mut State, journal: usize, frames: &[u8], now: u64) -> bool {
+        let written = state.append(&self.dir, journal, frames, self.config.bytes_max, now);
+        if let Err(error) = &written
+            && state.failure.is_none()
+        {
+            tracing::warn!(
+                "cannot write key history in {}: {error}",
+                self.dir.display()
+            );
+        }
+        state.failure = written.as_ref().err().map(io::Error::to_string);
+        written.is_ok()
+    }
+
+    /// Keeps the clients of a write that this node has coordinated. It does no I/O.
+    pub fn note_authors(&self, key: &Key, authors: Authors) {
+        if let Some(journal) = self.covering(key.as_str()) {
+            let frames = &mut self.authors.lock()[journal];
+            if frames.len() < AUTHORS_BYTES_MAX {
+                segment::push_frame(frames, key, &Entry::Authors(authors));
+            }
+        }
+    }
+
+    fn append_authors(&self) {
+        let empty = vec![Vec::new(); self.config.prefixes.len()];
+        let all = std::mem::replace(&mut *self.authors.lock(), empty);
+        for (journal, frames) in all.iter().enumerate().filter(|(_, f)| !f.is_empty()) {
+            self.write(&mut self.state.lock(), journal, frames, unix_ms());
+        }
+    }
+
+    /// Records the members that acknowledge writes from now on.
+    pub fn note_ring(&self, ring: Ring) {
+        self.state.lock().note_ring(ring);
+    }
+
+    pub fn rings(&self) -> Vec<Ring> {
+        self.state.lock().rings().to_vec()
+    }
+
+    pub(crate) fn stats(&self) -> Vec<JournalStatus> {
+        self.state.lock().status(self.config.bytes_max)
+    }
+
+    /// To be called every second. Blocking.
+    pub fn maintain(&self, has_space: bool) {
+        if has_space {
+            self.append_authors();
+        }
+        if let Some(mut indexes) = self.indexes.try_lock() {
+            indexes.drop_if_idle();
+        }
+        self.save();
+    }
+
+    /// Deletes what is older than the age limit. `now` is a time that other clocks have confirmed. Blocking.
+    pub fn remove_old(&self, now: u64) {
+        let max_age = u64::try_from(self.config.max_age.as_millis()).unwrap_or(u64::MAX);
+        self.state.lock().remove_old(&self.dir, max_age, now);
+    }
+
+    /// Writes the state file if it is out of date. The committer does not wait for that.
+    fn save(&self) {
+        let _saving = self.saving.lock();
+        let Some((bytes, gaps)) = self.state.lock().unsaved().filter(|_| self.is_on()) else {
+            return;
+        };
+        let temp = self.dir.join(format!("{}.new", state::NAME));
+        let saved =
+            fs::write(&temp, bytes).and_then(|()| fs::rename(temp, self.dir.join(state::NAME)));
+        self.state.lock().saved(saved.is_ok(), gaps);
+    }
+
+    /// Syncs everything, so that the journals stay complete through a reboot. The log ends at `lsn`.
+    pub fn close(&self, lsn: u64, has_space: bool) {
+        if !self.is_on() {
+            return;
+        }
+        self.maintain(has_space);
+        let mut state = self.state.lock();
+        let mut names = state.segment_names().chain([state::NAME.to_owned()]);
+        let synced = names.try_for_each(|name| fs::File::open(self.dir.join(name))?.sync_data());
+        drop(names);
+        if synced.and_then(|()| sync_dir(&self.dir)).is_ok() {
+            state.position.close(lsn);
+        }
+    }
+}

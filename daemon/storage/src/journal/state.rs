@@ -1,0 +1,342 @@
+//! The segments of all journals, since when each journal is complete, and the file `state`, which records both.
+//!
+//! The directory says which segments exist. The file only reveals those that were deleted or truncated, so its loss
+//! costs no entry, but counts as a gap.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
+
+use ringd_base::{failpoints::broken, time::timestamp_of_ms};
+use ringmaster_shared::{
+    api::versions::JournalStatus,
+    id::{ClusterId, Epoch, NodeId},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    position::Position,
+    segment::{SegmentId, journal_id},
+};
+use crate::commit_log::frame::u32_at;
+
+pub const NAME: &str = "state";
+/// A segment takes this part of the limits on bytes and age.
+const SEGMENTS: u64 = 16;
+/// What a file takes on disk at least.
+const BLOCK_BYTES: u64 = 4096;
+const RINGS_MAX: usize = 256;
+/// How far a clock may be ahead without counting as wrong.
+const SKEW_MS: u64 = 60_000;
+
+/// The members of which each write of an epoch needs a quorum.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ring {
+    pub cluster: ClusterId,
+    pub epoch: Epoch,
+    /// When this node first had the epoch, in Unix milliseconds.
+    pub seen_ms: u64,
+    pub members: Vec<NodeId>,
+    /// The size of the smallest write quorum.
+    pub quorum: usize,
+}
+
+/// The order of the fields is the format.
+#[derive(Default, Serialize, Deserialize)]
+struct Saved {
+    /// Of the covered prefixes, in the order of the setting.
+    journals: Vec<Journal>,
+    /// With their lengths; also those of prefixes that have left the setting.
+    segments: BTreeMap<SegmentId, u64>,
+    rings: Vec<Ring>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Journal {
+    prefix: String,
+    id: u64,
+    complete_since: u64,
+    is_full: bool,
+    /// Its last segment, while entries are appended to it.
+    #[serde(skip)]
+    open: Option<(SegmentId, File)>,
+}
+
+pub struct State {
+    known: Saved,
+    pub position: Position,
+    /// Why the last append has failed, if it has.
+    pub failure: Option<String>,
+    is_saved: bool,
+    /// How many this process has noted.
+    gaps: u64,
+}
+
+fn read(dir: &Path) -> Option<Saved> {
+    let bytes = fs::read(dir.join(NAME)).ok()?;
+    let content = bytes.get(4..)?;
+    let is_intact = u32_at(&bytes, 0)? == crc32fast::hash(content);
+    postcard::from_bytes(content).ok().filter(|_| is_intact)
+}
+
+fn segments_in(dir: &Path) -> BTreeMap<SegmentId, u64> {
+    let found = |file: fs::DirEntry| {
+        let id = SegmentId::parse(file.file_name().to_str()?)?;
+        Some((
+            id,
+            fs::metadata(file.path())
+                .ok()
+                .filter(fs::Metadata::is_file)?
+                .len(),
+        ))
+    };
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
+    files.filter_map(found).collect()
+}
+
+impl State {
+    pub fn load(dir: &Path, prefixes: &[String], is_continuous: bool, now: u64) -> Self {
+        let saved = read(dir).unwrap_or_default();
+        let journal = |prefix: &String| {
+            let before = saved
+                .journals
+                .iter()
+                .find(|j| j.prefix == *prefix && is_continuous);
+            Journal {
+                prefix: prefix.clone(),
+                id: journal_id(prefix),
+                complete_since: before.map_or(now, |before| before.complete_since),
+                is_full: before.is_some_and(|before| before.is_full),
+                open: None,
+            }
+        };
+        let mut state = Self {
+            known: Saved {
+                journals: prefixes.iter().map(journal).collect(),
+                segments: segments_in(dir),
+                rings: saved.rings,
+            },
+            position: Position::default(),
+            failure: None,
+            is_saved: false,
+            gaps: 0,
+        };
+        for (id, len) in saved.segments {
+            if state
+                .known
+                .segments
+                .get(&id)
+                .is_none_or(|found| *found < len)
+            {
+                state.note_loss(id, now);
+            }
+        }
+        state
+    }
+
+    fn of_journal(&self, journal: u64) -> impl DoubleEndedIterator<Item = (SegmentId, u64)> {
+        let all = self.known.segments.iter().map(|(id, len)| (*id, *len));
+        all.filter(move |(id, _)| id.journal == journal)
+    }
+
+    fn bytes_of(&self, journal: u64) -> u64 {
+        let each = self.of_journal(journal);
+        each.map(|(_, len)| len.next_multiple_of(BLOCK_BYTES)).sum()
+    }
+
+    /// When the next segment began, if there is one.
+    fn end_of(&self, id: SegmentId) -> Option<u64> {
+        let next = self.of_journal(id.journal).find(|(other, _)| *other > id);
+        next.map(|(next, _)| next.created_ms)
+    }
+
+    pub fn has_segments(&self) -> bool {
+        !self.known.segments.is_empty()
+    }
+
+    pub fn segment_names(&self) -> impl Iterator<Item = String> {
+        self.known.segments.keys().map(|id| id.name())
+    }
+
+    /// Those that may have keys that begin with `prefix`, with their lengths.
+    pub fn segments_for(&self, prefix: &str) -> Vec<(SegmentId, u64)> {
+        let overlaps = |other: &str| other.starts_with(prefix) || prefix.starts_with(other);
+        let journals = &self.known.journals;
+        let is_other = |id| journals.iter().any(|j| j.id == id && !overlaps(&j.prefix));
+        let all = self.known.segments.iter().map(|(id, len)| (*id, *len));
+        all.filter(|(id, _)| !is_other(id.journal)).collect()
+    }
+
+    pub fn complete_since(&self, journal: usize) -> u64 {
+        self.known.journals[journal].complete_since
+    }
+
+    pub fn status(&self, limit_bytes: u64) -> Vec<JournalStatus> {
+        let stats = |journal: &Journal| JournalStatus {
+            prefix: journal.prefix.clone(),
+            bytes: self.bytes_of(journal.id),
+            limit_bytes,
+            complete_since: timestamp_of_ms(journal.complete_since),
+            full: journal.is_full,
+            error: self.failure.clone(),
+        };
+        self.known.journals.iter().map(stats).collect()
+    }
+
+    /// The journal lacks a write that is about to be acknowledged.
+    pub fn note_gap(&mut self, journal: usize, now: u64) {
+        if !broken("history-gap") {
+            self.advance(self.known.journals[journal].id, now + 1, false);
+            self.gaps += 1;
+            self.position.set_withdrawn(true);
+        }
+    }
+
+    /// Entries of this segment are lost.
+    pub fn note_loss(&mut self, id: SegmentId, now: u64) {
+        self.seal(id);
+        if !broken("history-damage") {
+            self.advance(id.journal, self.end_of(id).unwrap_or(now) + 1, false);
+        }
+    }
+
+    fn advance(&mut self, journal: u64, to: u64, is_full: bool) {
+        let mut journals = self.known.journals.iter_mut();
+        if let Some(journal) = journals.find(|j| j.id == journal && j.complete_since < to) {
+            (journal.complete_since, journal.is_full) = (to, is_full);
+        }
+        self.is_saved = false;
+    }
+
+    /// Further entries go to a new segment.
+    pub fn seal(&mut self, id: SegmentId) {
+        for journal in &mut self.known.journals {
+            journal.open.take_if(|(open, _)| *open == id);
+        }
+    }
+
+    pub fn contains(&self, id: SegmentId) -> bool {
+        self.known.segments.contains_key(&id)
+    }
+
+    /// `None` if its file is gone.
+    pub fn set_len(&mut self, id: SegmentId, len: Option<u64>) {
+        match len {
+            Some(len) => drop(self.known.segments.insert(id, len)),
+            None => drop(self.known.segments.remove(&id)),
+        }
+        self.is_saved = false;
+    }
+
+    /// Appends to a journal, and deletes its oldest segments beyond `bytes_max`.
+    pub fn append(
+        &mut self,
+        dir: &Path,
+        journal: usize,
+        frames: &[u8],
+        bytes_max: u64,
+        now: u64,
+    ) -> io::Result<()> {
+        let (id, mut file) = match self.known.journals[journal].open.take() {
+            Some(open) => open,
+            None => self.create(dir, self.known.journals[journal].id, now)?,
+        };
+        let before = self.known.segments.get(&id).copied().unwrap_or(0);
+        let written = file.write_all(frames);
+        if written.is_ok() {
+            let len = before + frames.len() as u64;
+            self.set_len(id, Some(len));
+            if len < bytes_max / SEGMENTS {
+                self.known.journals[journal].open = Some((id, file));
+            }
+        } else if before == 0 {
+            self.remove(dir, id, now, false);
+        } else {
+            drop(file.set_len(before));
+        }
+        while self.bytes_of(id.journal) > bytes_max
+            && let Some((oldest, _)) = { self.of_journal(id.journal).next() }
+        {
+            self.remove(dir, oldest, now, true);
+        }
+        written
+    }
+
+    fn create(&mut self, dir: &Path, journal: u64, now: u64) -> io::Result<(SegmentId, File)> {
+        let last = self.of_journal(journal).next_back();
+        let id = SegmentId {
+            journal,
+            number: last.map_or(0, |(last, _)| last.number + 1),
+            created_ms: now,
+        };
+        // the operator may have deleted it
+        drop(fs::create_dir(dir));
+        let mut options = File::options();
+        options.append(true).create_new(true).mode(0o600);
+        Ok((id, options.open(dir.join(id.name()))?))
+    }
+
+    fn remove(&mut self, dir: &Path, id: SegmentId, now: u64, is_full: bool) {
+        self.seal(id);
+        drop(fs::remove_file(dir.join(id.name())));
+        if !broken("history-trim") {
+            self.advance(id.journal, self.end_of(id).unwrap_or(now) + 1, is_full);
+        }
+        self.set_len(id, None);
+    }
+
+    /// A segment takes entries for a part of `max_age`, so it is deleted at most that much too late.
+    pub fn remove_old(&mut self, dir: &Path, max_age: u64, now: u64) {
+        let span = max_age / SEGMENTS;
+        for id in Vec::from_iter(self.known.segments.keys().copied()) {
+            let age = now.saturating_sub(id.created_ms);
+            if age >= max_age.saturating_add(span) {
+                self.seal(id);
+                drop(fs::remove_file(dir.join(id.name())));
+                self.advance(id.journal, now - max_age, false);
+                self.set_len(id, None);
+            } else if age >= span / 2 {
+                self.seal(id);
+            }
+        }
+        // a gap that was noted while the clock was ahead
+        for journal in &mut self.known.journals {
+            journal.complete_since = journal.complete_since.min(now + SKEW_MS);
+        }
+    }
+
+    pub fn rings(&self) -> &[Ring] {
+        &self.known.rings
+    }
+
+    pub fn note_ring(&mut self, ring: Ring) {
+        let rings = &mut self.known.rings;
+        rings.retain(|known| known.cluster == ring.cluster && known.epoch <= ring.epoch);
+        if rings.last().is_none_or(|last| last.epoch < ring.epoch) {
+            rings.drain(..rings.len().saturating_sub(RINGS_MAX - 1));
+            rings.push(ring);
+            self.is_saved = false;
+        }
+    }
+
+    /// The content of the file if that is out of date, and the argument for [`Self::saved`].
+    pub fn unsaved(&mut self) -> Option<(Vec<u8>, u64)> {
+        if std::mem::replace(&mut self.is_saved, true) {
+            return None;
+        }
+        let content = postcard::to_allocvec(&self.known).ok()?;
+        let crc = crc32fast::hash(&content).to_le_bytes();
+        Some(([&crc[..], &content].concat(), self.gaps))
+    }
+
+    pub fn saved(&mut self, is_saved: bool, gaps: u64) {
+        self.is_saved &= is_saved;
+        if is_saved && gaps == self.gaps {
+            self.position.set_withdrawn(false);
+        }
+    }
+}
