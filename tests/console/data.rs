@@ -236,7 +236,7 @@ async fn changes_are_undone_while_no_other_client_has_written() {
     let write = |console: &mut Terminal, keys: &str, entry: &str| {
         console.press(&format!("{keys}H"));
         console.wait_for(entry, GENEROUS, |s| {
-            let mut history = s.lines().skip_while(|line| !line.contains("─ History"));
+            let mut history = s.lines().skip_while(|line| !line.contains("─ Requests"));
             history.nth(1).is_some_and(|newest| newest.contains(entry))
         });
         console.press("H");

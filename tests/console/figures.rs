@@ -50,10 +50,13 @@ async fn keys_are_counted(cluster: &Cluster, console: &mut Terminal) {
             );
             let counts = (
                 storage.key_count as usize,
-                gauge as usize,
+                gauge.to_string(),
                 storage.tombstones >= DELETED as u64,
             );
-            holds(counts == (LEFT, LEFT, true), format!("{counts:?}"))?;
+            holds(
+                counts == (LEFT, LEFT.to_string(), true),
+                format!("{counts:?}"),
+            )?;
         }
         Ok(())
     })

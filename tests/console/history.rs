@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
     command::{self, LONG, endpoints, ringmaster, succeeds},
-    dashboard::{is_well, open, quits},
+    dashboard::{is_well, open, quits, types_what_is_asked},
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -73,7 +73,7 @@ async fn tombstones_are_collected(cluster: &Cluster) {
 async fn deleted_keys_return(count: usize) {
     let mut cluster = cluster().await;
     let all = endpoints(&cluster);
-    for keys in Vec::from_iter(0..count).chunks(250) {
+    for keys in (0..count).collect::<Vec<_>>().chunks(250) {
         let entries: Vec<_> = keys
             .iter()
             .map(|n| json!({"key": format!("c:{n}"), "value": {"n": n}}))
@@ -251,6 +251,89 @@ async fn clients_that_write_during_a_revert_lose_nothing() {
     );
 }
 
+#[tokio::test]
+async fn a_revert_claims_nothing_that_a_gap_may_hide() {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_STORAGE_TOMBSTONE_GRACE", "1s");
+    cluster.set_env("RINGD_HISTORY_PREFIXES", "c:");
+    cluster.form(1).await;
+    let (all, dir) = (
+        endpoints(&cluster),
+        tempfile::tempdir().expect("a directory"),
+    );
+    let run = async |lines: &str| {
+        for line in lines.split("; ") {
+            succeeds(&all, &words(line)).await;
+        }
+    };
+    run("put c:hidden old; put c:planned old").await;
+    let (early, plan) = (
+        mark(&all).await,
+        dir.path().join("plan").display().to_string(),
+    );
+    run("del c:planned").await;
+    succeeds(
+        &all,
+        &["revert", "c:planned", "--to", &early, "--plan", &plan],
+    )
+    .await;
+    let other = Cluster::start(1).await;
+    assert_eq!(
+        ringmaster(&endpoints(&other), &["revert", "--apply", &plan])
+            .await
+            .code,
+        Some(4)
+    );
+
+    cluster.nodes[0].stop().await;
+    cluster.run(0, &["--history-prefixes=other".into()]).await;
+    cluster.agree().await;
+    run("del c:hidden; put c:planned new; del c:planned; put c:unknown 1; put c:unknown 2").await;
+    tombstones_are_collected(&cluster).await;
+    cluster.nodes[0].stop().await;
+    cluster.run(0, &[]).await;
+    cluster.agree().await;
+    assert_eq!(
+        ringmaster(&all, &["revert", "--apply", &plan]).await.code,
+        Some(4)
+    );
+
+    run("put c:session 1 --ttl 1h").await;
+    let late = mark(&all).await;
+    run("put c:hidden new; put c:session 2 --ttl 1h; put c:session 3; put c:unknown 3").await;
+    let preview = async |time: &str| {
+        let line = format!(
+            "revert --prefix=c: --delete --incomplete --output=json --plan={plan} --to={time}"
+        );
+        succeeds(&all, &words(&line)).await.json()
+    };
+    let (complete, incomplete) = (preview(&late).await, preview(&early).await);
+    assert_eq!(complete["delete"]["keys"], json!(["c:hidden"]));
+    assert_eq!(
+        complete["skipped"]["expiring"]["keys"],
+        json!(["c:session"])
+    );
+    assert_eq!(incomplete["delete"]["count"], 0, "{incomplete}");
+}
+
+#[tokio::test]
+async fn a_purge_reaches_the_nodes_that_join_later() {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_HISTORY_PREFIXES", "c:");
+    cluster.form(1).await;
+    let all = endpoints(&cluster);
+    succeeds(&all, &words("put c:password hunter2")).await;
+    succeeds(&all, &words("history c:password --purge --yes")).await;
+    let new = cluster.add(&cluster.seed(0)).await;
+    cluster.agree().await;
+    succeeds(&all, &words("put c:password rotated --consistency all")).await;
+    let dir = cluster.data_dir(new);
+    eventually("no journal has the secret", GENEROUS, async || {
+        holds(!has_secret(&dir), dir.display())
+    })
+    .await;
+}
+
 fn has_secret(dir: &Path) -> bool {
     let mut files = fs::read_dir(dir.join("store/history"))
         .expect("listed")
@@ -347,5 +430,22 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
         screen.matches("changed").count() == 2
     });
     cluster.reads(1, "c:db", &json!({"pool": 20})).await;
+
+    api.put("c:other", &json!(1)).await.expect("sent");
+    console.press("q\t");
+    console.press("x");
+    types_what_is_asked(&mut console);
+    console.wait_for("the delete", LONG, |screen| {
+        screen.contains("deleted 2 keys")
+    });
+    console.press("h");
+    console.wait_for("both deletes", LONG, |screen| {
+        screen.contains("U revert the last 2 changes")
+    });
+    console.press("U");
+    console.wait_for("the plan", LONG, |screen| {
+        screen.contains("restore 2 keys") && screen.contains("apply it")
+    });
+    console.press("qq");
     quits(&mut console);
 }

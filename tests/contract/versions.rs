@@ -307,7 +307,10 @@ async fn pages_and_times_select_each_version_once() {
     .keys
     .remove(0);
     assert_eq!(
-        Vec::from_iter(part.versions.iter().map(|version| version.at)),
+        part.versions
+            .iter()
+            .map(|version| version.at)
+            .collect::<Vec<_>>(),
         times[1..3]
     );
     assert_eq!(

@@ -78,8 +78,15 @@ async fn the_operator_gets_in_and_sees_who_holds_the_connections() {
         ("RINGD_LIMITS_HEADER_TIMEOUT", "10m"),
         ("RINGD_LIMITS_CONNECTIONS", "64"),
     ];
-    let cluster = Cluster::start_with(3, &limits).await;
+    let mut cluster = Cluster::start_with(3, &limits).await;
+    // the connections of this test end with the processes, and so cannot free a slot later
+    for n in 0..3 {
+        cluster.nodes[n].stop().await;
+        cluster.nodes[n].clear_log();
+        cluster.nodes[n].start(&[]);
+    }
     let (all, mut leaked) = (endpoints(&cluster), Vec::new());
+    succeeds(&all, &["wait"]).await;
     for node in &cluster.nodes {
         while let (connection, true) = idle_client(node.port).await {
             leaked.push(connection);

@@ -57,7 +57,10 @@ async fn members_of_the_release_count_as_missing() {
     let found = history(&cluster).await;
     let versions = &found.keys[0].versions;
     assert_eq!(
-        Vec::from_iter(versions.iter().map(|version| version.clients.len())),
+        versions
+            .iter()
+            .map(|version| version.clients.len())
+            .collect::<Vec<_>>(),
         [0, 1]
     );
     assert!(

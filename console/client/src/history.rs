@@ -11,7 +11,7 @@
 //!     let page = client.history(&query).await?;
 //!     assert!(page.coverage.complete_since.is_some_and(|since| since <= time));
 //!     for key in page.keys {
-//!         if let Planned::Restore(step) = Step::plan(key, time) {
+//!         if let Planned::Restore(step) = Step::plan(key, time, &page.coverage) {
 //!             println!("{}: {:?}", step.key(), client.revert(&step).await?);
 //!         }
 //!     }
@@ -25,8 +25,8 @@
 
 use jiff::Timestamp;
 pub use ringmaster_shared::api::versions::{
-    ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, PurgeResponse, VersionsQuery,
-    VersionsResponse,
+    ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, PastState, PurgeResponse,
+    VersionsQuery, VersionsResponse,
 };
 use ringmaster_shared::{json_text::JsonText, version::ValueType};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
@@ -46,11 +46,13 @@ const ATTEMPTS: usize = 4;
 #[serde(deny_unknown_fields)]
 pub struct Step {
     key: String,
-    /// Of the preview.
+    /// The context that the preview read.
     context: String,
     /// For a key that had no value at the preview: the time of its last change. Its context does not show later ones,
     /// because tombstone GC resets it.
     deleted_at: Option<Timestamp>,
+    /// The time of the preview. `None` if its history was complete for no time, which the caller has accepted.
+    seen_at: Option<Timestamp>,
     /// `None` deletes the key.
     target: Option<Target>,
 }
@@ -88,6 +90,8 @@ pub enum Skip {
     Purged,
     /// Its value came from a write that failed, and may never have taken effect.
     OutcomeUnknown,
+    /// The history does not reach back to its value of that time.
+    Unknown,
     /// No quorum of its replicas has answered.
     Unreadable,
 }
@@ -100,7 +104,7 @@ pub enum Reverted {
     Done,
     /// The key was as the step leaves it, as after an earlier attempt.
     Already,
-    /// The key has changed since the preview, and stays as it is.
+    /// The key has changed since the preview, or the history cannot rule that out any more. It stays as it is.
     Changed,
 }
 
@@ -120,7 +124,7 @@ fn current(history: &KeyHistory) -> impl Iterator<Item = &KeyVersion> {
 }
 
 fn holds(history: &KeyHistory, target: Option<&Target>) -> bool {
-    match Vec::from_iter(current(history))[..] {
+    match current(history).collect::<Vec<_>>()[..] {
         [only] => {
             target.is_some() && only.expires_at.is_none() && Target::of(only).as_ref() == target
         }
@@ -142,14 +146,15 @@ impl Step {
     }
 
     /// For a key in the response to [`Step::query`].
-    pub fn plan(history: KeyHistory, to: Timestamp) -> Planned {
+    pub fn plan(history: KeyHistory, to: Timestamp, coverage: &Coverage) -> Planned {
         let Some(newest) = history.versions.first() else {
             return history
                 .context
                 .map_or(Planned::Skip(Skip::Unreadable), |_| Planned::Equal);
         };
         let then = history.before.as_ref();
-        let then = then.filter(|version| version.expires_at.is_none_or(|deadline| deadline > to));
+        let state = history.state_before.unwrap_or(PastState::Unknown);
+        let then = then.filter(|version| version.expires_at.is_none());
         let target = then.and_then(Target::of);
         let mut values = current(&history)
             .chain(then)
@@ -158,7 +163,8 @@ impl Step {
             _ if history.context.is_none() => Some(Skip::Unreadable),
             _ if values.any(is_lock_value) => Some(Skip::Lock),
             Some(then) if then.purged => Some(Skip::Purged),
-            Some(then) if then.expires_at.is_some() => Some(Skip::Expiring),
+            _ if state == PastState::Expiring => Some(Skip::Expiring),
+            _ if state == PastState::Unknown => Some(Skip::Unknown),
             _ if holds(&history, target.as_ref()) => return Planned::Equal,
             // unless the time names this very version
             Some(then) if then.outcome_unknown && to.duration_since(then.at).as_millis() > 0 => {
@@ -172,6 +178,9 @@ impl Step {
         }
         let step = Self {
             deleted_at: (!history.exists).then_some(newest.at),
+            seen_at: coverage
+                .complete_since
+                .map(|since| since.max(Timestamp::now())),
             context: history.context.unwrap_or_default(),
             key: history.key,
             target,
@@ -181,6 +190,20 @@ impl Step {
         } else {
             Planned::Restore(step)
         }
+    }
+
+    /// Whether the key had no value at the preview, and has certainly not been written since.
+    fn is_still_deleted(&self, now: &KeyHistory, coverage: &Coverage) -> bool {
+        let last = now.versions.first();
+        let has_same_tombstone =
+            last.is_some_and(|last| last.current) && now.context.as_ref() == Some(&self.context);
+        let is_complete = self
+            .seen_at
+            .is_none_or(|seen| coverage.complete_since.is_some_and(|since| since <= seen));
+        let is_unchanged = |deleted_at| {
+            has_same_tombstone || (is_complete && last.is_none_or(|last| last.at <= deleted_at))
+        };
+        !now.exists && self.deleted_at.is_some_and(is_unchanged)
     }
 
     /// The key that it writes.
@@ -231,8 +254,8 @@ impl Client {
                 values: true,
                 ..VersionsQuery::of(Keys::Key(step.key.clone()))
             };
-            let found = self.history(&query).await?.keys.pop();
-            let Some(now) = found.filter(|now| now.context.is_some()) else {
+            let mut found = self.history(&query).await?;
+            let Some(now) = found.keys.pop().filter(|now| now.context.is_some()) else {
                 // for the reason
                 self.read(|node| node.versions(&step.key)).await?;
                 continue;
@@ -240,14 +263,13 @@ impl Client {
             if holds(&now, step.target.as_ref()) {
                 return Ok(Reverted::Already);
             }
-            let last_change = now.versions.first().map(|version| version.at);
-            if now.exists || step.deleted_at.is_none() || last_change > step.deleted_at {
+            if !step.is_still_deleted(&now, &found.coverage) {
                 return Ok(Reverted::Changed);
             }
             context = now.context;
         }
         Err(Error::invalid(format!(
-            "cannot read a steady state of {:?}; try again",
+            "{:?} kept changing, or no quorum responded; try again",
             step.key
         )))
     }

@@ -4,18 +4,20 @@
 //! 2. A quorum read of these keys gives their contexts. It also repairs stale replicas, which journal what they had.
 //! 3. Each member reports its versions and authors of the keys ([`report`]), and [`found`] joins them by their dots.
 //!
-//! [`completeness`] says since when the result lacks no acknowledged write.
+//! [`completeness`] decides since when the result lacks no acknowledged write.
 
 pub mod completeness;
 pub mod found;
 pub(crate) mod report;
 #[cfg(test)]
+#[path = "../tests/history_simulation/mod.rs"]
 mod simulation;
 pub(crate) mod upkeep;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use ringd_base::time::unix_ms;
 use ringd_replication::coordinator::SINGLES_AT_ONCE;
 use ringmaster_shared::{
     api::{
@@ -116,7 +118,11 @@ pub async fn of_cluster(
             report.and_then(|report| report.complete_since.ok_or(Gap::NotCovered)),
         )
     });
-    let own = running.store.journals().rings();
+    // a node without history records no ring
+    let own = node
+        .topology
+        .current()
+        .map(|ring| upkeep::ring_of(&ring, unix_ms()));
     let rings = reports.values().flatten().flat_map(|report| &report.rings);
     let coverage = completeness::of(rings.chain(&own), &journals.collect());
     let mut parts: Vec<_> = reports

@@ -5,7 +5,7 @@
 //! - No failure here reaches a write or a start.
 //! - Appends are not synced. After a power failure, [`position`] reveals that.
 //!
-//! [`entry`] says what is kept, [`segment`] has the files, and [`state`] what is known about them. [`reading`] and
+//! [`entry`] defines what is kept, [`segment`] has the files, and [`state`] what is known about them. [`reading`] and
 //! [`purge`] use them.
 
 pub mod entry;
@@ -43,7 +43,7 @@ const AUTHORS_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Clone, Default)]
 pub struct JournalConfig {
-    /// None begins with another one.
+    /// No prefix is a prefix of another.
     pub prefixes: Vec<String>,
     /// For each prefix.
     pub bytes_max: u64,

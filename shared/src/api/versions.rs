@@ -135,6 +135,23 @@ pub struct KeyHistory {
     /// The version that the key had at `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<KeyVersion>,
+    /// Only with `since`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state_before: Option<PastState>,
+}
+
+/// What a key had at some time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PastState {
+    /// The value of `before`.
+    Present,
+    Absent,
+    /// A value with a TTL, or none.
+    Expiring,
+    /// The history is not complete for that time, and has no version of it.
+    #[serde(other)]
+    Unknown,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

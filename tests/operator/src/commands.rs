@@ -135,7 +135,7 @@ impl Operator {
             Subcommand::Backup => "backup backups".to_owned(),
             Subcommand::Restore if !site.root.join("backups").exists() => return None,
             Subcommand::Restore => format!("restore backups --prefix {KEY}"),
-            Subcommand::Revert => format!("revert {KEY} --to=1h --delete --incomplete"),
+            Subcommand::Revert => format!("revert {KEY} --to=2s --delete --incomplete"),
             Subcommand::Bundle => {
                 let _ = std::fs::remove_file(site.root.join("bundle.json.gz"));
                 "bundle bundle.json.gz".to_owned()
@@ -282,14 +282,21 @@ impl Operator {
             ("bundle" | "backup", [file]) => {
                 (!self.site.root.join(file).exists()).then(|| "there is no file".to_owned())
             }
+            ("revert", _)
+                if !printed.contains("deleted 1 key") && !printed.contains("restored 1 key") =>
+            {
+                None
+            }
             (name @ ("put" | "import" | "del" | "revert"), _) => {
+                let is_present =
+                    matches!(name, "put" | "import") || printed.contains("restored 1 key");
                 for (n, _) in after.all() {
                     if self
                         .site
                         .api(n)
                         .value(KEY)
                         .await
-                        .is_ok_and(|value| value.is_some() == matches!(name, "put" | "import"))
+                        .is_ok_and(|value| value.is_some() == is_present)
                     {
                         return None;
                     }

@@ -68,6 +68,7 @@ fn likely_after(step: Step) -> &'static [Subcommand] {
         Step::Run(At(Standby, _), _) => &[Start],
         Step::Run(At(PlanLeave, _), _) => &[Apply],
         Step::Run(At(Backup, _), _) => &[Restore],
+        Step::Run(At(Put, _), _) => &[Revert],
         Step::Run(..) => &[],
     }
 }

@@ -5,7 +5,7 @@ pub mod revert;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use jiff::{RoundMode, Timestamp, TimestampRound, Unit};
+use jiff::{SignedDuration, Timestamp};
 use ringmaster_client::{
     Client,
     admin::PAGE_MAX,
@@ -78,7 +78,7 @@ pub async fn changes(client: &Client, wanted: &Wanted) -> ringmaster_client::Res
         for key in page.keys {
             known_from = known_from.max(key.versions.last().filter(|_| key.more).map(|v| v.at));
             all.more |= key.more;
-            all.changes.extend(of_key(key));
+            all.changes.extend(of_key(&key));
         }
         if let Keys::Prefix(_) = wanted.keys {
             all.changes
@@ -95,7 +95,7 @@ pub async fn changes(client: &Client, wanted: &Wanted) -> ringmaster_client::Res
 }
 
 /// Without a last version whose predecessor is unknown, unless it is the only one.
-fn of_key(history: KeyHistory) -> Vec<Change> {
+fn of_key(history: &KeyHistory) -> Vec<Change> {
     let before = history.before.as_ref().filter(|_| !history.more);
     let earlier = history.versions.iter().skip(1).map(Some).chain([before]);
     let count = history.versions.len() - usize::from(history.more && history.versions.len() > 1);
@@ -121,12 +121,14 @@ fn weaker(so_far: Option<Coverage>, page: Coverage) -> Coverage {
         .unwrap_or(page)
 }
 
-/// With milliseconds, rounded up: a revert to this text includes the version of that time.
+/// With milliseconds. As an argument, this text stands for the end of its millisecond, so it includes that version.
 pub fn time_text(at: Timestamp) -> String {
-    let up = TimestampRound::new()
-        .smallest(Unit::Millisecond)
-        .mode(RoundMode::Ceil);
-    format!("{:.3}", at.round(up).unwrap_or(at))
+    format!("{at:.3}")
+}
+
+/// The argument for the moment before a version.
+pub fn time_before(at: Timestamp) -> String {
+    format!("{:.9}", at - SignedDuration::from_nanos(1))
 }
 
 impl Change {
@@ -188,7 +190,7 @@ pub fn gaps(coverage: &Coverage) -> String {
             Gap::NotCovered => {
                 format!("the setting history.prefixes of {names} does not cover these keys")
             }
-            Gap::BeginsLater => format!("no earlier journal is whole on {names}"),
+            Gap::BeginsLater => format!("the journals on {names} lack earlier changes"),
             Gap::TooOld => format!("the release on {names} keeps no history"),
             Gap::Gone => format!("{names} left the cluster"),
             Gap::Unreachable => format!("{names} did not answer"),
@@ -196,7 +198,7 @@ pub fn gaps(coverage: &Coverage) -> String {
     };
     let all: Vec<String> = by_gap.into_iter().map(sentence).collect();
     if all.is_empty() {
-        return "no journal began earlier".to_owned();
+        return "history was enabled after that time".to_owned();
     }
     all.join("; ")
 }
@@ -215,7 +217,7 @@ pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String>
         .find(|journal| prefix.starts_with(&journal.prefix))
     else {
         return Some(
-            "history.prefixes does not cover this prefix, so `revert` cannot undo the delete"
+            "history.prefixes does not cover this whole prefix, so `revert` may not undo the delete"
                 .to_owned(),
         );
     };
@@ -230,6 +232,8 @@ pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String>
             format::bytes(needed),
             format::bytes(journal.limit_bytes)
         )
+    } else if sizes.total.expiring > 0 {
+        "history covers this prefix, but not its keys with a TTL; `revert` can restore only the others".to_owned()
     } else {
         "history covers this prefix and has room, so `revert` can undo the delete".to_owned()
     })

@@ -119,7 +119,7 @@ impl Case<'_> {
             match self.advice_if_running(id) {
                 Some(advice) => steps.extend(advice),
                 None if self.may_hang(id) && self.container_of(id).is_none() => {
-                    steps.extend(self.resume_or_start(id))
+                    steps.extend(self.resume_or_start(id));
                 }
                 None => down.push(id),
             }

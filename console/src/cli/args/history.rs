@@ -16,7 +16,7 @@ use super::values::OutputArgs;
 /// Show who changed a key or the keys of a prefix, and when; also deleted keys.
 ///
 /// The cluster keeps this for the prefixes in its setting history.prefixes. A TIME is an age such as 10m, a time of
-/// day in UTC such as 14:07:31, or a whole time such as 2027-01-31T14:07:31Z.
+/// day in UTC such as 14:07:31, or an RFC 3339 time such as 2027-01-31T14:07:31Z.
 #[derive(Debug, Clone, Args)]
 pub struct HistoryArgs {
     /// The key
@@ -31,17 +31,17 @@ pub struct HistoryArgs {
     /// Only the changes up to this time
     #[arg(long, value_name = "TIME", value_parser = past)]
     pub until: Option<Timestamp>,
-    /// At most so many of the latest changes, up to 500
+    /// The number of changes to show, the latest first; at most 500
     #[arg(long, value_name = "NUMBER", default_value_t = ROWS_DEFAULT,
         value_parser = RangedU64ValueParser::<usize>::new().range(1..=CHANGES_MAX as u64))]
     pub limit: usize,
     /// Show what each change did to the value; the token must be allowed to write the keys
     #[arg(long)]
     pub diff: bool,
-    /// Remove all their values from the history, for good; exit 1 if a node still has them
+    /// Remove all their values from the history permanently; exit 1 if a node still has them
     #[arg(long, conflicts_with_all = ["since", "until", "limit", "diff"])]
     pub purge: bool,
-    /// With --purge: do it
+    /// Confirm the purge
     #[arg(long, requires = "purge")]
     pub yes: bool,
     #[command(flatten)]
@@ -130,6 +130,9 @@ fn at_or_before(text: &str, now: Timestamp) -> Result<Timestamp, &'static str> {
         let today = TimeZone::UTC.to_timestamp(today).ok()?;
         Some(today - SignedDuration::from_hours(if today > now + SKEW { 24 } else { 0 }))
     };
+    let decimals = text
+        .split_once('.')
+        .map(|(_, rest)| rest.bytes().take_while(u8::is_ascii_digit).count());
     // 14:07 may be a time of day or an age
     let age = || {
         now.checked_sub(time::duration(text).ok().filter(|_| !text.contains(':'))?)
@@ -137,6 +140,8 @@ fn at_or_before(text: &str, now: Timestamp) -> Result<Timestamp, &'static str> {
     };
     match time::timestamp(text).ok().or_else(of_day).or_else(age) {
         Some(time) if time > now + SKEW => Err("it is in the future"),
+        // `history` prints milliseconds, and a version may come later in its millisecond
+        Some(time) if decimals == Some(3) => Ok(time + SignedDuration::from_nanos(999_999)),
         Some(time) => Ok(time),
         None => Err(
             "expected an age such as 10m, a time of day in UTC such as 14:07:31, or a time such as 2027-01-31T14:07:31Z",
@@ -153,6 +158,7 @@ mod tests {
         let now = "2027-01-31T10:00:00Z".parse().expect("a time");
         for (text, meant) in [
             ("10m", Some("2027-01-31T09:50:00Z")),
+            ("09:07:31.250", Some("2027-01-31T09:07:31.250999999Z")),
             ("09:07:31", Some("2027-01-31T09:07:31Z")),
             ("14:07:31.5Z", Some("2027-01-30T14:07:31.5Z")),
             ("2027-01-31T10:30:00+01:00", Some("2027-01-31T09:30:00Z")),

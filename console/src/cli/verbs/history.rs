@@ -32,23 +32,31 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         .output
         .print(&found, lines(&found.changes, &wanted))?;
     match found.changes.last() {
-        None => report!("no change is known"),
+        None => report!("no change is known{}", prefix_hint(&wanted.keys)),
         Some(last) if found.more => {
             report!(
                 "there are earlier changes; --until {} continues",
-                time_text(last.version.at)
+                history::time_before(last.version.at)
             );
         }
         Some(_) => {}
     }
     if history::is_off(&found.coverage) && matches!(wanted.keys, Keys::Key(_)) {
         report!(
-            "this is only what the key's record knows; to keep its history, add a prefix of it to history.prefixes on all nodes"
+            "history is not enabled for this key, so only its last write is known; to enable it, add a prefix of it to history.prefixes on all nodes"
         );
     } else {
         report!("{}", history::completeness(&found.coverage));
     }
     Ok(exit::OK)
+}
+
+/// For an empty result, whose cause may be a forgotten `--prefix`.
+pub fn prefix_hint(keys: &Keys) -> &'static str {
+    match keys {
+        Keys::Key(_) => " for exactly this key; --prefix selects all keys that begin with it",
+        Keys::Prefix(_) => "",
+    }
 }
 
 fn lines(changes: &[Change], wanted: &Wanted) -> Vec<String> {
@@ -105,11 +113,14 @@ async fn purge(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         .iter()
         .map(|(id, why)| format!("{id}: not purged, {why}"));
     args.output.output.print(&done, purged.chain(failed))?;
+    if done.purged.values().all(|entries| *entries == 0) {
+        report!("no journal that answered had a value{}", prefix_hint(&keys));
+    }
     if done.failed.is_empty() {
         return Ok(exit::OK);
     }
-    let names = format::names(&Vec::from_iter(done.failed.keys()));
+    let names = format::names(&done.failed.keys().collect::<Vec<_>>());
     Err(CliError::failed(format!(
-        "the values may still be on {names}; purge again when that is fixed"
+        "the values may still be on {names}; purge again, and check the result"
     )))
 }

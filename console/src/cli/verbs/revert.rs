@@ -5,12 +5,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::Context;
-use ringmaster_client::{Client, history::Skip};
+use anyhow::{Context, anyhow};
+use jiff::Timestamp;
+use ringmaster_client::{Client, admin::Node, history::Skip};
 use ringmaster_ops::{
     data::history::{
         self,
-        revert::{self, Applied, Count, Preview, Wanted},
+        revert::{self, Applied, Count, Preview, Summary, Wanted},
     },
     doctor::fix::connection_flags,
     format::{self, key_line},
@@ -18,6 +19,7 @@ use ringmaster_ops::{
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
+use super::history::prefix_hint;
 use crate::{
     cli::{
         args::RevertArgs,
@@ -45,8 +47,14 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     if let Some(path) = &args.apply {
         let refuse = |why: anyhow::Error| CliError::refused(format!("{}: {why:#}", path.display()));
         let plan = File::open(path).map_err(|error| refuse(error.into()))?;
-        let steps = revert::check(&plan).map_err(refuse)?;
-        let exit = apply(client, (&plan, steps), None, output).await?;
+        let (cluster, summary) = revert::check(&plan).map_err(refuse)?;
+        let here = client.read(Node::status).await?.cluster.cluster_id;
+        if here != cluster {
+            return Err(refuse(anyhow!(
+                "it is for cluster {cluster}, and the endpoint belongs to {here}"
+            )));
+        }
+        let exit = apply(client, (&plan, summary), None, output).await?;
         // it holds values, and the operator has not chosen its place
         if path
             .file_name()
@@ -73,21 +81,25 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     if args.yes {
         return apply(
             client,
-            (plan.as_file(), preview.steps()),
+            (plan.as_file(), preview.summary()),
             Some(&preview),
             output,
         )
         .await;
     }
-    let path = save(plan, args.plan.as_deref(), preview.steps())?;
+    let path = save(plan, args.plan.as_deref(), preview.summary().steps)?;
     output.json(&Document {
         preview: Some(&preview),
         plan: path.as_deref(),
         applied: None,
     })?;
-    match path.filter(|_| preview.steps() > 0) {
-        None => report!("there is nothing to do"),
-        Some(_) if args.plan.is_some() => report!("this is only the plan, nothing was changed"),
+    match path.filter(|_| preview.summary().steps > 0) {
+        None if preview.skipped.is_empty() && preview.created.count == 0 => report!(
+            "nothing differs from that time{}",
+            prefix_hint(&wanted.keys)
+        ),
+        None => report!("the plan changes no key"),
+
         Some(path) => {
             let endpoints = format::shell_word(&client.endpoints().join(","));
             let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
@@ -127,7 +139,7 @@ fn save(plan: NamedTempFile, place: Option<&Path>, steps: u64) -> anyhow::Result
         .is_none_or(|old| old.is_file() && (old.len() == 0 || is_plan()));
     anyhow::ensure!(
         is_free,
-        "{} exists, and is no plan of a revert",
+        "{} exists, and is not a revert plan",
         place.display()
     );
     plan.persist(place)
@@ -139,7 +151,7 @@ fn check(preview: &Preview, wanted: &Wanted, may_be_incomplete: bool) -> Result<
     if let Some(unreadable) = preview.skipped.get(&Skip::Unreadable) {
         let keys = format::plural(unreadable.count as usize, "key");
         return Err(CliError::refused(format!(
-            "{keys} cannot be read, such as {:?}; `ringmaster doctor` says why",
+            "{keys} cannot be read, such as {:?}; run `ringmaster doctor`",
             unreadable.keys[0]
         )));
     }
@@ -149,10 +161,13 @@ fn check(preview: &Preview, wanted: &Wanted, may_be_incomplete: bool) -> Result<
     let mut why = history::completeness(&preview.coverage);
     if preview.coverage.complete_since.is_some() {
         why = format!(
-            "{why}, and not since {:.3}: {}",
+            "{why}, which is after {:.3}: {}",
             wanted.to,
             history::gaps(&preview.coverage)
         );
+    }
+    if !may_be_incomplete && history::is_off(&preview.coverage) {
+        return Err(CliError::refused(history::gaps(&preview.coverage)));
     }
     if !may_be_incomplete {
         return Err(CliError::refused(format!(
@@ -161,6 +176,14 @@ fn check(preview: &Preview, wanted: &Wanted, may_be_incomplete: bool) -> Result<
     }
     report!("warning: {why}");
     Ok(())
+}
+
+/// A time between two versions of one millisecond needs all its digits.
+fn shown(time: Timestamp) -> String {
+    match time.subsec_nanosecond() % 1_000_000 {
+        ..=0xffff if time.subsec_nanosecond() > 0 => format!("{time:.9}"),
+        _ => history::time_text(time),
+    }
 }
 
 fn group(count: &Count, heading: impl FnOnce(String) -> String) -> Vec<String> {
@@ -181,7 +204,7 @@ fn group(count: &Count, heading: impl FnOnce(String) -> String) -> Vec<String> {
 }
 
 fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
-    let mut lines = vec![format!("back to {:.3}", wanted.to)];
+    let mut lines = vec![format!("back to {}", shown(wanted.to))];
     lines.extend(group(&preview.restore, |keys| format!("restore {keys}")));
     lines.extend(group(&preview.delete, |keys| {
         format!("delete {keys} that had no value then")
@@ -192,7 +215,8 @@ fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
     for (why, count) in &preview.skipped {
         let why = match why {
             Skip::Lock => "locks belong to running processes",
-            Skip::Expiring => "the value had a TTL",
+            Skip::Expiring => "the value had a TTL, if there was one",
+            Skip::Unknown => "the history does not have the value of that time",
             Skip::Purged => "the value was purged",
             _ => "the write of that value failed; to restore it anyway, give its time",
         };
@@ -203,27 +227,28 @@ fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
 
 async fn apply(
     client: &Client,
-    (plan, steps): (&File, u64),
+    (plan, summary): (&File, Summary),
     preview: Option<&Preview>,
     output: Output,
 ) -> Result<Exit> {
     let mut applied = Applied::default();
-    let ended = revert::apply(client, plan, steps, OBSERVER, &mut applied).await;
+    let ended = revert::apply(client, plan, summary.steps, OBSERVER, &mut applied).await;
     let keys = |count: u64| format::plural(count as usize, "key");
     let written = applied.restored + applied.deleted;
     if let Err(error) = ended {
         let done = keys(written);
         return Err(CliError::failed(format!(
-            "{error:#}; reverted at least {done}, run the command again for the rest"
+            "{error:#}; the revert of {done} is confirmed; run the command again for the rest"
         )));
     }
     let mut lines = vec![format!("restored {}", keys(applied.restored))];
     lines.extend((applied.deleted > 0).then(|| format!("deleted {}", keys(applied.deleted))));
     lines.extend(
-        (applied.already > 0).then(|| format!("found {} reverted already", keys(applied.already))),
+        (applied.already > 0)
+            .then(|| format!("{} had been reverted before", keys(applied.already))),
     );
     lines.extend(group(&applied.changed, |keys| {
-        format!("left {keys} that changed after the preview")
+        format!("skipped {keys} that changed after the preview, or may have; preview again to revert those")
     }));
     output.print(
         &Document {
@@ -233,13 +258,8 @@ async fn apply(
         },
         lines,
     )?;
-    let skipped = |why| {
-        preview
-            .and_then(|preview| preview.skipped.get(&why))
-            .map_or(0, |keys| keys.count)
-    };
-    let left = applied.changed.count + skipped(Skip::Purged) + skipped(Skip::OutcomeUnknown);
-    let why = format!("did not revert {}", keys(left));
+    let left = applied.changed.count + summary.lost;
+    let why = format!("{} could not be reverted", keys(left));
     match (left, written) {
         (0, _) => Ok(exit::OK),
         (_, 0) => Err(CliError::refused(why)),

@@ -61,7 +61,9 @@ pub(super) fn apply(ctx: &mut Context, mut planned: Subcommand) -> Result<(), St
 }
 
 pub(super) fn printed(ctx: &mut Context, line: String) {
-    if let Some(output) = &mut ctx.output {
+    // its panel says that, and names the key in place of a flag
+    let is_for_shell = line.starts_with("ringmaster: this is only the plan");
+    if let Some(output) = ctx.output.as_mut().filter(|_| !is_for_shell) {
         push_bounded(&mut output.lines, LINES_MAX, line);
     }
 }
@@ -113,7 +115,7 @@ pub(super) fn act(ctx: &mut Context, action: Action) {
             });
         }
         (Action::Enter | Action::Back | Action::Quit, _) if output.has_succeeded.is_some() => {
-            ctx.output = None
+            ctx.output = None;
         }
         _ => {}
     }

@@ -30,6 +30,8 @@ use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition, history};
 use ringmaster_ops::{data::lifetime::Lifetime, format};
 
+use ringmaster_shared::folder::DELIMITERS;
+
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
 };
@@ -115,6 +117,8 @@ pub struct Data {
     pub shows_log: bool,
     /// Shown in place of the browser.
     pub history: Option<ChangeList>,
+    /// The folder that the operator has just deleted. Until the next key, it counts as selected for its history.
+    deleted_folder: Option<String>,
     pub scroll: Scroll,
     /// Of the tree, the list and the edited text.
     windows: [Window; 3],
@@ -159,6 +163,11 @@ impl Data {
         let listed = self.key.is_empty().then_some(self.browser.folder.as_str());
         match self.selected_folder(ctx).or(listed) {
             Some(folder) => history::Keys::Prefix(folder.to_owned()),
+            None if DELIMITERS.iter().any(|end| self.key.ends_with(end))
+                && self.content().is_none() =>
+            {
+                history::Keys::Prefix(self.key.clone())
+            }
             None => history::Keys::Key(self.key.clone()),
         }
     }
@@ -186,6 +195,7 @@ impl Screen for Data {
             return list.act(ctx, action);
         }
         let (key, mut result) = (self.key.clone(), Ok(()));
+        let deleted_folder = self.deleted_folder.take().map(history::Keys::Prefix);
         self.is_pinned = false;
         match action {
             Action::Enter if self.is_in_tree(ctx) || self.subfolder.is_some() => {
@@ -223,7 +233,10 @@ impl Screen for Data {
             Action::KeepSibling => result = siblings::keep(self, ctx),
             Action::NextKeyWithSiblings => result = siblings::open_next(self, ctx),
             Action::OpenHistory => {
-                self.history = Some(ChangeList::of(self.selected_keys(ctx), ctx))
+                self.history = Some(ChangeList::of(
+                    deleted_folder.unwrap_or_else(|| self.selected_keys(ctx)),
+                    ctx,
+                ));
             }
             Action::ToggleLog => self.shows_log = !self.shows_log,
             Action::Open(ScreenId::Ring) if !key.is_empty() && ctx.shown().topology.is_some() => {
@@ -306,8 +319,12 @@ impl Screen for Data {
         (!text.is_empty()).then_some(text)
     }
 
-    fn set_filter(&mut self, _: &mut Context, text: &str) {
-        self.find(text);
+    fn set_filter(&mut self, ctx: &mut Context, text: &str) {
+        match &mut self.history {
+            Some(list) if list.keys.prefix() == text => {}
+            Some(list) => *list = ChangeList::of(history::Keys::Prefix(text.to_owned()), ctx),
+            None => self.find(text),
+        }
     }
 
     fn poll(&mut self, ctx: &mut Context, _: bool) {

@@ -53,7 +53,7 @@ impl Screen for Overview {
                 keep_side(ctx, kept.saturating_add_signed(by));
             }
             (Action::OnNode(_) | Action::Search, Some(_)) => {
-                ctx.notify(Tone::Quiet, "Members (2) has the nodes of this cluster")
+                ctx.notify(Tone::Quiet, "Members (2) has the nodes of this cluster");
             }
             (Action::NextNode, _) => {
                 ctx.is_choosing_node = true;

@@ -2,7 +2,10 @@
 //!
 //! A member does so with its journals, and the node that was asked does the same with the members' results.
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::{
+    cmp::{Ordering, Reverse},
+    collections::HashMap,
+};
 
 use bytes::Bytes;
 use ringd_storage::journal::entry::{Authors, Entry, Version};
@@ -30,74 +33,127 @@ pub struct Window {
     pub has_values: bool,
 }
 
+/// A version, and how long the key is known to have had it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Known {
+    pub version: Version,
+    /// The latest write that found it on a replica, or its own.
+    pub seen: Hlc,
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Found {
     /// Those after `since`, the highest rank first. It has one more than the window, to show what the last replaced.
-    pub versions: Vec<Version>,
+    pub versions: Vec<Known>,
     /// There are further ones.
     pub is_cut: bool,
-    /// The one with the highest rank up to `since`.
-    pub before: Option<Version>,
+    /// The timestamp of the first version after `since`, and whether that had a TTL.
+    pub first: Option<(Hlc, bool)>,
+    /// The one with the highest rank up to `since`, of those that may have lasted until then.
+    pub before: Option<Known>,
     pub authors: Vec<Authors>,
 }
 
 #[derive(Default)]
 pub struct Gathering {
-    versions: HashMap<Dot, Version>,
+    versions: HashMap<Dot, Known>,
     authors: Vec<Authors>,
 }
 
-fn size(version: &Version) -> usize {
-    VERSION_BYTES + version.sibling.value.as_ref().map_or(0, Value::len)
-}
+impl Known {
+    fn size(&self) -> usize {
+        VERSION_BYTES + self.version.sibling.value.as_ref().map_or(0, Value::len)
+    }
 
-/// Of two copies of one write, the higher one says more: an expiry or a purge has taken the value of the other.
-fn detail(version: &Version) -> (bool, bool, Option<u64>) {
-    let sibling = &version.sibling;
-    (
-        sibling.value.is_some(),
-        version.is_purged,
-        sibling.deadline().or(sibling.expired_at),
-    )
+    fn by_rank(&self, other: &Self) -> Ordering {
+        self.version
+            .sibling
+            .rank()
+            .cmp(&other.version.sibling.rank())
+    }
+
+    pub fn deadline(&self) -> Option<u64> {
+        let sibling = &self.version.sibling;
+        sibling.deadline().or(sibling.expired_at)
+    }
+
+    /// False for a lasting value that no write from `hlc` on has found: a gap of the journals may hide its delete.
+    pub fn may_have_lasted(&self, hlc: Hlc) -> bool {
+        self.seen >= hlc || !self.has_value() || self.deadline().is_some()
+    }
+
+    pub fn has_value(&self) -> bool {
+        self.version.is_purged || self.version.sibling.value.is_some()
+    }
+
+    /// Of two copies of one write, the higher one is kept: an expiry or a purge has taken the value of the other.
+    fn detail(&self) -> (bool, bool, Option<u64>) {
+        (
+            self.version.sibling.value.is_some(),
+            self.version.is_purged,
+            self.deadline(),
+        )
+    }
 }
 
 impl Gathering {
     pub fn add(&mut self, entry: Entry, window: &Window) {
-        let is_within = |hlc| window.until.is_none_or(|until| hlc <= until);
+        let seen = entry.hlc();
         match entry {
-            Entry::Authors(authors) => self
-                .authors
-                .extend(is_within(authors.hlc).then_some(authors)),
+            Entry::Authors(_) if window.until.is_some_and(|until| seen > until) => {}
+            Entry::Authors(authors) => self.authors.push(authors),
             Entry::Versions(versions) => {
-                for mut version in versions.into_iter().filter(|v| is_within(v.sibling.hlc)) {
-                    if let Some(value) = version
-                        .sibling
-                        .value
-                        .as_mut()
-                        .filter(|_| !window.has_values)
-                    {
-                        *value = Value::new(value.value_type(), Bytes::new(), value.deadline());
-                    }
-                    let known = self.versions.get(&version.sibling.dot);
-                    if known.is_none_or(|known| detail(known) < detail(&version)) {
-                        self.versions.insert(version.sibling.dot.clone(), version);
-                    }
+                for version in versions {
+                    self.add_version(Known { version, seen }, window);
                 }
             }
         }
     }
 
+    /// Adds a version that a replica still stores.
+    pub fn add_stored(&mut self, version: Version, window: &Window) {
+        self.add_version(
+            Known {
+                version,
+                seen: Hlc(u64::MAX),
+            },
+            window,
+        );
+    }
+
+    fn add_version(&mut self, mut new: Known, window: &Window) {
+        let sibling = &mut new.version.sibling;
+        if window.until.is_some_and(|until| sibling.hlc > until) {
+            return;
+        }
+        if let Some(value) = sibling.value.as_mut().filter(|_| !window.has_values) {
+            *value = Value::new(value.value_type(), Bytes::new(), value.deadline());
+        }
+        if let Some(known) = self.versions.get_mut(&sibling.dot) {
+            known.seen = known.seen.max(new.seen);
+            if known.detail() < new.detail() {
+                known.version = new.version;
+            }
+        } else {
+            self.versions.insert(sibling.dot.clone(), new);
+        }
+    }
+
     pub fn finish(mut self, window: &Window) -> Found {
         let is_after = |hlc| Some(hlc) > window.since;
-        let (mut versions, earlier): (Vec<_>, Vec<_>) = self
-            .versions
-            .into_values()
-            .partition(|v| is_after(v.sibling.hlc));
-        versions.sort_unstable_by(|a, b| b.sibling.rank().cmp(&a.sibling.rank()));
+        let all = self.versions.into_values();
+        let (mut versions, mut earlier): (Vec<_>, Vec<_>) =
+            all.partition(|known| is_after(known.version.sibling.hlc));
+        earlier.retain(|known| known.may_have_lasted(Hlc(window.since.unwrap_or_default().0 + 1)));
+        let first = versions
+            .iter()
+            .map(|known| (known.version.sibling.hlc, known.deadline().is_some()))
+            .min();
+        versions.sort_unstable_by(|a, b| b.by_rank(a));
         let mut bytes = 0;
-        let fitting = versions.iter().take(window.versions).take_while(|version| {
+        let fitting = versions.iter().take(window.versions).take_while(|known| {
             let has_room = bytes <= PAGE_BYTES;
-            bytes += size(version);
+            bytes += known.size();
             has_room
         });
         let kept = fitting.count() + 1;
@@ -113,9 +169,8 @@ impl Gathering {
         Found {
             versions,
             is_cut,
-            before: earlier
-                .into_iter()
-                .max_by(|a, b| a.sibling.rank().cmp(&b.sibling.rank())),
+            first,
+            before: earlier.into_iter().max_by(Known::by_rank),
             authors: self.authors,
         }
     }
@@ -123,7 +178,12 @@ impl Gathering {
 
 impl Found {
     pub fn bytes(&self) -> usize {
-        let versions: usize = self.versions.iter().chain(&self.before).map(size).sum();
+        let versions: usize = self
+            .versions
+            .iter()
+            .chain(&self.before)
+            .map(Known::size)
+            .sum();
         let clients = self.authors.iter().map(|authors| authors.clients.len());
         versions + clients.sum::<usize>() * VERSION_BYTES
     }
@@ -134,25 +194,25 @@ impl Found {
         current: Option<&Record>,
         window: &Window,
     ) -> Self {
-        let (mut all, mut authors, mut cut_at) = (Gathering::default(), Vec::new(), usize::MAX);
+        let (mut all, mut authors, mut firsts) = (Gathering::default(), Vec::new(), Vec::new());
+        let mut cut_at = usize::MAX;
         for part in parts {
             if part.is_cut {
                 cut_at = cut_at.min(part.versions.len());
             }
             authors.extend(part.authors);
-            all.add(
-                Entry::Versions(part.versions.into_iter().chain(part.before).collect()),
-                window,
-            );
+            firsts.extend(part.first);
+            for known in part.versions.into_iter().chain(part.before) {
+                all.add_version(known, window);
+            }
         }
-        let current = current.iter().flat_map(|record| record.siblings.clone());
-        all.add(
-            Entry::Versions(current.map(Version::from).collect()),
-            window,
-        );
+        for sibling in current.iter().flat_map(|record| record.siblings.clone()) {
+            all.add_stored(sibling.into(), window);
+        }
         let mut found = all.finish(window);
         found.versions.truncate(cut_at);
         found.is_cut |= cut_at < usize::MAX;
+        found.first = firsts.into_iter().chain(found.first).min();
         Self { authors, ..found }
     }
 

@@ -5,10 +5,7 @@ use std::{cmp::Reverse, collections::HashSet};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ringd_storage::{
     Store,
-    journal::{
-        Journals, Reader, Ring,
-        entry::{Entry, Version},
-    },
+    journal::{Journals, Reader, Ring, entry::Version},
 };
 use ringmaster_shared::{api::versions::Keys, clock::Hlc, key::Key, version::Record};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -25,6 +22,8 @@ pub enum Question {
     Changed(String, Page),
     Versions(String, Vec<Key>, Window),
     Purge(Keys, Hlc),
+    /// The purges that the member remembers.
+    Purges,
 }
 
 /// Which of the keys that have changed.
@@ -94,6 +93,7 @@ pub fn answer(store: &Store, question: &Question) -> Option<String> {
                 window,
             ))
         }
+        Question::Purges => encode(&journals.purges()),
         Question::Purge(keys, through) => {
             let purged = journals.purge(keys, *through);
             encode(&purged.map_err(|error| format!("it cannot rewrite its journal: {error}")))
@@ -131,7 +131,9 @@ pub(super) fn versions(
         let stored = stored(key).unwrap_or_default();
         let mut stored: Vec<_> = stored.siblings.into_iter().map(Version::from).collect();
         journals.hide_purged(key, &mut stored);
-        gathering.add(Entry::Versions(stored), window);
+        for version in stored {
+            gathering.add_stored(version, window);
+        }
         let found = gathering.finish(window);
         bytes += found.bytes();
         all.push(found);

@@ -1,12 +1,19 @@
-//! Keeps the journals of this node in order: records each ring, appends the authors, and deletes what is too old.
+//! Keeps the journals of this node in order: records each ring, appends the authors, repeats the purges that it has
+//! missed, and deletes what is too old.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use ringd_base::time::unix_ms;
 use ringd_storage::journal::Ring;
-use ringmaster_shared::{quorum::quorum_size, topology::Topology};
+use ringmaster_shared::{
+    api::versions::{Gap, Keys},
+    clock::Hlc,
+    quorum::quorum_size,
+    topology::Topology,
+};
 use tokio::{task::spawn_blocking, time::interval};
 
+use super::{ANSWER_TIME, ask, report::Question};
 use crate::{SharedNode, stage::Running};
 
 /// In runs of one second.
@@ -26,6 +33,26 @@ pub(super) fn ring_of(topology: &Topology, seen_ms: u64) -> Ring {
     }
 }
 
+/// A node that is new, or was away, may have values that the others have purged. Returns whether another member answered.
+async fn learn_purges(node: &SharedNode, running: &Running) -> bool {
+    let mut reports = ask::<Vec<(Keys, Hlc)>>((node, running), Question::Purges, ANSWER_TIME).await;
+    reports.remove(&node.facts.id);
+    let has_answer = reports
+        .values()
+        .any(|report| *report != Err(Gap::Unreachable));
+    let (theirs, journals) = (
+        reports.into_values().flatten().flatten().collect(),
+        running.store.journals().clone(),
+    );
+    let learned = spawn_blocking(move || journals.learn_purges(theirs)).await;
+    if let Ok(Err(error)) = learned {
+        tracing::warn!(
+            "cannot repeat the purges of the other members in the key history: {error}; purge again"
+        );
+    }
+    has_answer
+}
+
 pub async fn run(node: SharedNode, running: Arc<Running>) {
     let journals = running.store.journals();
     if !journals.has_files() {
@@ -33,7 +60,7 @@ pub async fn run(node: SharedNode, running: Arc<Running>) {
     }
     let (mut rings, mut ticks) = (node.topology.watch(), interval(Duration::from_secs(1)));
     rings.mark_changed();
-    let mut runs = 0;
+    let (mut runs, mut knows_purges) = (0, false);
     loop {
         tokio::select! {
             biased;
@@ -44,6 +71,7 @@ pub async fn run(node: SharedNode, running: Arc<Running>) {
             }
             _ = ticks.tick() => {
                 runs += 1;
+                knows_purges = knows_purges || learn_purges(&node, &running).await;
                 // by then the other members answer
                 let now = if runs % REMOVE_EVERY == 0 { Some(node.cluster_time_ms().await) } else { None };
                 let (journals, has_space) = (journals.clone(), !running.store.is_read_only());

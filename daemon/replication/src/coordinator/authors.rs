@@ -61,7 +61,7 @@ impl Inner {
 /// What the driver gathers about a write whose clients are known.
 pub struct Authorship {
     clients: Vec<ClientId>,
-    /// What the key had; a value without a TTL if any replica says so.
+    /// What the key had; a value without a TTL if any replica reports one.
     old: Presence,
     /// What the write stores, as far as its request shows.
     new: Presence,

@@ -45,7 +45,7 @@ impl From<Sibling> for Version {
 }
 
 impl Entry {
-    /// Of its latest write.
+    /// The timestamp of its latest write.
     pub fn hlc(&self) -> Hlc {
         match self {
             Self::Versions(all) => all.iter().map(|v| v.sibling.hlc).max().unwrap_or_default(),

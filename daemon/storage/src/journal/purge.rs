@@ -24,36 +24,46 @@ pub const NAME: &str = "purges";
 const TEMP: &str = "purges.new";
 const REMEMBERED_MAX: usize = 1000;
 
-/// Each with the timestamp up to which it applies; the oldest first.
+/// Each with the timestamp up to which it applies; the latest first.
 #[derive(Default)]
 pub struct Purges(Vec<(Keys, Hlc)>);
 
 impl Purges {
+    /// If the file is lost, the other members have the purges.
     pub fn load(dir: &Path) -> Self {
         let bytes = fs::read(dir.join(NAME)).unwrap_or_default();
         Self(postcard::from_bytes(&bytes).unwrap_or_default())
     }
 
+    /// The timestamp up to which the values of this key are purged.
+    fn through(&self, key: &str) -> Option<Hlc> {
+        let applying = self.0.iter().filter(|(keys, _)| keys.contains(key));
+        applying.map(|(_, through)| *through).max()
+    }
+
     pub fn apply(&self, key: &Key, versions: &mut [Version]) {
-        let applying = self
-            .0
-            .iter()
-            .filter(|(keys, _)| keys.contains(key.as_str()));
-        if let Some(through) = applying.map(|(_, through)| *through).max() {
+        if let Some(through) = self.through(key.as_str()) {
             remove_values(versions, through);
         }
     }
 
-    /// Returns the content of the file.
-    fn add(&mut self, keys: &Keys, through: Hlc) -> io::Result<Vec<u8>> {
-        self.0
-            .retain(|earlier| earlier.0 != *keys || earlier.1 > through);
-        self.0
-            .drain(..self.0.len().saturating_sub(REMEMBERED_MAX - 1));
-        if !broken("history-purge") {
-            self.0.push((keys.clone(), through));
+    /// Returns whether it is new, and recent enough to be remembered.
+    fn add(&mut self, keys: &Keys, through: Hlc) -> bool {
+        if self
+            .0
+            .iter()
+            .any(|known| known.0 == *keys && known.1 >= through)
+            || broken("history-purge")
+        {
+            return false;
         }
-        postcard::to_allocvec(&self.0).map_err(io::Error::other)
+        self.0.retain(|earlier| earlier.0 != *keys);
+        self.0.insert(
+            self.0.partition_point(|known| known.1 > through),
+            (keys.clone(), through),
+        );
+        self.0.truncate(REMEMBERED_MAX);
+        self.0.last().is_some_and(|oldest| oldest.1 <= through)
     }
 }
 
@@ -73,33 +83,49 @@ impl Journals {
         self.purges.lock().apply(key, versions);
     }
 
+    pub fn purges(&self) -> Vec<(Keys, Hlc)> {
+        self.purges.lock().0.clone()
+    }
+
     /// Removes the values of these keys, durably, and refuses those up to `through` from now on. Returns the number of
     /// entries that had one. Blocking.
     pub fn purge(&self, keys: &Keys, through: Hlc) -> io::Result<u64> {
-        if !self.has_files() {
+        self.purges.lock().add(keys, through);
+        // also those of a coordinator whose clock was ahead
+        self.remove(keys.prefix(), &Purges(vec![(keys.clone(), Hlc(u64::MAX))]))
+    }
+
+    /// Repeats those purges of other members that this node has missed. Blocking.
+    pub fn learn_purges(&self, mut theirs: Vec<(Keys, Hlc)>) -> io::Result<u64> {
+        theirs.retain(|(keys, through)| self.purges.lock().add(keys, *through));
+        if theirs.is_empty() {
             return Ok(0);
         }
+        self.remove("", &Purges(theirs))
+    }
+
+    fn remove(&self, prefix: &str, purges: &Purges) -> io::Result<u64> {
         let mut indexes = self.indexes.lock();
         *indexes = Indexes::default();
-        let remembered = self.purges.lock().add(keys, through)?;
+        let remembered = postcard::to_allocvec(&self.purges()).map_err(io::Error::other)?;
         drop(fs::create_dir(&self.dir));
-        durable::replace(&self.dir, NAME, TEMP, &remembered)?;
+        durable::replace_secret(&self.dir, NAME, TEMP, &remembered)?;
         let mut state = self.state.lock();
-        let segments = state.segments_for(keys.prefix());
+        let segments = state.segments_for(prefix);
         for (id, _) in &segments {
             state.seal(*id);
         }
         drop(state);
         let each = segments
             .into_iter()
-            .map(|(id, len)| self.rewrite(id, len, keys));
+            .map(|(id, len)| self.rewrite(id, len, purges));
         let removed = each.sum::<io::Result<u64>>();
         self.save();
         sync_dir(&self.dir).and(removed)
     }
 
     /// Damaged parts are dropped, because they may hold the value.
-    fn rewrite(&self, id: SegmentId, len: u64, keys: &Keys) -> io::Result<u64> {
+    fn rewrite(&self, id: SegmentId, len: u64, purges: &Purges) -> io::Result<u64> {
         let path = self.dir.join(id.name());
         let old = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
@@ -107,9 +133,12 @@ impl Journals {
         };
         let (mut new, mut removed) = (Vec::with_capacity(old.len()), 0);
         let is_intact = segment::visit(&old, |_, frame| {
-            let selected = keys.contains(frame.key).then(|| frame.entry()).flatten();
-            if let (Some(Entry::Versions(mut versions)), Ok(key)) = (selected, Key::new(frame.key))
-                && remove_values(&mut versions, Hlc(u64::MAX))
+            let selected = purges
+                .through(frame.key)
+                .and_then(|through| Some((frame.entry()?, through)));
+            if let (Some((Entry::Versions(mut versions), through)), Ok(key)) =
+                (selected, Key::new(frame.key))
+                && remove_values(&mut versions, through)
             {
                 removed += 1;
                 segment::push_frame(&mut new, &key, &Entry::Versions(versions));

@@ -144,7 +144,7 @@ impl Reader<'_> {
     }
 
     /// From this time on, it has all that this replica acknowledged; `None` if the setting does not cover its prefix.
-    /// Call it last, because a visit may meet damage.
+    /// Call it last, because reading may detect corruption.
     pub fn complete_since(&self) -> Option<u64> {
         let journal = self.journals.covering(self.prefix)?;
         Some(self.journals.state.lock().complete_since(journal))

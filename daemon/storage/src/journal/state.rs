@@ -1,6 +1,6 @@
 //! The segments of all journals, since when each journal is complete, and the file `state`, which records both.
 //!
-//! The directory says which segments exist. The file only reveals those that were deleted or truncated, so its loss
+//! The directory lists which segments exist. The file only reveals those that were deleted or truncated, so its loss
 //! costs no entry, but counts as a gap.
 
 use std::{
@@ -72,7 +72,7 @@ pub struct State {
     /// Why the last append has failed, if it has.
     pub failure: Option<String>,
     is_saved: bool,
-    /// How many this process has noted.
+    /// The number of gaps that this process has noted.
     gaps: u64,
 }
 
@@ -292,7 +292,7 @@ impl State {
     /// A segment takes entries for a part of `max_age`, so it is deleted at most that much too late.
     pub fn remove_old(&mut self, dir: &Path, max_age: u64, now: u64) {
         let span = max_age / SEGMENTS;
-        for id in Vec::from_iter(self.known.segments.keys().copied()) {
+        for id in self.known.segments.keys().copied().collect::<Vec<_>>() {
             let age = now.saturating_sub(id.created_ms);
             if age >= max_age.saturating_add(span) {
                 self.seal(id);

@@ -144,7 +144,12 @@ async fn a_busy_prefix_stays_within_its_bytes_and_evicts_no_other() {
     assert!(complete_since(&store, "calm/") < began && complete_since(&store, "busy/") > began);
     assert_eq!(entries(&store, "calm/k"), [[1]]);
     assert_eq!(
-        Vec::from_iter(store.stats().journals.iter().map(|journal| journal.full)),
+        store
+            .stats()
+            .journals
+            .iter()
+            .map(|journal| journal.full)
+            .collect::<Vec<_>>(),
         [true, false]
     );
 }

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use ringmaster_shared::api::versions::{ChangeKind, VersionsResponse};
+use ringmaster_shared::{
+    api::versions::{ChangeKind, VersionsResponse},
+    json_text::JsonText,
+};
 
 use super::record::Op;
 use crate::{client::Api, history::Recorder};
@@ -43,7 +46,7 @@ pub async fn check(recorder: &Recorder, api: &Api) -> usize {
             let value = Some(write.id.to_string());
             let is_shown = versions
                 .iter()
-                .any(|v| v.value.as_ref().map(|v| v.as_str()) == value.as_deref());
+                .any(|v| v.value.as_ref().map(JsonText::as_str) == value.as_deref());
             assert!(
                 write.deletes || is_shown,
                 "the history lacks {op}: {found:#?}"

@@ -55,7 +55,7 @@ fn text(version: &KeyVersion) -> Option<String> {
 /// The lines may contain control characters.
 pub fn lines(change: &Change) -> Vec<(Mark, String)> {
     let (new, old) = (&change.version, change.previous.as_ref());
-    let old = old.filter(|_| new.change != ChangeKind::Created);
+    let old = old.filter(|_| ![ChangeKind::Created, ChangeKind::Written].contains(&new.change));
     let texts = [old.and_then(text), text(new)];
     let notes = [
         (

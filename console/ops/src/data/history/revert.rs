@@ -15,9 +15,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::{
     Client,
-    admin::Retry,
+    admin::{Node, Retry},
     history::{Coverage, Keys, Planned, Reverted, Skip, Step},
 };
+use ringmaster_shared::text::strip_bom;
 use serde::{Deserialize, Serialize};
 
 use super::weaker;
@@ -79,14 +80,29 @@ pub struct Applied {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Line {
-    Revert { to: Timestamp },
+    Revert { cluster_id: String, to: Timestamp },
     Step(Step),
-    End { steps: u64 },
+    End(Summary),
+}
+
+/// The last line of a plan.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Summary {
+    pub steps: u64,
+    /// Keys that have no step because their earlier value is lost or in doubt.
+    pub lost: u64,
 }
 
 impl Preview {
-    pub fn steps(&self) -> u64 {
-        self.restore.count + self.delete.count
+    pub fn summary(&self) -> Summary {
+        let lost = [Skip::Purged, Skip::OutcomeUnknown, Skip::Unknown];
+        Summary {
+            steps: self.restore.count + self.delete.count,
+            lost: lost
+                .iter()
+                .filter_map(|why| Some(self.skipped.get(why)?.count))
+                .sum(),
+        }
     }
 
     pub fn is_complete(&self, to: Timestamp) -> bool {
@@ -108,7 +124,12 @@ pub async fn preview(
         serde_json::to_writer(&mut out, line)?;
         out.write_all(b"\n")
     };
-    write(&Line::Revert { to: wanted.to })?;
+    // without retries, so that a wrong endpoint fails at once
+    let cluster_id = client.read(Node::status).await?.cluster.cluster_id;
+    write(&Line::Revert {
+        cluster_id,
+        to: wanted.to,
+    })?;
     let (mut preview, mut query) = (
         Preview::default(),
         Step::query(wanted.keys.clone(), wanted.to),
@@ -116,16 +137,16 @@ pub async fn preview(
     let (mut meter, mut keys) = ((observer.begin)("compared"), 0);
     let patient = client.with_retry(Retry::new(PATIENCE).reporting(observer.notice));
     loop {
-        // a wrong endpoint fails at once
         let is_first = query.after.is_none();
-        let page = if is_first { client } else { &patient }
-            .history(&query)
-            .await?;
-        preview.coverage = weaker((!is_first).then_some(preview.coverage), page.coverage);
+        let page = patient.history(&query).await?;
+        preview.coverage = weaker(
+            (!is_first).then_some(preview.coverage),
+            page.coverage.clone(),
+        );
         for history in page.keys {
             let key = history.key.clone();
             keys += 1;
-            let (count, step) = match Step::plan(history, wanted.to) {
+            let (count, step) = match Step::plan(history, wanted.to, &page.coverage) {
                 Planned::Restore(step) => (&mut preview.restore, Some(step)),
                 Planned::Delete(step) if wanted.deletes => (&mut preview.delete, Some(step)),
                 Planned::Delete(_) => (&mut preview.created, None),
@@ -145,8 +166,7 @@ pub async fn preview(
             break;
         }
     }
-    let steps = preview.steps();
-    write(&Line::End { steps })
+    write(&Line::End(preview.summary()))
         .and_then(|()| out.flush())
         .context("cannot write the plan")?;
     Ok(preview)
@@ -155,26 +175,33 @@ pub async fn preview(
 fn lines(mut plan: &File) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line>>> {
     plan.rewind()?;
     let parse = |(n, line): (usize, std::io::Result<String>)| {
-        serde_json::from_str(&line?)
-            .with_context(|| format!("line {} is no part of a revert's plan", n + 1))
+        serde_json::from_slice(strip_bom(line?.as_bytes()))
+            .ok()
+            .with_context(|| format!("line {} is not valid in a revert plan", n + 1))
     };
-    Ok(BufReader::new(plan).lines().enumerate().map(parse))
+    Ok(BufReader::new(plan)
+        .lines()
+        .enumerate()
+        .filter(|(_, line)| !line.as_ref().is_ok_and(|line| line.trim().is_empty()))
+        .map(parse))
 }
 
-/// Reads the whole plan, and returns the number of its steps.
-pub fn check(plan: &File) -> anyhow::Result<u64> {
+/// Reads the whole plan, and returns the ID of its cluster and its summary.
+pub fn check(plan: &File) -> anyhow::Result<(String, Summary)> {
     let (mut lines, mut count) = (lines(plan)?, 0);
-    if !matches!(lines.next().transpose()?, Some(Line::Revert { .. })) {
-        bail!("it is not the plan of a revert");
-    }
+    let Some(Line::Revert { cluster_id, .. }) = lines.next().transpose()? else {
+        bail!("it is not a revert plan");
+    };
     while let Some(line) = lines.next().transpose()? {
         match line {
             Line::Step(_) => count += 1,
-            Line::End { steps } if steps == count && lines.next().is_none() => return Ok(count),
+            Line::End(summary) if summary.steps == count && lines.next().is_none() => {
+                return Ok((cluster_id, summary));
+            }
             _ => break,
         }
     }
-    bail!("it was cut off or edited; make the plan again")
+    bail!("lines are missing; make the plan again")
 }
 
 /// Applies a plan with so many `steps`. After an error, `applied` has the confirmed writes.

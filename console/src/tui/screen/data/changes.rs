@@ -1,23 +1,26 @@
 //! The history of the selected key or folder, in place of the browser, and the reverts that begin there.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use ringmaster_client::history::{ChangeKind, Keys};
 use ringmaster_ops::data::history::{
     Change, Changes, Wanted,
     diff::{self, Mark},
+    time_before,
 };
 use ringmaster_shared::api::versions::ALL_KEYS;
 
 use crate::tui::{
     action::Action,
     command::Command,
-    context::Context,
+    context::{Context, PromptKind},
     message::{Op, Subcommand},
     scroll::{Scroll, Window},
 };
 
 const LIMIT: usize = 200;
 const EVERY_MS: u64 = 5_000;
+/// Changes of one client that are closer than this belong together, like those of one deploy or delete.
+const PAUSE: SignedDuration = SignedDuration::from_secs(2);
 /// Lines by which `J` and `K` scroll the difference.
 const SCROLL: isize = 5;
 
@@ -60,6 +63,24 @@ impl ChangeList {
 
     pub fn change(&self) -> Option<&Change> {
         self.changes().get(self.selected)
+    }
+
+    /// The row at which the series of the selected change began.
+    pub fn start_of_series(&self) -> Option<usize> {
+        let (changes, mut first) = (self.changes(), self.selected);
+        for (row, change) in changes.iter().enumerate().skip(first) {
+            let (earlier, later) = (&change.version, &changes[first].version);
+            if later.at.duration_since(earlier.at) > PAUSE {
+                return Some(first);
+            }
+            if earlier.clients == later.clients && earlier.change == later.change {
+                first = row;
+            }
+        }
+        self.found
+            .as_ref()
+            .filter(|found| !found.more && first < changes.len())
+            .map(|_| first)
     }
 
     pub fn select(&mut self, row: usize) {
@@ -117,6 +138,7 @@ impl ChangeList {
                 self.scroll = Scroll::default();
                 self.select(self.selected.saturating_add_signed(by));
             }
+            Action::Search => ctx.ask(PromptKind::Filter, self.keys.prefix()),
             Action::ScrollValue(by) => self.scroll.by(by * SCROLL),
             Action::Undo | Action::UndoFolder => {
                 let revert = self.revert(ctx, action == Action::UndoFolder);
@@ -128,19 +150,20 @@ impl ChangeList {
         None
     }
 
-    /// To the moment before the selected change.
+    /// A key to the moment before the selected change, or the folder to that before its series.
     fn revert(&self, ctx: &Context, is_of_folder: bool) -> Result<Command, String> {
         let change = self.change().ok_or("there is no change to revert")?;
         ctx.may_write()?;
-        let to: Timestamp = change.version.at - SignedDuration::from_nanos(1);
         let mut arguments = vec!["revert".to_owned()];
         match &self.keys {
             Keys::Prefix(prefix) if is_of_folder => {
                 let prefix = if prefix.is_empty() { ALL_KEYS } else { prefix };
+                let first = self.start_of_series().ok_or("these changes began before the list does; use :revert --prefix PREFIX --to TIME")?;
+                let to = time_before(self.changes()[first].version.at);
                 arguments.extend([format!("--prefix={prefix}"), format!("--to={to}")]);
             }
             _ => {
-                arguments.push(format!("--to={to}"));
+                arguments.push(format!("--to={}", time_before(change.version.at)));
                 arguments.extend(
                     (change.version.change == ChangeKind::Created).then(|| "--delete".to_owned()),
                 );

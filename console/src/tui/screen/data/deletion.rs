@@ -182,7 +182,18 @@ fn ask(ctx: &mut Context, prefix: &str, tally: &Tally) -> Result<(), String> {
         let which = if tally.locked > 1 { ", such as" } else { ":" };
         format!("keeps {locks}{which} {} of {}", short(key), lock.holder)
     }));
-    effects.push("u cannot undo it; h can, if history covers the folder".to_owned());
+    let mut journals = ctx
+        .cluster
+        .status
+        .iter()
+        .flat_map(|own| &own.value.storage.journals);
+    effects.push(
+        if journals.any(|journal| prefix.starts_with(&journal.prefix)) {
+            "to undo it, press h and then U; keys with a TTL do not return".to_owned()
+        } else {
+            "u cannot undo it".to_owned()
+        },
+    );
     let title = format!("Delete the folder {}", format::printable(prefix));
     let action = ConfirmAction::DeleteFolder(prefix.to_owned());
     ctx.confirm = Some(Confirm::new(action, title, effects, &Confirm::name(prefix)));
@@ -227,6 +238,7 @@ fn finish(
     data.answer
         .take_if(|shown| shown.answer.op.key().starts_with(prefix));
     data.browser.forget(prefix, is_gone);
+    data.deleted_folder = Some(prefix.to_owned());
     data.add_to_log(DataLine {
         at: ctx.utc,
         verb: "del",

@@ -89,7 +89,7 @@ mod tests {
             let (address, program) = ([10, 0, 0, host].into(), program.to_owned());
             connections.hold(Holder { address, program })
         };
-        let mut held = vec![hold(8, ""), hold(7, "Redis"), hold(7, "Redis")];
+        let mut open = vec![hold(8, ""), hold(7, "Redis"), hold(7, "Redis")];
         assert_eq!(
             connections.describe_if_full(0),
             None,
@@ -99,9 +99,9 @@ mod tests {
         let named = "3 of 3 client connections are in use: 2 by 10.0.0.7 (Redis), 1 by 10.0.0.8";
         assert_eq!(connections.describe_if_full(2_000).as_deref(), Some(named));
         assert_eq!(connections.describe_if_full(1_000 + FULL_MS), None);
-        held.pop();
+        open.pop();
         assert_eq!(connections.describe_if_full(2_000), None);
-        held.clear();
+        open.clear();
         assert!(connections.0.lock().open.is_empty());
     }
 }

@@ -335,7 +335,7 @@ mod tests {
                     .any(|start| path.starts_with(start));
                 let expected = match (path.as_str(), &method) {
                     ("/healthz" | "/readyz", _) => vec![Right::None],
-                    ("/api/v1/watch", _) => vec![Right::Read],
+                    ("/api/v1/watch" | "/api/v1/versions", _) => vec![Right::Read],
                     _ if is_data => vec![Right::Read, Right::Write],
                     // probes change nothing
                     ("/api/v1/admin/paths", _) | (_, &Method::GET) => vec![Right::Observe],

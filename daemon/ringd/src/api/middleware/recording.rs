@@ -314,7 +314,14 @@ mod tests {
             .filter(|route| operation(&Method::GET, route).is_none())
             .collect();
         // only operators ask these
-        assert_eq!(unrecorded, ["/api/v1/data/{key}/replicas", "/api/v1/locks"]);
+        assert_eq!(
+            unrecorded,
+            [
+                "/api/v1/data/{key}/replicas",
+                "/api/v1/locks",
+                "/api/v1/versions"
+            ]
+        );
     }
 
     #[test]

@@ -37,12 +37,11 @@ use crate::api::{
 
 const BATCHES: &str = "/api/v1/batch/";
 /// Prefixes of the paths that wait. Without `/readyz`, a load balancer would take all nodes out.
-const HELD: [&str; 7] = [
+const HELD: [&str; 6] = [
     "/api/v1/data",
     BATCHES,
     "/api/v1/records",
     "/api/v1/locks",
-    "/api/v1/versions",
     WATCH_PATH,
     "/readyz",
 ];
@@ -161,7 +160,8 @@ impl Dispatcher {
 
 /// Whether the path is for clients, and not for operators. Only these wait in a clean restart.
 pub fn is_for_clients(path: &str) -> bool {
-    HELD.iter().any(|prefix| path.starts_with(prefix))
+    // the purge below that path is for operators
+    HELD.iter().any(|prefix| path.starts_with(prefix)) || path == "/api/v1/versions"
 }
 
 /// A stream or a blocking read, which ends when its client closes the connection.

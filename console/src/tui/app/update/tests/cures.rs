@@ -124,7 +124,7 @@ fn only_a_restart_that_fails_no_request_accepts_y() {
         scene
     };
     let (clean, split) = (":restart clean\n\n", scenes::changes::two_clusters);
-    for (scene, keys, words, is_safe) in [
+    for (scene, keys, words, is_safe) in vec![
         (scenes::healthy(), ":restart node-2\n", "node-2", true),
         (scenes::one_dead(), ":restart node-2\n", "node-2", false),
         (split(), ":restart node-9\n", "node-9", false),

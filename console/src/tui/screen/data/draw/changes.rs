@@ -43,7 +43,11 @@ fn note(view: &View, list: &ChangeList, width: usize) -> Vec<Line<'static>> {
                 .status
                 .iter()
                 .flat_map(|own| &own.value.storage.journals);
-            match Vec::from_iter(journals.map(|journal| journal.prefix.as_str())).join(" ") {
+            match journals
+                .map(|journal| journal.prefix.as_str())
+                .collect::<Vec<_>>()
+                .join(" ")
+            {
                 none if none.is_empty() => {
                     "History is off. To keep it, set history.prefixes on all nodes.".to_owned()
                 }
@@ -68,7 +72,10 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
     let (theme, is_folder) = (&view.theme, matches!(list.keys, Keys::Prefix(_)));
     let name = match list.keys.prefix() {
         "" => "all keys".to_owned(),
-        name => short(&format::key_line(name), usize::from(area.width / 3)),
+        name => {
+            short(&format::key_line(name), usize::from(area.width / 3))
+                + if is_folder { "*" } else { "" }
+        }
     };
     let figure = list.found.as_ref().map(|found| {
         let latest = found
@@ -81,19 +88,18 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
         latest.unwrap_or_default() + since.as_deref().unwrap_or("incomplete")
     });
     let may_revert = list.change().is_some() && list.has_values && !view.ctx.read_only;
+    let series = list
+        .start_of_series()
+        .map_or("revert the folder".to_owned(), |first| {
+            format!("revert the last {}", format::plural(first + 1, "change"))
+        });
     let panel = Panel::new(format!("History of {name}"))
         .figure(figure.unwrap_or_default())
         .focused(true)
         .scrolls(CHANGES)
-        .key_if(
-            may_revert,
-            Action::Undo.hint("revert the key to before this"),
-        )
-        .key_if(
-            may_revert && is_folder,
-            Action::UndoFolder.hint("the whole folder"),
-        )
-        .keys(&[BACK, SELECT]);
+        .key_if(may_revert, Action::Undo.hint("revert this key"))
+        .key_if(may_revert && is_folder, Action::UndoFolder.hint(&series))
+        .keys(&[Action::Search.hint("prefix"), BACK, SELECT]);
     let inside = panel.draw(view, buf, area);
     let height = inside.full.height.saturating_sub(cells(note.len()));
     let (table_area, [text, below]) = (above(inside.full, height)[0], above(inside.text, height));

@@ -8,14 +8,16 @@ use ringd_base::time::timestamp_of_ms;
 use ringd_node::{
     SharedNode,
     access::tokens::Need,
-    versions::{self, KeyFound, Page, found::Window},
+    versions::{
+        self, KeyFound, Page,
+        found::{Found, Known, Window},
+    },
 };
 use ringd_replication::coordinator::value_of;
-use ringd_storage::journal::entry::Version;
 use ringmaster_shared::{
     api::versions::{
-        ChangeKind, KeyHistory, KeyVersion, Keys, PurgeResponse, ROWS_DEFAULT, VersionsQuery,
-        VersionsResponse,
+        ChangeKind, KeyHistory, KeyVersion, Keys, PastState, PurgeResponse, ROWS_DEFAULT,
+        VersionsQuery, VersionsResponse,
     },
     clock::Hlc,
     event::AdminCommand,
@@ -40,7 +42,7 @@ fn time_of(hlc: Hlc) -> Timestamp {
 
 /// The last timestamp up to this time.
 fn hlc_of(time: Timestamp) -> Hlc {
-    let nanos = time.as_nanosecond().max(0);
+    let nanos = time.as_nanosecond().max(0).cast_unsigned();
     let logical = u16::try_from(nanos % 1_000_000).unwrap_or(u16::MAX);
     Hlc::from_parts((nanos / 1_000_000) as u64, logical)
 }
@@ -130,7 +132,7 @@ fn key_history(
     complete_since: Option<Timestamp>,
 ) -> ApiResult<KeyHistory> {
     let authors: HashMap<_, _> = found.authors.iter().map(|a| (&a.dot, a)).collect();
-    let shown = |version: &Version, change| {
+    let shown = |Known { version, .. }: &Known, change| {
         let (sibling, authors) = (&version.sibling, authors.get(&version.sibling.dot));
         let value = sibling.value.as_ref().filter(|_| window.has_values);
         let mut siblings = current.iter().flat_map(|record| &record.siblings);
@@ -170,6 +172,9 @@ fn key_history(
         exists: current.as_deref().and_then(value_of).is_some(),
         versions: versions.collect::<ApiResult<_>>()?,
         more: count < found.versions.len(),
+        state_before: window
+            .since
+            .map(|since| past_state(found, since, complete_since)),
         before: found
             .before
             .as_ref()
@@ -182,25 +187,35 @@ fn json(value: &Value) -> ApiResult<JsonText> {
     serde_json::from_str(value::shown(value)?.get()).map_err(unwritable)
 }
 
+fn past_state(found: &Found, since: Hlc, complete_since: Option<Timestamp>) -> PastState {
+    let deadline = found.before.as_ref().and_then(Known::deadline);
+    match &found.before {
+        _ if deadline.is_some_and(|deadline| deadline > since.unix_ms()) => PastState::Expiring,
+        Some(before) if before.has_value() && deadline.is_none() => PastState::Present,
+        None if complete_since.is_none_or(|complete| time_of(since) < complete) => {
+            PastState::Unknown
+        }
+        // no journal has the values with a TTL that came before that one
+        _ if found.first.is_some_and(|(_, has_ttl)| has_ttl) => PastState::Expiring,
+        _ => PastState::Absent,
+    }
+}
+
 /// While history is complete, it has every replaced value. So a write without an earlier version has created its key.
-fn change(
-    version: &Version,
-    earlier: Option<&Version>,
-    complete_since: Option<Timestamp>,
-) -> ChangeKind {
-    let (sibling, has_value) = (&version.sibling, |v: &Version| {
-        v.is_purged || v.sibling.value.is_some()
-    });
-    let has_expired = |v: &Version| {
-        v.sibling
-            .deadline()
-            .is_some_and(|at| at <= sibling.hlc.unix_ms())
-    };
-    match earlier {
-        _ if !has_value(version) && sibling.expired_at.is_some() => ChangeKind::Expired,
-        _ if !has_value(version) => ChangeKind::Deleted,
-        Some(earlier) if has_value(earlier) && !has_expired(earlier) => ChangeKind::Changed,
-        None if complete_since.is_none_or(|since| time_of(sibling.hlc) < since) => {
+fn change(known: &Known, earlier: Option<&Known>, complete_since: Option<Timestamp>) -> ChangeKind {
+    let hlc = known.version.sibling.hlc;
+    match earlier.filter(|earlier| earlier.may_have_lasted(hlc)) {
+        _ if !known.has_value() && known.deadline().is_some() => ChangeKind::Expired,
+        _ if !known.has_value() => ChangeKind::Deleted,
+        Some(earlier)
+            if earlier.has_value() && earlier.deadline().is_none_or(|at| at > hlc.unix_ms()) =>
+        {
+            ChangeKind::Changed
+        }
+        None if complete_since.is_none_or(|since| {
+            time_of(hlc) < since || earlier.is_some_and(|earlier| time_of(earlier.seen) >= since)
+        }) =>
+        {
             ChangeKind::Written
         }
         _ => ChangeKind::Created,

@@ -305,8 +305,13 @@ impl World {
             .iter()
             .filter(|hlc| hlc.unix_ms().cast_signed() > since.as_millisecond());
         let mut due = due.inspect(|_| self.examined += 1);
-        due.find(|hlc| !found.versions.iter().any(|v| v.sibling.hlc == **hlc))
-            .copied()
+        due.find(|hlc| {
+            !found
+                .versions
+                .iter()
+                .any(|v| v.version.sibling.hlc == **hlc)
+        })
+        .copied()
     }
 }
 
