@@ -27,12 +27,10 @@ pub async fn check(recorder: &Recorder, api: &Api) -> usize {
             SystemTime::from(since) + recorder.skew(),
             &found.keys[0].versions,
         );
-        // a coordinator combines writes that wait together, and stores only the last
+        // a coordinator combines writes that wait together, also forwarded ones, and stores only the last
         let is_alone = |op: &Op, ended| {
             let overlaps = |other: &&Op| {
-                other.node == op.node
-                    && other.called <= ended
-                    && other.ended().is_none_or(|end| end >= op.called)
+                other.called <= ended && other.ended().is_none_or(|end| end >= op.called)
             };
             writes.iter().filter(overlaps).count() == 1
         };
