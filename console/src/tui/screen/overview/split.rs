@@ -83,12 +83,16 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, sides: &[Side], kept: usi
 
 fn consequences(view: &View, sides: &[Side], kept: usize, width: usize) -> Vec<Line<'static>> {
     let others = sides.iter().enumerate().filter(|(n, _)| *n != kept);
+    let count: usize = others.clone().map(|(_, side)| side.members()).sum();
     let moving: Vec<_> = others.flat_map(|(_, side)| side.ids()).collect();
     let (names, into) = (
         format::names(&moving),
         format::cluster_id(sides[kept].cluster_id),
     );
     let first = match moving.len() {
+        named if named < count => {
+            format!("{count} nodes, among them {names}, push their keys into {into}, and join it.")
+        }
         1 => format!("{names} pushes its keys into {into}, and joins it."),
         _ => format!("{names} push their keys into {into}, and join it."),
     };
