@@ -1,7 +1,7 @@
 //! Finds the entries of keys.
 //!
-//! Segments have no index on disk, so that appends stay cheap. The first reader builds one in memory, which serves the
-//! further pages of its client, and is dropped when no reader has come for a while.
+//! Segments have no index on disk, so that appends stay cheap. The first reader builds one in memory for its prefix,
+//! which serves the further pages of its client, and is dropped when no reader has come for a while.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -23,10 +23,16 @@ use super::{
 };
 
 const IDLE: Duration = Duration::from_secs(30);
+/// An index of all keys costs about as much as so many of one key.
+const NARROW_MAX: u32 = 8;
 
 #[derive(Default)]
 pub struct Indexes {
     of_segment: HashMap<SegmentId, Index>,
+    /// They have the keys that begin with this.
+    prefix: String,
+    /// How often they were built for another prefix.
+    rebuilt: u32,
     used: Option<Instant>,
 }
 
@@ -45,6 +51,21 @@ struct Frames {
 }
 
 impl Indexes {
+    /// After several readers with different prefixes, as in a revert, they cover all keys.
+    fn cover(&mut self, prefix: &str) {
+        if self.used.is_none() || !prefix.starts_with(&self.prefix) {
+            self.of_segment.clear();
+            self.rebuilt += 1;
+            let prefix = if self.rebuilt > NARROW_MAX {
+                ""
+            } else {
+                prefix
+            };
+            prefix.clone_into(&mut self.prefix);
+        }
+        self.used = Some(Instant::now());
+    }
+
     pub fn drop_if_idle(&mut self) {
         if self.used.is_some_and(|used| used.elapsed() > IDLE) {
             *self = Self::default();
@@ -54,11 +75,14 @@ impl Indexes {
 
 impl Index {
     /// Returns whether the new part is intact.
-    fn extend_to(&mut self, file: &File, len: u64) -> io::Result<bool> {
+    fn extend_to(&mut self, file: &File, len: u64, prefix: &str) -> io::Result<bool> {
         let present = file.metadata()?.len().min(len);
         let mut bytes = vec![0; present.saturating_sub(self.len) as usize];
         file.read_exact_at(&mut bytes, self.len)?;
         let is_intact = segment::visit(&bytes, |at, frame| {
+            if !frame.key.starts_with(prefix) {
+                return;
+            }
             let frames = self.keys.entry(frame.key.into()).or_default();
             frames.latest = frames.latest.max(frame.hlc);
             let place = (self.len as u32 + at as u32, frame.bytes.len() as u32);
@@ -87,7 +111,8 @@ impl Journals {
             self.append_authors();
         }
         let mut indexes = self.indexes.lock();
-        indexes.used = Some(Instant::now());
+        indexes.cover(prefix);
+        let covered = indexes.prefix.clone();
         let state = self.state.lock();
         indexes.of_segment.retain(|id, _| state.contains(*id));
         let segments = state.segments_for(prefix);
@@ -95,7 +120,7 @@ impl Journals {
         let open = |(id, len): (SegmentId, u64)| {
             let index = indexes.of_segment.entry(id).or_default();
             let opened = File::open(self.dir.join(id.name())).and_then(|file| {
-                if !index.extend_to(&file, len)? {
+                if !index.extend_to(&file, len, &covered)? {
                     self.note_unreadable(id, None);
                 }
                 Ok((id, file))

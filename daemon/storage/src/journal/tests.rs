@@ -128,6 +128,11 @@ async fn it_keeps_lasting_values_of_covered_keys_with_what_they_replaced() {
     let refused = store.merge_issued(key("c/refused"), record("a", 1, 1, 1), Hlc(1));
     refused.await.expect_err("stale");
     assert!(entries(&store, "c/refused").is_empty());
+    // by the second round, the index has all keys
+    for _ in 0..2 {
+        assert_eq!(entries(&store, "c/missed"), [[-2]]);
+        assert_eq!(entries(&store, "c/repaired"), [[1, 2]]);
+    }
 }
 
 #[tokio::test]
