@@ -90,7 +90,7 @@ fn consequences(view: &View, sides: &[Side], kept: usize, width: usize) -> Vec<L
         format::cluster_id(sides[kept].cluster_id),
     );
     let first = match moving.len() {
-        named if named < count => {
+        listed if listed < count => {
             format!("{count} nodes, among them {names}, push their keys into {into}, and join it.")
         }
         1 => format!("{names} pushes its keys into {into}, and joins it."),
