@@ -80,6 +80,8 @@ struct Shared {
 struct Waiters {
     /// False once the connection is closed.
     open: bool,
+    /// Whether a caller ever tried to send. A peer closes a connection that stays unused, which is no refusal.
+    asked: bool,
     /// Whether the peer ever answered; if not, the pool treats the connection as refused.
     answered: bool,
     by_id: FxHashMap<u64, oneshot::Sender<Response>>,
@@ -106,6 +108,7 @@ impl Connection {
             outbox: Outbox::new(limits.bytes_in_flight),
             waiters: Mutex::new(Waiters {
                 open: true,
+                asked: false,
                 answered: false,
                 by_id: FxHashMap::default(),
                 last_used: now,
@@ -155,10 +158,10 @@ impl Connection {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Whether the connection closed, other than idle, without a single response.
+    /// Whether the connection closed, other than idle, without a single response to its requests.
     pub fn never_answered(&self) -> bool {
         let waiters = self.shared.waiters.lock();
-        !waiters.open && !waiters.answered
+        !waiters.open && waiters.asked && !waiters.answered
     }
 
     /// Closes the connection; pending calls fail with [`Fault::Lost`].
@@ -256,6 +259,7 @@ impl Shared {
         let (sender, receiver) = oneshot::channel();
         let now = Instant::now();
         let mut waiters = self.waiters.lock();
+        waiters.asked = true;
         if !waiters.open {
             return Err(Fault::Closed);
         }

@@ -1,6 +1,6 @@
 //! Servers and clients that are no nodes, stay silent, or send invalid frames.
 
-use super::*;
+use super::{super::pool::Slot, *};
 
 /// A server that answers the first bytes of every connection with `bytes`, then stays silent.
 async fn server_sending(bytes: &'static [u8]) -> String {
@@ -119,5 +119,22 @@ async fn the_server_closes_connections_with_invalid_frames() {
         let ended = timeout(GENEROUS, stream.read_to_end(&mut answer)).await;
         assert!(ended.is_ok(), "{frame:?} did not close the connection");
         assert!(answer.starts_with(b"HTTP/1.1 101"), "{frame:?}");
+    }
+}
+
+/// A cancelled call leaves such a connection, and a node closes it after ten seconds without a frame.
+#[tokio::test]
+async fn only_a_connection_that_was_asked_counts_as_refused_when_it_closes() {
+    for was_asked in [false, true] {
+        let (node, slot) = (start("b", Some(OURS)).await, Arc::<Slot>::default());
+        let peers = peers(PeerLimits::default(), &[("b", node.address.to_string())]);
+        let (id, address) = ("b".parse().expect("an ID"), node.address.to_string());
+        let first = peers.connection(&slot, &id, &address).await.expect("open");
+        first.close();
+        if was_asked {
+            assert!(first.send(1, 0, 0, &Request::Ping).is_err());
+        }
+        let second = peers.connection(&slot, &id, &address).await;
+        assert_eq!(second.is_err(), was_asked);
     }
 }
