@@ -180,7 +180,7 @@ impl Step {
             deleted_at: (!history.exists).then_some(newest.at),
             seen_at: coverage
                 .complete_since
-                .map(|since| since.max(Timestamp::now())),
+                .map(|since| since.max(coverage.read_at)),
             context: history.context.unwrap_or_default(),
             key: history.key,
             target,

@@ -86,6 +86,7 @@ pub async fn of_cluster(
     page: Page,
     window: Window,
 ) -> History {
+    let began_ms = unix_ms();
     let (asking, prefix) = ((node, running), keys.prefix().to_owned());
     let mut silent = BTreeMap::new();
     let mut wanted = Vec::from_iter(Key::new(&prefix));
@@ -124,7 +125,7 @@ pub async fn of_cluster(
         .current()
         .map(|ring| upkeep::ring_of(&ring, unix_ms()));
     let rings = reports.values().flatten().flat_map(|report| &report.rings);
-    let coverage = completeness::of(rings.chain(&own), &journals.collect());
+    let coverage = completeness::of(rings.chain(&own), &journals.collect(), began_ms);
     let mut parts: Vec<_> = reports
         .into_values()
         .flatten()

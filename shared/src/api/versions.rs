@@ -99,6 +99,9 @@ pub struct Coverage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub complete_since: Option<Timestamp>,
+    /// The node's time when it began to read the history.
+    #[schema(value_type = String, format = DateTime)]
+    pub read_at: Timestamp,
     /// The members whose journals do not reach further back than that.
     #[schema(value_type = BTreeMap<String, Gap>)]
     pub missing: BTreeMap<NodeId, Gap>,

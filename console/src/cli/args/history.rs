@@ -12,6 +12,7 @@ use ringmaster_shared::{
 };
 
 use super::values::OutputArgs;
+use crate::cli::error::CliError;
 
 /// Show who changed a key or the keys of a prefix, and when; also deleted keys.
 ///
@@ -27,10 +28,10 @@ pub struct HistoryArgs {
     prefix: Option<String>,
     /// Only the changes after this time
     #[arg(long, value_name = "TIME", value_parser = past)]
-    pub since: Option<Timestamp>,
+    pub since: Option<Past>,
     /// Only the changes up to this time
     #[arg(long, value_name = "TIME", value_parser = past)]
-    pub until: Option<Timestamp>,
+    pub until: Option<Past>,
     /// The number of changes to show, the latest first; at most 500
     #[arg(long, value_name = "NUMBER", default_value_t = ROWS_DEFAULT,
         value_parser = RangedU64ValueParser::<usize>::new().range(1..=CHANGES_MAX as u64))]
@@ -62,7 +63,7 @@ pub struct RevertArgs {
     prefix: Option<String>,
     /// An age such as 10m, a time of day in UTC, or a time as `history` prints it, which includes that change
     #[arg(long, value_name = "TIME", value_parser = past, required_unless_present = "apply")]
-    pub to: Option<Timestamp>,
+    pub to: Option<Past>,
     /// Also delete the keys that had no value then
     #[arg(long)]
     pub delete: bool,
@@ -112,12 +113,26 @@ fn prefix(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn past(text: &str) -> Result<Timestamp, &'static str> {
-    at_or_before(text, Timestamp::now())
+/// A time as the operator gave it. What it means depends on the cluster's clock, because this machine's may be wrong.
+#[derive(Debug, Clone)]
+pub struct Past(String);
+
+impl Past {
+    pub fn at(&self, now: Timestamp) -> Result<Timestamp, CliError> {
+        let Self(text) = self;
+        at_or_before(text, now)
+            .map_err(|why| CliError::usage(format!("invalid time '{text}': {why}")))
+    }
+}
+
+/// Checks only the form: at the end of time, nothing is in the future.
+fn past(text: &str) -> Result<Past, &'static str> {
+    let end = Timestamp::MAX - SignedDuration::from_hours(48);
+    at_or_before(text, end).map(|_| Past(text.to_owned()))
 }
 
 fn at_or_before(text: &str, now: Timestamp) -> Result<Timestamp, &'static str> {
-    /// The clocks of the nodes may be so far ahead of this one.
+    /// A node's clock may be so far ahead of `now`.
     const SKEW: Duration = Duration::from_secs(60);
     let of_day = || {
         let has_seconds = text.matches(':').count() == 2 && !text.contains(['-', '+']);

@@ -1,14 +1,18 @@
 //! `ringmaster history`: the changes of a key or prefix, and the purge of their values.
 
+use jiff::Timestamp;
 use ringmaster_client::{Client, history::Keys};
 use ringmaster_ops::{
-    data::history::{self, Change, Wanted, diff, time_text},
+    data::{
+        bulk::cluster_time,
+        history::{self, Change, Wanted, diff, time_text},
+    },
     format::{self, key_line},
 };
 
 use crate::{
     cli::{
-        args::HistoryArgs,
+        args::{HistoryArgs, Past},
         error::{CliError, Result},
         table::Table,
     },
@@ -22,8 +26,8 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
     }
     let wanted = Wanted {
         keys: args.keys(),
-        since: args.since,
-        until: args.until,
+        since: time_of(client, args.since.as_ref()).await?,
+        until: time_of(client, args.until.as_ref()).await?,
         limit: args.limit,
         has_values: args.diff,
     };
@@ -49,6 +53,19 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         report!("{}", history::completeness(&found.coverage));
     }
     Ok(exit::OK)
+}
+
+pub async fn time_of(client: &Client, past: Option<&Past>) -> Result<Option<Timestamp>> {
+    let Some(past) = past else { return Ok(None) };
+    let now = cluster_time(client).await.map_err(of_reading)?;
+    past.at(now).map(Some)
+}
+
+/// Keeps the exit code of a failed request.
+pub fn of_reading(error: anyhow::Error) -> CliError {
+    error
+        .downcast()
+        .map_or_else(CliError::Other, CliError::Read)
 }
 
 /// For an empty result, whose cause may be a forgotten `--prefix`.

@@ -19,7 +19,7 @@ use ringmaster_ops::{
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
-use super::history::prefix_hint;
+use super::history::{of_reading, prefix_hint, time_of};
 use crate::{
     cli::{
         args::RevertArgs,
@@ -66,16 +66,12 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     }
     let wanted = Wanted {
         keys: args.keys(),
-        to: args.to.unwrap_or_default(),
+        to: time_of(client, args.to.as_ref()).await?.unwrap_or_default(),
         deletes: args.delete,
     };
     let plan = new_plan(args.plan.as_deref())?;
     let preview = revert::preview(client, &wanted, plan.as_file(), OBSERVER).await;
-    let preview = preview.map_err(|error| {
-        error
-            .downcast()
-            .map_or_else(CliError::Other, CliError::Read)
-    })?;
+    let preview = preview.map_err(of_reading)?;
     check(&preview, &wanted, args.incomplete)?;
     output.lines(lines(&preview, &wanted));
     if args.yes {

@@ -18,6 +18,7 @@ const NEVER: u64 = u64::MAX;
 pub fn of<'a>(
     rings: impl Iterator<Item = &'a Ring>,
     journals: &BTreeMap<NodeId, Result<u64, Gap>>,
+    read_ms: u64,
 ) -> Coverage {
     let mut rings: Vec<&Ring> = rings.collect();
     rings.sort_by_key(|ring| (ring.epoch, ring.seen_ms));
@@ -53,6 +54,7 @@ pub fn of<'a>(
     }
     Coverage {
         complete_since: (since < NEVER).then(|| timestamp_of_ms(since)),
+        read_at: timestamp_of_ms(read_ms),
         missing,
     }
 }

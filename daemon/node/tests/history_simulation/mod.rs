@@ -294,7 +294,7 @@ impl World {
         // the node that is asked serves, so it has the current ring
         let rings = || reports.iter().flat_map(|report| &report.rings);
         rings().find(|ring| ring.epoch == self.epoch)?;
-        let since = completeness::of(rings(), &journals).complete_since?;
+        let since = completeness::of(rings(), &journals, 0).complete_since?;
         let found = Found::join(
             reports.into_iter().flat_map(|report| report.keys),
             None,
