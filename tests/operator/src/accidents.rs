@@ -3,7 +3,7 @@
 use std::{fs, time::Instant};
 
 use reqwest::Method;
-use ringmaster_shared::member::Lifecycle;
+use ringmaster_shared::{api::ring::RingResponse, member::Lifecycle};
 use rustix::process::Signal;
 use serde_json::json;
 use test_support::{
@@ -247,7 +247,13 @@ impl Operator {
     /// The guarantees make an exception if the node has no replica, or another one has not recovered yet.
     async fn kill_and_lose_data(&mut self, n: usize) -> Views {
         let views = self.site.views().await;
-        let size = |n| views.of(n).map(|view| view.ring.nodes.len());
+        // a node that is still joining may have no data
+        let lost = self.site.machines[n].id.clone();
+        let has_other = |ring: &RingResponse| {
+            ring.nodes
+                .iter()
+                .any(|node| node.id.as_str() != lost && !node.joining)
+        };
         for (other, view) in views.serving() {
             let machine = &mut self.site.machines[other];
             let is_whole = view.ring.nodes.iter().all(|node| {
@@ -257,9 +263,10 @@ impl Operator {
             });
             machine.lacks_data &= !(is_whole && view.ring.nodes.len() > 1);
         }
-        let has_replica = size(n).map_or_else(
-            || views.all().all(|(_, v)| v.ring.nodes.len() > 1) && views.all().count() > 0,
-            |size| size > 1,
+        let is_replicated = |ring: &RingResponse| ring.nodes.len() > 1 && has_other(ring);
+        let has_replica = views.of(n).map_or_else(
+            || views.all().all(|(_, v)| is_replicated(&v.ring)) && views.all().count() > 0,
+            |view| is_replicated(&view.ring),
         );
         self.site.machines[n].kill();
         if !has_replica || self.site.machines.iter().any(|machine| machine.lacks_data) {
