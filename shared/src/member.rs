@@ -50,6 +50,9 @@ pub const HAS_LEFT: [&str; 2] = [
     "all its data was handed over",
 ];
 
+/// The `waiting_for` of a node that the ring has dropped, until it has stopped.
+pub const IS_NO_MEMBER: &str = "it is no longer a member of the ring";
+
 /// Lifecycle state of a node, reported by itself.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,

@@ -18,7 +18,7 @@ use ringmaster_shared::{
         ReceivedOrder, RingUpdate,
     },
     id::NodeId,
-    member::{HAS_LEFT, STOPPING_REASON},
+    member::{HAS_LEFT, IS_NO_MEMBER, STOPPING_REASON},
     topology::ChangeKind,
 };
 
@@ -89,6 +89,11 @@ pub fn waiting_cause(node: &NodeStatus) -> Option<WaitingCause> {
 pub fn has_left(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
     HAS_LEFT.iter().any(|text| waiting_for.contains(text))
+}
+
+/// Whether it has left or was removed. It then drains, but not on an order.
+pub fn has_departed(node: &NodeStatus) -> bool {
+    has_left(node) || node.waiting_for.as_deref() == Some(IS_NO_MEMBER)
 }
 
 /// `node-2 and node-3`, if a node's `waiting_for` says that it lacks them for a quorum.

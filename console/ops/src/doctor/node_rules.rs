@@ -431,7 +431,8 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
 
 /// A node that an operator has drained.
 fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
-    if status.node.lifecycle != Lifecycle::Draining || is_progressing(status) {
+    let is_ordered = !is_progressing(status) && !messages::has_departed(&status.node);
+    if status.node.lifecycle != Lifecycle::Draining || !is_ordered {
         return None;
     }
     let why = status.node.waiting_for.as_ref();

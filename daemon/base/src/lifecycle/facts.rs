@@ -2,7 +2,7 @@
 
 use ringmaster_shared::{
     api::health::WaitingCause,
-    member::{HAS_LEFT, Lifecycle},
+    member::{HAS_LEFT, IS_NO_MEMBER, Lifecycle},
 };
 
 use super::LifecycleState;
@@ -125,7 +125,7 @@ fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
             let why = if facts.lingers {
                 HAS_LEFT[0]
             } else {
-                "it is no longer a member of the ring"
+                IS_NO_MEMBER
             };
             return (Lifecycle::Draining, Some(why.into()));
         }

@@ -1,6 +1,9 @@
 //! No proposal may reduce what the cluster serves.
 
-use ringmaster_shared::api::health::PathFault;
+use ringmaster_shared::{
+    api::health::PathFault,
+    member::{HAS_LEFT, IS_NO_MEMBER},
+};
 
 use super::*;
 
@@ -144,4 +147,26 @@ fn an_interrupted_upgrade_names_what_is_left() {
     assert_eq!(found[0].title, left);
     let operations: Vec<_> = found[0].operations().collect();
     assert_eq!(operations, [&Operation::RestartOutdated]);
+}
+
+#[test]
+fn only_a_node_that_an_operator_drained_is_resumed() {
+    for (why, is_resumed) in [
+        ("drained by an operator", true),
+        (IS_NO_MEMBER, false),
+        (HAS_LEFT[0], false),
+    ] {
+        let mut scene = fixture::healthy();
+        change_status(&mut scene, "node-2", |s| {
+            s.node.lifecycle = Lifecycle::Draining;
+            s.node.waiting_for = Some(why.to_owned());
+        });
+        let found = findings(&scene);
+        let mut all = found.iter().flat_map(|f| f.operations());
+        assert_eq!(
+            all.any(|operation| matches!(operation, Operation::Resume(_))),
+            is_resumed,
+            "{why}"
+        );
+    }
 }
