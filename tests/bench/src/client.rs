@@ -18,7 +18,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{access::Access, etcd, resp};
+use crate::{access::Access, etcd, failures::code_of, resp};
 
 /// Keys of a batch: the most that a transaction of etcd takes by default.
 pub const BATCH: u64 = 128;
@@ -93,18 +93,26 @@ impl Operation {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
     Done,
     /// The condition did not hold, and nothing was written.
     Conflict,
-    /// For one key at least. A write may have been stored.
-    Failed,
+    /// With this code, for one key at least. A write may have been stored.
+    Failed(String),
 }
 
 impl Outcome {
-    pub fn done_if(is_done: bool) -> Self {
-        if is_done { Self::Done } else { Self::Failed }
+    pub fn done_if(is_done: bool, code: impl FnOnce() -> String) -> Self {
+        if is_done {
+            Self::Done
+        } else {
+            Self::Failed(code())
+        }
+    }
+
+    fn of(response: &Response<Bytes>) -> Self {
+        Self::done_if(response.status().is_success(), || code_of(response))
     }
 }
 
@@ -151,27 +159,29 @@ impl Client {
             Wire::EtcdJson(connection, address) => {
                 let request = etcd::request(address, operation, &self.value)?;
                 let response = exchange(connection, request).await?;
-                Ok(Outcome::done_if(response.status().is_success()))
+                Ok(Outcome::of(&response))
             }
         }
     }
 
     /// For requests that prepare a measurement, and may be repeated.
     pub async fn send_until_done(&mut self, operation: &Operation) -> anyhow::Result<()> {
+        let mut outcome = Outcome::Done;
         for _ in 0..ATTEMPTS {
-            if self.send(operation).await? == Outcome::Done {
+            outcome = self.send(operation).await?;
+            if outcome == Outcome::Done {
                 return Ok(());
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
-        bail!("a request failed {ATTEMPTS} times")
+        bail!("a request failed {ATTEMPTS} times: {outcome:?}")
     }
 
     /// The value of a counter; 0 if it is absent.
     pub async fn counter(&mut self, key: &str) -> anyhow::Result<u64> {
         let value = match &mut self.wire {
-            Wire::Ring(ring) => ring.counter(key).await?.map(|(value, _)| value),
-            Wire::Etcd(client) => client.counter(key).await.map(|(value, _)| value),
+            Wire::Ring(ring) => ring.counter(key).await?.ok().map(|(value, _)| value),
+            Wire::Etcd(client) => client.counter(key).await.ok().map(|(value, _)| value),
             Wire::Resp(client) => client.counter(key).await?,
             Wire::EtcdJson(..) => None,
         };
@@ -212,7 +222,7 @@ impl Ring {
             Operation::Increment(key) => return self.increment(key).await,
         };
         let response = self.exchange(request, body).await?;
-        Ok(Outcome::done_if(response.status().is_success()))
+        Ok(Outcome::of(&response))
     }
 
     async fn get_all(&mut self, query: &str, keys: &[String]) -> anyhow::Result<Outcome> {
@@ -247,15 +257,19 @@ impl Ring {
             failed: usize,
         }
         let request = self.request(Method::POST, format!("/api/v1/batch/{route}"));
-        let body = self.exchange(request, body).await?.into_body();
+        let response = self.exchange(request, body).await?;
+        let body = response.body();
         // the usual end of the response saves parsing the results
         let is_done = body.ends_with(br#""failed":0}"#)
-            || serde_json::from_slice(&body).is_ok_and(|totals: Totals| totals.failed == 0);
-        Ok(Outcome::done_if(is_done))
+            || serde_json::from_slice(body).is_ok_and(|totals: Totals| totals.failed == 0);
+        Ok(Outcome::done_if(is_done, || code_of(&response)))
     }
 
-    /// The value, and its context unless the key is absent. `None` if the read failed.
-    async fn counter(&mut self, key: &str) -> anyhow::Result<Option<(u64, Option<String>)>> {
+    /// The value, and its context unless the key is absent; or the code of a failed read.
+    async fn counter(
+        &mut self,
+        key: &str,
+    ) -> anyhow::Result<Result<(u64, Option<String>), String>> {
         #[derive(Deserialize)]
         struct Found {
             value: u64,
@@ -266,16 +280,17 @@ impl Ring {
         Ok(match response.status() {
             StatusCode::OK => {
                 let found: Found = serde_json::from_slice(response.body())?;
-                Some((found.value, Some(found.context)))
+                Ok((found.value, Some(found.context)))
             }
-            StatusCode::NOT_FOUND => Some((0, None)),
-            _ => None,
+            StatusCode::NOT_FOUND => Ok((0, None)),
+            _ => Err(code_of(&response)),
         })
     }
 
     async fn increment(&mut self, key: &str) -> anyhow::Result<Outcome> {
-        let Some((value, context)) = self.counter(key).await? else {
-            return Ok(Outcome::Failed);
+        let (value, context) = match self.counter(key).await? {
+            Ok(counter) => counter,
+            Err(code) => return Ok(Outcome::Failed(code)),
         };
         let request = self.to_key(Method::PUT, key);
         let request = match context {
@@ -283,9 +298,10 @@ impl Ring {
             None => request.header("if-none-match", "*"),
         };
         let body = format!(r#"{{"value":{}}}"#, value + 1);
-        Ok(match self.exchange(request, body).await?.status() {
+        let response = self.exchange(request, body).await?;
+        Ok(match response.status() {
             StatusCode::PRECONDITION_FAILED | StatusCode::CONFLICT => Outcome::Conflict,
-            status => Outcome::done_if(status.is_success()),
+            _ => Outcome::of(&response),
         })
     }
 
@@ -314,7 +330,7 @@ impl Ring {
     }
 }
 
-async fn exchange(
+pub async fn exchange(
     connection: &mut Connection,
     request: Request<Full<Bytes>>,
 ) -> anyhow::Result<Response<Bytes>> {

@@ -129,7 +129,7 @@ async fn lone_requests(
         for at in (0..turns).flat_map(|_| 0..targets.len()) {
             let run = load.run(&targets[at], kind, turn).await?;
             ensure!(
-                run.failed == 0,
+                run.failed.count() == 0,
                 "{}: {} requests failed",
                 TARGETS[at],
                 run.failed

@@ -12,12 +12,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http_body_util::{BodyExt, Full};
-use hyper::{Method, Request, StatusCode, body::Bytes};
+use http_body_util::Full;
+use hyper::{Method, Request, Response, StatusCode, body::Bytes};
 use tokio::task::JoinSet;
 
 use crate::{
     client::{self, Target},
+    failures::{Failures, code_of},
     load::{Figures, Load, cpu_seconds},
     workload::Kind,
 };
@@ -35,7 +36,7 @@ const WARM_UP: Duration = Duration::from_secs(3);
 struct Flood {
     admitted: usize,
     refused: usize,
-    failed: usize,
+    failed: Failures,
     seconds: f64,
     /// Bytes that the nodes wrote to files.
     written: u64,
@@ -46,7 +47,7 @@ impl Flood {
     fn add(&mut self, other: &Self) {
         self.admitted += other.admitted;
         self.refused += other.refused;
-        self.failed += other.failed;
+        self.failed.add(&other.failed);
         self.seconds += other.seconds;
         self.written += other.written;
         self.cpu_seconds += other.cpu_seconds;
@@ -97,9 +98,11 @@ pub async fn run(
         "cpu ms/MiB"
     );
     for (target, (alone, small, flood)) in targets.iter().zip(&all) {
+        let mut failed = flood.failed.clone();
+        failed.add(&small.failed);
         let times = |p| small.percentile_ms(p) / alone.percentile_ms(p);
         println!(
-            "{:<28} {:>8.2} {:>8.2} {:>8.2} {:>8.2} {:>7.1} {:>7.1} {:>8.1} {:>8} {:>7} {:>9.1} {:>9.1}",
+            "{:<28} {:>8.2} {:>8.2} {:>8.2} {:>8.2} {:>7.1} {:>7.1} {:>8.1} {:>8} {:>7} {:>9.1} {:>9.1}{}",
             target.name,
             alone.percentile_ms(50),
             alone.percentile_ms(99),
@@ -109,9 +112,10 @@ pub async fn run(
             times(99),
             flood.mib() / flood.seconds,
             flood.refused,
-            flood.failed + small.failed,
+            failed.count(),
             flood.written as f64 / (flood.mib() * 1024.0 * 1024.0),
             flood.cpu_seconds * 1000.0 / flood.mib(),
+            failed.note(),
         );
     }
     Ok(())
@@ -156,13 +160,14 @@ async fn writer(address: String, n: usize, body: Bytes, stop: Arc<AtomicBool>) -
     let mut connection = None;
     while !stop.load(Ordering::Relaxed) {
         match put(&address, n, &body, &mut connection).await {
-            Ok(status) if status.is_success() => flood.admitted += 1,
-            Ok(StatusCode::TOO_MANY_REQUESTS) => {
+            Ok(response) if response.status().is_success() => flood.admitted += 1,
+            Ok(response) if response.status() == StatusCode::TOO_MANY_REQUESTS => {
                 flood.refused += 1;
                 tokio::time::sleep(RETRY_DELAY).await;
             }
-            _ => {
-                flood.failed += 1;
+            failed => {
+                let code = failed.map_or_else(|_| "no response".into(), |r| code_of(&r));
+                flood.failed.record(code);
                 connection = None;
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -176,7 +181,7 @@ async fn put(
     n: usize,
     body: &Bytes,
     kept: &mut Option<client::Connection>,
-) -> anyhow::Result<StatusCode> {
+) -> anyhow::Result<Response<Bytes>> {
     let mut connection = match kept.take().filter(|c| !c.is_closed()) {
         Some(connection) => connection,
         None => client::connect(address, None).await?,
@@ -187,12 +192,9 @@ async fn put(
         .header("host", address)
         .header("content-type", "application/octet-stream")
         .body(Full::new(body.clone()))?;
-    connection.ready().await?;
-    let answer = connection.send_request(request).await?;
-    let status = answer.status();
-    answer.into_body().collect().await?;
+    let response = client::exchange(&mut connection, request).await?;
     *kept = Some(connection);
-    Ok(status)
+    Ok(response)
 }
 
 /// Bytes that the processes wrote to files, according to the kernel.

@@ -8,6 +8,7 @@ use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use crate::{
     client::{Client, Operation, Outcome, Protocol, Target},
+    failures::Failures,
     workload::{KEYS_PER_CONNECTION, Kind, Workload, own_key},
 };
 
@@ -31,7 +32,7 @@ pub struct Figures {
     /// Keys of the successful operations.
     pub done: usize,
     pub conflicts: usize,
-    pub failed: usize,
+    pub failed: Failures,
 }
 
 impl Figures {
@@ -43,7 +44,7 @@ impl Figures {
         self.stolen_ticks += other.stolen_ticks;
         self.done += other.done;
         self.conflicts += other.conflicts;
-        self.failed += other.failed;
+        self.failed.add(&other.failed);
     }
 
     /// Adds a successful operation on this many keys.
@@ -129,7 +130,7 @@ impl Load {
         // the last writes to durable Valkey are not counted
         if matches!(kind, Kind::Counter | Kind::IncrHot) && target.protocol != Protocol::Valkey {
             let value = connect(0).await?.counter(&workload.counter_key()).await?;
-            let (done, failed) = (figures.done as u64, figures.failed as u64);
+            let (done, failed) = (figures.done as u64, figures.failed.count() as u64);
             ensure!(
                 (done..=done + failed).contains(&value),
                 "{}: the counter is at {value} after {done} increments and {failed} unknown outcomes",
@@ -184,7 +185,7 @@ async fn send_until(
         match outcome? {
             Outcome::Done => figures.record(began.elapsed(), operation.keys()),
             Outcome::Conflict => figures.conflicts += 1,
-            Outcome::Failed => figures.failed += 1,
+            Outcome::Failed(code) => figures.failed.record(code),
         }
     }
     Ok(figures)

@@ -29,6 +29,7 @@ mod deletes;
 mod distance;
 mod echo;
 mod etcd;
+mod failures;
 mod flood;
 mod gossip;
 mod history;

@@ -221,17 +221,18 @@ fn print_rows(load: &Load, targets: &[(Role, Target)], kind: Kind, all: &[Figure
             n => format!("  {:.1} conflicts each", n as f64 / figures.done as f64),
         };
         println!(
-            "{:<40} {:>5} {rate:>8.0} {:>7.2} {:>7.2} {:>6} {:>7.0} {:>7} {:>7} {:>9} {:>8}{conflicts}",
+            "{:<40} {:>5} {rate:>8.0} {:>7.2} {:>7.2} {:>6} {:>7.0} {:>7} {:>7} {:>9} {:>8}{conflicts}{}",
             format!("{} {}", target.name, kind.name(target.protocol)),
             load.connections,
             figures.percentile_ms(50),
             figures.percentile_ms(99),
-            figures.failed,
+            figures.failed.count(),
             figures.cpu_us(),
             of(Role::Echo),
             of(Role::Etcd),
             of(Role::Valkey),
             of(Role::Other),
+            figures.failed.note(),
         );
     }
     println!();

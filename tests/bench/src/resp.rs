@@ -46,10 +46,14 @@ impl Client {
         };
         if self.protocol == Protocol::Resp {
             self.pipeline(&[&write]).await?;
-            return Ok(Outcome::done_if(self.line("+:").await?.is_some()));
+            let is_done = self.line("+:").await?.is_some();
+            return Ok(Outcome::done_if(is_done, || self.code()));
         }
         let commands: [&[&str]; 2] = [&write, &["WAITAOF", "1", "1", "0"]];
-        Ok(Outcome::done_if(self.write_durably(&commands).await? > 0))
+        let replicas = self.write_durably(&commands).await?;
+        Ok(Outcome::done_if(replicas > 0, || {
+            "no replica synced".into()
+        }))
     }
 
     /// `None` if the key is absent, or the read failed.
@@ -61,7 +65,7 @@ impl Client {
     async fn get(&mut self, key: &str) -> anyhow::Result<Outcome> {
         self.pipeline(&[&["GET", key]]).await?;
         let Some(Ok(length)) = self.line("$").await?.map(str::parse::<usize>) else {
-            return Ok(Outcome::Failed);
+            return Ok(Outcome::Failed(self.code()));
         };
         self.buffer.resize(length + "\r\n".len(), 0);
         self.stream.read_exact(&mut self.buffer).await?;
@@ -89,6 +93,13 @@ impl Client {
             }
         }
         Ok(self.stream.write_all(&self.buffer).await?)
+    }
+
+    /// The first word of the last line, such as `TRYAGAIN`.
+    fn code(&self) -> String {
+        let line = String::from_utf8_lossy(&self.buffer);
+        let word = line.split_whitespace().next().unwrap_or_default();
+        word.trim_start_matches('-').to_owned()
     }
 
     /// The next line of a reply, which must be of one of these types. `None` for an error.

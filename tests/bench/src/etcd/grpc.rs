@@ -5,7 +5,7 @@ use futures_util::{StreamExt, stream};
 use hyper::http::uri::PathAndQuery;
 use prost::Message;
 use tonic::{
-    Request, Streaming,
+    Code, Request, Streaming,
     client::Grpc,
     transport::{Channel, Endpoint},
 };
@@ -181,22 +181,13 @@ impl Client {
 
     /// A read succeeds only if the value has the size of `value`.
     pub async fn send(&mut self, operation: &Operation, value: &str) -> anyhow::Result<Outcome> {
-        Ok(match operation {
+        let outcome = match operation {
             Operation::Put(key) => self.put(put(key, value)).await,
-            Operation::PutExpiring(key, lease) => match self.lease(*lease).await {
-                Some(lease) => {
-                    self.put(Put {
-                        lease,
-                        ..put(key, value)
-                    })
-                    .await
-                }
-                None => Outcome::Failed,
-            },
-            Operation::Get(key) => {
-                let keys = self.range(key).await.unwrap_or_default().keys;
-                Outcome::done_if(keys.iter().any(|k| k.value.len() == value.len()))
-            }
+            Operation::PutExpiring(key, lease) => self.put_expiring(put(key, value), *lease).await,
+            Operation::Get(key) => self.range(key).await.map(|found| {
+                let is_found = found.keys.iter().any(|k| k.value.len() == value.len());
+                Outcome::done_if(is_found, || "no such value".into())
+            }),
             Operation::PutAll(keys) => {
                 let puts = keys.iter().map(|key| put(key, value));
                 self.transaction(None, puts).await
@@ -207,7 +198,8 @@ impl Client {
             }
             Operation::Increment(key) => self.increment(key).await,
             _ => bail!("this operation is not measured for etcd"),
-        })
+        };
+        Ok(outcome.unwrap_or_else(|code| Outcome::Failed(format!("{code:?}"))))
     }
 
     /// Returns once etcd has confirmed the watch.
@@ -227,39 +219,38 @@ impl Client {
         })
     }
 
-    /// The value and its revision, both 0 if the key is absent. `None` if the read failed.
-    pub async fn counter(&mut self, key: &str) -> Option<(u64, i64)> {
+    /// The value and its revision, both 0 if the key is absent.
+    pub async fn counter(&mut self, key: &str) -> Result<(u64, i64), Code> {
         let Some(found) = self.range(key).await?.keys.pop() else {
-            return Some((0, 0));
+            return Ok((0, 0));
         };
-        let value = str::from_utf8(&found.value).ok()?.parse().ok()?;
-        Some((value, found.mod_revision))
+        let value = String::from_utf8_lossy(&found.value).parse();
+        Ok((value.or(Err(Code::DataLoss))?, found.mod_revision))
     }
 
-    async fn put(&mut self, put: Put) -> Outcome {
-        let done = self.call("/etcdserverpb.KV/Put", put).await;
-        Outcome::done_if(done == Some(PutDone {}))
+    async fn put(&mut self, put: Put) -> Result<Outcome, Code> {
+        let PutDone {} = self.call("/etcdserverpb.KV/Put", put).await?;
+        Ok(Outcome::Done)
     }
 
-    async fn lease(&mut self, lease: Lease) -> Option<i64> {
+    async fn put_expiring(&mut self, put: Put, lease: Lease) -> Result<Outcome, Code> {
         if lease == Lease::Own || self.lease.is_none() {
             let grant = Grant { ttl: TTL_SECONDS };
             let granted: Granted = self.call("/etcdserverpb.Lease/LeaseGrant", grant).await?;
             self.lease = Some(granted.id).filter(|id| *id != 0);
         }
-        self.lease
+        let lease = self.lease.ok_or(Code::NotFound)?;
+        self.put(Put { lease, ..put }).await
     }
 
-    async fn increment(&mut self, key: &str) -> Outcome {
-        let Some((value, revision)) = self.counter(key).await else {
-            return Outcome::Failed;
-        };
+    async fn increment(&mut self, key: &str) -> Result<Outcome, Code> {
+        let (value, revision) = self.counter(key).await?;
         let unchanged = has_revision(key, revision);
         let next = put(key, &(value + 1).to_string());
         self.transaction(Some(unchanged), [next]).await
     }
 
-    async fn range(&mut self, key: &str) -> Option<Found> {
+    async fn range(&mut self, key: &str) -> Result<Found, Code> {
         let range = Range { key: key.into() };
         self.call("/etcdserverpb.KV/Range", range).await
     }
@@ -268,28 +259,27 @@ impl Client {
         &mut self,
         condition: Option<Compare>,
         puts: impl IntoIterator<Item = Put>,
-    ) -> Outcome {
+    ) -> Result<Outcome, Code> {
         let puts = puts.into_iter().map(|put| RequestOp { put: Some(put) });
         let txn = Txn {
             compare: condition.into_iter().collect(),
             success: puts.collect(),
         };
-        match self.call("/etcdserverpb.KV/Txn", txn).await {
-            Some(TxnDone { succeeded: true }) => Outcome::Done,
-            Some(_) => Outcome::Conflict,
-            None => Outcome::Failed,
-        }
+        Ok(match self.call("/etcdserverpb.KV/Txn", txn).await? {
+            TxnDone { succeeded: true } => Outcome::Done,
+            TxnDone { succeeded: false } => Outcome::Conflict,
+        })
     }
 
-    async fn call<Q, A>(&mut self, path: &'static str, request: Q) -> Option<A>
+    async fn call<Q, A>(&mut self, path: &'static str, request: Q) -> Result<A, Code>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        self.grpc.ready().await.ok()?;
+        self.grpc.ready().await.or(Err(Code::Unavailable))?;
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
         let response = self.grpc.unary(Request::new(request), path, codec).await;
-        Some(response.ok()?.into_inner())
+        Ok(response.map_err(|status| status.code())?.into_inner())
     }
 }

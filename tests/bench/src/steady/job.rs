@@ -91,8 +91,10 @@ impl Job {
         let steal = [before, &during, &after].map(Figures::steal_percent);
         let mut alone = before.clone();
         alone.add(after);
+        let mut failed = during.failed.clone();
+        failed.add(&alone.failed);
         println!(
-            "{name:<16} {keys:>9} {:>10.0} % {:>9.0} {:>9.0} {:>9.0} {:>6.1} {:>7.2} {:>9.2} {:>6} {:>4.0} %{}",
+            "{name:<16} {keys:>9} {:>10.0} % {:>9.0} {:>9.0} {:>9.0} {:>6.1} {:>7.2} {:>9.2} {:>6} {:>4.0} %{}{}",
             100.0 * rates[1] / f64::midpoint(rates[0], rates[2]),
             rates[0],
             rates[1],
@@ -100,8 +102,9 @@ impl Job {
             during.seconds,
             during.percentile_ms(99),
             alone.percentile_ms(99),
-            during.failed + alone.failed,
+            failed.count(),
             steal.into_iter().fold(0.0, f64::max),
+            failed.note(),
             if during.seconds < 1.0 {
                 "  too short to rely on"
             } else {

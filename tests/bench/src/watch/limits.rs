@@ -159,11 +159,12 @@ impl Site<'_> {
         };
         let (result, figures, (resident, cached)) = tokio::try_join!(work, write, sample)?;
         println!(
-            "{name:<44} {:>8.0} {:>8.2} {:>8.2} {:>7} {resident:>12.0} {cached:>11.1}",
+            "{name:<44} {:>8.0} {:>8.2} {:>8.2} {:>7} {resident:>12.0} {cached:>11.1}{}",
             figures.per_second(),
             figures.percentile_ms(50),
             figures.percentile_ms(99),
-            figures.failed,
+            figures.failed.count(),
+            figures.failed.note(),
         );
         Ok(result)
     }
