@@ -100,10 +100,11 @@ async fn scan(connection: &mut Redis, options: &str) -> BTreeSet<String> {
     }
 }
 
-#[tokio::test]
-#[ignore = "needs redis-server"]
-async fn random_commands_get_the_replies_of_redis() {
-    let server = RealRedis::start(&[]).await;
+/// Sends both servers the pipelines that `draw` returns. The nodes end with the returned cluster.
+async fn compare_rounds(
+    server: &RealRedis,
+    draw: fn(&mut Generator) -> Vec<Command>,
+) -> (Cluster, Vec<Pair>) {
     let mut cluster = Cluster::empty().with_redis();
     // a timeout on a busy machine would be a difference
     cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "20s");
@@ -128,7 +129,7 @@ async fn random_commands_get_the_replies_of_redis() {
     for seed in 0..rounds {
         let mut generator = Generator::new(seed);
         for turn in 0..PIPELINES_PER_ROUND {
-            let (pipeline, at) = (generator.pipeline(), turn % pairs.len());
+            let (pipeline, at) = (draw(&mut generator), turn % pairs.len());
             if let Err(difference) = pairs[at].compare(&pipeline, &mut log).await {
                 differences.push(format!("round {seed}:\n{difference}"));
                 break;
@@ -137,6 +138,20 @@ async fn random_commands_get_the_replies_of_redis() {
     }
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
     eprintln!("{} replies compared", log.len());
+    (cluster, pairs)
+}
+
+#[tokio::test]
+#[ignore = "needs `tests/redis/consumers/install redis`"]
+async fn long_run_comparisons_get_the_replies_of_redis_8() {
+    compare_rounds(&RealRedis::start_version_8().await, Generator::comparisons).await;
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server"]
+async fn random_commands_get_the_replies_of_redis() {
+    let server = RealRedis::start(&[]).await;
+    let (_cluster, mut pairs) = compare_rounds(&server, Generator::pipeline).await;
 
     let scans = [
         "COUNT 1000",

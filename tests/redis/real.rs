@@ -10,7 +10,7 @@ use test_support::{
     redis::Redis,
 };
 
-use super::balanced::listens;
+use super::{balanced::listens, installed};
 
 pub struct RealRedis {
     pub address: String,
@@ -22,6 +22,14 @@ impl RealRedis {
     pub async fn start(options: &[&str]) -> Self {
         require("redis-server");
         let program = std::env::var("RINGD_TEST_REDIS").unwrap_or("redis-server".to_owned());
+        Self::run(program.as_ref(), options).await
+    }
+
+    pub async fn start_version_8() -> Self {
+        Self::run(&installed("redis/bin/redis-server"), &[]).await
+    }
+
+    async fn run(program: &Path, options: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (mut server, port) = (process::command(program), free_port().to_string());
         server

@@ -1,5 +1,6 @@
 //! What each command does to one key.
 
+mod condition;
 mod hash;
 mod lifetime;
 mod parse;
@@ -10,6 +11,7 @@ use bytes::Bytes;
 
 pub use self::parse::parse;
 use self::{
+    condition::Condition,
     hash::HashCommand,
     lifetime::{ExpireIf, Lifetime},
     sorted_set::SortedSetCommand,
@@ -17,7 +19,7 @@ use self::{
 use crate::{
     entry::{Entry, type_name},
     environment::Environment,
-    error::Result,
+    error::{Error, Result},
     number::{Amount, integer},
     reply::Reply,
 };
@@ -40,6 +42,8 @@ pub enum Command {
     Set(Set),
     Increment(Amount),
     Delete,
+    /// Redis reports an invalid condition only for a string that exists.
+    DeleteIf(Result<Condition>),
     GetAndDelete,
     Expire(Lifetime, ExpireIf),
     Persist,
@@ -53,8 +57,7 @@ pub enum Command {
 pub struct Set {
     pub value: Bytes,
     pub lifetime: Lifetime,
-    /// `XX` or `NX`: whether the key must exist.
-    pub if_exists: Option<bool>,
+    pub condition: Option<Condition>,
     pub replies: SetReply,
 }
 
@@ -83,7 +86,7 @@ impl Command {
     }
 
     pub fn may_store_value(&self) -> bool {
-        !self.only_reads() && !matches!(self, Self::Delete | Self::GetAndDelete)
+        !self.only_reads() && !matches!(self, Self::Delete | Self::DeleteIf(_) | Self::GetAndDelete)
     }
 
     /// Whether the key may lose its value, or elements of it.
@@ -93,6 +96,7 @@ impl Command {
             | Self::GetAndExpire(Ok(lifetime))
             | Self::Expire(lifetime, _) => lifetime.may_have_passed(),
             Self::Delete
+            | Self::DeleteIf(_)
             | Self::GetAndDelete
             | Self::Hash(HashCommand::Delete(_))
             | Self::SortedSet(SortedSetCommand::Remove(_) | SortedSetCommand::RemoveRange(_)) => {
@@ -160,6 +164,12 @@ impl Command {
                 sum_reply(*amount, sum)?
             }
             Self::Delete => Reply::count(environment.entry.take().is_some()),
+            Self::DeleteIf(condition) => {
+                let why = "Key should be of string type if conditions are specified";
+                environment.string().map_err(|_| Error::invalid(why))?;
+                let is_met = exists && condition.clone()?.holds(environment)?;
+                Reply::count(environment.entry.take_if(|_| is_met).is_some())
+            }
             Self::GetAndDelete => {
                 let reply = bulk(environment.string()?);
                 environment.entry = None;
@@ -201,7 +211,7 @@ impl Set {
 
     /// Whether neither its effect nor its reply depends on the key's value.
     pub fn is_plain(&self) -> bool {
-        self.if_exists.is_none()
+        self.condition.is_none()
             && self.replies == SetReply::Status
             && self.lifetime != Lifetime::Unchanged
     }
@@ -210,8 +220,10 @@ impl Set {
         let deadline = self
             .lifetime
             .deadline(environment.deadline(), environment.now)?;
-        let exists = environment.entry.is_some();
-        let is_allowed = self.if_exists.is_none_or(|must| must == exists);
+        let is_allowed = match &self.condition {
+            Some(condition) => condition.holds(environment)?,
+            None => true,
+        };
         let reply = match self.replies {
             SetReply::Status if is_allowed => Reply::OK,
             SetReply::Status => Reply::Null,

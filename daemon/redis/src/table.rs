@@ -28,6 +28,7 @@ pub const COMMANDS: &[(&str, usize, usize)] = &[
     ("SETEX", 3, 3),
     ("PSETEX", 3, 3),
     ("GETDEL", 1, 1),
+    ("DELEX", 1, ANY),
     ("INCR", 1, 1),
     ("DECR", 1, 1),
     ("INCRBY", 2, 2),

@@ -39,6 +39,10 @@ const OTHER: &str = "MGET any any any|EXISTS any any any|DEL any any|UNLINK any 
     SELECT 0|SELECT 0|SELECT 1|CLIENT SETNAME APP|HELLO 4|HELLO X|SCAN X|SCAN 0 COUNT 0|SCAN 0 COUNT X|SCAN 0 MATCH|\
     EVAL X -1|EVAL X 2 key|EVAL X X|EVALSHA 0123456789012345678901234567890123456789 1 key|SCRIPT LOAD|\
     SCRIPT EXISTS 0123456789012345678901234567890123456789 X";
+/// Of Redis 8.4. It accepts some combinations with `NX` and `XX` that its manual excludes, so none is drawn.
+const COMPARISONS: &str = "SET key owner IFEQ owner|SET key owner IFNE owner|SET key owner IFEQ owner IFEQ owner|\
+    SET key owner IFEQ owner IFNE owner|SET key owner IFEQ|SET key owner IFX owner|HSET key name value|\
+    DELEX key IFEQ owner|DELEX key IFNE owner|DELEX key|DELEX key IFEQ|DELEX key X owner|DELEX key IFEQ owner X";
 const NAMES: &str = "a|b|c|d|e|1||\0\u{ff}|ab";
 const SCORES: &str = "0|1|1|2|-3|0.1|2.5|1e300|1767225600123456|inf|-inf|+inf|1e999|nan";
 const BOUNDS: &str = "-inf|-inf|+inf|+inf|0|1|(1|2|(2.5|(-inf|(|x";
@@ -123,6 +127,17 @@ impl Generator {
         commands
     }
 
+    /// Commands that compare the value of one key, and then reads that show their effect.
+    pub fn comparisons(&mut self) -> Vec<Command> {
+        self.key = self.seed.to_string();
+        let mut commands = Vec::new();
+        for _ in 0..self.random.random_range(1..4) {
+            commands.push(self.command(COMPARISONS));
+        }
+        commands.extend(["MGET key", "PTTL key"].map(|form| self.command(form)));
+        commands
+    }
+
     fn change_key(&mut self) {
         self.key_type = self.random.random_range(0..TYPES.len());
         self.key = format!(
@@ -198,6 +213,7 @@ impl Generator {
     fn command(&mut self, forms: &str) -> Command {
         let mut form: Vec<_> = pick(&mut self.random, forms).split(' ').collect();
         let (options, most) = match form[0] {
+            "SET" if forms == COMPARISONS => ("GET|PX millis|KEEPTTL", 2),
             "SET" => (
                 "NX|XX|GET|GET|EX seconds|PX millis|EXAT second|PXAT milli|KEEPTTL",
                 3,
@@ -232,6 +248,7 @@ impl Generator {
         match (form, random.random_range(0..10)) {
             ("key", _) => self.key.clone().into(),
             ("any", _) => self.any_key().into(),
+            ("owner", _) => pick(random, "a|A|").into(),
             ("name", _) => pick(random, NAMES).into(),
             ("score", 1..) => pick(random, SCORES).into(),
             ("bound", _) => pick(random, BOUNDS).into(),

@@ -1,11 +1,14 @@
 //! Parses the commands that may also run in a transaction or script. Of several faults, it reports the one that
 //! Redis does.
 
+use std::mem::discriminant;
+
 use bytes::Bytes;
 use ringmaster_shared::key::Key;
 
 use super::{
     Command, Set, SetReply,
+    condition::Condition,
     hash::HashCommand,
     lifetime::{ExpireIf, Lifetime, unit_ms},
     sorted_set::SortedSetCommand,
@@ -65,12 +68,12 @@ fn on_keys(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<(Step
 }
 
 fn on_one_key(name: &str, after_key: &[Bytes]) -> Result<Command> {
-    let set = |value: &Bytes, lifetime, if_exists, replies| {
+    let set = |value: &Bytes, lifetime, condition, replies| {
         let value = value.clone();
         Command::Set(Set {
             value,
             lifetime,
-            if_exists,
+            condition,
             replies,
         })
     };
@@ -85,11 +88,14 @@ fn on_one_key(name: &str, after_key: &[Bytes]) -> Result<Command> {
         ("EXPIRETIME" | "PEXPIRETIME", _) => Command::Deadline { unit_ms },
         ("SET" | "MSET", [value, words @ ..]) => {
             let options = Options::parse(name, words)?;
-            set(value, options.lifetime?, options.if_exists, options.replies)
+            set(value, options.lifetime?, options.condition, options.replies)
         }
-        ("SETNX" | "MSETNX", [value]) => {
-            set(value, Lifetime::Unlimited, Some(false), SetReply::Count)
-        }
+        ("SETNX" | "MSETNX", [value]) => set(
+            value,
+            Lifetime::Unlimited,
+            Some(Condition::Absent),
+            SetReply::Count,
+        ),
         ("GETSET", [value]) => set(value, Lifetime::Unlimited, None, SetReply::OldValue),
         ("SETEX" | "PSETEX", [time, value]) => set(
             value,
@@ -97,6 +103,13 @@ fn on_one_key(name: &str, after_key: &[Bytes]) -> Result<Command> {
             None,
             SetReply::Status,
         ),
+        ("DELEX", []) => Command::Delete,
+        ("DELEX", [option, value]) => {
+            let condition = Condition::comparison(name, &keyword(option), value)?;
+            let why = "Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE";
+            Command::DeleteIf(condition.ok_or_else(|| Error::invalid(why)))
+        }
+        ("DELEX", _) => return Err(Error::arity(name)),
         ("GETDEL", _) => Command::GetAndDelete,
         ("INCR", _) => increment(1),
         ("DECR", _) => increment(-1),
@@ -125,7 +138,7 @@ fn on_one_key(name: &str, after_key: &[Bytes]) -> Result<Command> {
 /// Of `SET` and `GETEX`.
 struct Options {
     lifetime: Result<Lifetime>,
-    if_exists: Option<bool>,
+    condition: Option<Condition>,
     replies: SetReply,
 }
 
@@ -133,26 +146,26 @@ impl Options {
     fn parse(name: &str, mut words: &[Bytes]) -> Result<Self> {
         let mut options = Self {
             lifetime: Ok(Lifetime::Unlimited),
-            if_exists: None,
+            condition: None,
             replies: SetReply::Status,
         };
         // an option may be repeated, but excludes the others of its kind
         let mut lifetime_option = None;
         while let Some(word) = words.split_off_first() {
             let option = keyword(word);
-            let mut time = || words.split_off_first().ok_or_else(Error::syntax);
+            let mut argument = || words.split_off_first().ok_or_else(Error::syntax);
             match (name, option.as_str()) {
-                ("SET", "NX") if options.if_exists != Some(true) => options.if_exists = Some(false),
-                ("SET", "XX") if options.if_exists != Some(false) => options.if_exists = Some(true),
-                ("SET", "GET") => options.replies = SetReply::OldValue,
-                (_, "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE") => {
-                    return Err(Error::lacking(format!("the option {option} of {name}")));
+                ("SET", "NX") => options.require(Some(Condition::Absent))?,
+                ("SET", "XX") => options.require(Some(Condition::Present))?,
+                ("SET", _) if option.starts_with("IF") => {
+                    options.require(Condition::comparison(name, &option, argument()?)?)?;
                 }
+                ("SET", "GET") => options.replies = SetReply::OldValue,
                 _ if *lifetime_option.get_or_insert_with(|| option.clone()) != option => {
                     return Err(Error::syntax());
                 }
                 (_, form @ ("EX" | "PX" | "EXAT" | "PXAT")) => {
-                    options.lifetime = Lifetime::parse(name, form, time()?);
+                    options.lifetime = Lifetime::parse(name, form, argument()?);
                 }
                 ("SET", "KEEPTTL") => options.lifetime = Ok(Lifetime::Unchanged),
                 ("GETEX", "PERSIST") => {}
@@ -160,5 +173,14 @@ impl Options {
             }
         }
         Ok(options)
+    }
+
+    fn require(&mut self, condition: Option<Condition>) -> Result<()> {
+        let condition = condition.ok_or_else(Error::syntax)?;
+        let kind = discriminant(&condition);
+        match self.condition.replace(condition) {
+            Some(other) if discriminant(&other) != kind => Err(Error::syntax()),
+            _ => Ok(()),
+        }
     }
 }

@@ -32,7 +32,7 @@ fn damaged(input: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Vec<u
 
 fn request() -> impl Strategy<Value = Vec<Bytes>> {
     let word = one_of(
-        "k k j 0 1 3 -1 9223372036854775807 -9223372036854775808 NX XX GT LT GET EX PX KEEPTTL PERSIST MATCH COUNT AUTH SETNAME SETINFO LOAD return EXAT INCR CH BYSCORE BYLEX REV LIMIT WITHSCORES inf -inf (1 [k - + 0.5",
+        "k k j 0 1 3 -1 9223372036854775807 -9223372036854775808 NX XX IFEQ IFNE GT LT GET EX PX KEEPTTL PERSIST MATCH COUNT AUTH SETNAME SETINFO LOAD return EXAT INCR CH BYSCORE BYLEX REV LIMIT WITHSCORES inf -inf (1 [k - + 0.5",
     );
     let word = prop_oneof![9 => word.prop_map(Bytes::from), 1 => vec(any::<u8>(), 0..4).prop_map(Bytes::from)];
     (select(COMMANDS), vec(word, 0..6)).prop_map(|((name, _, most), words)| {

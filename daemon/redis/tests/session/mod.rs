@@ -166,6 +166,13 @@ fn commands_reply_as_redis_does() {
         ("SET k v; EXPIREAT k 2000; PEXPIRETIME k", ":2000000"),
         ("SET k v; SET k w EXAT 1000; EXISTS k", ":0"),
         ("SET k v; SET k w EXAT 900000000; GET k", "$1 v"),
+        ("SET k a; SET k b IFEQ a; SET k c IFEQ a; GET k", "$1 b"),
+        ("SET k a IFNE a; SET k b IFNE a; GET k", "$1 a"),
+        ("SET k a IFEQ a; EXISTS k", ":0"),
+        ("SET k a NX IFNE b", "-ERR syntax error"),
+        ("SET k a; DELEX k IFEQ b; DELEX k IFNE a; GET k", "$1 a"),
+        ("SET k a; DELEX k IFEQ a; EXISTS k", ":0"),
+        ("HSET k a 1; DELEX k IFNE a; DELEX k", ":1"),
         ("SET k abcd; GETRANGE k -3 2", "$2 bc"),
         ("SET k 0.1; INCRBYFLOAT k 0.2", "$3 0.3"),
         ("MSET k 1 j 2 k 3; MGET k j", "*2 $1 3 $1 2"),
@@ -191,7 +198,8 @@ fn what_is_outside_the_table_is_named_and_discards_its_transaction() {
     let port = port();
     for (line, named) in [
         ("LPUSH k v", "'LPUSH'"),
-        ("SET k v IFEQ 1", "IFEQ"),
+        ("SET k v IFDEQ 1", "IFDEQ"),
+        ("DELEX k IFDNE 1", "IFDNE"),
         ("RENAME k j", "one key"),
         ("MSET k 1 j 2", "one key"),
         ("SET k v EX 400000000", "ten years"),
