@@ -101,12 +101,23 @@ pub fn look_up(words: &[Bytes]) -> Result<(&'static str, &[Bytes])> {
     let (given, arguments) = words.split_first().ok_or_else(Error::syntax)?;
     let is_given = |(name, ..): &&(&str, _, _)| given.eq_ignore_ascii_case(name.as_bytes());
     let Some(&(name, least, most)) = COMMANDS.iter().find(is_given) else {
-        return Err(unknown(None, given));
+        return Err(unknown_command(given, arguments));
     };
     if !(least..=most).contains(&arguments.len()) {
         return Err(Error::arity(name));
     }
     Ok((name, arguments))
+}
+
+/// A library that configures keyspace notifications does not work without them.
+fn unknown_command(name: &[u8], arguments: &[Bytes]) -> Error {
+    let mut error = unknown(None, name);
+    if let (Error::Unsupported(refusal), [_, setting, ..]) = (&mut error, arguments)
+        && keyword(setting) == "NOTIFY-KEYSPACE-EVENTS"
+    {
+        refusal.lacks = Some("keyspace notifications".to_owned());
+    }
+    error
 }
 
 /// Of a command, or of the subcommand of `parent`. Libraries recognise the first words, and then do without it.

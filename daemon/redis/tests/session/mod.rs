@@ -340,6 +340,10 @@ fn a_refusal_names_what_the_client_lacks_unless_libraries_only_try_it() {
             "EVAL return 2 a b",
             Some("more than one key in a transaction or script"),
         ),
+        (
+            "CONFIG GET notify-keyspace-events",
+            Some("keyspace notifications"),
+        ),
         ("CONFIG GET timeout", None),
         ("CLIENT MAINT_NOTIFICATIONS ON", None),
     ] {
