@@ -11,6 +11,7 @@ use crate::{
     reply::{Protocol, Reply},
     session::Login,
     table::{keyword, unknown},
+    tracking::Tracking,
 };
 
 /// The release whose replies the commands follow. Libraries choose their commands by it.
@@ -54,6 +55,7 @@ impl Identity {
 #[derive(Debug, Default)]
 pub struct Handshake {
     pub protocol: Protocol,
+    pub tracking: Tracking,
     /// Unique on this node.
     id: i64,
     name: String,
@@ -137,7 +139,11 @@ impl Handshake {
                     )));
                 }
             },
-            (known @ ("ID" | "SETNAME" | "SETINFO"), _) => {
+            ("TRACKING", [state, options @ ..]) => {
+                self.tracking.switch(state, options, self.protocol)?
+            }
+            ("CACHING", [choice]) => self.tracking.cache_next(choice)?,
+            (known @ ("ID" | "SETNAME" | "SETINFO" | "TRACKING" | "CACHING"), _) => {
                 return Err(Error::arity(&format!("client|{known}")));
             }
             _ => return Err(unknown(Some("CLIENT"), subcommand)),

@@ -23,6 +23,7 @@ mod table;
 #[cfg(test)]
 #[path = "../tests/session/mod.rs"]
 mod tests;
+mod tracking;
 mod transaction;
 
 pub use self::{

@@ -21,7 +21,7 @@ use crate::{
     handshake::{self, Counts, Handshake, Identity},
     keyspace::{Abilities, Keyspace},
     program::{Body, Job, Nonce, Program, Rename, Step},
-    reply::{Protocol, Reply},
+    reply::Reply,
     scan::Scan,
     script::Scripts,
     table,
@@ -152,8 +152,11 @@ impl<'a> Session<'a> {
         }
     }
 
-    pub fn protocol(&self) -> Protocol {
-        self.handshake.protocol
+    /// Appends a reply in the client's protocol, and any message that follows it.
+    pub fn encode(&mut self, reply: &Reply, out: &mut Vec<u8>) {
+        let protocol = self.handshake.protocol;
+        reply.encode(protocol, out);
+        self.handshake.tracking.invalidate(protocol, out);
     }
 
     /// The name that the client has given itself, or that of its library.
@@ -211,8 +214,9 @@ impl<'a> Session<'a> {
             Ok((name, arguments)) => (name, self.dispatch(name, arguments, login)),
             Err(error) => ("OTHER", Err(error)),
         };
-        if let (Err(_), Some(open)) = (&result, &mut self.transaction) {
-            open.is_discarded = true;
+        match &mut self.transaction {
+            Some(open) => open.is_discarded |= result.is_err(),
+            None => self.handshake.tracking.note_command(name),
         }
         let action = match result {
             Ok(Action::Work(Work::Job(job))) if job.keys.is_empty() => {

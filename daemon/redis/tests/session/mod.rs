@@ -127,7 +127,8 @@ impl<'a> Client<'a> {
 
     fn encoded(&mut self, words: &[Bytes]) -> String {
         let mut out = Vec::new();
-        self.send(words).encode(self.session.protocol(), &mut out);
+        let reply = self.send(words);
+        self.session.encode(&reply, &mut out);
         String::from_utf8_lossy(&out)
             .trim_end()
             .replace("\r\n", " ")
@@ -190,6 +191,44 @@ fn commands_reply_as_redis_does() {
         ("MULTI; INCR k; DISCARD; GET k", "$-1"),
     ] {
         assert_eq!(Client::new(&port()).call(lines), reply, "{lines}");
+    }
+}
+
+#[test]
+fn each_reply_that_a_client_caches_is_invalidated_at_once() {
+    let port = port();
+    for (lines, reply, is_invalidated) in [
+        ("GET k", "_", false),
+        ("CLIENT CACHING YES", "+OK", false),
+        ("CLIENT CACHING YES; GET k", "_", true),
+        ("CLIENT CACHING YES; CLIENT SETNAME a; GET k", "_", true),
+        ("CLIENT CACHING YES; GET k; GET k", "_", false),
+        ("CLIENT CACHING YES; MULTI; GET k", "+QUEUED", false),
+        (
+            "CLIENT CACHING YES; MULTI; PTTL k; GET k; EXEC",
+            "*2 :-2 _",
+            true,
+        ),
+        ("CLIENT TRACKING OFF; CLIENT CACHING YES; GET k", "_", false),
+        ("HELLO 2; CLIENT CACHING YES; GET k", "$-1", false),
+    ] {
+        let mut client = Client::new(&port);
+        assert_eq!(client.call("HELLO 3; CLIENT TRACKING on optin"), "+OK");
+        let push = if is_invalidated {
+            " >2 $10 invalidate _"
+        } else {
+            ""
+        };
+        assert_eq!(client.call(lines), format!("{reply}{push}"), "{lines}");
+    }
+    for lines in [
+        "CLIENT TRACKING ON OPTIN",
+        "HELLO 3; CLIENT TRACKING ON",
+        "HELLO 3; CLIENT TRACKING ON OPTOUT NOLOOP",
+        "HELLO 3; CLIENT TRACKING ON OPTIN REDIRECT 1",
+    ] {
+        let reply = Client::new(&port).call(lines);
+        assert!(reply.contains("not support CLIENT TRACKING"), "{lines}");
     }
 }
 

@@ -456,7 +456,7 @@ impl<'a, 'p> Connection<'a, 'p> {
 
     async fn send(&mut self, reply: Reply) -> Result<(), End> {
         let mut bytes = Vec::with_capacity(reply.size());
-        reply.encode(self.session.protocol(), &mut bytes);
+        self.session.encode(&reply, &mut bytes);
         drop(reply);
         let held = self.decoder.held_bytes() + self.session.held_bytes();
         let (bodies, is_logged_in) = (

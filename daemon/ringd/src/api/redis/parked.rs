@@ -47,7 +47,7 @@ impl<'p> Parked<'p> {
         if self.held.is_some() {
             let mut bytes = Vec::new();
             let reply = Reply::Error("TRYAGAIN this node is restarting".to_owned());
-            reply.encode(self.session.protocol(), &mut bytes);
+            self.session.encode(&reply, &mut bytes);
             let _ = self.transport.send(&bytes, |_| false).await;
         }
         self.transport.close().await;
