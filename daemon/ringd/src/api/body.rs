@@ -201,14 +201,14 @@ impl BodyBudget {
         Ok(Response::from_parts(parts, counted(bytes, share).into()))
     }
 
-    /// The body of an operator's command; empty means `T::default()`.
+    /// An omitted body means `T::default()`. Generated clients send `null` for it.
     pub async fn optional_json<T: DeserializeOwned + Default>(
         &self,
         headers: &HeaderMap,
         body: Body,
     ) -> ApiResult<T> {
         let held = self.read(headers, body, ORDER_BYTES_MAX).await?;
-        if text::strip_bom(&held.bytes).trim_ascii().is_empty() {
+        if matches!(text::strip_bom(&held.bytes).trim_ascii(), b"" | b"null") {
             return Ok(T::default());
         }
         parse(headers, &held.bytes)
@@ -491,6 +491,7 @@ mod tests {
         };
         let form = headers(&[("content-type", "application/x-www-form-urlencoded")]);
         assert_eq!(order(&form, "").await, Ok(StandbyOrder::default()));
+        assert_eq!(order(&json, "null\n").await, Ok(StandbyOrder::default()));
         let held = order(&json, "{\"hold_seconds\": 5}").await.expect("valid");
         assert_eq!(held.hold_seconds, Some(5));
         assert_eq!(order(&json, "{\"hold\": 5}").await, Err(ErrorCode::BadBody));
