@@ -27,7 +27,7 @@ pub enum Fault {
 
 pub struct Balanced {
     pub address: String,
-    cluster: Cluster,
+    pub cluster: Cluster,
     haproxy: Program,
     _dir: TempDir,
 }

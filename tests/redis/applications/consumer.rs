@@ -12,7 +12,7 @@ use test_support::{
 };
 use tokio::time::sleep;
 
-use super::sites::Sites;
+use super::{compiled::CompiledSites, sites::Sites};
 
 /// Leaves CPU time to the nodes.
 const PACE: Duration = Duration::from_millis(150);
@@ -50,12 +50,34 @@ struct Seen {
 }
 
 impl Consumer {
-    pub fn all(hosts: &[Sites]) -> Vec<Self> {
-        let new = |library, job, site: fn(&Sites) -> &str| Self {
+    fn new<'a>(library: &'static str, job: Job, sites: impl Iterator<Item = &'a str>) -> Self {
+        Self {
             library,
             job,
-            hosts: hosts.iter().map(|h| Api::at(http(), site(h))).collect(),
+            hosts: sites.map(|site| Api::at(http(), site)).collect(),
             seen: RefCell::default(),
+        }
+    }
+
+    pub fn compiled(hosts: &[CompiledSites]) -> Vec<Self> {
+        let new = |library, job, site: fn(&CompiledSites) -> &str| {
+            Self::new(library, job, hosts.iter().map(site))
+        };
+        vec![
+            new("spring-session", Job::Session, |host| &host.spring),
+            new("spring-lock", Job::Lock, |host| &host.spring),
+            new("shedlock", Job::Lock, |host| &host.spring),
+            new("scs", Job::Session, |host| &host.go),
+            new("gin", Job::Session, |host| &host.go),
+            new("fiber", Job::Session, |host| &host.go),
+            new("redsync", Job::Lock, |host| &host.go),
+            new("redislock", Job::Lock, |host| &host.go),
+        ]
+    }
+
+    pub fn all(hosts: &[Sites]) -> Vec<Self> {
+        let new = |library, job, site: fn(&Sites) -> &str| {
+            Self::new(library, job, hosts.iter().map(site))
         };
         vec![
             new("django", Job::Session, |host| &host.django),
@@ -101,6 +123,14 @@ impl Consumer {
         for session in &sessions {
             let read = async || self.check_session(0, session).await.context("it failed");
             eventually("a read of a session", GENEROUS, read).await;
+        }
+    }
+
+    /// A failed request is fine here, but a response with another user or none is a violation.
+    pub async fn read_a_session_on_each_host(&self) {
+        let session = self.seen.borrow().sessions.first().cloned();
+        if let Some(session) = &session {
+            join_all((0..self.hosts.len()).map(|host| self.check_session(host, session))).await;
         }
     }
 

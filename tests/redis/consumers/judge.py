@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs third-party session stores, locks and rate limiters against a Redis URL, and judges their behaviour.
+"""Runs third-party session stores, locks, limiters and caches against a Redis URL, and judges their behaviour.
 
 Two processes of each language's driver stand for two application hosts. Run `install` first.
 """
@@ -11,6 +11,7 @@ Two processes of each language's driver stand for two application hosts. Run `in
 #   session  create USER -> ID, read ID -> USER or nothing, refresh ID, rotate ID -> new ID, destroy ID
 #   lock     acquire NAME -> true or false without waiting, extend NAME, release NAME
 #   limiter  hit NAME -> true or false
+#   cache    put NAME, get NAME -> NAME or nothing, evict NAME, clear NAME, health NAME -> UP
 
 import argparse
 import hashlib
@@ -20,6 +21,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -36,7 +38,9 @@ LIMIT = 5
 SECONDS = 86400
 # The judge shortens a TTL to this instead of waiting for it to run down.
 AGED_SECONDS = 300
-TIMEOUT = 30
+# Long enough for Spring Boot to start beside all other drivers.
+TIMEOUT = 120
+CACHE_SECONDS = 20
 
 DRIVERS = {
     "python": [INSTALLED / "python/bin/python", "-B", HERE / "driver.py"],
@@ -44,7 +48,8 @@ DRIVERS = {
     "php": ["php", HERE / "driver.php"],
     "ruby": ["ruby", HERE / "driver.rb"],
     "go": [INSTALLED / "go/driver"],
-    "java": ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{INSTALLED}/java:{INSTALLED}/java/*", "Driver"],
+    "java": ["java", f"@{INSTALLED}/java/options", "consumers.Driver"],
+    "rust": [INSTALLED / "rust/debug/driver"],
 }
 ENVIRONMENT = {"LIMIT": str(LIMIT), "TTL": str(SECONDS), "NODE_PATH": str(INSTALLED / "node/node_modules")}
 
@@ -212,6 +217,23 @@ def limiter(first, second, store, name):
     require(all(store("TTL", key) != -1 for key in store.keys(name)), "the count has no TTL, so it never resets")
 
 
+def cache(first, second, _store, name):
+    def becomes(host, value, reason):
+        """A cache may write and invalidate in the background."""
+        deadline = time.monotonic() + CACHE_SECONDS
+        while host("get", name) != value:
+            require(time.monotonic() < deadline, reason)
+            time.sleep(0.05)
+
+    require(first("health", name, optional=True) in (None, "UP"), "the health check fails")
+    for removal in ("evict", "clear"):
+        becomes(second, "", "a value was found before it was stored")
+        first("put", name)
+        becomes(second, name, "the second host does not see the value")
+        if first(removal, name, optional=removal == "clear") is not None:
+            becomes(second, "", f"the second host still has the value after `{removal}`")
+
+
 def sha256(session_id):
     return hashlib.sha256(session_id.encode()).hexdigest()
 
@@ -293,13 +315,46 @@ CONSUMERS = {
     "go": [
         Consumer("redistore", session, database=1),
         Consumer("macaron-session", session),
+        Consumer("scs", session),
+        Consumer("gin-sessions", session, database=1),
+        Consumer("fiber-session", session),
+        Consumer("redsync", lock),
+        Consumer("redsync-redigo", lock, database=1),
+        Consumer("redislock", lock),
+        Consumer("rueidislock", lock, needs="notifications of changed keys"),
+        Consumer("redis-rate", limiter),
+        Consumer("ulule-limiter", limiter, database=1),
+        # These are only clients: their locks are the recipes of the Redis documentation.
+        Consumer("go-redis-watch-lock", lock, database=1),
+        Consumer("redigo-script-lock", lock),
+        Consumer("rueidis-script-lock", lock, database=1),
+        Consumer("rueidis-cache", cache),
+        Consumer("valkey-go-script-lock", lock),
+        Consumer("valkey-go-cache", cache, database=1),
     ],
-    # Jedis is only a client: these two are the lock recipes of the Redis documentation.
     "java": [
+        Consumer("spring-session-lettuce", session),
+        Consumer("spring-session-jedis", session, database=1),
+        Consumer("spring-session-indexed", session, needs="CONFIG, pub/sub and sets"),
+        Consumer("spring-cache-lettuce", cache),
+        Consumer("spring-cache-jedis", cache, database=1),
+        Consumer("shedlock-lettuce", lock),
+        Consumer("shedlock-jedis", lock, database=1),
+        Consumer("spring-lock-lettuce", lock),
+        Consumer("spring-lock-jedis", lock, database=1),
+        Consumer("spring-lock-pub-sub", lock, needs="pub/sub"),
+        Consumer("spring-cloud-gateway", limiter, needs="two keys in a script"),
+        Consumer("bucket4j-lettuce", limiter, database=1),
+        Consumer("bucket4j-jedis", limiter),
+        Consumer("redisson-lock", lock, needs="pub/sub, and several keys in a script"),
+        Consumer("redisson-limiter", limiter, needs="several keys in a script"),
+        # Jedis is only a client too.
         Consumer("jedis-script-lock", lock),
         Consumer("jedis-watch-lock", lock, database=1),
     ],
+    "rust": [Consumer("tower-sessions", session, database=1)],
 }
+ALL = [consumer for group in CONSUMERS.values() for consumer in group]
 
 
 def judge(language, consumers, urls):
@@ -320,16 +375,25 @@ def judge(language, consumers, urls):
     return outcomes
 
 
+class ListFailing(argparse.Action):
+    def __call__(self, parser, *_):
+        print(*(consumer.name for consumer in ALL if consumer.needs), sep="\n")
+        parser.exit()
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("url", metavar="URL", help="redis://[default:PASSWORD@]HOST:PORT")
-    parser.add_argument("names", metavar="NAME", nargs="*", help="consumers or languages; all by default")
+    parser.add_argument("names", metavar="NAME", nargs="*", help="consumers, languages or `working`; all by default")
+    parser.add_argument("--list-failing", action=ListFailing, nargs=0, help="print the consumers that fail on ringd")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--real-redis", action="store_true", help="expect every consumer to work")
     mode.add_argument("--second-url", help="give the second host another store, and expect every consumer to fail")
     options = parser.parse_intermixed_args()
     names = set(options.names or CONSUMERS)
-    if unknown := names - set(CONSUMERS) - {consumer.name for group in CONSUMERS.values() for consumer in group}:
+    if "working" in names:
+        names = names - {"working"} | {consumer.name for consumer in ALL if not consumer.needs}
+    if unknown := names - set(CONSUMERS) - {consumer.name for consumer in ALL}:
         parser.error(f"no such consumer or language: {', '.join(sorted(unknown))}")
     urls = (options.url, options.second_url or options.url)
 
