@@ -1,4 +1,7 @@
-"""openapi.py RINGD FOLDER: starts a node and uses it only through what it says of itself."""
+"""openapi.py RINGD FOLDER [CHECK...]: starts a node and uses it only through what it says of itself.
+
+Each CHECK is a program that gets the URL of the node, and the folder with its openapi.json.
+"""
 
 import json
 import signal
@@ -115,6 +118,8 @@ try:
     operations = check_document()
     check_client()
     metrics = check_metrics()
+    for check in sys.argv[3:]:
+        subprocess.run([check, base, folder], check=True)
 finally:
     node.send_signal(signal.SIGINT)
     node.wait()
