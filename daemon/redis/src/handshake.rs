@@ -140,7 +140,7 @@ impl Handshake {
                 }
             },
             ("TRACKING", [state, options @ ..]) => {
-                self.tracking.switch(state, options, self.protocol)?
+                self.tracking.switch(state, options, self.protocol)?;
             }
             ("CACHING", [choice]) => self.tracking.cache_next(choice)?,
             (known @ ("ID" | "SETNAME" | "SETINFO" | "TRACKING" | "CACHING"), _) => {

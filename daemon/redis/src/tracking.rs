@@ -28,8 +28,7 @@ pub struct Tracking {
 impl Tracking {
     /// `CLIENT TRACKING`. In its other modes, clients rely on a notification of each change.
     pub fn switch(&mut self, state: &[u8], options: &[Bytes], protocol: Protocol) -> Result<()> {
-        let options: Vec<_> = options.iter().map(|option| keyword(option)).collect();
-        let has = |name: &str| options.iter().any(|option| option == name);
+        let has = |name: &str| options.iter().any(|option| keyword(option) == name);
         let is_opt_in = has("OPTIN") && options.len() == 1 + usize::from(has("NOLOOP"));
         self.is_on = match keyword(state).as_str() {
             "OFF" => false,
