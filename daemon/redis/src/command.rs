@@ -9,9 +9,8 @@ mod sorted_set;
 
 use bytes::Bytes;
 
-pub use self::parse::parse;
+pub use self::{condition::Condition, parse::parse};
 use self::{
-    condition::Condition,
     hash::HashCommand,
     lifetime::{ExpireIf, Lifetime},
     sorted_set::SortedSetCommand,

@@ -10,7 +10,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    command::Command,
+    command::{Command, Condition},
     entry::Entry,
     environment::Environment,
     error::{Error, Result},
@@ -73,6 +73,19 @@ impl Nonce {
 impl Job {
     pub fn is_write(&self) -> bool {
         self.program.access() != Access::Read
+    }
+
+    /// Whether libraries renew or release their locks with its command, which has this name.
+    pub fn may_keep_lock(&self, name: &str) -> bool {
+        let compares = matches!(
+            &self.program.body,
+            Body::Single(Step::Command(Command::Set(set), _)) if matches!(set.condition, Some(Condition::Equal(_)))
+        );
+        let is_listed = matches!(
+            name,
+            "EVAL" | "EVALSHA" | "EXPIRE" | "PEXPIRE" | "DEL" | "DELEX"
+        );
+        self.keys.len() == 1 && (compares || is_listed)
     }
 
     pub(crate) fn new(body: Body, keys: Vec<Key>, keyspace: Keyspace, bytes: usize) -> Self {

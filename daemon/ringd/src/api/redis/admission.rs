@@ -17,22 +17,19 @@ pub struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Libraries renew and release their locks with these commands.
     pub fn admit<'k>(
         &self,
         node: &Node,
-        name: &str,
+        may_keep_lock: bool,
         is_write: bool,
         mut keys: impl Iterator<Item = &'k str>,
     ) -> ApiResult<()> {
-        let (first, second) = (keys.next(), keys.next());
-        let may_keep_lock =
-            second.is_none() && matches!(name, "EVAL" | "EVALSHA" | "EXPIRE" | "PEXPIRE" | "DEL");
+        let first = keys.next();
         set_caller(Caller::of(self.client, may_keep_lock).with_key(first.unwrap_or_default()));
         if is_write && !node.config.history.prefixes.is_empty() {
             set_author(self.client.token, self.client.address, self.client.agent);
         }
-        let keys = first.into_iter().chain(second).chain(keys);
+        let keys = first.into_iter().chain(keys);
         let kind = Kind {
             may_keep_lock,
             only_prefixes: false,

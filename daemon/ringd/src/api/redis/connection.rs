@@ -189,9 +189,10 @@ impl<'a, 'p> Connection<'a, 'p> {
             work => work,
         };
         let permit = self.credentials.permit.as_ref();
+        let may_keep_lock = matches!(&work, Work::Job(job) if job.may_keep_lock(name));
         let admitted = self
             .sender()
-            .admit(node, name, work.is_write(), work.names());
+            .admit(node, may_keep_lock, work.is_write(), work.names());
         let result = match admitted {
             Ok(()) => execute::run(&work, node, permit, began).await,
             Err(refusal) => Err(refusal),

@@ -149,7 +149,7 @@ impl Window {
                 if admitted.is_ok() {
                     admitted = sender.admit(
                         &api.node,
-                        request.name,
+                        request.job.may_keep_lock(request.name),
                         request.job.is_write(),
                         request.job.keys.iter().map(Key::as_str),
                     );
