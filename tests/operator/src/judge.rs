@@ -222,14 +222,22 @@ impl Operator {
                 Some(view.status.node.lifecycle)
                     .filter(|is| [Lifecycle::Draining, Lifecycle::Standby].contains(is))
             });
+            // a node without a cluster keeps trying its seeds
+            let had_cluster = !cluster(old).is_empty();
             let differences = [
                 (
                     "has restarted",
                     old.status.node.generation != new.status.node.generation,
                 ),
                 ("has another lifecycle", held[0] != held[1]),
-                ("is in another cluster", cluster(old) != cluster(new)),
-                ("has another ring", old.ring.epoch != new.ring.epoch),
+                (
+                    "is in another cluster",
+                    had_cluster && cluster(old) != cluster(new),
+                ),
+                (
+                    "has another ring",
+                    had_cluster && old.ring.epoch != new.ring.epoch,
+                ),
             ];
             differences
                 .iter()
