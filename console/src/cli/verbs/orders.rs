@@ -151,7 +151,15 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     let mut results = order
         .send_to(client, nodes.iter().map(|id| (id.clone(), target(id))))
         .await;
-    for result in results.iter_mut().filter(|result| result.ok) {
+    for result in &mut results {
+        if !result.ok {
+            if matches!(&order, NodeOrder::Seed(seed) if awaits_admission(&snapshot, &result.node_id, seed))
+            {
+                result.ok = true;
+                "has joined that cluster already".clone_into(&mut result.message);
+            }
+            continue;
+        }
         if order == NodeOrder::Restart {
             report!("{} restarts; waiting until it serves", result.node_id);
         }
@@ -172,6 +180,22 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         (true, _) => exit::OK,
         (false, true) => exit::REFUSED,
         (false, false) => exit::FAILED,
+    })
+}
+
+/// Whether the node is in the seed's cluster, but not yet in its ring. A node keeps trying its own seeds, so it may
+/// have joined since the doctor advised another.
+fn awaits_admission(snapshot: &Snapshot, id: &NodeId, seed: &str) -> bool {
+    let of_seed = snapshot
+        .target_at(seed)
+        .and_then(|seed| snapshot.status_of(&seed.id));
+    let mut statuses = snapshot.all_views().map(|(_, view)| &view.status);
+    let own = statuses.find(|own| own.node.id == *id && snapshot.target(id).is_none());
+    own.zip(of_seed).is_some_and(|(own, seed)| {
+        matches!(
+            own.node.lifecycle,
+            Lifecycle::Joining | Lifecycle::Candidate
+        ) && own.cluster.cluster_id == seed.cluster.cluster_id
     })
 }
 
@@ -238,6 +262,48 @@ mod tests {
         let exit = exit_code(endpoints, &format!("start {}", nodes.join(" "))).await;
         let orders = orders.lock().expect("one thread").clone();
         (exit, orders)
+    }
+
+    #[tokio::test]
+    async fn a_seed_for_a_node_that_has_just_joined_its_cluster_succeeds() {
+        let cluster = fixture::cluster(3);
+        let view = Arc::new(Mutex::new(ClusterResponse {
+            status: cluster.status.expect("a status").value,
+            members: cluster.members.expect("members").value,
+            ring: cluster.ring.expect("a ring").value,
+        }));
+        let start = async |name: &'static str, lifecycle| {
+            let view = Arc::clone(&view);
+            FakeNode::start(move |request, _| {
+                let mut view = view.lock().expect("one thread").clone();
+                (view.status.node.id, view.status.node.lifecycle) = (id(name), lifecycle);
+                match request {
+                    "GET /api/v1/status" => ok(&view.status),
+                    _ => ok(&view),
+                }
+            })
+            .await
+        };
+        let member = start("node-1", Lifecycle::Serving).await;
+        let new = start("node-4", Lifecycle::Joining).await;
+        for (name, listed) in &mut view.lock().expect("one thread").members.cluster_members {
+            let is_seed = *name == id("node-1");
+            listed.address = if is_seed {
+                member.address.clone()
+            } else {
+                fake_node::nobody()
+            };
+        }
+        let endpoints = std::slice::from_ref(&new.address);
+        for (seed, exit) in [
+            (member.address.clone(), exit::OK),
+            (fake_node::nobody(), exit::REFUSED),
+        ] {
+            assert_eq!(
+                exit_code(endpoints, &format!("start node-4 --seed {seed}")).await,
+                exit
+            );
+        }
     }
 
     #[tokio::test]
