@@ -72,7 +72,7 @@ mod tests {
             (502, "<html>"),
         ] {
             let response = Response::builder().status(status).body(Bytes::from(body));
-            failures.record(code_of(&response.unwrap()));
+            failures.record(code_of(&response.expect("valid")));
         }
         assert_eq!(
             failures.to_string(),
