@@ -113,7 +113,7 @@ impl Journals {
         let mut state = self.state.lock();
         let segments = state.segments_for(prefix);
         for (id, _) in &segments {
-            state.seal(*id);
+            state.close(*id);
         }
         drop(state);
         let each = segments
@@ -157,7 +157,7 @@ impl Journals {
         if state.contains(id) {
             state.set_len(id, Some(new.len() as u64));
         } else {
-            // the byte limit has removed it meanwhile
+            // the byte limit has removed it during the rewrite
             fs::remove_file(path)?;
         }
         Ok(removed)

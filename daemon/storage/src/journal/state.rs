@@ -198,7 +198,7 @@ impl State {
 
     /// Entries of this segment are lost.
     pub fn note_loss(&mut self, id: SegmentId, now: u64) {
-        self.seal(id);
+        self.close(id);
         if !broken("history-damage") {
             self.advance(id.journal, self.end_of(id).unwrap_or(now) + 1, false);
         }
@@ -213,7 +213,7 @@ impl State {
     }
 
     /// Further entries go to a new segment.
-    pub fn seal(&mut self, id: SegmentId) {
+    pub fn close(&mut self, id: SegmentId) {
         for journal in &mut self.known.journals {
             journal.open.take_if(|(open, _)| *open == id);
         }
@@ -281,7 +281,7 @@ impl State {
     }
 
     fn remove(&mut self, dir: &Path, id: SegmentId, now: u64, is_full: bool) {
-        self.seal(id);
+        self.close(id);
         drop(fs::remove_file(dir.join(id.name())));
         if !broken("history-trim") {
             self.advance(id.journal, self.end_of(id).unwrap_or(now) + 1, is_full);
@@ -295,12 +295,12 @@ impl State {
         for id in self.known.segments.keys().copied().collect::<Vec<_>>() {
             let age = now.saturating_sub(id.created_ms);
             if age >= max_age.saturating_add(span) {
-                self.seal(id);
+                self.close(id);
                 drop(fs::remove_file(dir.join(id.name())));
                 self.advance(id.journal, now - max_age, false);
                 self.set_len(id, None);
             } else if age >= span / 2 {
-                self.seal(id);
+                self.close(id);
             }
         }
         // a gap that was noted while the clock was ahead
