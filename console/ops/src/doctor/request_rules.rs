@@ -29,6 +29,8 @@ const NOTICED_WITHIN: SignedDuration = SignedDuration::from_secs(2);
 const TIMED_OUT_WITHIN: SignedDuration = SignedDuration::from_secs(6);
 /// `refused_per_s` covers the ten whole seconds before the current one.
 const RATE_COVERS: SignedDuration = SignedDuration::from_secs(11);
+/// A node reports its failed requests for so long.
+const FAILURES_COVER_MS: u64 = 30_000;
 /// A cause that ends so often within [`RELAPSES_WITHIN_MS`] has not ended.
 const RELAPSES: usize = 3;
 const RELAPSES_WITHIN_MS: u64 = 60_000;
@@ -58,15 +60,23 @@ fn connections_full(case: &Case) -> Option<Finding> {
     Some(finding.since(since))
 }
 
+/// A warning while a node refuses requests, and then a note, because an overload may come in bursts.
 fn overloaded(case: &Case) -> Option<Finding> {
     let events = case.recent_events(EventCode::Overloaded);
     let newest = events.first()?;
     let nodes: Vec<_> = events.iter().map(|e| &e.reporter).collect();
-    let title = format!(
-        "{} refused requests: too many at once",
-        format::names(&nodes)
-    );
-    let finding = Finding::warning(Code::Overloaded, title)
+    let names = format::names(&nodes);
+    let lasts = events.iter().any(|event| overload_lasts(case, event));
+    let finding = if lasts {
+        let title = format!("{names} refused requests: too many at once");
+        Finding::warning(Code::Overloaded, title)
+    } else {
+        Finding::info(
+            Code::Overloaded,
+            format!("The overload of {names} has ended"),
+        )
+    };
+    let finding = finding
         .explain(
             "Beyond its limit a node refuses requests at once (429 with Retry-After) instead of \
              queueing them. A refused request has no effect. Clients should back off and use all \
@@ -76,9 +86,23 @@ fn overloaded(case: &Case) -> Option<Finding> {
         .evidence(events.iter().map(|e| e.message.clone()))
         .advise("Find the clients and keys that cause the load:")
         .step(case.run(Operation::ShowLoad))
+        .since(newest.time);
+    if !lasts {
+        return Some(finding);
+    }
+    let finding = finding
         .advise("Compare the nodes' rates and latency on Overview (1): does one get more requests?")
         .advise("If so, spread the clients over all nodes. Otherwise add a node.");
-    Some(finding.since(newest.time))
+    Some(finding)
+}
+
+/// A node logs its overload at most once a minute, so its failures decide about an older event.
+fn overload_lasts(case: &Case, event: &Event) -> bool {
+    let status = case.answer_of(&event.reporter);
+    let failures = status.and_then(|status| Failures::of(case, status));
+    let may_be_overload = |code: &Option<ErrorCode>| code.is_none_or(|is| is == ErrorCode::TooBusy);
+    case.ms_since(event.time) <= FAILURES_COVER_MS
+        || failures.is_some_and(|failures| failures.codes.iter().any(may_be_overload))
 }
 
 /// The failed requests of one node.

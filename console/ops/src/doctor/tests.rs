@@ -357,6 +357,7 @@ fn each_problem_has_one_finding() {
         }),
         (Code::Overloaded, |scene| {
             add_event(scene, EventCode::Overloaded);
+            change_status(scene, "node-2", |s| s.replication.refused_per_s = 1);
         }),
         (Code::RingChangeStalled, |scene| {
             let kind = ChangeKind::Leave;

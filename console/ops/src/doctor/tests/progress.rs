@@ -126,6 +126,35 @@ fn another_finding_explains_only_the_failures_that_it_causes() {
 }
 
 #[test]
+fn an_overload_is_a_warning_only_while_it_lasts() {
+    for (mut scene, logged_ago, lasts) in [
+        (fixture::healthy(), 20, true),
+        (failed("TOO_BUSY", 20), 50, true),
+        (failed("DEADLINE_EXCEEDED", 20), 50, false),
+        (fixture::healthy(), 50, false),
+    ] {
+        log(
+            &mut scene,
+            logged_ago,
+            EventCode::Overloaded,
+            ("node-2", "node-2"),
+        );
+        let found = findings(&scene);
+        let overload = found
+            .iter()
+            .find(|f| f.code == Code::Overloaded)
+            .expect("found");
+        assert_eq!(
+            overload.severity == Severity::Warning,
+            lasts,
+            "{}",
+            overload.title
+        );
+        assert_eq!(format!("{:?}", overload.fix).contains("add a node"), lasts);
+    }
+}
+
+#[test]
 fn a_node_of_an_earlier_release_is_named_by_its_rate() {
     let mut scene = fixture::healthy();
     change_status(&mut scene, "node-2", |s| s.replication.refused_per_s = 1);
