@@ -308,6 +308,8 @@ impl Plan {
         for (n, step) in self.steps.iter().enumerate() {
             let what = if step.is_pending() && step.cluster_id == self.into_cluster {
                 "is out of the ring: pushes its data, joins again".to_owned()
+            } else if step.is_pending() && step.cluster_id.is_empty() {
+                "belongs to no cluster at present: pushes any data, joins".to_owned()
             } else if step.is_pending() {
                 format!("leaves cluster {}, pushes its data, joins", step.cluster_id)
             } else {

@@ -69,8 +69,14 @@ pub(super) async fn merge_one(
 ) -> Result<String, Failure> {
     let began = Instant::now();
     let before = current_generation(client, step, into_cluster).await?;
-    let answer = send(client, order, step).await?;
-    note(Note::Answered(with_node_id(&step.node_id, &answer.message)));
+    let answer = match send(client, order, step).await {
+        Ok(answer) => answer.message,
+        Err(Failure(_, Cause::Request(_))) if has_entered(client, step, into_cluster).await => {
+            "has merged automatically since the plan".to_owned()
+        }
+        Err(failure) => return Err(failure),
+    };
+    note(Note::Answered(with_node_id(&step.node_id, &answer)));
     let (deadline, mut answered) = (began + order.timeout, Instant::now());
     loop {
         let status = client.node(&step.endpoint).status().await;
@@ -113,6 +119,13 @@ async fn current_generation(
     let planned = Target::new(step.node_id.clone(), cluster, step.endpoint.clone()).check(&status);
     planned.map_err(|error| Failure(format!("{error}; no order was sent"), Cause::OtherNode))?;
     Ok(status.node.generation)
+}
+
+/// Whether the node has entered the remaining cluster since the plan, as one without data does without an order.
+async fn has_entered(client: &Client, step: &Step, into: &str) -> bool {
+    let status = client.node(&step.endpoint).status().await;
+    step.cluster_id != into
+        && status.is_ok_and(|own| own.node.id == step.node_id && own.cluster.cluster_id == into)
 }
 
 async fn send(client: &Client, order: &MergeOrder, step: &Step) -> Result<OrderResponse, Failure> {

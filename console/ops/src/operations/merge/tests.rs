@@ -1,8 +1,9 @@
 use std::time::Duration;
 
-use fake_node::{FakeNode, ok};
+use fake_node::{FakeNode, ok, refused};
 use ringmaster_shared::{
     api::{admin::OrderResponse, health::AccessStatus, membership::MemberInfo},
+    error::ErrorCode,
     member::Lifecycle,
 };
 use tokio::{
@@ -175,6 +176,36 @@ async fn a_cancel_gives_no_order_to_the_next_node() {
     merge.await.expect("it ends");
     let want = "x has its order and continues; the nodes after it got none";
     assert!(end.contains(want), "{end}");
+}
+
+#[tokio::test]
+async fn a_node_that_refuses_because_it_has_merged_since_the_plan_is_done() {
+    let (losing, kept) = (fixture::merge::OTHER, fixture::CLUSTER);
+    for (planned, now, state) in [
+        (losing, kept, "adopted"),
+        ("", kept, "adopted"),
+        (losing, losing, "failed"),
+        // it is out of the ring, and stays there
+        (kept, kept, "failed"),
+    ] {
+        let mut status = survey_of(&["x"]).losing.remove(0).status;
+        now.clone_into(&mut status.cluster.cluster_id);
+        let x = FakeNode::start(move |request, _| match request {
+            "GET /api/v1/status" => ok(&status),
+            _ => refused(ErrorCode::BadRequest, "there is nothing to adopt"),
+        })
+        .await;
+        let mut plan = plan(&survey_of(&["x"])).expect("a plan");
+        plan.steps[0].endpoint.clone_from(&x.address);
+        planned.clone_into(&mut plan.steps[0].cluster_id);
+        let order = order::MergeOrder {
+            into: Vec::new(),
+            reason: None,
+            timeout: Duration::from_secs(30),
+        };
+        let _ = run(&fixture::client(&[]), &order, &mut plan, |_, _| {}).await;
+        assert_eq!(states(&plan), [state], "{planned:?}, then {now}");
+    }
 }
 
 #[test]
