@@ -8,11 +8,13 @@ use ringmaster_client::{
 use ringmaster_shared::{
     api::admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
     id::NodeId,
+    member::Lifecycle,
 };
 use serde::Serialize;
 
 use crate::{
     cluster::{Cluster, Target},
+    collect::Snapshot,
     doctor::needs::{Need, OperationKind, Request, checks::describe_loss},
     format,
     operations::procedure::{Refusal, lease},
@@ -128,6 +130,14 @@ impl NodeOrder {
         unmet.map_or(Ok(()), |unmet| Err(Refusal(unmet.refusal(cluster))))
     }
 
+    /// Turns a refusal into a success if the node has achieved the effect without the order.
+    pub fn accept_if_fulfilled(&self, result: &mut NodeResult, snapshot: &Snapshot) {
+        if matches!(self, Self::Seed(seed) if awaits_admission(snapshot, &result.node_id, seed)) {
+            result.ok = true;
+            "has joined that cluster already".clone_into(&mut result.message);
+        }
+    }
+
     /// Sends it to all nodes at once. Each comes as a target, or with the reason why it gets no order.
     pub async fn send_to(
         &self,
@@ -159,6 +169,22 @@ impl NodeOrder {
         };
         join_all(nodes.map(send)).await
     }
+}
+
+/// Whether the node is in the seed's cluster, but not yet in its ring. A node keeps trying its own seeds, so it may
+/// have joined since the doctor advised another.
+fn awaits_admission(snapshot: &Snapshot, id: &NodeId, seed: &str) -> bool {
+    let of_seed = snapshot
+        .target_at(seed)
+        .and_then(|seed| snapshot.status_of(&seed.id));
+    let mut statuses = snapshot.all_views().map(|(_, view)| &view.status);
+    let own = statuses.find(|own| own.node.id == *id && snapshot.target(id).is_none());
+    own.zip(of_seed).is_some_and(|(own, seed)| {
+        matches!(
+            own.node.lifecycle,
+            Lifecycle::Joining | Lifecycle::Candidate
+        ) && own.cluster.cluster_id == seed.cluster.cluster_id
+    })
 }
 
 /// What a node does after an order, or why it does not follow it.

@@ -153,11 +153,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         .await;
     for result in &mut results {
         if !result.ok {
-            if matches!(&order, NodeOrder::Seed(seed) if awaits_admission(&snapshot, &result.node_id, seed))
-            {
-                result.ok = true;
-                "has joined that cluster already".clone_into(&mut result.message);
-            }
+            order.accept_if_fulfilled(result, &snapshot);
             continue;
         }
         if order == NodeOrder::Restart {
@@ -180,22 +176,6 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         (true, _) => exit::OK,
         (false, true) => exit::REFUSED,
         (false, false) => exit::FAILED,
-    })
-}
-
-/// Whether the node is in the seed's cluster, but not yet in its ring. A node keeps trying its own seeds, so it may
-/// have joined since the doctor advised another.
-fn awaits_admission(snapshot: &Snapshot, id: &NodeId, seed: &str) -> bool {
-    let of_seed = snapshot
-        .target_at(seed)
-        .and_then(|seed| snapshot.status_of(&seed.id));
-    let mut statuses = snapshot.all_views().map(|(_, view)| &view.status);
-    let own = statuses.find(|own| own.node.id == *id && snapshot.target(id).is_none());
-    own.zip(of_seed).is_some_and(|(own, seed)| {
-        matches!(
-            own.node.lifecycle,
-            Lifecycle::Joining | Lifecycle::Candidate
-        ) && own.cluster.cluster_id == seed.cluster.cluster_id
     })
 }
 
