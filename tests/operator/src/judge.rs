@@ -32,6 +32,7 @@ struct Before {
     processes: Vec<bool>,
     writable: BTreeSet<String>,
     has_bundle: bool,
+    log_lengths: Vec<usize>,
 }
 
 pub struct Outcome {
@@ -135,7 +136,7 @@ impl Operator {
             return Ok(outcome(ended));
         }
         let why = ended.last_line();
-        let is_at_rest = is_at_rest(&before.views);
+        let is_at_rest = is_at_rest(&before.views) && !self.has_joined_unasked(&before);
         match (&change, ended.code) {
             (_, 0) => {
                 let missing = self
@@ -193,8 +194,10 @@ impl Operator {
     }
 
     async fn before(&mut self) -> Before {
+        let log_lengths = self.site.machines.iter().map(|m| m.log().len()).collect();
         let views = self.site.views().await;
         Before {
+            log_lengths,
             writable: self.writable_clusters(&views).await,
             processes: self
                 .site
@@ -211,6 +214,21 @@ impl Operator {
         self.site.root.join("bundle.json.gz").exists()
     }
 
+    /// A node without a cluster keeps trying its seeds, and the only member of an empty cluster merges automatically.
+    fn has_joined_unasked(&self, before: &Before) -> bool {
+        const SIGNS: [&str; 3] = [
+            "code=CLUSTER_JOINED",
+            "code=CLUSTER_ADOPTED",
+            "which recognised it",
+        ];
+        let mut machines = self.site.machines.iter().zip(&before.log_lengths);
+        machines.any(|(machine, length)| {
+            let log = machine.log();
+            let new = log.get(*length..).unwrap_or_default();
+            SIGNS.iter().any(|sign| new.contains(sign)) && !new.contains("code=ORDER_RECEIVED")
+        })
+    }
+
     /// The first difference that only a subcommand makes in a cluster at rest.
     fn change(&self, before: &Before, after: &Views) -> Option<String> {
         before.views.all().find_map(|(n, old)| {
@@ -222,22 +240,14 @@ impl Operator {
                 Some(view.status.node.lifecycle)
                     .filter(|is| [Lifecycle::Draining, Lifecycle::Standby].contains(is))
             });
-            // a node without a cluster keeps trying its seeds
-            let had_cluster = !cluster(old).is_empty();
             let differences = [
                 (
                     "has restarted",
                     old.status.node.generation != new.status.node.generation,
                 ),
                 ("has another lifecycle", held[0] != held[1]),
-                (
-                    "is in another cluster",
-                    had_cluster && cluster(old) != cluster(new),
-                ),
-                (
-                    "has another ring",
-                    had_cluster && old.ring.epoch != new.ring.epoch,
-                ),
+                ("is in another cluster", cluster(old) != cluster(new)),
+                ("has another ring", old.ring.epoch != new.ring.epoch),
             ];
             differences
                 .iter()

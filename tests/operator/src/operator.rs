@@ -66,8 +66,7 @@ impl Operator {
 
     fn print_logs(&self) {
         for machine in &self.site.machines {
-            let log = std::fs::read_to_string(machine.dir.join("log")).unwrap_or_default();
-            eprintln!("--- log of {}\n{log}", machine.name);
+            eprintln!("--- log of {}\n{}", machine.name, machine.log());
         }
     }
 

@@ -99,10 +99,13 @@ impl Machine {
         (self.process, self.is_paused) = (None, false);
     }
 
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.dir.join("log")).unwrap_or_default()
+    }
+
     /// The last line of its log.
     pub fn last_words(&self) -> String {
-        let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
-        log.lines().last().unwrap_or_default().to_owned()
+        self.log().lines().last().unwrap_or_default().to_owned()
     }
 }
 
