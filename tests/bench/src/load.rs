@@ -26,6 +26,7 @@ pub struct Figures {
     samples: Vec<Duration>,
     pub seconds: f64,
     cpu_seconds: f64,
+    wakeups: u64,
     /// Of the whole machine.
     ticks: u64,
     stolen_ticks: u64,
@@ -40,6 +41,7 @@ impl Figures {
         self.samples.append(&mut other.samples);
         self.seconds += other.seconds;
         self.cpu_seconds += other.cpu_seconds;
+        self.wakeups += other.wakeups;
         self.ticks += other.ticks;
         self.stolen_ticks += other.stolen_ticks;
         self.done += other.done;
@@ -74,6 +76,11 @@ impl Figures {
     pub fn cpu_us(&self) -> f64 {
         self.cpu_seconds * 1e6 / self.done.max(1) as f64
     }
+
+    /// How often a thread of the target slept and woke again, per key.
+    pub fn wakeups(&self) -> f64 {
+        self.wakeups as f64 / self.done.max(1) as f64
+    }
 }
 
 impl Load {
@@ -101,7 +108,7 @@ impl Load {
         let connect = |n| Client::connect(target, n, self.value_bytes);
         let clients = try_join_all((0..self.connections).map(connect)).await?;
         let mut workers = JoinSet::new();
-        let cpu = cpu_seconds(&target.pids);
+        let (cpu, woken) = (cpu_seconds(&target.pids), wakeups(&target.pids));
         let (began, ticks) = (Instant::now(), machine_ticks());
         let (stop, is_over) = watch::channel(false);
         for (n, client) in clients.into_iter().enumerate() {
@@ -120,6 +127,7 @@ impl Load {
         let mut figures = Figures {
             seconds: began.elapsed().as_secs_f64(),
             cpu_seconds: cpu_seconds(&target.pids) - cpu,
+            wakeups: wakeups(&target.pids).saturating_sub(woken),
             ticks: ticks_after.0.saturating_sub(ticks.0),
             stolen_ticks: ticks_after.1.saturating_sub(ticks.1),
             ..Figures::default()
@@ -213,6 +221,19 @@ pub fn cpu_seconds(pids: &[u32]) -> f64 {
         Some(times.filter_map(|t| t.parse::<f64>().ok()).sum::<f64>())
     };
     pids.iter().filter_map(ticks).sum::<f64>() / TICKS_PER_SECOND
+}
+
+/// The voluntary context switches so far, of all threads that the processes have now.
+fn wakeups(pids: &[u32]) -> u64 {
+    let tasks = |pid| std::fs::read_dir(format!("/proc/{pid}/task")).ok();
+    let of_task = |task: std::fs::DirEntry| {
+        let status = std::fs::read_to_string(task.path().join("status")).ok()?;
+        let mut lines = status.lines();
+        let count = lines.find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        count.trim().parse::<u64>().ok()
+    };
+    let all = pids.iter().filter_map(tasks).flatten().flatten();
+    all.filter_map(of_task).sum()
 }
 
 /// `VmRSS`, the resident memory of a process, or `VmHWM`, its peak.

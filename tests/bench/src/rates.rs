@@ -100,7 +100,7 @@ pub async fn run(settings: &Settings, targets: &[(Role, Target)]) -> anyhow::Res
         keys::preload(&target, settings.preload, settings.value_bytes).await?;
     }
     println!(
-        "{:<40} {:>5} {:>8} {:>7} {:>7} {:>6} {:>7} {:>7} {:>7} {:>9} {:>8}",
+        "{:<40} {:>5} {:>8} {:>7} {:>7} {:>6} {:>7} {:>7} {:>7} {:>7} {:>9} {:>8}",
         "",
         "conns",
         "per s",
@@ -108,6 +108,7 @@ pub async fn run(settings: &Settings, targets: &[(Role, Target)]) -> anyhow::Res
         "p99 ms",
         "failed",
         "cpu us",
+        "wakeups",
         "of echo",
         "of etcd",
         "of Valkey",
@@ -221,13 +222,14 @@ fn print_rows(load: &Load, targets: &[(Role, Target)], kind: Kind, all: &[Figure
             n => format!("  {:.1} conflicts each", n as f64 / figures.done as f64),
         };
         println!(
-            "{:<40} {:>5} {rate:>8.0} {:>7.2} {:>7.2} {:>6} {:>7.0} {:>7} {:>7} {:>9} {:>8}{conflicts}{}",
+            "{:<40} {:>5} {rate:>8.0} {:>7.2} {:>7.2} {:>6} {:>7.0} {:>7.1} {:>7} {:>7} {:>9} {:>8}{conflicts}{}",
             format!("{} {}", target.name, kind.name(target.protocol)),
             load.connections,
             figures.percentile_ms(50),
             figures.percentile_ms(99),
             figures.failed.count(),
             figures.cpu_us(),
+            figures.wakeups(),
             of(Role::Echo),
             of(Role::Etcd),
             of(Role::Valkey),
