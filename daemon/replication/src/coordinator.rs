@@ -374,7 +374,7 @@ impl Coordinator {
 
     /// Number of running client operations, for draining.
     pub fn in_flight(&self) -> usize {
-        OPERATIONS_MAX - self.inner.operations.available_permits()
+        self.inner.running_operations()
     }
 }
 
@@ -388,6 +388,10 @@ impl Inner {
         }
         let slot = self.operations.clone().try_acquire_owned();
         slot.map_err(|_| ReplicationError::TooBusy)
+    }
+
+    fn running_operations(&self) -> usize {
+        OPERATIONS_MAX - self.operations.available_permits()
     }
 
     fn note_written(&self, result: &WriteResult) {

@@ -129,8 +129,8 @@ impl Outbox {
     }
 
     /// Waits for frames and takes all of them; `None` once closed. `emptied` is the previous batch,
-    /// which has been written; its memory is reused.
-    pub async fn take(&self, mut emptied: Vec<u8>) -> Option<Vec<u8>> {
+    /// which has been written; its memory is reused. `is_busy`: other requests are pending, so more frames are likely.
+    pub async fn take(&self, mut emptied: Vec<u8>, is_busy: impl Fn() -> bool) -> Option<Vec<u8>> {
         emptied.clear();
         if emptied.capacity() > KEEP_BYTES {
             emptied = Vec::new();
@@ -155,8 +155,11 @@ impl Outbox {
                 }
             }
             self.filled.notified().await;
-            // let tasks that are about to add a frame run first, to save system calls
-            tokio::task::yield_now().await;
+            // Tasks that are about to add a frame run first, to save system calls. For a lone frame, that would only
+            // poll the sockets once more and wake another thread.
+            if is_busy() {
+                tokio::task::yield_now().await;
+            }
         }
     }
 }
@@ -188,9 +191,9 @@ mod tests {
         for id in 0..100 {
             outbox.push(&frame(id)).expect("room");
         }
-        let batch = outbox.take(Vec::new()).await.expect("open");
+        let batch = outbox.take(Vec::new(), || true).await.expect("open");
         assert!(
-            outbox.take(Vec::new()).now_or_never().is_none(),
+            outbox.take(Vec::new(), || true).now_or_never().is_none(),
             "all taken"
         );
         let (mut here, there) = tokio::io::duplex(64 * 1024);
@@ -216,16 +219,16 @@ mod tests {
         let large = frame(99);
         let mut waiting = Box::pin(outbox.push_wait(&large));
         assert!((&mut waiting).now_or_never().is_none());
-        let batch = outbox.take(Vec::new()).await.expect("open");
+        let batch = outbox.take(Vec::new(), || true).await.expect("open");
         assert!(batch.len() <= 20, "a refused frame leaves no bytes");
         assert!(waiting.await.is_ok());
         outbox.finish();
         assert_eq!(outbox.push(&frame(1)), Err(PushError::Closed));
         assert!(
-            outbox.take(Vec::new()).await.is_some(),
+            outbox.take(Vec::new(), || true).await.is_some(),
             "queued frames are still written"
         );
-        assert_eq!(outbox.take(Vec::new()).await, None);
+        assert_eq!(outbox.take(Vec::new(), || true).await, None);
     }
 
     #[tokio::test]
@@ -234,15 +237,18 @@ mod tests {
         let first = outbox.push(&frame(1)).expect("room");
         let written = |batch| outbox.written(batch).now_or_never().is_some();
         assert!(!written(first), "queued");
-        let batch = outbox.take(Vec::new()).await.expect("open");
+        let batch = outbox.take(Vec::new(), || true).await.expect("open");
         let second = outbox.push(&frame(2)).expect("room");
         assert!(!written(first), "being written");
         let mut waiting = Box::pin(outbox.written(first));
         assert!((&mut waiting).now_or_never().is_none());
-        let batch = outbox.take(batch).await.expect("open");
+        let batch = outbox.take(batch, || true).await.expect("open");
         waiting.await;
         assert!(!written(second), "being written");
-        assert!(outbox.take(batch).now_or_never().is_none(), "all taken");
+        assert!(
+            outbox.take(batch, || true).now_or_never().is_none(),
+            "all taken"
+        );
         assert!(written(second));
         let third = outbox.push(&frame(3)).expect("room");
         outbox.close();
@@ -254,6 +260,6 @@ mod tests {
         let outbox = Outbox::new(20);
         outbox.push(&frame(1)).expect("room");
         outbox.close();
-        assert_eq!(outbox.take(Vec::new()).await, None);
+        assert_eq!(outbox.take(Vec::new(), || true).await, None);
     }
 }

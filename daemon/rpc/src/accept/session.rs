@@ -87,13 +87,19 @@ where
     let (read_half, write_half) = tokio::io::split(stream);
     let answers = Arc::new(Outbox::new(ANSWER_BYTES));
     let broken = CancellationToken::new();
-    let writer = write_answers(write_half, Arc::clone(&answers), broken.clone());
+    let pending = Arc::new(AtomicUsize::new(0));
+    let writer = write_answers(
+        write_half,
+        Arc::clone(&answers),
+        Arc::clone(&pending),
+        broken.clone(),
+    );
     let writer = tokio::spawn(writer);
     let session = Arc::new(Session {
         caller,
         handler,
         answers,
-        pending: AtomicUsize::new(0),
+        pending,
         long: Semaphore::new(LONG_ANSWERS_MAX),
     });
     let reading = session.read(read_half);
@@ -119,7 +125,8 @@ struct Session<H> {
     caller: Caller,
     handler: Arc<H>,
     answers: Arc<Outbox>,
-    pending: AtomicUsize,
+    /// Requests that have a task and no response yet.
+    pending: Arc<AtomicUsize>,
     /// Limits responses that grow with the cluster.
     long: Semaphore,
 }
@@ -302,13 +309,18 @@ fn too_busy() -> Response {
     }
 }
 
-async fn write_answers<W>(mut io: W, answers: Arc<Outbox>, broken: CancellationToken)
-where
+async fn write_answers<W>(
+    mut io: W,
+    answers: Arc<Outbox>,
+    pending: Arc<AtomicUsize>,
+    broken: CancellationToken,
+) where
     W: AsyncWrite + Unpin,
 {
     let write = async {
         let mut batch = Vec::new();
-        while let Some(next) = answers.take(batch).await {
+        let is_busy = || pending.load(Ordering::Relaxed) > 0;
+        while let Some(next) = answers.take(batch, is_busy).await {
             if !matches!(
                 timeout(WRITE, outbox::write(&mut io, &next)).await,
                 Ok(Ok(()))

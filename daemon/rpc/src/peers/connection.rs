@@ -345,7 +345,8 @@ where
     W: AsyncWrite + Unpin,
 {
     let mut batch = Vec::new();
-    while let Some(next) = shared.outbox.take(batch).await {
+    let is_busy = || shared.waiters.lock().by_id.len() > 1;
+    while let Some(next) = shared.outbox.take(batch, is_busy).await {
         if let Err(error) = outbox::write(&mut io, &next).await {
             tracing::debug!(address = %shared.address, %error, "peer connection: write failed");
             break;

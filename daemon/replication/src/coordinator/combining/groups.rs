@@ -67,13 +67,16 @@ pub fn run(
     let is_first = queued.len() == 1;
     drop(queued);
     if is_first {
-        tokio::spawn(run_queued(Arc::clone(inner)));
+        tokio::spawn(run_queued(Arc::clone(inner), source));
     }
     async { result.await.unwrap_or_else(|_| Err(interrupted())) }
 }
 
-async fn run_queued(inner: Arc<Inner>) {
-    yield_now().await;
+async fn run_queued(inner: Arc<Inner>, first: Source) {
+    // for a lone request, this would only poll the sockets once more and wake another thread
+    if first != Source::SingleRequests || inner.running_operations() > 1 {
+        yield_now().await;
+    }
     let queued = std::mem::take(&mut *inner.queues.groups.queued.lock());
     let mut groups = division::divide(queued).into_iter();
     let own = groups.next();
