@@ -17,6 +17,7 @@ mod votes;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use ringd_base::{identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle, time::unix_ms};
 use ringd_rpc::frames::{FRAME_BYTES_MAX, Held, KeyAnswer, RefusalCode, Request, Response};
 use ringd_storage::{BRANCHES, StorageError, Store};
@@ -167,7 +168,8 @@ impl LocalReplica {
             Request::PrepareGroup { entries } => self.prepare_group(epoch, &entries).await,
             Request::ProposeGroup { entries, issued } => {
                 let replica = self.clone();
-                to_its_end(async move { replica.accept_group(epoch, entries, issued).await }).await
+                let accept = async move { replica.accept_group(epoch, entries, issued).await };
+                to_its_end(Box::pin(accept)).await
             }
             Request::Prepare { key, ballot, whole } => {
                 self.prepare(epoch, &key, ballot, whole).await
@@ -178,8 +180,17 @@ impl LocalReplica {
                 issued,
             } => {
                 let replica = self.clone();
-                to_its_end(async move { replica.accept(epoch, key, proposal, issued).await }).await
+                let accept = async move { replica.accept(epoch, key, proposal, issued).await };
+                to_its_end(Box::pin(accept)).await
             }
+            // rare, so boxed: their state would enlarge the future of every write
+            other => Box::pin(self.maintain(epoch, other)).await,
+        }
+    }
+
+    /// Serves the requests of repair, transfers and tombstone GC.
+    async fn maintain(&self, epoch: Epoch, request: Request) -> Result<Response, ReplicaRefusal> {
+        match request {
             Request::PromiseAll { round } => self.promise_all(epoch, round).await,
             Request::Merge { entries, issued } => self.merge(epoch, entries, issued).await,
             Request::TombstoneCheck { partition, keys } => {
@@ -528,7 +539,7 @@ impl LocalReplica {
 
 /// Runs a request in a task of its own, so that it holds its locks until it is stored, even if the caller is gone.
 async fn to_its_end(
-    request: impl Future<Output = Result<Response, ReplicaRefusal>> + Send + 'static,
+    request: BoxFuture<'static, Result<Response, ReplicaRefusal>>,
 ) -> Result<Response, ReplicaRefusal> {
     let interrupted = |_| refusal(RefusalCode::Storage, "the request was interrupted");
     tokio::spawn(request).await.map_err(interrupted)?

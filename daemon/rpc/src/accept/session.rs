@@ -191,7 +191,8 @@ impl<H: Handler> Session<H> {
             }
             let (session, size) = (Arc::clone(self), body.len());
             if self.has_room(size) {
-                tokio::spawn(async move { session.answer(frame, size).await });
+                // boxed, because tokio copies the state of a task several times
+                tokio::spawn(Box::pin(async move { session.answer(frame, size).await }));
             } else {
                 self.send(frame.id, too_busy()).await;
             }

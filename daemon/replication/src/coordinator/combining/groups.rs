@@ -67,7 +67,8 @@ pub fn run(
     let is_first = queued.len() == 1;
     drop(queued);
     if is_first {
-        tokio::spawn(run_queued(Arc::clone(inner), source));
+        // boxed, because tokio copies the state of a task several times
+        tokio::spawn(Box::pin(run_queued(Arc::clone(inner), source)));
     }
     async { result.await.unwrap_or_else(|_| Err(interrupted())) }
 }
@@ -81,7 +82,7 @@ async fn run_queued(inner: Arc<Inner>, first: Source) {
     let mut groups = division::divide(queued).into_iter();
     let own = groups.next();
     for (first, group) in groups {
-        tokio::spawn(run_group(Arc::clone(&inner), first, group));
+        tokio::spawn(Box::pin(run_group(Arc::clone(&inner), first, group)));
     }
     if let Some((first, group)) = own {
         run_group(inner, first, group).await;

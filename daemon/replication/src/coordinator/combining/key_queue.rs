@@ -40,12 +40,9 @@ pub fn write(inner: &Arc<Inner>, request: WriteRequest, caller: Caller<WriteOutc
     let (key, deadline) = (request.key.clone(), caller.deadline);
     let write = WaitingWrite { request, caller };
     if let Some(lock) = inner.ctx.replica.own_writes.try_lock(&key) {
-        tokio::spawn(coalescing::run(
-            Arc::clone(inner),
-            vec![write],
-            lock,
-            deadline,
-        ));
+        let run = coalescing::run(Arc::clone(inner), vec![write], lock, deadline);
+        // boxed, because tokio copies the state of a task several times
+        tokio::spawn(Box::pin(run));
     } else {
         let kind = PlaceKind::of(&write.request);
         enqueue(inner, key, kind, Waiter::Write(write));
@@ -67,7 +64,7 @@ fn enqueue(inner: &Arc<Inner>, key: Key, kind: PlaceKind, waiter: Waiter) {
     let ((deadline, timeout), places) = (waiter.times(), &inner.queues.keys);
     let opened = places.lock().enter(&key, kind, deadline, timeout, waiter);
     if let Some(id) = opened {
-        tokio::spawn(run_place(Arc::clone(inner), key, id, deadline));
+        tokio::spawn(Box::pin(run_place(Arc::clone(inner), key, id, deadline)));
     }
 }
 
