@@ -4,4 +4,4 @@ mod plan;
 mod run;
 
 pub use plan::plan;
-pub use run::{End, apply, follow};
+pub use run::{End, Note, apply, follow};

@@ -150,7 +150,13 @@ fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
 
 async fn follow(client: &Client, watch: Watch, timeout: Duration, output: Output) -> Outcome {
     let what = words(watch.change());
-    let progress = |epoch, step, moving| output.lines([step_line(epoch, step, moving)]);
+    let progress = |note| match note {
+        change::Note::Step(epoch, step, moving) => output.lines([step_line(epoch, step, moving)]),
+        change::Note::Stalled(why) => report!(
+            "{}; see `ringmaster doctor`. Ctrl+C ends only this wait",
+            format::printable(&why)
+        ),
+    };
     let (state, epoch) = change::follow(client, watch, timeout, signals::ctrl_c(), progress).await;
     let message = match state {
         End::Done => format!("done at epoch {epoch}: {what}"),

@@ -1,5 +1,7 @@
 //! Applies the plan of a ring change, and waits until the change has ended.
 
+mod stalls;
+
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -19,6 +21,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use self::stalls::Stalls;
 use crate::{
     cluster::{
         Target,
@@ -45,6 +48,14 @@ pub enum End {
     ContactLost,
 }
 
+/// A report while a change is under way.
+pub enum Note {
+    /// A step has begun, with its epoch and the number of partitions that move.
+    Step(Epoch, Step, usize),
+    /// What the nodes wait for, in their words.
+    Stalled(String),
+}
+
 /// Commits the first epoch of a change. With the client that made the plan, it begins at the node that did.
 pub async fn apply(
     client: &Client,
@@ -56,14 +67,12 @@ pub async fn apply(
 
 /// Polls the ring until the change ends. Returns how, and the newest epoch that was seen. `client` has applied the
 /// change, so it begins at a node of the right cluster.
-///
-/// `progress` gets each step once, with its epoch and the number of partitions that move.
 pub async fn follow(
     client: &Client,
     mut watch: Watch,
     timeout: Duration,
     interrupt: impl Future,
-    mut progress: impl FnMut(Epoch, Step, usize),
+    mut note: impl FnMut(Note),
 ) -> (End, Epoch) {
     let client = client.with_timeout(LOOK_TIMEOUT);
     let deadline = Instant::now() + timeout;
@@ -76,6 +85,7 @@ pub async fn follow(
         .unwrap_or_default();
     let mut asked = client.endpoints().to_vec();
     let (mut epoch, mut reported) = (watch.epoch(), None);
+    let mut stalls = Stalls::new();
     let mut interrupt = std::pin::pin!(interrupt);
     loop {
         let ring = tokio::select! {
@@ -98,9 +108,13 @@ pub async fn follow(
                 }
                 ChangeProgress::Aborted => return (End::Aborted, epoch),
                 ChangeProgress::Moving { step, moving } if reported.replace(step) != Some(step) => {
-                    progress(epoch, step, moving);
+                    note(Note::Step(epoch, step, moving));
                 }
-                ChangeProgress::Moving { .. } | ChangeProgress::NotSeen => {}
+                ChangeProgress::Moving { .. } => tokio::select! {
+                    new = stalls.read(&client, &asked) => new.into_iter().map(Note::Stalled).for_each(&mut note),
+                    _ = &mut interrupt => return (End::Interrupted, epoch),
+                },
+                ChangeProgress::NotSeen => {}
             }
         }
         if Instant::now() >= deadline {
