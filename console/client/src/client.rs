@@ -31,6 +31,7 @@ pub struct Client {
     consistency: Consistency,
     procedure: Option<Arc<str>>,
     learned: Arc<Learned>,
+    on_silence: Option<fn(&str)>,
 }
 
 /// Endpoints that come from the member list of a cluster. Only a node of that cluster may serve them.
@@ -52,6 +53,7 @@ impl Client {
             consistency: Consistency::Quorum,
             procedure: None,
             learned: Arc::default(),
+            on_silence: None,
         }
     }
 
@@ -109,6 +111,7 @@ impl Client {
             timeout: self.timeout,
             consistency: self.consistency,
             procedure: self.procedure.as_deref(),
+            on_silence: self.on_silence,
         }
     }
 
@@ -141,6 +144,15 @@ impl Client {
     pub fn with_retry(&self, retry: Retry) -> Self {
         Self {
             retry,
+            ..self.clone()
+        }
+    }
+
+    /// A clone that calls `report` with the address of a node for each request that it leaves unanswered for a while.
+    #[must_use]
+    pub fn reporting_silence(&self, report: fn(&str)) -> Self {
+        Self {
+            on_silence: Some(report),
             ..self.clone()
         }
     }

@@ -10,7 +10,7 @@ mod identity;
 mod top;
 mod watch;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use hyper::{
     Method,
@@ -42,6 +42,8 @@ use crate::{
 
 /// For requests in which the node waits for other nodes. Longer than its own deadline, so that its error arrives first.
 pub const PATIENT_TIMEOUT: Duration = Duration::from_secs(15);
+/// After this time without a response, a client calls the function of `Client::reporting_silence`.
+pub const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Everything but unreserved characters is encoded, `/` included.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -59,6 +61,7 @@ pub struct Node<'a> {
     pub(crate) consistency: Consistency,
     pub(crate) procedure: Option<&'a str>,
     pub(crate) expected: Identity<'a>,
+    pub(crate) on_silence: Option<fn(&str)>,
 }
 
 impl<'a> Node<'a> {
@@ -109,8 +112,7 @@ impl<'a> Node<'a> {
         names: fn(&T) -> (&NodeId, &str),
     ) -> Result<T> {
         let request = get(path);
-        let response = self.transport.send(self.address, &request, self.timeout);
-        let response = self.parse(&response.await?)?;
+        let response = self.parse(&self.exchange(&request).await?)?;
         let (node, cluster) = names(&response);
         self.expected.check(self.address, node, cluster)?;
         Ok(response)
@@ -128,9 +130,18 @@ impl<'a> Node<'a> {
 
     async fn send(self, request: &Request) -> Result<Response> {
         self.check_identity().await?;
-        self.transport
-            .send(self.address, request, self.timeout)
-            .await
+        self.exchange(request).await
+    }
+
+    async fn exchange(self, request: &Request) -> Result<Response> {
+        let mut response = pin!(self.transport.send(self.address, request, self.timeout));
+        if let Some(report) = self.on_silence {
+            match tokio::time::timeout(SILENCE_MAX, &mut response).await {
+                Ok(response) => return response,
+                Err(_) => report(self.address),
+            }
+        }
+        response.await
     }
 
     fn parse<T: DeserializeOwned>(self, response: &Response) -> Result<T> {

@@ -49,13 +49,13 @@ mod verify;
 mod wait;
 mod watch;
 
-use std::{pin::pin, process::ExitCode, time::Duration};
+use std::{collections::BTreeSet, pin::pin, process::ExitCode, sync::Mutex};
 
-use futures_util::{
-    StreamExt,
-    future::{LocalBoxFuture, join_all},
+use futures_util::{StreamExt, future::LocalBoxFuture};
+use ringmaster_client::{
+    Client,
+    admin::{Access, SILENCE_MAX},
 };
-use ringmaster_client::{Client, Error as ClientError, admin::Access};
 use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect, data::delete::Prefix};
 
 use crate::{
@@ -68,9 +68,6 @@ use crate::{
     output::{is_closed, queue, report},
     signals,
 };
-
-/// After this time, a subcommand says that no endpoint answers.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     // local subcommands must work where the token cannot be read
@@ -90,9 +87,11 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
             "warning: {prefix:?} is a literal prefix, not a pattern; you probably mean {meant:?}"
         );
     }
-    if has_long_timeout(verb) {
-        tokio::spawn(report_silence(client.clone()));
-    }
+    let client = if has_long_timeout(verb) {
+        client.reporting_silence(report_silence)
+    } else {
+        client
+    };
     let call = call(&client, common, verb);
     let changes = call.changes;
     let work = async {
@@ -138,20 +137,17 @@ fn has_long_timeout(verb: &BatchVerb) -> bool {
     )
 }
 
-/// Explains the wait if an endpoint hangs, and no other has a cluster.
-async fn report_silence(client: Client) {
-    tokio::time::sleep(SILENCE_MAX).await;
-    let statuses = join_all(client.endpoints().iter().map(|at| client.node(at).status())).await;
-    if statuses
-        .iter()
-        .flatten()
-        .any(|own| !own.cluster.cluster_id.is_empty())
+/// Names a node that the subcommand waits for, once.
+fn report_silence(address: &str) {
+    static REPORTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if REPORTED
+        .lock()
+        .is_ok_and(|mut all| all.insert(address.to_owned()))
     {
-        return;
-    }
-    let mut errors = statuses.into_iter().filter_map(Result::err);
-    if let Some(error) = errors.find(ClientError::is_timeout) {
-        report!("still waiting: {error}");
+        report!(
+            "still waiting: {address} has not answered for {} s",
+            SILENCE_MAX.as_secs()
+        );
     }
 }
 
