@@ -82,9 +82,18 @@ struct State {
     procedure: Procedure,
     /// Whether the current process of each node has granted the lease.
     granted: BTreeMap<NodeId, bool>,
-    /// The node that is restarting: its next process does not know the lease.
+    /// The node that has got the latest order to restart.
     restarting: Option<NodeId>,
+    /// Its next process runs, so the lease only has to be renewed there.
+    has_returned: bool,
     lost: Option<Lost>,
+}
+
+impl State {
+    /// Whether a process that does not know the lease may take the node's place.
+    fn awaits_process(&self, node: &NodeId) -> bool {
+        self.restarting.as_ref() == Some(node) && !self.has_returned
+    }
 }
 
 impl Lease {
@@ -106,6 +115,7 @@ impl Lease {
                 procedure,
                 granted: BTreeMap::new(),
                 restarting: None,
+                has_returned: false,
                 lost: None,
             }),
         });
@@ -182,7 +192,13 @@ impl Lease {
     pub fn restarts(&self, node: &NodeId) {
         let mut state = self.holder.lock();
         state.granted.insert(node.clone(), false);
-        state.restarting = Some(node.clone());
+        (state.restarting, state.has_returned) = (Some(node.clone()), false);
+    }
+
+    /// Begins it on the new process of the restarted node. A later beginning there would outlast a takeover.
+    pub async fn has_returned(&self) {
+        self.renew().await;
+        self.holder.lock().has_returned = true;
     }
 
     /// The order to restart failed.
@@ -232,7 +248,7 @@ impl Holder {
         let order = {
             let state = self.lock();
             let is_granted = state.granted.get(&node.id) == Some(&true);
-            let renews = is_granted && state.restarting.as_ref() != Some(&node.id);
+            let renews = is_granted && !state.awaits_process(&node.id);
             let action = if renews {
                 LeaseAction::Renew
             } else {
@@ -243,7 +259,7 @@ impl Holder {
         let verdict = verdict_of(self.send(node, &order).await);
         let mut state = self.lock();
         // the node may have restarted since it was asked
-        let restarts = state.restarting.as_ref() == Some(&node.id);
+        let restarts = state.awaits_process(&node.id);
         match &verdict {
             Verdict::Lost(Lost::Expired(_)) | Verdict::Silent(_) if restarts => {
                 state.granted.insert(node.id.clone(), false);
@@ -308,4 +324,48 @@ pub async fn forget_last(node: Node<'_>) -> Result<(), ClientError> {
         replaces: None,
     };
     node.lease(&order).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use fake_node::{FakeNode, ok};
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture::{self, id};
+
+    #[tokio::test]
+    async fn a_lease_is_only_renewed_on_a_node_that_has_returned() {
+        let status = fixture::cluster(3).status.expect("a status").value;
+        let (name, actions) = (status.node.id.clone(), Arc::new(Mutex::new(Vec::new())));
+        let log = Arc::clone(&actions);
+        let node = FakeNode::start(move |request, body| {
+            if request == "GET /api/v1/status" {
+                return ok(&status);
+            }
+            log.lock().expect("one thread").push(body["action"].clone());
+            ok(&json!({"node_id": status.node.id, "procedure": null}))
+        })
+        .await;
+        let procedure = Procedure {
+            id: "5f0c".to_owned(),
+            kind: ProcedureKind::RollingRestart,
+            operator: operator(),
+            step: 1,
+            title: String::new(),
+            nodes: vec![name.clone(), id("other")],
+        };
+        let target = Target::new(name.clone(), fixture::CLUSTER, node.address.clone());
+        let client = fixture::client(&[]);
+        let begun = Lease::begin(&client, procedure, vec![target], None).await;
+        let (lease, _) = begun.expect("granted");
+        lease.restarts(&name);
+        lease.renew().await;
+        lease.has_returned().await;
+        lease.renew().await;
+        assert_eq!(
+            *actions.lock().expect("one thread"),
+            ["begin", "begin", "begin", "renew"]
+        );
+    }
 }

@@ -152,7 +152,7 @@ impl Runner {
             })
             .await?;
         if let Some(lease) = &self.lease {
-            lease.renew().await;
+            lease.has_returned().await;
         }
         self.pass_canary(target).await?;
         self.record
