@@ -13,7 +13,10 @@ use super::{
     containers::Task,
     fix::{Connection, Fix, Machine, Operation, curl},
 };
-use crate::format::shell_word;
+use crate::{
+    cluster::{FailureCause, NodeError},
+    format::shell_word,
+};
 
 /// Ends the advice about a wrong clock.
 pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";
@@ -104,7 +107,19 @@ impl Case<'_> {
 
     /// Whether starting `id` is all there is to do: it neither runs nor hangs.
     pub fn has_ended(&self, id: &NodeId) -> bool {
-        self.advice_if_running(id).is_none() && !self.may_hang(id)
+        self.advice_if_running(id).is_none() && !self.may_hang(id) && !self.may_be_in_standby(id)
+    }
+
+    /// Gossip lists a node in standby as stopped, so only its own answer tells them apart. To start a service or a
+    /// container that runs does no harm.
+    fn may_be_in_standby(&self, id: &NodeId) -> bool {
+        let is_hidden =
+            |error: &NodeError| error.cause == FailureCause::Timeout || self.cluster.uses_tunnel();
+        let is_managed = self.container_of(id).is_some()
+            || self.process_of(id).is_some_and(|p| p.unit.is_some());
+        self.cluster.gossip_status(id) == Some(MemberStatus::Stopped)
+            && self.cluster.error_of(id).is_some_and(is_hidden)
+            && !is_managed
     }
 
     /// How to get `ids` serving again: advice for those that run, then `how` and the commands that
@@ -121,6 +136,7 @@ impl Case<'_> {
                 None if self.may_hang(id) && self.container_of(id).is_none() => {
                     steps.extend(self.resume_or_start(id));
                 }
+                None if self.may_be_in_standby(id) => steps.extend(self.check_or_start(id)),
                 None => down.push(id),
             }
         }
@@ -160,6 +176,16 @@ impl Case<'_> {
         ];
         steps.extend(self.if_service_fails(id));
         steps
+    }
+
+    fn check_or_start(&self, id: &NodeId) -> Vec<Fix> {
+        vec![
+            self.on_machine(id, ", check whether its process exists:"),
+            Fix::Shell("ps -o pid,stat,etime,args -A | grep '[r]ingd'".to_owned()),
+            Fix::StillThere("If it does, it is in standby: run the doctor there. In state T, first resume it with kill -CONT.".to_owned()),
+            Fix::StillThere("If it is not there, start it again:".to_owned()),
+            self.start_command(id),
+        ]
     }
 
     /// A service reports to its journal why it does not start; a node in a terminal prints it.
