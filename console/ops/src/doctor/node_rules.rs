@@ -101,7 +101,8 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     }
     let first_steps = match seed.filter(|_| status.cluster.cluster_id.is_empty()) {
         Some(seed) => {
-            let (node, at) = (id.clone(), case.address_of(id).to_owned());
+            // the members may know it by an earlier address
+            let (node, at) = (id.clone(), status.node.address.clone());
             vec![
                 Fix::advice("If it belongs to this cluster, give it a seed that works:"),
                 case.run(Operation::Seed { node, at, seed }),
