@@ -85,6 +85,11 @@ pub fn waiting_cause(node: &NodeStatus) -> Option<WaitingCause> {
         .or_else(|| node.waiting_for.as_deref().map(in_text))
 }
 
+/// Whether the event records an operator's `refill --accept-loss`.
+pub fn accepts_loss(order: &Event) -> bool {
+    order.message.contains("refill, accepting loss")
+}
+
 /// Whether it has handed over all its data, unlike a node that was removed.
 pub fn has_left(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();

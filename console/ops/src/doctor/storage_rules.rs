@@ -19,7 +19,10 @@ use super::{
     fix::{Fix, Operation},
     quorum_rules::replace_quorum_finding,
 };
-use crate::{cluster::median, format};
+use crate::{
+    cluster::{median, messages},
+    format,
+};
 
 /// Free disk space of a node below which there is a finding.
 const DISK_FREE_LOW_BYTES: u64 = 1_000_000_000;
@@ -241,7 +244,14 @@ fn set_aside(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Findin
 /// One decision for all of them: once one has recovered, the others copy its data.
 fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let blocked = case.blocked_recoveries();
-    let Some((&first, report)) = blocked.first_key_value() else {
+    // if a decision on one node was not enough, the next one is for another
+    let decisions = |id: &NodeId| {
+        let orders = case.events(EventCode::OrderReceived);
+        orders
+            .filter(|e| e.reporter == *id && messages::accepts_loss(e))
+            .count()
+    };
+    let Some((&first, report)) = blocked.iter().min_by_key(|(id, _)| decisions(id)) else {
         return;
     };
     let ids: Vec<&NodeId> = blocked.keys().copied().collect();
