@@ -50,6 +50,8 @@ pub enum Need {
     OthersAreDown,
     /// The node is not merely cut off from the others.
     NotCutOff,
+    /// The members do not consider the node alive.
+    SeenDown,
     /// The members that gain partitions run. The planning node takes one that has just ended for alive.
     ReceiversRun,
     NoRingChange,
@@ -88,7 +90,7 @@ impl OperationKind {
         match self {
             Self::Drain => &[Endpoint, Answers, OtherNodeServes],
             Self::Resume | Self::Order => &[Endpoint, Answers],
-            Self::Start => &[Endpoint, Answers, NextStart],
+            Self::Start => &[Endpoint, Answers, NoOtherRestart, NextStart],
             Self::Standby | Self::Restart => {
                 &[Endpoint, Answers, KeepsQuorum, NoOtherRestart, NextStart]
             }
@@ -142,7 +144,14 @@ impl OperationKind {
                 Quorum,
             ],
             Self::Join | Self::Leave => &[OpenPaths, ReceiversRun, NoRingChange, Quorum],
-            Self::Remove => &[NotCutOff, OpenPaths, ReceiversRun, NoRingChange, Quorum],
+            Self::Remove => &[
+                NotCutOff,
+                SeenDown,
+                OpenPaths,
+                ReceiversRun,
+                NoRingChange,
+                Quorum,
+            ],
             Self::Rebalance => &[OpenPaths, ReceiversRun, NoRingChange, Answers, NotInStandby],
         }
     }
@@ -176,6 +185,8 @@ pub struct Request {
     pub receivers: Vec<NodeId>,
     /// Of a merge, in place of `nodes`: nodes of two clusters may have the same ID.
     pub sides: Option<Sides>,
+    /// The address of its node, if the members do not lead there. Only the needs of that node itself are known then.
+    pub at: Option<String>,
     /// The ID of the procedure, if it has its lease already.
     pub procedure: Option<String>,
 }
@@ -201,6 +212,7 @@ impl Request {
             nodes: nodes.into_iter().collect(),
             receivers: Vec::new(),
             sides: None,
+            at: None,
             procedure: None,
         }
     }
@@ -217,6 +229,9 @@ impl Request {
         self.kind
             .needs()
             .iter()
+            .filter(|need| {
+                self.at.is_none() || matches!(need, Need::NoOtherRestart | Need::NextStart)
+            })
             .filter_map(move |need| checks::unmet(*need, self, cluster))
     }
 
@@ -286,6 +301,10 @@ impl Operation {
         let members = || cluster.ring_members().cloned().collect();
         let (kind, nodes) = match self.clone() {
             Self::Merge { losing, into } => return Some(Request::merge(Sides { losing, into })),
+            Self::At(at, operation) => {
+                let (at, request) = (Some(at), operation.request(cluster)?);
+                return Some(Request { at, ..request });
+            }
             Self::CleanRestart => (Kind::CleanRestart, members()),
             Self::RollingRestart => (Kind::RollingRestart, members()),
             Self::RestartOutdated => (Kind::RollingRestart, outdated(cluster)),
@@ -299,8 +318,7 @@ impl Operation {
             Self::Remove(node) => (Kind::Remove, vec![node]),
             Self::Replace { dead, with } => (Kind::Remove, vec![dead, with]),
             Self::Rebalance => (Kind::Rebalance, Vec::new()),
-            Self::At(..)
-            | Self::OpenDashboard(_)
+            Self::OpenDashboard(_)
             | Self::Diagnose(_)
             | Self::ReadCanary(_)
             | Self::ListSiblings

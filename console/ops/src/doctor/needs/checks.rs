@@ -54,6 +54,7 @@ pub(super) fn unmet(need: Need, request: &Request, cluster: &Cluster) -> Option<
         Need::Answers => asked.silent(),
         Need::OthersAreDown => asked.left_out_but_running(),
         Need::NotCutOff => asked.cut_off(),
+        Need::SeenDown => asked.seen_alive(),
         Need::ReceiversRun => asked.receiver_has_ended(),
         Need::NoRingChange => transition(cluster)
             .map(|_| asked.passes("a ring change is under way; wait until it is done")),
@@ -154,6 +155,10 @@ impl<'a> Question<'a> {
 
     /// Of those among `ids` that answer; in a merge, of the nodes that leave their cluster.
     fn statuses_of(&self, ids: &[NodeId]) -> Vec<&'a StatusResponse> {
+        if let Some(at) = &self.request.at {
+            let all = self.cluster.all_answers().map(|(_, own)| own);
+            return all.filter(|own| own.node.address == *at).collect();
+        }
         match &self.request.sides {
             Some(sides) => self.statuses_at(&sides.losing),
             None => ids
@@ -282,6 +287,15 @@ impl<'a> Question<'a> {
                 "{id} runs at {} and answers this console: only the path to the other nodes is cut. Open it, or \
                  stop the node first",
                 own.node.address
+            ))
+        })
+    }
+
+    fn seen_alive(&self) -> Option<Unmet> {
+        let id = self.request.nodes.first()?;
+        (self.cluster.gossip_status(id) == Some(MemberStatus::Alive)).then(|| {
+            self.passes(format!(
+                "the members consider {id} alive; if it has ended, wait until they mark it dead"
             ))
         })
     }

@@ -170,3 +170,57 @@ fn only_a_node_that_an_operator_drained_is_resumed() {
         );
     }
 }
+
+#[test]
+fn a_standby_is_not_ended_while_a_restart_holds_the_node() {
+    let start = Operation::Start(vec![id("node-3")]);
+    let mut scene = fixture::clean_restart();
+    let unmet = start.unmet(&scene.cluster).map(|unmet| unmet.need);
+    assert_eq!(unmet, Some(crate::doctor::needs::Need::NoOtherRestart));
+    for node in ["node-1", "node-2", "node-3"] {
+        change_status(&mut scene, node, |s| s.node.procedure = None);
+    }
+    assert_eq!(start.unmet(&scene.cluster), None);
+}
+
+#[test]
+fn a_stopped_member_that_the_console_cannot_ask_may_be_in_standby() {
+    use crate::cluster::FailureCause::{Other, Timeout};
+    for (cause, is_checked) in [(Other, false), (Timeout, true)] {
+        let mut scene = fixture::one_dead();
+        let members = scene.cluster.members.as_mut().expect("members");
+        let member = members.value.cluster_members.get_mut(&id("node-3"));
+        member.expect("a member").status = MemberStatus::Stopped;
+        let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+        node.error.as_mut().expect("it is silent").cause = cause;
+        let found = findings(&scene);
+        let stopped = found.iter().find(|f| f.code == Code::MemberStopped);
+        let commands = stopped.expect("found").commands();
+        assert_eq!(commands[0].starts_with("ps "), is_checked, "{commands:?}");
+    }
+}
+
+#[test]
+fn a_command_for_another_address_has_the_needs_of_the_node_there() {
+    let mut scene = fixture::healthy();
+    let at = fixture::address(2);
+    let restart = Operation::At(at.clone(), Box::new(Operation::Restart(id("unlisted"))));
+    assert_eq!(restart.unmet(&scene.cluster), None);
+    scene
+        .cluster
+        .refused_restarts
+        .insert(at, "a typo".to_owned());
+    let why = restart.unmet(&scene.cluster).map(|unmet| unmet.why);
+    assert_eq!(why.as_deref(), Some("a typo"));
+}
+
+#[test]
+fn a_member_is_not_removed_while_the_others_consider_it_alive() {
+    let remove = Operation::Remove(id("node-3"));
+    let unmet = |scene: Scene| remove.unmet(&scene.cluster).map(|unmet| unmet.need);
+    assert_eq!(
+        unmet(fixture::healthy()),
+        Some(crate::doctor::needs::Need::SeenDown)
+    );
+    assert_eq!(unmet(fixture::one_dead()), None);
+}
