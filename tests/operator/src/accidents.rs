@@ -241,6 +241,7 @@ impl Operator {
         self.kill_and_lose_data(n).await;
         fs::remove_dir_all(&data).expect("removed");
         fs::rename(copy, data).expect("renamed");
+        self.site.machines[n].may_be_behind = true;
         self.start(n).await;
     }
 
@@ -269,7 +270,10 @@ impl Operator {
             |view| is_replicated(&view.ring),
         );
         self.site.machines[n].kill();
-        if !has_replica || self.site.machines.iter().any(|machine| machine.lacks_data) {
+        let mut machines = self.site.machines.iter().enumerate();
+        if !has_replica
+            || machines.any(|(m, machine)| machine.lacks_data || (machine.may_be_behind && m != n))
+        {
             self.note("this loss is an exception to the guarantees");
             self.client.excuse_all();
             self.may_have_lost_data = true;

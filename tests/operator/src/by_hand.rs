@@ -61,11 +61,15 @@ impl Operator {
             return false;
         };
         let (machine, obstacles) = (&mut self.site.machines[n], &mut self.site.obstacles);
-        let count = |obstacles: &Obstacles| obstacles.cuts.len() + obstacles.firewalled.len();
+        let count = |obstacles: &Obstacles| {
+            obstacles.cuts.len() + obstacles.firewalled.len() + obstacles.tunnel.iter().len()
+        };
         let (was_paused, before) = (machine.is_paused, count(obstacles));
         machine.signal(Signal::CONT);
         obstacles.cuts.retain(|(a, b)| *a != n && *b != n);
         obstacles.firewalled.retain(|other| *other != n);
+        // a process that is not paused may be in standby, which only a console that reaches it can end
+        obstacles.tunnel.take_if(|_| !was_paused);
         let was_cut = count(obstacles) < before;
         self.site.apply_obstacles();
         was_paused || was_cut

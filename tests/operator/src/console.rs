@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
@@ -68,7 +69,9 @@ impl Operator {
             out: String::new(),
             err: String::new(),
         };
-        let (began, mut last) = (Instant::now(), String::new());
+        let (mut began, mut last) = (Instant::now(), String::new());
+        // the ID and the host of the node that an accident hits
+        let mut victim: Vec<String> = Vec::new();
         loop {
             let left = RUN_MAX.saturating_sub(began.elapsed());
             // a subcommand that reads all keys is at work, and reports that once a minute
@@ -101,6 +104,12 @@ impl Operator {
                     return Rule::ExplainsWaits
                         .broken(format!("`{line}` is silent after `{last}`"));
                 }
+                // only the operator can undo the accident, so it is right to wait for that
+                Err(_) if victim.iter().any(|name| last.contains(name)) => {
+                    let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
+                    kill_process(pid.expect("it runs"), Signal::INT).expect("interrupted");
+                    (began, last, victim) = (Instant::now(), "Ctrl+C".to_owned(), Vec::new());
+                }
                 Err(_) => {
                     return Rule::ExplainsWaits.broken(format!("`{line}` does not end: {last}"));
                 }
@@ -112,6 +121,8 @@ impl Operator {
                 tokio::time::sleep(ACCIDENT_DELAY).await;
                 self.note(&format!("== {accident}"));
                 cause_at_once(&mut self.site, accident);
+                let machine = &self.site.machines[accident.1 % self.site.machines.len()];
+                victim = vec![machine.id.clone(), machine.name.clone()];
             }
         }
         ended.code = child.wait().await.expect("it ends").code().unwrap_or(-1);

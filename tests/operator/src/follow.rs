@@ -2,7 +2,11 @@
 //!
 //! The operator knows nothing but the findings.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use rustix::process::Signal;
 use serde::Deserialize;
@@ -165,6 +169,9 @@ impl Operator {
                 Some(("ringmaster", arguments)) => {
                     self.run_advised(finding, &Line::parse(arguments)).await?
                 }
+                Some(("ringd", arguments)) if arguments.starts_with("--salvage ") => {
+                    self.salvage(arguments).await?
+                }
                 Some((program, _)) if program.ends_with("ringd") => {
                     self.start_advised(finding, command).await?
                 }
@@ -300,6 +307,28 @@ impl Operator {
         Rule::AdviceWorks.requires(machine.has_process(), what)?;
         self.until_marked_alive(n).await;
         Ok(true)
+    }
+
+    /// `--salvage STORE > FILE`, the import of that file, and the removal of the store.
+    async fn salvage(&mut self, arguments: &str) -> Verdict<bool> {
+        self.note(&format!("$ ringd {arguments}"));
+        let words = shlex::split(arguments).unwrap_or_default();
+        let [flag, store, _, file] = &words[..] else {
+            return Rule::AdviceWorks.broken(format!("cannot read `ringd {arguments}`"));
+        };
+        let mut salvage = Command::new(&self.site.programs.ringd);
+        let saved = salvage.args([flag, store]).output().expect("it starts");
+        let report = String::from_utf8_lossy(&saved.stderr);
+        self.note(&report);
+        Rule::AdviceWorks.requires(saved.status.success(), format!("a salvage fails: {report}"))?;
+        fs::write(self.site.root.join(file), &saved.stdout).expect("written");
+        // without a quorum, the steps of another finding come first
+        let is_imported = saved.stdout.is_empty()
+            || self.console(&["import", file, "--yes"], None).await?.code == 0;
+        if is_imported {
+            fs::remove_dir_all(store).expect("removed");
+        }
+        Ok(is_imported)
     }
 
     /// `kill -CONT PID`; without such a process, the advice is to start the node.

@@ -95,8 +95,9 @@ impl Operator {
     ) -> Verdict<Outcome> {
         let name = line.name();
         let mut words = line.0.clone();
-        let mut plan = None;
+        let (mut plan, mut was_at_rest) = (None, true);
         if line.has_plan() {
+            was_at_rest = is_at_rest(&self.site.views().await);
             plan = Some(self.console(&words, None).await?);
             words.push("--yes".to_owned());
         }
@@ -171,7 +172,8 @@ impl Operator {
                 && ["no seed said", "open that path"]
                     .iter()
                     .any(|words| why.contains(words));
-            let was_accepted = !has_tried_paths
+            let was_accepted = was_at_rest
+                && !has_tried_paths
                 && older_node_that_moves(&ended, &before.views).is_none()
                 && plan
                     .as_ref()

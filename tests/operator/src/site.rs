@@ -44,6 +44,8 @@ pub struct Machine {
     pub is_unused: bool,
     /// It has lost its data directory, and has not recovered since.
     pub lacks_data: bool,
+    /// It has started from an older copy, and no node reports when it has caught up.
+    pub may_be_behind: bool,
     process: Option<Program>,
 }
 
@@ -192,6 +194,7 @@ impl Site {
             is_paused: false,
             is_unused: false,
             lacks_data: false,
+            may_be_behind: false,
             process: None,
         };
         fs::create_dir(&machine.dir).expect("created");
