@@ -11,4 +11,4 @@ demo:
 
 # one table, compared with etcd and a bare axum echo
 bench:
-    cargo build --profile dist --bins && cargo run --profile dist -p bench
+    .ci/optimise && cargo run --release -p bench -- --ringd target/optimised/ringd
