@@ -90,6 +90,14 @@ pub fn accepts_loss(order: &Event) -> bool {
     order.message.contains("refill, accepting loss")
 }
 
+/// Whether it is on its way into another cluster. It then takes no other seed.
+pub fn is_merging(node: &NodeStatus) -> bool {
+    let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
+    ["pushing: ", "a seed to say which cluster to merge into"]
+        .iter()
+        .any(|text| waiting_for.starts_with(text))
+}
+
 /// Whether it has handed over all its data, unlike a node that was removed.
 pub fn has_left(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();

@@ -99,6 +99,13 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
             });
         return Some(finding.since(status.node.start_time));
     }
+    if messages::is_merging(&status.node) {
+        let finding = of(format!("{id} is merging into another cluster"))
+            .explain("It pushes its data there, and then joins. Until then it serves no requests.")
+            .evidence([format!("waiting for: {waiting}")])
+            .advise("Wait: it continues automatically. If a node holds it up, start that node.");
+        return Some(finding.caused_by([id]).since(status.node.start_time));
+    }
     let first_steps = match seed.filter(|_| status.cluster.cluster_id.is_empty()) {
         Some(seed) => {
             // the members may know it by an earlier address

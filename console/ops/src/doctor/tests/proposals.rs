@@ -224,3 +224,28 @@ fn a_member_is_not_removed_while_the_others_consider_it_alive() {
     );
     assert_eq!(unmet(fixture::one_dead()), None);
 }
+
+#[test]
+fn only_a_node_that_does_not_merge_is_given_a_seed() {
+    for (waiting_for, gets_seed) in [
+        ("a seed to answer: a:1", true),
+        ("pushing: 0 of about 15 records", false),
+    ] {
+        let mut scene = fixture::one_dead();
+        let mut own = scene.cluster.status.clone().expect("a status");
+        own.value.node.id = id("node-3");
+        own.value.node.address = "moved:1".to_owned();
+        own.value.node.lifecycle = Lifecycle::Joining;
+        own.value.node.waiting_for = Some(waiting_for.to_owned());
+        own.value.replication.total_nodes = 1;
+        own.value.cluster.cluster_id.clear();
+        let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+        (node.status, node.error, node.died_ms) = (Some(own), None, None);
+        let found = findings(&scene);
+        let joining = found.iter().find(|f| f.code == Code::NodeWontJoin);
+        let mut steps = joining.expect("found").operations();
+        let is_seed =
+            |step: &Operation| matches!(step, Operation::Seed { at, .. } if at == "moved:1");
+        assert_eq!(steps.any(is_seed), gets_seed, "{found:#?}");
+    }
+}
