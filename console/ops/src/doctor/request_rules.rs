@@ -98,8 +98,14 @@ fn overloaded(case: &Case) -> Option<Finding> {
 
 /// A node logs its overload at most once a minute, so its failures decide about an older event.
 fn overload_lasts(case: &Case, event: &Event) -> bool {
-    let status = case.answer_of(&event.reporter);
-    let failures = status.and_then(|status| Failures::of(case, status));
+    let Some(status) = case.answer_of(&event.reporter) else {
+        // it may be too busy to answer
+        return case
+            .cluster
+            .gossip_status(&event.reporter)
+            .is_some_and(MemberStatus::is_reachable);
+    };
+    let failures = Failures::of(case, status);
     let may_be_overload = |code: &Option<ErrorCode>| code.is_none_or(|is| is == ErrorCode::TooBusy);
     case.ms_since(event.time) <= FAILURES_COVER_MS
         || failures.is_some_and(|failures| failures.codes.iter().any(may_be_overload))
