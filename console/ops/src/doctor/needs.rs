@@ -51,7 +51,7 @@ pub enum Need {
     /// The node is not merely cut off from the others.
     NotCutOff,
     /// The members do not consider the node alive.
-    SeenDown,
+    NotConsideredAlive,
     /// The members that gain partitions run. The planning node takes one that has just ended for alive.
     ReceiversRun,
     NoRingChange,
@@ -146,7 +146,7 @@ impl OperationKind {
             Self::Join | Self::Leave => &[OpenPaths, ReceiversRun, NoRingChange, Quorum],
             Self::Remove => &[
                 NotCutOff,
-                SeenDown,
+                NotConsideredAlive,
                 OpenPaths,
                 ReceiversRun,
                 NoRingChange,
@@ -185,7 +185,7 @@ pub struct Request {
     pub receivers: Vec<NodeId>,
     /// Of a merge, in place of `nodes`: nodes of two clusters may have the same ID.
     pub sides: Option<Sides>,
-    /// The address of its node, if the members do not lead there. Only the needs of that node itself are known then.
+    /// The address of its node, if the member list has another one or none. Only the needs of that node itself are known then.
     pub at: Option<String>,
     /// The ID of the procedure, if it has its lease already.
     pub procedure: Option<String>,
@@ -283,13 +283,13 @@ impl Unmet {
         };
         let arguments = remedy.arguments("").unwrap_or_default();
         match &remedy {
+            _ if remedy.unmet(cluster).is_some() => {
+                format!("{why}; `ringmaster doctor` has the steps")
+            }
             Operation::At(at, _) => {
                 format!("{why}; first run `ringmaster {arguments} --endpoint {at}`")
             }
-            _ if remedy.unmet(cluster).is_none() => {
-                format!("{why}; first run `ringmaster {arguments}`")
-            }
-            _ => format!("{why}; `ringmaster doctor` has the steps"),
+            _ => format!("{why}; first run `ringmaster {arguments}`"),
         }
     }
 }

@@ -132,7 +132,12 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         Collector::new(client).test_restarts(&mut cluster).await;
     }
     // the nodes that answer still get the order, and each result has its reason
-    order.check(&cluster, &nodes, &[Need::Answers])?;
+    let left_to_nodes: &[Need] = if order == NodeOrder::Start {
+        &[Need::Answers, Need::NoOtherRestart]
+    } else {
+        &[Need::Answers]
+    };
+    order.check(&cluster, &nodes, left_to_nodes)?;
     let target = |id: &NodeId| {
         let mut new = snapshot
             .all_views()

@@ -54,7 +54,7 @@ pub(super) fn unmet(need: Need, request: &Request, cluster: &Cluster) -> Option<
         Need::Answers => asked.silent(),
         Need::OthersAreDown => asked.left_out_but_running(),
         Need::NotCutOff => asked.cut_off(),
-        Need::SeenDown => asked.seen_alive(),
+        Need::NotConsideredAlive => asked.considered_alive(),
         Need::ReceiversRun => asked.receiver_has_ended(),
         Need::NoRingChange => transition(cluster)
             .map(|_| asked.passes("a ring change is under way; wait until it is done")),
@@ -291,13 +291,16 @@ impl<'a> Question<'a> {
         })
     }
 
-    fn seen_alive(&self) -> Option<Unmet> {
+    fn considered_alive(&self) -> Option<Unmet> {
         let id = self.request.nodes.first()?;
-        (self.cluster.gossip_status(id) == Some(MemberStatus::Alive)).then(|| {
-            self.passes(format!(
-                "the members consider {id} alive; if it has ended, wait until they mark it dead"
-            ))
-        })
+        self.cluster
+            .gossip_status(id)
+            .is_some_and(MemberStatus::is_reachable)
+            .then(|| {
+                self.passes(format!(
+                    "the members consider {id} alive; if it has ended, wait until they mark it dead"
+                ))
+            })
     }
 
     fn receiver_has_ended(&self) -> Option<Unmet> {

@@ -220,7 +220,7 @@ fn a_member_is_not_removed_while_the_others_consider_it_alive() {
     let unmet = |scene: Scene| remove.unmet(&scene.cluster).map(|unmet| unmet.need);
     assert_eq!(
         unmet(fixture::healthy()),
-        Some(crate::doctor::needs::Need::SeenDown)
+        Some(crate::doctor::needs::Need::NotConsideredAlive)
     );
     assert_eq!(unmet(fixture::one_dead()), None);
 }
