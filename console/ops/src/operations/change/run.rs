@@ -111,7 +111,7 @@ pub async fn follow(
                     note(Note::Step(epoch, step, moving));
                 }
                 ChangeProgress::Moving { .. } => tokio::select! {
-                    new = stalls.read(&client, &asked) => new.into_iter().map(Note::Stalled).for_each(&mut note),
+                    new = stalls.read(&client, &cluster, &asked) => new.into_iter().map(Note::Stalled).for_each(&mut note),
                     _ = &mut interrupt => return (End::Interrupted, epoch),
                 },
                 ChangeProgress::NotSeen => {}

@@ -6,7 +6,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use ringmaster_client::{Client, admin::EventMark};
+use ringmaster_client::{
+    Client,
+    admin::{EventMark, Identity},
+};
 use ringmaster_shared::event::{Event, EventCode};
 use tokio::time::Instant;
 
@@ -29,12 +32,17 @@ impl Stalls {
     }
 
     /// The messages that it has not returned yet. Asks the nodes only if that is due.
-    pub async fn read(&mut self, client: &Client, nodes: &[String]) -> Vec<String> {
+    pub async fn read(&mut self, client: &Client, cluster: &str, nodes: &[String]) -> Vec<String> {
         if Instant::now() < self.next_read {
             return Vec::new();
         }
         let mark = |at| self.marks.get(at).copied().unwrap_or_default();
-        let logs = nodes.iter().map(|at| client.node(at).new_events(mark(at)));
+        let logs = nodes.iter().map(|at| {
+            client
+                .node(at)
+                .expecting(Identity::of_cluster(cluster))
+                .new_events(mark(at))
+        });
         let logs = join_all(logs).await;
         self.next_read = Instant::now() + READ_EVERY;
         let mut new = Vec::new();
@@ -86,7 +94,9 @@ mod tests {
             for count in [reports, 0] {
                 stalls.next_read = Instant::now();
                 assert_eq!(
-                    stalls.read(&fixture::client(&[]), &nodes).await,
+                    stalls
+                        .read(&fixture::client(&[]), fixture::CLUSTER, &nodes)
+                        .await,
                     vec!["why"; count]
                 );
             }
