@@ -55,7 +55,7 @@ pub mod admin {
         lock::{Attempt, LockKey, State as LockState, is_lock_value, lock_backoff},
         node::{
             Condition, EventMark, Identity, ListQuery, Mutation, Node, ObservationScope, Order,
-            PAGE_MAX, PATIENT_TIMEOUT, SILENCE_MAX, Scope,
+            PAGE_MAX, PATIENT_TIMEOUT, REPORT_SILENCE_AFTER, Scope,
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},

@@ -43,7 +43,7 @@ use crate::{
 /// For requests in which the node waits for other nodes. Longer than its own deadline, so that its error arrives first.
 pub const PATIENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this time without a response, a client calls the function of `Client::reporting_silence`.
-pub const SILENCE_MAX: Duration = Duration::from_secs(5);
+pub const REPORT_SILENCE_AFTER: Duration = Duration::from_secs(5);
 /// Everything but unreserved characters is encoded, `/` included.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -136,7 +136,7 @@ impl<'a> Node<'a> {
     async fn exchange(self, request: &Request) -> Result<Response> {
         let mut response = pin!(self.transport.send(self.address, request, self.timeout));
         if let Some(report) = self.on_silence {
-            match tokio::time::timeout(SILENCE_MAX, &mut response).await {
+            match tokio::time::timeout(REPORT_SILENCE_AFTER, &mut response).await {
                 Ok(response) => return response,
                 Err(_) => report(self.address),
             }

@@ -54,7 +54,7 @@ use std::{collections::BTreeSet, pin::pin, process::ExitCode, sync::Mutex};
 use futures_util::{StreamExt, future::LocalBoxFuture};
 use ringmaster_client::{
     Client,
-    admin::{Access, SILENCE_MAX},
+    admin::{Access, REPORT_SILENCE_AFTER},
 };
 use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect, data::delete::Prefix};
 
@@ -128,7 +128,7 @@ fn explain_end(common: &Common, verb: &BatchVerb, exit: Exit) {
     }
 }
 
-/// Whether the subcommand gives a node much longer to answer than [`SILENCE_MAX`].
+/// Whether the subcommand gives a node much longer to answer than [`REPORT_SILENCE_AFTER`].
 fn has_long_timeout(verb: &BatchVerb) -> bool {
     use BatchVerb as V;
     matches!(
@@ -146,7 +146,7 @@ fn report_silence(address: &str) {
     {
         report!(
             "still waiting: {address} has not answered for {} s",
-            SILENCE_MAX.as_secs()
+            REPORT_SILENCE_AFTER.as_secs()
         );
     }
 }

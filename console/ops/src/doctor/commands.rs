@@ -182,7 +182,7 @@ impl Case<'_> {
         vec![
             self.on_machine(id, ", check whether its process exists:"),
             Fix::Shell("ps -o pid,stat,etime,args -A | grep '[r]ingd'".to_owned()),
-            Fix::StillThere("If it does, it is in standby: run the doctor there. In state T, first resume it with kill -CONT.".to_owned()),
+            Fix::StillThere("If the process exists, the node is in standby: run the doctor on that machine. State T means paused, which kill -CONT ends.".to_owned()),
             Fix::StillThere("If it is not there, start it again:".to_owned()),
             self.start_command(id),
         ]

@@ -244,7 +244,7 @@ fn set_aside(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Findin
 /// One decision for all of them: once one has recovered, the others copy its data.
 fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let blocked = case.blocked_recoveries();
-    // if a decision on one node was not enough, the next one is for another
+    // one `--accept-loss` may not be enough, so propose the node that has got the fewest
     let decisions = |id: &NodeId| {
         let orders = case.events(EventCode::OrderReceived);
         orders

@@ -153,7 +153,7 @@ async fn follow(client: &Client, watch: Watch, timeout: Duration, output: Output
     let progress = |note| match note {
         change::Note::Step(epoch, step, moving) => output.lines([step_line(epoch, step, moving)]),
         change::Note::Stalled(why) => report!(
-            "{}; see `ringmaster doctor`. Ctrl+C ends only this wait",
+            "{}; see `ringmaster doctor`. Ctrl+C stops waiting, and the change continues",
             format::printable(&why)
         ),
     };

@@ -125,7 +125,7 @@ struct Session<H> {
     caller: Caller,
     handler: Arc<H>,
     answers: Arc<Outbox>,
-    /// Requests that have a task and no response yet.
+    /// Requests that are being handled.
     pending: Arc<AtomicUsize>,
     /// Limits responses that grow with the cluster.
     long: Semaphore,

@@ -52,7 +52,7 @@ pub enum End {
 pub enum Note {
     /// A step has begun, with its epoch and the number of partitions that move.
     Step(Epoch, Step, usize),
-    /// What the nodes wait for, in their words.
+    /// The message of a node's event, which names what the change waits for.
     Stalled(String),
 }
 

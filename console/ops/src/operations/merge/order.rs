@@ -121,7 +121,7 @@ async fn current_generation(
     Ok(status.node.generation)
 }
 
-/// Whether the node has entered the remaining cluster since the plan, as one without data does without an order.
+/// Whether the node has entered the remaining cluster since the plan. A node without data merges automatically.
 async fn has_entered(client: &Client, step: &Step, into: &str) -> bool {
     let status = client.node(&step.endpoint).status().await;
     step.cluster_id != into

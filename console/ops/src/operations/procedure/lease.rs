@@ -195,8 +195,8 @@ impl Lease {
         (state.restarting, state.has_returned) = (Some(node.clone()), false);
     }
 
-    /// Begins it on the new process of the restarted node. A later beginning there would outlast a takeover.
-    pub async fn has_returned(&self) {
+    /// For the restarted node. Afterwards the lease is only renewed there, which that node refuses after a takeover.
+    pub async fn begin_on_new_process(&self) {
         self.renew().await;
         self.holder.lock().has_returned = true;
     }
@@ -361,7 +361,7 @@ mod tests {
         let (lease, _) = begun.expect("granted");
         lease.restarts(&name);
         lease.renew().await;
-        lease.has_returned().await;
+        lease.begin_on_new_process().await;
         lease.renew().await;
         assert_eq!(
             *actions.lock().expect("one thread"),

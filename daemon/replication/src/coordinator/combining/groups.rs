@@ -1,7 +1,7 @@
 //! Runs the writes that have the locks of their keys, in groups that share their messages: see [`division`].
 //!
-//! The first write that is queued spawns a task, `run_queued`. That lets the tasks run which are ready already, and then
-//! takes all queued writes. So a lone write waits for no other, and groups grow with the load.
+//! The first write that is queued spawns a task, `run_queued`. If other requests are running, that first lets the ready
+//! tasks run. Then it takes all queued writes. So a lone write waits for no other, and groups grow with the load.
 
 mod division;
 

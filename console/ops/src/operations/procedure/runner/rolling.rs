@@ -152,7 +152,7 @@ impl Runner {
             })
             .await?;
         if let Some(lease) = &self.lease {
-            lease.has_returned().await;
+            lease.begin_on_new_process().await;
         }
         self.pass_canary(target).await?;
         self.record
