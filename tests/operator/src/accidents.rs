@@ -270,9 +270,14 @@ impl Operator {
             |view| is_replicated(&view.ring),
         );
         self.site.machines[n].kill();
-        let mut machines = self.site.machines.iter().enumerate();
+        // with a third replica, the latest writes survive an older copy and a loss
+        let is_pair = views
+            .all()
+            .any(|(_, view)| view.ring.nodes.iter().filter(|node| !node.joining).count() <= 2);
+        self.site.machines[n].may_be_behind = false;
+        let mut machines = self.site.machines.iter();
         if !has_replica
-            || machines.any(|(m, machine)| machine.lacks_data || (machine.may_be_behind && m != n))
+            || machines.any(|machine| machine.lacks_data || (machine.may_be_behind && is_pair))
         {
             self.note("this loss is an exception to the guarantees");
             self.client.excuse_all();

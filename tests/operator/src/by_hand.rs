@@ -68,7 +68,7 @@ impl Operator {
         machine.signal(Signal::CONT);
         obstacles.cuts.retain(|(a, b)| *a != n && *b != n);
         obstacles.firewalled.retain(|other| *other != n);
-        // a process that is not paused may be in standby, which only a console that reaches it can end
+        // the node may be in standby, so the operator runs the console where it reaches that node
         obstacles.tunnel.take_if(|_| !was_paused);
         let was_cut = count(obstacles) < before;
         self.site.apply_obstacles();

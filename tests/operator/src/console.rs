@@ -43,6 +43,12 @@ impl Ended {
     }
 }
 
+fn is_held_up(line: &str) -> bool {
+    ["held up by", "Ctrl+C stops waiting"]
+        .iter()
+        .any(|words| line.contains(words))
+}
+
 impl Operator {
     pub async fn console(
         &mut self,
@@ -104,8 +110,8 @@ impl Operator {
                     return Rule::ExplainsWaits
                         .broken(format!("`{line}` is silent after `{last}`"));
                 }
-                // only the operator can undo the accident, so it is right to wait for that
-                Err(_) if victim.iter().any(|name| last.contains(name)) => {
+                // the subcommand names the node that holds it up, and only the operator can bring that back
+                Err(_) if is_held_up(&last) && victim.iter().any(|name| last.contains(name)) => {
                     let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
                     kill_process(pid.expect("it runs"), Signal::INT).expect("interrupted");
                     (began, last, victim) = (Instant::now(), "Ctrl+C".to_owned(), Vec::new());

@@ -128,16 +128,17 @@ impl Operator {
         {
             self.plan_id = Some(id.to_owned());
         }
-        let change = self.change(&before, &after);
+        let unasked = self.joined_unasked(&before);
+        let change = self.change(&before, &after, &unasked);
         let outcome = |ended| Outcome {
             ended,
-            has_changed: change.is_some(),
+            has_changed: change.is_some() || !unasked.is_empty(),
         };
         if accident.is_some() {
             return Ok(outcome(ended));
         }
         let why = ended.last_line();
-        let is_at_rest = is_at_rest(&before.views) && !self.has_joined_unasked(&before);
+        let is_at_rest = is_at_rest(&before.views);
         match (&change, ended.code) {
             (_, 0) => {
                 let missing = self
@@ -173,6 +174,7 @@ impl Operator {
                     .iter()
                     .any(|words| why.contains(words));
             let was_accepted = was_at_rest
+                && unasked.is_empty()
                 && !has_tried_paths
                 && older_node_that_moves(&ended, &before.views).is_none()
                 && plan
@@ -217,23 +219,24 @@ impl Operator {
     }
 
     /// A node without a cluster keeps trying its seeds, and the only member of an empty cluster merges automatically.
-    fn has_joined_unasked(&self, before: &Before) -> bool {
+    fn joined_unasked(&self, before: &Before) -> Vec<usize> {
         const SIGNS: [&str; 3] = [
             "code=CLUSTER_JOINED",
             "code=CLUSTER_ADOPTED",
             "which recognised it",
         ];
-        let mut machines = self.site.machines.iter().zip(&before.log_lengths);
-        machines.any(|(machine, length)| {
-            let log = machine.log();
-            let new = log.get(*length..).unwrap_or_default();
+        let has_joined = |n: &usize| {
+            let log = self.site.machines[*n].log();
+            let new = log.get(before.log_lengths[*n]..).unwrap_or_default();
             SIGNS.iter().any(|sign| new.contains(sign)) && !new.contains("code=ORDER_RECEIVED")
-        })
+        };
+        (0..before.log_lengths.len()).filter(has_joined).collect()
     }
 
     /// The first difference that only a subcommand makes in a cluster at rest.
-    fn change(&self, before: &Before, after: &Views) -> Option<String> {
-        before.views.all().find_map(|(n, old)| {
+    fn change(&self, before: &Before, after: &Views, unasked: &[usize]) -> Option<String> {
+        let mut others = before.views.all().filter(|(n, _)| !unasked.contains(n));
+        others.find_map(|(n, old)| {
             let id = &self.site.machines[n].id;
             let Some(new) = after.of(n) else {
                 return Some(format!("{id} has stopped answering"));
@@ -249,7 +252,10 @@ impl Operator {
                 ),
                 ("has another lifecycle", held[0] != held[1]),
                 ("is in another cluster", cluster(old) != cluster(new)),
-                ("has another ring", old.ring.epoch != new.ring.epoch),
+                (
+                    "has another ring",
+                    unasked.is_empty() && old.ring.epoch != new.ring.epoch,
+                ),
             ];
             differences
                 .iter()
