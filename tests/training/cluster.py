@@ -1,9 +1,11 @@
 """Real nodes on loopback, which always stop cleanly: only then does an instrumented binary write its counts."""
 
+import contextlib
 import os
 import random
 import socket
 import subprocess
+import time
 from pathlib import Path
 from typing import IO
 
@@ -17,6 +19,8 @@ SETTINGS = {
     "RINGD_STORAGE_TOMBSTONE_GRACE": "8s",
     "RINGD_HISTORY_PREFIXES": "config/",
 }
+ATTEMPTS = 10
+ATTEMPT_PAUSE_SECONDS = 3
 
 
 def free_ports(count: int) -> list[int]:
@@ -106,6 +110,15 @@ class Cluster:
     def run_beside(self, *arguments: str) -> None:
         """Starts a subcommand of the console that runs until the cluster stops."""
         self.consoles.append(self.spawn([self.ringmaster, *arguments], subprocess.DEVNULL, {}))
+
+    def run_until_done(self, *arguments: str) -> None:
+        """Repeats a subcommand that may fail on a busy machine, such as a repair while hints arrive."""
+        for _ in range(ATTEMPTS - 1):
+            with contextlib.suppress(RuntimeError):
+                self.run(*arguments)
+                return
+            time.sleep(ATTEMPT_PAUSE_SECONDS)
+        self.run(*arguments)
 
     def run(self, *arguments: str, exit_codes: tuple[int, ...] = (0,)) -> str:
         """Runs a subcommand of the console, and returns its output."""

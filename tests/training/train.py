@@ -75,7 +75,7 @@ def load(cluster: Cluster, actions: int, clients: int, during: tuple[str, ...] =
     """`during` is a subcommand of the console that runs at the same time."""
 
     async def both() -> None:
-        command = [asyncio.to_thread(cluster.run, *during)] if during else []
+        command = [asyncio.to_thread(cluster.run_until_done, *during)] if during else []
         await asyncio.gather(Load(cluster, actions).run(clients), *command)
 
     asyncio.run(both())
