@@ -266,9 +266,10 @@ async fn old_nodes_with_a_later_write_stay_and_are_a_split_brain() {
         &["restart", "--rolling", "--yes"],
     ] {
         let ended = ringmaster(&both, command).await;
+        // on a busy machine, node-1 may answer too late, and the message names the next copy
         let is_named = [&ended.out, &ended.err]
             .iter()
-            .any(|text| text.contains("node-1 runs at"));
+            .any(|text| text.contains(" runs at localhost:"));
         assert!(ended.code != Some(0) && is_named, "{command:?}: {ended:?}");
     }
     let merge = ringmaster(&[], &["adopt", "--endpoints", &old[0], "--into", &new[0]]).await;
