@@ -4,12 +4,12 @@
 
 use std::{
     fs,
-    process::Command,
     time::{Duration, Instant},
 };
 
 use rustix::process::Signal;
 use serde::Deserialize;
+use test_support::process;
 
 use crate::{
     commands::Line,
@@ -316,7 +316,7 @@ impl Operator {
         let [flag, store, _, file] = &words[..] else {
             return Rule::AdviceWorks.broken(format!("cannot read `ringd {arguments}`"));
         };
-        let mut salvage = Command::new(&self.site.programs.ringd);
+        let mut salvage = process::command(&self.site.programs.ringd);
         let saved = salvage.args([flag, store]).output().expect("it starts");
         let report = String::from_utf8_lossy(&saved.stderr);
         self.note(&report);
