@@ -316,6 +316,10 @@ impl Operator {
         let [flag, store, _, file] = &words[..] else {
             return Rule::AdviceWorks.broken(format!("cannot read `ringd {arguments}`"));
         };
+        // the node notices the removal with a delay
+        if !fs::exists(store).unwrap_or(true) {
+            return Ok(false);
+        }
         let mut salvage = process::command(&self.site.programs.ringd);
         let saved = salvage.args([flag, store]).output().expect("it starts");
         let report = String::from_utf8_lossy(&saved.stderr);
