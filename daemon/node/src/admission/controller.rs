@@ -6,6 +6,8 @@
 //! a minimum and a maximum (additive increase, multiplicative decrease). It grows by a step while it is
 //! used and operations take about as long as on an idle node. It shrinks by a factor when more than half
 //! of them take several times that. "Idle" is the lowest recent median.
+//! Small operations have to be late in two windows in a row: one slow sync delays all that are in flight, and is
+//! over before a lower limit could refuse any.
 //!
 //! Waiting for distant replicas is no load. So the thresholds, and the least limit, rise with the distance.
 //!
@@ -243,6 +245,8 @@ pub struct Controller {
     large: ControllerState,
     /// When the limits were last adjusted.
     adjusted: Duration,
+    /// Whether small operations were late in the window before.
+    was_late: bool,
 }
 
 impl Controller {
@@ -284,6 +288,7 @@ impl Controller {
                 (ms(300).min(large), large),
             ),
             adjusted: Duration::ZERO,
+            was_late: false,
         }
     }
 
@@ -367,9 +372,12 @@ impl Controller {
             Some(Verdict::InTime) => self.small.grow_if_used(),
             // large values are the most likely cause
             Some(late) if self.large.can_shrink() => self.large.shrink(late),
-            Some(Verdict::Slowed) | None => {}
-            Some(late) => self.small.shrink(late),
+            Some(late @ (Verdict::Late | Verdict::VeryLate)) if self.was_late => {
+                self.small.shrink(late)
+            }
+            _ => {}
         }
+        self.was_late = matches!(small, Some(Verdict::Late | Verdict::VeryLate));
         match large {
             Some(Verdict::InTime) if small.is_none_or(|s| s == Verdict::InTime) => {
                 self.large.grow_if_used();

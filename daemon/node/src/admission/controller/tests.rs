@@ -164,6 +164,36 @@ fn what_fits_is_never_refused_and_limits_grow() {
     );
 }
 
+/// The refusals of 21 clients whose operations take 5 ms, apart from `slow` rounds of 400 ms in the middle.
+fn refusals_around_slow_syncs(fast_before: usize, slow: usize) -> usize {
+    let (mut controller, cost) = (Controller::new(bounds()), Cost::of_bytes(100));
+    // a lone request shows how fast the idle node is
+    controller.enter(cost).expect("room");
+    controller.leave(cost, Some(Duration::from_millis(5)), WINDOW_MAX);
+    let (mut now, mut refused) = (WINDOW_MAX * 5, 0);
+    for (rounds, ms) in [(fast_before, 5), (slow, 400), (200, 5)] {
+        for _ in 0..rounds {
+            let admitted = (0..21).filter(|_| controller.enter(cost).is_ok()).count();
+            let took = Duration::from_millis(ms);
+            now += took;
+            for _ in 0..admitted {
+                controller.leave(cost, Some(took), now);
+            }
+            refused += 21 - admitted;
+        }
+    }
+    refused
+}
+
+#[test]
+fn one_slow_sync_is_no_overload() {
+    // as the first round of a burst, and at each position in a window
+    for fast_before in 0..50 {
+        assert_eq!(refusals_around_slow_syncs(fast_before, 1), 0);
+        assert!(refusals_around_slow_syncs(fast_before, 4) > 0);
+    }
+}
+
 #[test]
 fn each_lane_always_admits_one() {
     let tiny = Bounds {
