@@ -101,7 +101,8 @@ fn changed(case: &Case, files: &Files) -> Finding {
     if any_needs(TakesEffect::ColdStart) {
         return finding.advise(
             "No restart applies a new node_id or copy, because that takes the node out of its \
-             cluster. Set it back, or stop the node and start it again.",
+             cluster. Set it back. Otherwise stop the node and start it again; with a new node_id, it \
+             needs an empty data directory, and joins as a new node.",
         );
     }
     if !any_needs(TakesEffect::AnyRestart)

@@ -235,7 +235,8 @@ fn set_aside(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Findin
              Only one salvage of all can choose the latest values.",
         )
         .advise(format!(
-            "Import the file with `ringmaster import {SALVAGE_FILE} --yes`. Keys that were written since keep their values."
+            "Once the cluster has a quorum, import the file with `ringmaster import {SALVAGE_FILE} --yes`. \
+             Keys that were written since keep their values."
         ))
         .advise("Then move that directory away or delete it, which ends this finding.");
     Some(finding)

@@ -113,7 +113,7 @@ pub struct RestartArgs {
     /// Put all nodes in standby, clear their gossip state, and start them again
     #[arg(long)]
     pub clean: bool,
-    /// With --clean: after a split brain, first merge all clusters into the largest with keys; this cannot be undone
+    /// With --clean: after a split brain, first merge all clusters into the largest that has a quorum and keys; this cannot be undone
     #[arg(long, requires = "clean", conflicts_with_all = NOT_CLEAN)]
     pub merge: bool,
     /// With --clean: leave out these members, which do not answer; they stay in the ring
