@@ -22,6 +22,7 @@ use std::{
 };
 
 use crate::{
+    checkpoint,
     commit_log::frame::{u32_at, u64_at},
     recovery::marked_id,
     summary::boot,
@@ -70,7 +71,10 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
         let is_same_boot = !boot().is_empty() && u32_at(&bytes, 12)? == tag(&boot());
         return Some(LastEntry::Open { lsn, is_same_boot });
     }
-    // with other snapshots, a release has run since, or the operator has restored a copy
+    // with another checkpoint or other snapshots, a release has run since, or the operator has restored a copy
+    if matches!(checkpoint::read(dir), Ok(Some(at)) if at != lsn) {
+        return None;
+    }
     let table = TableStamp::of(&dir.join("table"))?;
     let is_synced = table.modified == modified;
     (table.snapshots == u32_at(&bytes, 24)?).then_some(LastEntry::Closed { lsn, is_synced })

@@ -14,8 +14,9 @@ use super::{
     only_segment, open, reopen, used,
 };
 use crate::{
-    StorageError, Store, StoreConfig,
+    StorageError, Store, StoreConfig, checkpoint,
     commit_log::files::list_segments,
+    last_entry,
     testing::{key, record},
 };
 
@@ -142,6 +143,20 @@ async fn a_copy_that_is_restored_over_a_later_store_opens() {
     fs::remove_dir_all(dir.path().join("store/table")).expect("removed");
     copy_dir(copy.path(), dir.path());
     assert_eq!(reopen(dir.path()).0.stats().keys, 5);
+}
+
+/// sled keeps the name of its snapshot as long as little is written.
+#[tokio::test]
+async fn the_note_of_a_close_counts_only_with_its_checkpoint() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = open(dir.path());
+    fill(&store, 5).await;
+    store.close().await.expect("closed");
+    drop(store);
+    let store = dir.path().join("store");
+    assert!(last_entry::read(&store).is_some());
+    checkpoint::write(&store, 3).expect("written");
+    assert_eq!(last_entry::read(&store), None);
 }
 
 #[tokio::test]
