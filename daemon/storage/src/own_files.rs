@@ -13,7 +13,11 @@ use ringd_base::{
     permissions::{self, Need},
 };
 
-use crate::{commit_log::files::is_log_file, journal, last_entry, table::compaction};
+use crate::{
+    commit_log::files::is_log_file,
+    journal, last_entry,
+    table::{compaction, page_cache},
+};
 
 /// A directory that the store writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +72,7 @@ impl Directory {
                 | "checkpoint.new"
                 | "summary.new",
             ) => Own::Disposable,
+            (Self::Table, page_cache::ZEROED) => Own::Disposable,
             (Self::Log, _) if is_log_file(name) => Own::File(Need::Write),
             (Self::Table, _) if is_snapshot() => Own::File(Need::Read),
             (Self::Blobs, _) if name.parse::<i64>().is_ok() => Own::File(Need::Read),

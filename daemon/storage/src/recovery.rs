@@ -332,13 +332,22 @@ fn try_open(
     let end = replay.log.next_lsn - 1;
     let summary =
         summary::read(&layout.dir).filter(|summary| checkpoint.is_some() && summary.lsn == from);
+    let zeroed = layout.table.join(page_cache::ZEROED);
     let counted = match summary {
+        Some(summary) if zeroed.exists() => {
+            if core.restore(summary, replay.changes)? && !core.matches_digests()? {
+                let why = "the table has lost records in blocks that could not be read";
+                return Err(OpenFailure::Table(why.to_owned()));
+            }
+            true
+        }
         Some(summary) => !restore(&core, summary, replay.changes, end)?,
         None => true,
     };
     if counted {
         summary::remove(&layout.dir)?;
         core.recount()?;
+        drop(fs::remove_file(zeroed));
     }
     let any = core.stats();
     if replay.log.next_lsn == 1 && any.keys + any.tombstones > 0 {

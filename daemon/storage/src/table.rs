@@ -264,10 +264,18 @@ pub(super) fn set_aside_unusable_snapshots(dir: &Path, aside: &Path) -> io::Resu
             && name.as_encoded_bytes().starts_with(b"snap.")
             && !is_whole_snapshot(&path)?
         {
-            fs::create_dir_all(aside)?;
-            let to = aside.join(name);
-            fs::rename(&path, &to)?;
-            moved.push(to);
+            let move_to = |aside: &Path| {
+                fs::create_dir_all(aside)?;
+                let to = aside.join(name);
+                fs::rename(&path, &to).map(|()| to)
+            };
+            moved.push(match move_to(aside) {
+                // the table has a file system of its own
+                Err(e) if e.kind() == io::ErrorKind::CrossesDevices => {
+                    move_to(&dir.join("set-aside"))?
+                }
+                moved => moved?,
+            });
         }
     }
     if !moved.is_empty() {

@@ -123,6 +123,20 @@ impl Core {
 
     /// Rebuilds digests and counters, and removes bodies that a kill left orphaned.
     pub fn recount(&self) -> Result<(), TableError> {
+        let bodies = self.scan()?;
+        self.table.records.remove_orphans(|s| bodies.contains(&s))?;
+        self.remove_other_orphans()
+    }
+
+    /// Whether the table has the records that the restored digests describe. Removes nothing.
+    pub fn matches_digests(&self) -> Result<bool, TableError> {
+        let expected = self.digests.all();
+        self.scan()?;
+        Ok(self.digests.all() == expected)
+    }
+
+    /// Rebuilds digests and counters, and returns the bodies in use.
+    fn scan(&self) -> Result<HashSet<u64>, TableError> {
         self.digests.clear();
         self.rare_keys.clear();
         for count in self.keys_in.iter().chain(&self.expiring_in) {
@@ -134,9 +148,7 @@ impl Core {
             count.store(0, Ordering::Relaxed);
         }
         self.read_notes()?;
-        let bodies = self.count_records()?;
-        self.table.records.remove_orphans(|s| bodies.contains(&s))?;
-        self.remove_other_orphans()
+        self.count_records()
     }
 
     /// Whether the indexed large records account for all files of records. If not, only a scan can tell the orphans.

@@ -4,8 +4,9 @@
 //! would remove the log, and the next reboot would lose both. Large bodies need none of this: the replay rewrites those
 //! that no checkpoint has synced.
 
-use std::{cmp::Reverse, fs::File, io, os::unix::fs::FileExt, path::Path};
+use std::{cmp::Reverse, fs::File, io, os::unix::fs::FileExt, path::Path, thread, time::Duration};
 
+use ringd_base::durable::sync_dir;
 use rustix::{
     fs::{Advice, fadvise},
     io::Errno,
@@ -18,6 +19,10 @@ const SEGMENT_BYTES: u64 = 512 << 10;
 const BLOCK_BYTES: usize = 4096;
 /// sled stops writing at the first error, so only its newest segments can have failed.
 const NEWEST_SEGMENTS: usize = 32;
+/// A read error can also be transient, so a segment is read again after each of these pauses.
+const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
+/// Exists from the zeroing of a block until the table has been compared with the store summary.
+pub(crate) const ZEROED: &str = "zeroed";
 
 pub(crate) fn drop_cached_pages(dir: &Path) -> io::Result<()> {
     let blobs = Directory::Blobs.entries(&dir.join("blobs"))?;
@@ -31,7 +36,7 @@ pub(crate) fn drop_cached_pages(dir: &Path) -> io::Result<()> {
     }
     match File::options().read(true).write(true).open(dir.join("db")) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        db => clear_failed_blocks(&db?),
+        db => clear_failed_blocks(dir, &db?),
     }
 }
 
@@ -42,7 +47,8 @@ fn advise(file: &File, advice: Advice) {
 
 /// Until the next mount, ext4 may fail each read of a block whose write-back has failed. sled would then discard the
 /// whole segment, including what a checkpoint has synced. So such blocks get the zeros that a reboot would show.
-fn clear_failed_blocks(db: &File) -> io::Result<()> {
+/// A bad sector fails in the same way, and may hold checkpointed data; see [`ZEROED`].
+fn clear_failed_blocks(dir: &Path, db: &File) -> io::Result<()> {
     // with readahead, a failed block would also fail the reads of its neighbours
     advise(db, Advice::Random);
     let len = db.metadata()?.len();
@@ -58,9 +64,19 @@ fn clear_failed_blocks(db: &File) -> io::Result<()> {
     };
     for (_, start) in segments.into_iter().take(NEWEST_SEGMENTS) {
         let end = len.min(start + SEGMENT_BYTES);
-        if !is_unreadable(start, (end - start) as usize) {
+        let mut still_fails = |pause| {
+            thread::sleep(pause);
+            is_unreadable(start, (end - start) as usize)
+        };
+        if !(still_fails(Duration::ZERO) && PAUSES.into_iter().all(still_fails)) {
             continue;
         }
+        tracing::warn!(
+            "cannot read bytes {start} to {end} of {}; zeroing the blocks that fail, and checking the table",
+            dir.join("db").display()
+        );
+        File::create(dir.join(ZEROED))?;
+        sync_dir(dir)?;
         advise(db, Advice::DontNeed);
         for at in (start..end).step_by(BLOCK_BYTES) {
             let bytes = BLOCK_BYTES.min((end - at) as usize);

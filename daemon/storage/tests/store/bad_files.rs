@@ -1,6 +1,6 @@
 //! Starting from files that are damaged, missing or incomplete.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::symlink, path::Path};
 
 use super::{
     copy_dir,
@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     StorageError,
+    table::page_cache::ZEROED,
     testing::{key, record, tombstone},
 };
 
@@ -211,6 +212,43 @@ async fn unfinished_snapshots_are_set_aside_before_sled_opens() {
     );
     assert!(holds(&store, 30) && !bad.exists());
     assert!(Path::new(&report.set_aside[0]).exists());
+}
+
+#[tokio::test]
+async fn a_snapshot_is_set_aside_in_the_file_system_of_its_table() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let volume = tempfile::tempdir_in("/dev/shm").expect("another file system");
+    fs::create_dir(dir.path().join("store")).expect("created");
+    symlink(volume.path(), dir.path().join("store/table")).expect("linked");
+    let (store, _) = open(dir.path());
+    fill(&store, 30).await;
+    store.close().await.expect("closed");
+    drop(store);
+    fs::write(volume.path().join("snap.00000000000FFFFF"), b"half").expect("written");
+    let (store, report) = open(dir.path());
+    assert!(holds(&store, 30) && Path::new(&report.set_aside[0]).exists());
+}
+
+#[tokio::test]
+async fn a_table_with_zeroed_blocks_is_compared_with_the_summary() {
+    for has_lost_a_record in [false, true] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (store, _) = open(dir.path());
+        fill(&store, 30).await;
+        store.close().await.expect("closed");
+        drop(store);
+        let table = dir.path().join("store/table");
+        if has_lost_a_record {
+            let db = sled::open(&table).expect("opened");
+            let records = db.open_tree("records").expect("opened");
+            assert!(records.pop_min().expect("removed").is_some());
+            db.flush().expect("flushed");
+        }
+        fs::write(table.join(ZEROED), b"").expect("written");
+        let (store, report) = open(dir.path());
+        assert_eq!(report.set_aside.is_empty(), !has_lost_a_record);
+        assert!(holds(&store, 30) && !table.join(ZEROED).exists());
+    }
 }
 
 #[tokio::test]
