@@ -3,12 +3,19 @@
 //! They only complete settings that would be refused without them, so a node that has a name keeps its bind address.
 //! Any sign that the node belongs to a cluster turns them off: it must not found its own.
 
-use ringd_base::failure::Failure;
+use std::{
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use ringd_base::{failure::Failure, identity::format_of};
 
 use super::{Config, Environment, Layers, listens_at, settings};
 
 /// Not `node-1`: the volume of a cluster's member then refuses a start without its settings.
 const NODE_ID: &str = "single";
+/// What the image sets `RINGD_DATA_DIR` to.
+const DATA_DIR: &str = "/var/lib/ringd";
 const CLUSTER_SETTINGS: [&str; 7] = [
     "seed_node",
     "seed_nodes",
@@ -26,6 +33,7 @@ pub fn add_defaults(
     has_file: bool,
     host_name: &str,
 ) -> Result<(), Failure> {
+    prefer_volume_of_file(layers, Path::new(DATA_DIR));
     let has_name = !layers.all(&["node_id"]).is_empty();
     let file = has_file.then(|| "a config file".to_owned());
     match sign_of_cluster(layers, environment).or(file) {
@@ -47,6 +55,26 @@ pub fn add_defaults(
         layers.add_default("advertise", &format!("{host_name}:{}", address.port()));
     }
     Ok(())
+}
+
+/// The image's variable yields to a config file that names a volume. A node that already has data there keeps that.
+fn prefer_volume_of_file(layers: &mut Layers, usual: &Path) {
+    let device = |path: &Path| {
+        path.ancestors()
+            .find_map(|dir| Some(dir.metadata().ok()?.dev()))
+    };
+    let [variable, file] = layers
+        .variable_and_file("data_dir")
+        .map(|text| text.map(PathBuf::from));
+    let is_volume = |dir: PathBuf| {
+        dir.is_absolute() && ![device(usual), device(Path::new("/"))].contains(&device(&dir))
+    };
+    if variable.as_deref() == Some(usual)
+        && format_of(usual).is_none()
+        && file.is_some_and(is_volume)
+    {
+        layers.forget_variable("data_dir");
+    }
 }
 
 /// A misspelt or empty variable may have been meant as a seed, a name or a narrower bind address.
@@ -114,6 +142,29 @@ mod tests {
         for (variables, wanted) in cases {
             let c = in_image(variables).expect(wanted);
             assert_eq!(format!("{} {} {}", c.node_id, c.bind, c.advertise), wanted);
+        }
+    }
+
+    #[test]
+    fn a_config_file_may_put_the_data_on_another_volume() {
+        let usual = tempfile::tempdir().expect("a directory");
+        let usual = usual.path().to_str().expect("text");
+        for (variable, in_file, expected) in [
+            (usual, "/dev/shm/node", "/dev/shm/node"),
+            (usual, "/no-volume", usual),
+            (usual, "data/node-1", usual),
+            ("/chosen", "/dev/shm/node", "/chosen"),
+        ] {
+            let mut file = tempfile::NamedTempFile::new().expect("a file");
+            writeln!(file, "node_id = 'a'\ndata_dir = '{in_file}'").expect("written");
+            let environment = environment(&[("RINGD_DATA_DIR", variable)]);
+            let mut layers =
+                Layers::load([].into(), &environment, file.path().to_str()).expect("read");
+            prefer_volume_of_file(&mut layers, Path::new(usual));
+            assert_eq!(
+                Config::resolve(&layers).expect("valid").data_dir,
+                Path::new(expected)
+            );
         }
     }
 

@@ -98,7 +98,8 @@ pub(super) fn joined(given: &[Given]) -> String {
 /// Texts by setting key, as they came from one source.
 pub type Layer = BTreeMap<String, Vec<Given>>;
 
-/// The place of the config file among the sources, after flags and variables.
+/// The places of the variables and the config file among the sources, after the flags.
+const VARIABLES: usize = 1;
 const FILE: usize = 2;
 
 /// All sources, strongest first.
@@ -149,6 +150,14 @@ impl Layers {
             this.sources[FILE].clone_from(&file.layer);
         }
         Ok(this)
+    }
+
+    pub(super) fn variable_and_file(&self, key: &str) -> [Option<String>; 2] {
+        [VARIABLES, FILE].map(|source| Some(joined(self.sources.get(source)?.get(key)?)))
+    }
+
+    pub(super) fn forget_variable(&mut self, key: &str) {
+        self.sources[VARIABLES].remove(key);
     }
 
     /// The keys whose text in the config file is not in effect.
