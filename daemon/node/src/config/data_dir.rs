@@ -1,8 +1,11 @@
 //! Where a relative data directory is if the node has a config file.
 //!
 //! It is beside that file, so that the working directory does not matter. 0.5.0 and earlier took it from the working
-//! directory, so the node looks there first. It links a new directory there too, for a rollback, and for a start script
-//! that writes its config file to a new place each time.
+//! directory, so the node looks there first.
+//!
+//! A start script may write its config file to a new place each time. So a new directory gets a link in the working
+//! directory. That link must not have the directory's own path: 0.6.0, nodes of other clusters and `tar` would take it
+//! for their data.
 
 use std::{
     fs, io,
@@ -19,8 +22,6 @@ use rustix::fs::{Access, access};
 
 use super::layers::{Layers, Origin};
 
-/// Ends the target of a link that a node has created. A link of the operator counts as the directory itself.
-const LINK_MARK: &str = "/.";
 /// Directories for settings, which may be read-only or in memory.
 const NOT_FOR_DATA: [&str; 3] = ["/etc", "/run", "/dev"];
 
@@ -35,29 +36,23 @@ pub struct Location {
     pub warning: Option<String>,
     /// It does not exist yet, and will be beside the file.
     pub is_new: bool,
+    /// The name of its link in the working directory.
+    link: PathBuf,
 }
 
 impl Location {
     /// Links a new directory into the working directory. Call it when `dir` exists.
     pub fn create_link(&self, dir: &Path) {
-        let (link, working_dir) = (&self.as_given, std::env::current_dir().unwrap_or_default());
-        // a supervisor has chosen `/`, and the link of another node stays
-        if !self.is_new
-            || working_dir.parent().is_none()
-            || !is_writable(&working_dir)
-            || link.exists()
-        {
+        let (link, working_dir) = (&self.link, std::env::current_dir().unwrap_or_default());
+        // a supervisor has chosen `/`
+        if !self.is_new || working_dir.parent().is_none() || !is_writable(&working_dir) {
             return;
         }
         let create = || -> io::Result<()> {
-            if is_own_link(link) {
-                tracing::warn!("{} led to a data directory that is gone", link.display());
+            if link.is_symlink() {
                 fs::remove_file(link)?;
             }
-            link.parent().map_or(Ok(()), fs::create_dir_all)?;
-            let mut target = dir.as_os_str().to_owned();
-            target.push(LINK_MARK);
-            symlink(target, link)
+            symlink(dir, link)
         };
         if let Err(error) = create() {
             tracing::warn!(
@@ -68,7 +63,11 @@ impl Location {
     }
 }
 
-pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location), Failure> {
+pub(super) fn resolve(
+    layers: &Layers,
+    id: &NodeId,
+    port: u16,
+) -> Result<(PathBuf, Location), Failure> {
     let given = layers.optional("data_dir", |text| layers.path(text))?;
     let here = given.unwrap_or_else(|| Path::new("data").join(id.as_str()));
     let origin = layers.all(&["data_dir"]).pop().map(|given| given.origin);
@@ -76,6 +75,8 @@ pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location
     let mut location = Location {
         as_given: here.clone(),
         is_in_file,
+        // IDs are unique only within a cluster
+        link: format!(".ringd-{id}-{port}").into(),
         ..Location::default()
     };
     let file = layers.file.as_ref().map(|file| &*file.path);
@@ -99,22 +100,31 @@ pub(super) fn resolve(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location
                 Err(IdentityError::OtherNode { .. })
             )
     };
-    let (in_beside, is_linked_here) = (is_of_node(&beside), is_own_link(&here));
-    let in_here = if is_linked_here {
-        !in_beside && is_of_node(&here)
-    } else {
-        format_of(&here).is_some()
-    };
+    let (in_beside, in_here) = (is_of_node(&beside), format_of(&here).is_some());
     if in_beside && (!in_here || is_same_place(&here, &beside)) {
         location.is_in_file = true;
         return Ok((beside, location));
+    }
+    let earlier = fs::read_link(&location.link).ok();
+    let name = here.strip_prefix(".").unwrap_or(&here);
+    if let Some(dir) =
+        earlier.filter(|dir| !here.exists() && dir.ends_with(name) && is_of_node(dir))
+    {
+        location.warning = Some(format!(
+            "it uses the data directory {} of an earlier config file; set data_dir to an absolute path, \
+             or delete the link {} for a new directory",
+            dir.display(),
+            location.link.display()
+        ));
+        location.is_in_file = false;
+        return Ok((dir, location));
     }
     // a service or container has its settings there, and its disk at the working directory
     let is_for_settings =
         NOT_FOR_DATA.iter().any(|dir| parent.starts_with(dir)) || !is_writable(&parent);
     // a deployment may point the link to another directory
     let is_linked = file.is_some_and(|file| file.ancestors().any(Path::is_symlink));
-    let is_new = !in_here && (is_linked_here || !here.exists()) && format_of(&beside).is_none();
+    let is_new = !here.exists() && format_of(&beside).is_none();
     if is_new && is_in_file && !is_for_settings && !is_linked {
         location.is_new = true;
         return Ok((beside, location));
@@ -139,16 +149,6 @@ pub(super) fn is_same_place(a: &Path, b: &Path) -> bool {
             .ok()
     };
     place(a) == place(b)
-}
-
-fn is_own_link(path: &Path) -> bool {
-    let target = fs::read_link(path);
-    target.is_ok_and(|target| {
-        target
-            .as_os_str()
-            .as_encoded_bytes()
-            .ends_with(LINK_MARK.as_bytes())
-    })
 }
 
 fn is_writable(dir: &Path) -> bool {
