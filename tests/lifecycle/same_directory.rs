@@ -157,6 +157,23 @@ async fn a_link_hides_neither_a_wipe_nor_the_directory_of_another_file() {
 }
 
 #[tokio::test]
+async fn a_link_leads_no_node_to_its_namesake_in_another_cluster() {
+    let mut node = Scripted::new(&binaries().ringd);
+    node.start_in("first", "conf").await;
+    write(&node.cluster.api(0), "kept").await;
+    let mut namesake = Scripted::new(&binaries().ringd);
+    let script = format!(
+        r#"cd '{}/first' && exec "$ringd" "$@" --config ../new-conf/ringd.toml"#,
+        node.dir.display()
+    );
+    namesake.start(&script).await;
+    let found = namesake.cluster.api(0).value("kept").await;
+    assert_eq!(found.expect("read"), None);
+    // 0.6.0 and a script that copies it would take that for the data directory
+    assert!(!node.dir.join("first/state").is_symlink());
+}
+
+#[tokio::test]
 async fn nodes_with_one_relative_path_share_a_file_or_a_working_directory() {
     for places in [
         [("first", "conf"), ("second", "conf")],
@@ -254,6 +271,35 @@ async fn a_standby_waits_for_a_directory_that_was_moved_or_is_half_copied() {
     api.becomes(Lifecycle::Serving).await;
     same_cluster_with_data(&cluster, &before).await;
     assert!(!old.exists());
+}
+
+#[tokio::test]
+async fn a_standby_waits_for_the_second_pass_of_a_copy() {
+    let cluster = start(1).await;
+    let (old, new) = (
+        cluster.data_dir(0),
+        cluster.data_dir(0).with_extension("new"),
+    );
+    copy_dir(&old, &new);
+    write(&cluster.api(0), "late").await;
+    succeeds(&cluster, STANDBY).await;
+    fs::copy(old.join("identity.json"), new.join("identity.json")).expect("copied");
+    // as a value that was deleted since the first pass
+    fs::write(new.join("store/table/large"), vec![0; 16 << 20]).expect("written");
+    edit(&cluster, other_directory);
+    fails(&cluster, &["start"], "copy the whole data directory").await;
+}
+
+#[tokio::test]
+async fn no_restart_of_all_nodes_applies_an_address_that_leads_elsewhere() {
+    let cluster = start(3).await;
+    for address in [
+        format!("localhost:{}", free_port()),
+        cluster.nodes[0].address(),
+    ] {
+        edit(&cluster, |_| format!("advertise = '{address}'"));
+        refuses(&cluster, &[ROLLING, CLEAN], "correct advertise").await;
+    }
 }
 
 #[tokio::test]

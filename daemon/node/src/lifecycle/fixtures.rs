@@ -34,6 +34,7 @@ pub fn check() -> Check {
         at_own_path: start().directory,
         next: Ok(start()),
         is_partial_copy: false,
+        is_misadvertised: false,
         has_replicas: false,
         untrusted: None,
     }

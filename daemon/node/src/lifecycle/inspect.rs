@@ -1,6 +1,6 @@
 //! Collects what [`preflight`] decides from: the files, the binary on disk and the other members.
 
-use std::{fs, path::Path};
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use ringd_base::{
@@ -8,8 +8,10 @@ use ringd_base::{
     identity::{IdentityStore, Recorded},
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
+use tokio::{net::TcpStream, time::timeout};
 
 use super::{
+    copies,
     preflight::{self, Changes, Check},
     start_report::{Start, data_directory_at, inode_at},
 };
@@ -23,8 +25,8 @@ use crate::{
     },
 };
 
-/// The parts of a store that a complete copy has. The rest is small, or can be made again.
-const STORE_PARTS: [&str; 2] = ["log", "table"];
+/// For a connection to this node itself.
+const CONNECT_TIME: Duration = Duration::from_secs(2);
 
 /// The binary that a restart would execute.
 pub trait NextBinary: Sync {
@@ -64,13 +66,23 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
     let mut check = check_of_files(&node.start, &node.config, next, false);
     check.cluster = node.identity.cluster_id();
     check.untrusted = node.access.restart_would_cut_off();
+    if let Ok(next) = &check.next
+        && next.advertise != check.own.advertise
+        && (next.bind, next.port) == (check.own.bind, check.own.port)
+    {
+        let connected = timeout(CONNECT_TIME, TcpStream::connect(&next.advertise)).await;
+        check.is_misadvertised =
+            !matches!(connected, Ok(Ok(_))) || other_members(node).contains(&next.advertise);
+    }
     // these take time, and matter only for another data directory
     if let Ok(next) = &check.next
         && next.directory != check.own.directory
     {
-        let dirs = [node.config.data_dir.clone(), next.data_dir.clone().into()];
-        let sizes = blocking("measuring the store", || dirs.map(|dir| store_bytes(&dir))).await;
-        check.is_partial_copy = !sizes.is_ok_and(|[own, copy]| own <= copy);
+        let (own, copy) = (node.config.data_dir.clone(), next.data_dir.clone());
+        let compare = move || copies::is_complete(&own, copy.as_ref());
+        check.is_partial_copy = !blocking("comparing the stores", compare)
+            .await
+            .is_ok_and(|is_complete| is_complete);
         check.has_replicas = has_replicas(node).await;
     }
     check
@@ -114,6 +126,7 @@ pub fn check_of_files(
         at_own_path: data_directory_at(&config.data_dir),
         next,
         is_partial_copy: false,
+        is_misadvertised: false,
         has_replicas,
         untrusted: None,
     }
@@ -125,22 +138,4 @@ pub fn other_members(node: &Node) -> Vec<String> {
     let members = ring.iter().flat_map(|ring| &ring.members);
     let others = members.filter(|member| member.id != node.facts.id);
     others.map(|member| member.address.clone()).collect()
-}
-
-fn store_bytes(data_dir: &Path) -> u64 {
-    let store = data_dir.join(STORE_DIR);
-    STORE_PARTS
-        .iter()
-        .map(|part| bytes_below(&store.join(part)))
-        .sum()
-}
-
-/// What cannot be read counts as empty.
-fn bytes_below(dir: &Path) -> u64 {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(found) if found.is_dir() => bytes_below(&entry.path()),
-        found => found.map_or(0, |file| file.len()),
-    });
-    bytes.sum()
 }

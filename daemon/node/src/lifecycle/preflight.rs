@@ -150,8 +150,10 @@ pub struct Check {
     pub at_own_path: Option<Inode>,
     /// How the binary on disk would start, or why it would not.
     pub next: Result<Start, String>,
-    /// The store of `next` is smaller than the current one, as during a copy.
+    /// The files of the store of `next` differ from the current ones, as during a copy.
     pub is_partial_copy: bool,
+    /// From this machine, the new `advertise` of `next` does not lead to this node. From others it may, through NAT.
+    pub is_misadvertised: bool,
     /// Other nodes store the keys of this one too, and all of them serve.
     pub has_replicas: bool,
     /// Why the other members would refuse the certificates on disk.
@@ -187,6 +189,12 @@ pub fn restart(check: &Check, kind: RestartKind) -> Result<&Start, String> {
         let why =
             "its address would change; restart it alone first, with `ringmaster restart NODE`";
         return Err(why.to_owned());
+    }
+    if check.is_misadvertised && !is_alone {
+        return Err(format!(
+            "it does not answer at {}, which it would advertise; correct advertise, or restart it alone first, with `ringmaster restart NODE`",
+            next.advertise
+        ));
     }
     // through standby, all nodes can change their certificates together; a merge leads to other members
     match &check.untrusted {

@@ -241,6 +241,7 @@ impl World {
             at_own_path: machine.inode_at(node.path).map(|inode| (0, inode)),
             next: machine.check(),
             is_partial_copy: runs && is_partial,
+            is_misadvertised: false,
             has_replicas: machine.replicas_answer || !self.has_cluster(),
             untrusted: None,
         }

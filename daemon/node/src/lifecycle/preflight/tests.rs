@@ -147,10 +147,11 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
         &'static [RestartKind],
         &'static str,
     );
-    let cases: [Case; 20] = [
+    let cases: [Case; 21] = [
         (&[], &KINDS, ""),
         (&[|c| c.next = Err("no".into())], &[], "able to start: no"),
         (&[|c| next(c).port += 1], ALONE, "address would change"),
+        (&[|c| c.is_misadvertised = true], ALONE, "correct advertise"),
         (
             &[|c| c.untrusted = Some("new CA".into())],
             &[IntoStandby, FromStandby, Clean, Merge, Unapproved],
