@@ -3,6 +3,7 @@
 use std::{fs, path::Path};
 
 use reqwest::Method;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
@@ -251,6 +252,66 @@ async fn clients_that_write_during_a_revert_lose_nothing() {
     );
 }
 
+/// Deletes so many keys, and returns a time before that.
+async fn deleted_keys(cluster: &Cluster, count: usize) -> String {
+    let all = endpoints(cluster);
+    for n in 0..count {
+        cluster
+            .write(0, &format!("c:k{n}"), &json!(n), GENEROUS)
+            .await;
+    }
+    let time = mark(&all).await;
+    succeeds(&all, &words("del --prefix c:k --yes")).await;
+    time
+}
+
+#[tokio::test]
+async fn a_revert_takes_no_other_attempt_for_a_change() {
+    let cluster = cluster().await;
+    let (all, time) = (endpoints(&cluster), deleted_keys(&cluster, 100).await);
+    let dir = tempfile::tempdir().expect("a directory");
+    let plan = dir.path().join("plan").display().to_string();
+    succeeds(
+        &all,
+        &["revert", "--prefix=c:k", "--to", &time, "--plan", &plan],
+    )
+    .await;
+    let apply = ["revert", "--apply", &plan];
+    tokio::join!(succeeds(&all, &apply), succeeds(&all, &apply));
+}
+
+#[tokio::test]
+async fn an_interrupted_revert_names_its_plan() {
+    let cluster = cluster().await;
+    let (all, time) = (endpoints(&cluster), deleted_keys(&cluster, 300).await);
+    let reverting = command::spawn(&all, &["revert", "--prefix=c:k", "--to", &time, "--yes"]);
+    eventually("the first key is back", GENEROUS, async || {
+        let value = cluster.api(0).value("c:k0").await;
+        holds(matches!(value, Ok(Some(_))), format!("{value:?}"))
+    })
+    .await;
+    command::signal(&reverting, Signal::INT);
+    let ended = command::wait(reverting).await;
+    // unless it was faster than the signal
+    if ended.code != Some(0) {
+        let (_, rest) = ended.err.split_once("run: ringmaster ").expect("a command");
+        succeeds(&all, &words(rest)[..3]).await;
+    }
+    assert_eq!(export(&all).await.len(), 300);
+}
+
+#[tokio::test]
+async fn a_delete_promises_no_undo_if_only_one_node_has_the_history() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.nodes[0].stop().await;
+    cluster.run(0, &["--history-prefixes=c:".into()]).await;
+    cluster.agree().await;
+    let first = &endpoints(&cluster)[..1];
+    succeeds(first, &words("put c:k 1")).await;
+    let preview = succeeds(first, &words("del --prefix c:")).await.err;
+    assert!(preview.contains("may not undo"), "{preview}");
+}
+
 #[tokio::test]
 async fn a_revert_claims_nothing_that_a_gap_may_hide() {
     let mut cluster = Cluster::empty();
@@ -298,9 +359,10 @@ async fn a_revert_claims_nothing_that_a_gap_may_hide() {
         Some(4)
     );
 
-    run("put c:session 1 --ttl 1h").await;
+    run("put c:session 1 --ttl 1h; put c:ended 1 --ttl 1h").await;
     let late = mark(&all).await;
     run("put c:hidden new; put c:session 2 --ttl 1h; put c:session 3; put c:unknown 3").await;
+    run("del c:ended; put c:ended 2").await;
     let preview = async |time: &str| {
         let line = format!(
             "revert --prefix=c: --delete --incomplete --output=json --plan={plan} --to={time}"
@@ -311,7 +373,7 @@ async fn a_revert_claims_nothing_that_a_gap_may_hide() {
     assert_eq!(complete["delete"]["keys"], json!(["c:hidden"]));
     assert_eq!(
         complete["skipped"]["expiring"]["keys"],
-        json!(["c:session"])
+        json!(["c:ended", "c:session"])
     );
     assert_eq!(incomplete["delete"]["count"], 0, "{incomplete}");
 }

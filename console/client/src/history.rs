@@ -194,14 +194,22 @@ impl Step {
 
     /// Whether the key had no value at the preview, and has certainly not been written since.
     fn is_still_deleted(&self, now: &KeyHistory, coverage: &Coverage) -> bool {
-        let last = now.versions.first();
+        // an attempt of this step that has failed or still runs; writing the same value again overwrites nothing
+        let is_attempt = |version: &&KeyVersion| {
+            !version.current
+                && version.expires_at.is_none()
+                && self.target.is_some()
+                && Target::of(version) == self.target
+        };
+        let last = now.versions.iter().find(|version| !is_attempt(version));
         let has_same_tombstone =
             last.is_some_and(|last| last.current) && now.context.as_ref() == Some(&self.context);
         let is_complete = self
             .seen_at
             .is_none_or(|seen| coverage.complete_since.is_some_and(|since| since <= seen));
         let is_unchanged = |deleted_at| {
-            has_same_tombstone || (is_complete && last.is_none_or(|last| last.at <= deleted_at))
+            has_same_tombstone
+                || (is_complete && last.map_or(!now.more, |last| last.at <= deleted_at))
         };
         !now.exists && self.deleted_at.is_some_and(is_unchanged)
     }
@@ -250,7 +258,8 @@ impl Client {
                 }
             }
             let query = VersionsQuery {
-                versions: Some(2),
+                // reaches behind the failed attempts
+                versions: Some(16),
                 values: true,
                 ..VersionsQuery::of(Keys::Key(step.key.clone()))
             };

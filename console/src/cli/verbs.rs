@@ -228,7 +228,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Revert(args) => changes_if(args.writes(), revert::run(client, args))
             .or_plans()
             .refuses_split()
-            .interruptible(),
+            .ends_at_a_signal(false),
         V::Watch(args) => reads(watch::run(client, args)).refuses_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),
@@ -314,13 +314,18 @@ impl Call<'_> {
     }
 
     /// A signal may end the verb at any moment.
-    fn interruptible(mut self) -> Self {
+    fn interruptible(self) -> Self {
+        let is_repeatable = self.changes;
+        self.ends_at_a_signal(is_repeatable)
+    }
+
+    fn ends_at_a_signal(mut self, is_repeatable: bool) -> Self {
         self.work = Box::pin(async move {
             let mut interrupts = pin!(signals::interrupts()?);
             tokio::select! {
                 ended = self.work => ended,
                 _ = interrupts.next() => {
-                    if self.changes {
+                    if is_repeatable {
                         report!("what was done so far stays; the same command does the rest");
                     }
                     Err(CliError::interrupted())

@@ -221,20 +221,30 @@ pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String>
                 .to_owned(),
         );
     };
+    let query = VersionsQuery {
+        limit: Some(1),
+        ..VersionsQuery::of(Keys::Prefix(prefix.to_owned()))
+    };
+    let coverage = client.history(&query).await.ok()?.coverage;
+    if coverage.complete_since.is_none() {
+        let why = completeness(&coverage);
+        return Some(format!("{why}, so `revert` may not undo the delete"));
+    }
     let sizes = client.read(|node| node.sizes(prefix, 1)).await.ok()?;
     let replication = &status.replication;
     let copies = u64::from(replication.replication_factor).min(replication.total_nodes as u64);
     let needed =
         (sizes.total.bytes + keys * ENTRY_BYTES) * copies / (replication.total_nodes as u64).max(1);
-    Some(if needed > journal.limit_bytes / 10 * 9 {
+    // a journal is trimmed in whole segments, and the estimate has only the average key and node
+    Some(if needed > journal.limit_bytes / 2 {
         format!(
             "its history takes about {} on each node, and history.bytes is {}, so `revert` may not undo all of it",
             format::bytes(needed),
             format::bytes(journal.limit_bytes)
         )
     } else if sizes.total.expiring > 0 {
-        "history covers this prefix, but not its keys with a TTL; `revert` can restore only the others".to_owned()
+        "history covers this prefix, but not its keys with a TTL; `revert` can restore only the others, unless they were current at a purge".to_owned()
     } else {
-        "history covers this prefix and has room, so `revert` can undo the delete".to_owned()
+        "history covers this prefix and has room, so `revert` can undo the delete, except for values that were current at a purge".to_owned()
     })
 }

@@ -54,15 +54,7 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
                 "it is for cluster {cluster}, and the endpoint belongs to {here}"
             )));
         }
-        let exit = apply(client, (&plan, summary), None, output).await?;
-        // it holds values, and the operator has not chosen its place
-        if path
-            .file_name()
-            .is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY))
-        {
-            drop(fs::remove_file(path));
-        }
-        return Ok(exit);
+        return apply(client, (path, summary), None, output).await;
     }
     let wanted = Wanted {
         keys: args.keys(),
@@ -74,16 +66,14 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     let preview = preview.map_err(of_reading)?;
     check(&preview, &wanted, args.incomplete)?;
     output.lines(lines(&preview, &wanted));
-    if args.yes {
-        return apply(
-            client,
-            (plan.as_file(), preview.summary()),
-            Some(&preview),
-            output,
-        )
-        .await;
+    let path = save(
+        plan,
+        args.plan.as_deref(),
+        args.yes || preview.summary().steps > 0,
+    )?;
+    if let Some(path) = path.as_deref().filter(|_| args.yes) {
+        return apply(client, (path, preview.summary()), Some(&preview), output).await;
     }
-    let path = save(plan, args.plan.as_deref(), preview.summary().steps)?;
     output.json(&Document {
         preview: Some(&preview),
         plan: path.as_deref(),
@@ -95,17 +85,31 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
             prefix_hint(&wanted.keys)
         ),
         None => report!("the plan changes no key"),
-
-        Some(path) => {
-            let endpoints = format::shell_word(&client.endpoints().join(","));
-            let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
-            let path = format::shell_word(&path.to_string_lossy());
-            report!(
-                "this is only the plan, nothing was changed; to apply it: ringmaster revert --apply {path} {flags}"
-            );
-        }
+        Some(path) => report!(
+            "this is only the plan, nothing was changed; to apply it: {}",
+            command(client, &path)
+        ),
     }
     Ok(exit::OK)
+}
+
+fn command(client: &Client, plan: &Path) -> String {
+    let endpoints = format::shell_word(&client.endpoints().join(","));
+    let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
+    let plan = format::shell_word(&plan.to_string_lossy());
+    format!("ringmaster revert --apply {plan} {flags}")
+}
+
+/// Has the command for the rest, and prints it if an error or a signal ends the revert early. The first command would
+/// not do: by then, an age such as `10m` means a later time.
+struct Unfinished(Option<String>);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some(command) = &self.0 {
+            report!("what was reverted so far stays; for the rest, run: {command}");
+        }
+    }
 }
 
 /// Only its owner can read it.
@@ -122,22 +126,22 @@ fn new_plan(place: Option<&Path>) -> anyhow::Result<NamedTempFile> {
     created.with_context(|| format!("cannot write the plan in {}", dir.display()))
 }
 
-fn save(plan: NamedTempFile, place: Option<&Path>, steps: u64) -> anyhow::Result<Option<PathBuf>> {
+fn save(plan: NamedTempFile, place: Option<&Path>, is_needed: bool) -> Result<Option<PathBuf>> {
     let Some(place) = place else {
-        return Ok((steps > 0)
-            .then(|| plan.keep())
+        return Ok(is_needed
+            .then(|| plan.keep().context("cannot keep the plan"))
             .transpose()?
             .map(|(_, path)| path));
     };
     let is_plan = || File::open(place).is_ok_and(|old| revert::check(&old).is_ok());
-    let is_free = fs::metadata(place)
+    // the rename would replace a link, and not its target
+    let is_free = fs::symlink_metadata(place)
         .ok()
         .is_none_or(|old| old.is_file() && (old.len() == 0 || is_plan()));
-    anyhow::ensure!(
-        is_free,
-        "{} exists, and is not a revert plan",
-        place.display()
-    );
+    if !is_free {
+        let why = format!("{} exists, and is not a revert plan", place.display());
+        return Err(CliError::refused(why));
+    }
     plan.persist(place)
         .with_context(|| format!("cannot write {}", place.display()))?;
     Ok(Some(place.to_owned()))
@@ -223,26 +227,34 @@ fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
 
 async fn apply(
     client: &Client,
-    (plan, summary): (&File, Summary),
+    (path, summary): (&Path, Summary),
     preview: Option<&Preview>,
     output: Output,
 ) -> Result<Exit> {
     let mut applied = Applied::default();
-    let ended = revert::apply(client, plan, summary.steps, OBSERVER, &mut applied).await;
+    let plan = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let mut unfinished = Unfinished(Some(command(client, path)));
+    let ended = revert::apply(client, &plan, summary.steps, OBSERVER, &mut applied).await;
     let keys = |count: u64| format::plural(count as usize, "key");
     let written = applied.restored + applied.deleted;
     if let Err(error) = ended {
         let done = keys(written);
-        return Err(CliError::failed(format!(
-            "{error:#}; the revert of {done} is confirmed; run the command again for the rest"
-        )));
+        return Err(CliError::failed(format!("{error:#}; {done} reverted")));
+    }
+    unfinished.0 = None;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    // it holds values, and the operator has not chosen its place
+    if name.starts_with(TEMPORARY) {
+        drop(fs::remove_file(path));
     }
     let mut lines = vec![format!("restored {}", keys(applied.restored))];
     lines.extend((applied.deleted > 0).then(|| format!("deleted {}", keys(applied.deleted))));
-    lines.extend(
-        (applied.already > 0)
-            .then(|| format!("{} had been reverted before", keys(applied.already))),
-    );
+    lines.extend((applied.already > 0).then(|| {
+        format!(
+            "left {} that had the earlier state already",
+            keys(applied.already)
+        )
+    }));
     lines.extend(group(&applied.changed, |keys| {
         format!("skipped {keys} that changed after the preview, or may have; preview again to revert those")
     }));

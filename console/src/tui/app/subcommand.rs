@@ -101,7 +101,7 @@ pub(super) fn act(ctx: &mut Context, action: Action) {
             let effects = if is_revert {
                 vec![
                     "writes the keys of this plan, except those that have changed since".to_owned(),
-                    "the history keeps their present values, so it can be reverted".to_owned(),
+                    "the history keeps their present values, unless these have a TTL or were purged".to_owned(),
                 ]
             } else {
                 vec![format!(

@@ -47,7 +47,7 @@ pub struct Found {
     pub versions: Vec<Known>,
     /// There are further ones.
     pub is_cut: bool,
-    /// The timestamp of the first version after `since`, and whether that had a TTL.
+    /// The timestamp of the first version after `since`, and whether that had a TTL or was a delete.
     pub first: Option<(Hlc, bool)>,
     /// The one with the highest rank up to `since`, of those that may have lasted until then.
     pub before: Option<Known>,
@@ -147,7 +147,12 @@ impl Gathering {
         earlier.retain(|known| known.may_have_lasted(Hlc(window.since.unwrap_or_default().0 + 1)));
         let first = versions
             .iter()
-            .map(|known| (known.version.sibling.hlc, known.deadline().is_some()))
+            .map(|known| {
+                (
+                    known.version.sibling.hlc,
+                    known.deadline().is_some() || !known.has_value(),
+                )
+            })
             .min();
         versions.sort_unstable_by(|a, b| b.by_rank(a));
         let mut bytes = 0;

@@ -196,7 +196,12 @@ fn past_state(found: &Found, since: Hlc, complete_since: Option<Timestamp>) -> P
             PastState::Unknown
         }
         // no journal has the values with a TTL that came before that one
-        _ if found.first.is_some_and(|(_, has_ttl)| has_ttl) => PastState::Expiring,
+        _ if found
+            .first
+            .is_some_and(|(_, may_follow_ttl)| may_follow_ttl) =>
+        {
+            PastState::Expiring
+        }
         _ => PastState::Absent,
     }
 }
