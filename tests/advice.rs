@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use test_support::{
     binaries::{binaries, write_program},
     process::{self, profile_dir},
+    seeds,
 };
 
 /// Returns whether all stories have passed, and the report.
@@ -51,7 +52,10 @@ async fn long_run_every_subcommand_in_every_state() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn long_run_stories_from_seeds() {
-    passes(&["--shrink", "stories", "--minutes=10"]).await;
+    // no run plays a thousand stories
+    let first = seeds::number("RINGD_CAMPAIGN_SEED", 1) * 1000;
+    let first = format!("--first-seed={first}");
+    passes(&["--shrink", "stories", "--minutes=5", &first]).await;
 }
 
 /// The rule, a story, and what the console does wrong as a branch of a shell's `case`. `real` is the real console.

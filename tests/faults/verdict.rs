@@ -23,6 +23,7 @@ use serde_json::Value;
 use test_support::{
     cluster::id,
     command::LONG,
+    seeds,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -165,12 +166,11 @@ async fn trial(site: &mut Site, faults: &[(Fault, usize)]) -> bool {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn the_verdict_agrees_with_the_clients() {
-    let number = |name, usual| std::env::var(name).map_or(usual, |n| n.parse().expect("a number"));
-    let seed = number("RINGD_CAMPAIGN_SEED", 1);
+    let seed = seeds::number("RINGD_CAMPAIGN_SEED", 1);
     eprintln!("RINGD_CAMPAIGN_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let mut trials: Vec<Vec<(Fault, usize)>> = Vec::new();
-    for first in (0..number("RINGD_VERDICT_ROUNDS", 1)).flat_map(|_| FAULTS) {
+    for first in (0..seeds::number("RINGD_VERDICT_ROUNDS", 1)).flat_map(|_| FAULTS) {
         let victim = random.random_range(0..NODES);
         let other = (victim + random.random_range(1..NODES)) % NODES;
         let second = (FAULTS[random.random_range(0..FAULTS.len())], other);

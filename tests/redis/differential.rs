@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use test_support::{
     cluster::Cluster,
     redis::{Redis, Resp, encode},
+    seeds,
 };
 
 use self::commands::{Command, Generator};
@@ -123,10 +124,8 @@ async fn compare_rounds(
         pairs.push(Pair { redis, node });
     }
 
-    let rounds =
-        std::env::var("RINGD_REDIS_ROUNDS").map_or(ROUNDS, |n| n.parse().expect("a number"));
     let (mut log, mut differences) = (Vec::new(), Vec::new());
-    for seed in 0..rounds {
+    for seed in seeds::block("RINGD_REDIS_SEED", "RINGD_REDIS_ROUNDS", ROUNDS) {
         let mut generator = Generator::new(seed);
         for turn in 0..PIPELINES_PER_ROUND {
             let (pipeline, at) = (draw(&mut generator), turn % pairs.len());

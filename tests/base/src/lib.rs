@@ -8,5 +8,6 @@ pub mod pages;
 pub mod port;
 pub mod process;
 pub mod registry;
+pub mod seeds;
 pub mod sources;
 pub mod wait;

@@ -38,4 +38,4 @@ pub mod shell;
 pub mod stream;
 pub mod trace;
 
-pub use test_base::{openssl, port, process, registry, wait};
+pub use test_base::{openssl, port, process, registry, seeds, wait};

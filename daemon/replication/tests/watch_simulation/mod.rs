@@ -95,9 +95,8 @@ fn disturb(world: &mut World, rng: &mut StdRng) {
 
 #[test]
 fn watchers_miss_nothing_and_never_go_back() {
-    let seeds = std::env::var("RINGD_WATCH_SEEDS").map_or(SEEDS, |n| n.parse().expect("a number"));
     let mut totals = [0; 5];
-    for seed in 0..seeds {
+    for seed in test_base::seeds::block("RINGD_WATCH_SEED", "RINGD_WATCH_SEEDS", SEEDS) {
         let mut world = run(seed);
         assert_eq!(world.violation, None, "seed {seed}");
         for (total, count) in totals.iter_mut().zip(world.counts()) {
