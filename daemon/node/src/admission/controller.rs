@@ -373,7 +373,7 @@ impl Controller {
             // large values are the most likely cause
             Some(late) if self.large.can_shrink() => self.large.shrink(late),
             Some(late @ (Verdict::Late | Verdict::VeryLate)) if self.was_late => {
-                self.small.shrink(late)
+                self.small.shrink(late);
             }
             _ => {}
         }
