@@ -71,8 +71,8 @@ impl Directory {
                 | "in-use.new"
                 | "checkpoint.new"
                 | "summary.new",
-            ) => Own::Disposable,
-            (Self::Table, page_cache::ZEROED) => Own::Disposable,
+            )
+            | (Self::Table, page_cache::UNVERIFIED) => Own::Disposable,
             (Self::Log, _) if is_log_file(name) => Own::File(Need::Write),
             (Self::Table, _) if is_snapshot() => Own::File(Need::Read),
             (Self::Blobs, _) if name.parse::<i64>().is_ok() => Own::File(Need::Read),

@@ -332,9 +332,9 @@ fn try_open(
     let end = replay.log.next_lsn - 1;
     let summary =
         summary::read(&layout.dir).filter(|summary| checkpoint.is_some() && summary.lsn == from);
-    let zeroed = layout.table.join(page_cache::ZEROED);
+    let unverified = layout.table.join(page_cache::UNVERIFIED);
     let counted = match summary {
-        Some(summary) if zeroed.exists() => {
+        Some(summary) if unverified.exists() => {
             if core.restore(summary, replay.changes)? && !core.matches_digests()? {
                 let why = "the table has lost records in blocks that could not be read";
                 return Err(OpenFailure::Table(why.to_owned()));
@@ -347,7 +347,7 @@ fn try_open(
     if counted {
         summary::remove(&layout.dir)?;
         core.recount()?;
-        drop(fs::remove_file(zeroed));
+        drop(fs::remove_file(unverified));
     }
     let any = core.stats();
     if replay.log.next_lsn == 1 && any.keys + any.tombstones > 0 {

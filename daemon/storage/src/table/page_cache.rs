@@ -21,8 +21,8 @@ const BLOCK_BYTES: usize = 4096;
 const NEWEST_SEGMENTS: usize = 32;
 /// A read error can also be transient, so a segment is read again after each of these pauses.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
-/// Exists from the zeroing of a block until the table has been compared with the store summary.
-pub(crate) const ZEROED: &str = "zeroed";
+/// Exists from a read error until the table has been compared with the store summary.
+pub(crate) const UNVERIFIED: &str = "unverified";
 
 pub(crate) fn drop_cached_pages(dir: &Path) -> io::Result<()> {
     let blobs = Directory::Blobs.entries(&dir.join("blobs"))?;
@@ -47,20 +47,24 @@ fn advise(file: &File, advice: Advice) {
 
 /// Until the next mount, ext4 may fail each read of a block whose write-back has failed. sled would then discard the
 /// whole segment, including what a checkpoint has synced. So such blocks get the zeros that a reboot would show.
-/// A bad sector fails in the same way, and may hold checkpointed data; see [`ZEROED`].
+/// A bad sector fails in the same way, and may hold checkpointed data; see [`UNVERIFIED`].
 fn clear_failed_blocks(dir: &Path, db: &File) -> io::Result<()> {
     // with readahead, a failed block would also fail the reads of its neighbours
     advise(db, Advice::Random);
     let len = db.metadata()?.len();
     let starts = (0..len.div_ceil(SEGMENT_BYTES)).map(|n| n * SEGMENT_BYTES);
-    let mut segments: Vec<_> = starts
-        .filter_map(|at| Some((segment_lsn(db, at)?, at)))
-        .collect();
+    let mut segments = Vec::new();
+    for at in starts {
+        match segment_lsn(db, at) {
+            Err(error) if is_io_error(&error) => doubt(dir, at)?,
+            lsn => segments.extend(lsn.ok().flatten().map(|lsn| (lsn, at))),
+        }
+    }
     segments.sort_unstable_by_key(|segment| Reverse(*segment));
     let mut buffer = vec![0; SEGMENT_BYTES as usize];
     let mut is_unreadable = |at: u64, bytes: usize| {
         let read = db.read_exact_at(&mut buffer[..bytes], at);
-        read.is_err_and(|e| e.raw_os_error() == Some(Errno::IO.raw_os_error()))
+        read.is_err_and(|error| is_io_error(&error))
     };
     for (_, start) in segments.into_iter().take(NEWEST_SEGMENTS) {
         let end = len.min(start + SEGMENT_BYTES);
@@ -71,12 +75,7 @@ fn clear_failed_blocks(dir: &Path, db: &File) -> io::Result<()> {
         if !(still_fails(Duration::ZERO) && PAUSES.into_iter().all(still_fails)) {
             continue;
         }
-        tracing::warn!(
-            "cannot read bytes {start} to {end} of {}; zeroing the blocks that fail, and checking the table",
-            dir.join("db").display()
-        );
-        File::create(dir.join(ZEROED))?;
-        sync_dir(dir)?;
+        doubt(dir, start)?;
         advise(db, Advice::DontNeed);
         for at in (start..end).step_by(BLOCK_BYTES) {
             let bytes = BLOCK_BYTES.min((end - at) as usize);
@@ -89,10 +88,25 @@ fn clear_failed_blocks(dir: &Path, db: &File) -> io::Result<()> {
     Ok(())
 }
 
+fn is_io_error(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(Errno::IO.raw_os_error())
+}
+
+/// sled skips what it cannot read, or what is zeroed, without an error.
+fn doubt(dir: &Path, segment: u64) -> io::Result<()> {
+    let db = dir.join("db");
+    tracing::warn!(
+        "cannot read all of the segment at byte {segment} of {}; checking the table",
+        db.display()
+    );
+    File::create(dir.join(UNVERIFIED))?;
+    sync_dir(dir)
+}
+
 /// The position of a segment in sled's log. Its header has a checksum, and then that position with 63 bits inverted.
-fn segment_lsn(db: &File, at: u64) -> Option<u64> {
+fn segment_lsn(db: &File, at: u64) -> io::Result<Option<u64>> {
     let mut inverted = [0; 8];
-    db.read_exact_at(&mut inverted, at + 4).ok()?;
+    db.read_exact_at(&mut inverted, at + 4)?;
     let lsn = u64::from_le_bytes(inverted) ^ (u64::MAX >> 1);
-    lsn.is_multiple_of(SEGMENT_BYTES).then_some(lsn)
+    Ok(lsn.is_multiple_of(SEGMENT_BYTES).then_some(lsn))
 }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     StorageError,
-    table::page_cache::ZEROED,
+    table::page_cache::UNVERIFIED,
     testing::{key, record, tombstone},
 };
 
@@ -230,7 +230,7 @@ async fn a_snapshot_is_set_aside_in_the_file_system_of_its_table() {
 }
 
 #[tokio::test]
-async fn a_table_with_zeroed_blocks_is_compared_with_the_summary() {
+async fn a_table_with_unreadable_blocks_is_compared_with_the_summary() {
     for has_lost_a_record in [false, true] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (store, _) = open(dir.path());
@@ -244,10 +244,10 @@ async fn a_table_with_zeroed_blocks_is_compared_with_the_summary() {
             assert!(records.pop_min().expect("removed").is_some());
             db.flush().expect("flushed");
         }
-        fs::write(table.join(ZEROED), b"").expect("written");
+        fs::write(table.join(UNVERIFIED), b"").expect("written");
         let (store, report) = open(dir.path());
         assert_eq!(report.set_aside.is_empty(), !has_lost_a_record);
-        assert!(holds(&store, 30) && !table.join(ZEROED).exists());
+        assert!(holds(&store, 30) && !table.join(UNVERIFIED).exists());
     }
 }
 
