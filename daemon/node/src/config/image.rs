@@ -3,12 +3,10 @@
 //! They only complete settings that would be refused without them, so a node that has a name keeps its bind address.
 //! Any sign that the node belongs to a cluster turns them off: it must not found its own.
 
-use std::{
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use ringd_base::{failure::Failure, identity::format_of};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 use super::{Config, Environment, Layers, listens_at, settings};
 
@@ -33,7 +31,7 @@ pub fn add_defaults(
     has_file: bool,
     host_name: &str,
 ) -> Result<(), Failure> {
-    prefer_volume_of_file(layers, Path::new(DATA_DIR));
+    check_volume_of_file(layers, Path::new(DATA_DIR))?;
     let has_name = !layers.all(&["node_id"]).is_empty();
     let file = has_file.then(|| "a config file".to_owned());
     match sign_of_cluster(layers, environment).or(file) {
@@ -57,23 +55,29 @@ pub fn add_defaults(
     Ok(())
 }
 
-/// The image's variable yields to a config file that names a volume. A node that already has data there keeps that.
-fn prefer_volume_of_file(layers: &mut Layers, usual: &Path) {
-    let device = |path: &Path| {
-        path.ancestors()
-            .find_map(|dir| Some(dir.metadata().ok()?.dev()))
+/// The image's variable overrides the config file. A new node must not leave the volume of that file unused, and keep
+/// its data in the container.
+fn check_volume_of_file(layers: &Layers, usual: &Path) -> Result<(), Failure> {
+    // volumes from one disk have the same device
+    let mount = |path: &Path| {
+        let found = path
+            .ancestors()
+            .find_map(|dir| statx(CWD, dir, AtFlags::empty(), StatxFlags::MNT_ID).ok())?;
+        Some((found.stx_dev_major, found.stx_dev_minor, found.stx_mnt_id))
     };
     let [variable, file] = layers
         .variable_and_file("data_dir")
         .map(|text| text.map(PathBuf::from));
-    let is_volume = |dir: PathBuf| {
-        dir.is_absolute() && ![device(usual), device(Path::new("/"))].contains(&device(&dir))
-    };
-    if variable.as_deref() == Some(usual)
-        && format_of(usual).is_none()
-        && file.is_some_and(is_volume)
-    {
-        layers.forget_variable("data_dir");
+    let is_volume = |dir: &Path| dir.is_absolute() && mount(dir) != mount(Path::new("/"));
+    let is_unused =
+        variable.as_deref() == Some(usual) && format_of(usual).is_none() && !is_volume(usual);
+    match file.filter(|dir| is_unused && is_volume(dir)) {
+        Some(dir) => Err(Failure::Usage(format!(
+            "the image's RINGD_DATA_DIR overrides data_dir of the config file, and {} is no volume; set RINGD_DATA_DIR={}",
+            usual.display(),
+            dir.display()
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -146,25 +150,21 @@ mod tests {
     }
 
     #[test]
-    fn a_config_file_may_put_the_data_on_another_volume() {
-        let usual = tempfile::tempdir().expect("a directory");
-        let usual = usual.path().to_str().expect("text");
-        for (variable, in_file, expected) in [
-            (usual, "/dev/shm/node", "/dev/shm/node"),
-            (usual, "/no-volume", usual),
-            (usual, "data/node-1", usual),
-            ("/chosen", "/dev/shm/node", "/chosen"),
+    fn a_new_node_does_not_ignore_the_only_volume() {
+        let (plain, volume) = ("/no-volume", "/dev/shm/no-data");
+        for (usual, variable, in_file, starts) in [
+            (plain, plain, volume, false),
+            (plain, plain, "/other", true),
+            (plain, plain, "data/node-1", true),
+            (plain, "/chosen", volume, true),
+            (volume, volume, "/dev/shm/other", true),
         ] {
             let mut file = tempfile::NamedTempFile::new().expect("a file");
-            writeln!(file, "node_id = 'a'\ndata_dir = '{in_file}'").expect("written");
+            writeln!(file, "data_dir = '{in_file}'").expect("written");
             let environment = environment(&[("RINGD_DATA_DIR", variable)]);
-            let mut layers =
-                Layers::load([].into(), &environment, file.path().to_str()).expect("read");
-            prefer_volume_of_file(&mut layers, Path::new(usual));
-            assert_eq!(
-                Config::resolve(&layers).expect("valid").data_dir,
-                Path::new(expected)
-            );
+            let layers = Layers::load([].into(), &environment, file.path().to_str()).expect("read");
+            let checked = check_volume_of_file(&layers, Path::new(usual));
+            assert_eq!(checked.is_ok(), starts, "{usual} {variable} {in_file}");
         }
     }
 

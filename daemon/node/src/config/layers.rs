@@ -156,10 +156,6 @@ impl Layers {
         [VARIABLES, FILE].map(|source| Some(joined(self.sources.get(source)?.get(key)?)))
     }
 
-    pub(super) fn forget_variable(&mut self, key: &str) {
-        self.sources[VARIABLES].remove(key);
-    }
-
     /// The keys whose text in the config file is not in effect.
     pub(super) fn file_status(&self) -> Option<ConfigFileStatus> {
         let file = self.file.as_ref()?;
