@@ -216,7 +216,7 @@ impl Config {
             other => Ok(other),
         })?;
         let bind = layers.required("bind", bind)?;
-        let (data_dir, location) = data_dir::resolve(layers, &node_id, port)?;
+        let (data_dir, location) = data_dir::resolve(layers, &node_id, (bind, port).into())?;
         let advertise = advertise(layers, bind, port)?;
         let zone = layers.required("zone", zone)?;
         let seeds = seeds::collect(&layers.all(&["seed_node", "seed_nodes"]))?;

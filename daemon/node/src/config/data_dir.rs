@@ -3,12 +3,13 @@
 //! It is beside that file, so that the working directory does not matter. 0.5.0 and earlier took it from the working
 //! directory, so the node looks there first.
 //!
-//! A start script may write its config file to a new place each time. So a new directory gets a link in the working
-//! directory. That link must not have the directory's own path: 0.6.0, nodes of other clusters and `tar` would take it
-//! for their data.
+//! A start script may write its config file to a new place each time, and then means the earlier directory. A test
+//! fixture does the same, and means a new one. So a new directory gets a link in the working directory, and a start that
+//! would leave it behind is refused. No node opens a directory through that link.
 
 use std::{
     fs, io,
+    net::SocketAddr,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
 };
@@ -66,8 +67,28 @@ impl Location {
 pub(super) fn resolve(
     layers: &Layers,
     id: &NodeId,
-    port: u16,
+    address: SocketAddr,
 ) -> Result<(PathBuf, Location), Failure> {
+    let (dir, mut location) = choose(layers, id)?;
+    // IDs are unique only within a cluster, and a link may be copied with its directory
+    let place = std::path::absolute(&location.as_given).unwrap_or_default();
+    let tag = crc32fast::hash(format!("{address} {}", place.display()).as_bytes());
+    location.link = format!(".ringd-{id}-{tag:08x}").into();
+    match fs::read_link(&location.link) {
+        Ok(earlier) if !dir.exists() && layers.file.is_some() && format_of(&earlier).is_some() => {
+            Err(Failure::Usage(format!(
+                "the data directory {} does not exist, but {id} has used {} with a config file in another place; \
+                 set data_dir to that, or delete {} to begin a new one",
+                dir.display(),
+                earlier.display(),
+                location.link.display()
+            )))
+        }
+        _ => Ok((dir, location)),
+    }
+}
+
+fn choose(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location), Failure> {
     let given = layers.optional("data_dir", |text| layers.path(text))?;
     let here = given.unwrap_or_else(|| Path::new("data").join(id.as_str()));
     let origin = layers.all(&["data_dir"]).pop().map(|given| given.origin);
@@ -75,8 +96,6 @@ pub(super) fn resolve(
     let mut location = Location {
         as_given: here.clone(),
         is_in_file,
-        // IDs are unique only within a cluster
-        link: format!(".ringd-{id}-{port}").into(),
         ..Location::default()
     };
     let file = layers.file.as_ref().map(|file| &*file.path);
@@ -105,20 +124,6 @@ pub(super) fn resolve(
         location.is_in_file = true;
         return Ok((beside, location));
     }
-    let earlier = fs::read_link(&location.link).ok();
-    let name = here.strip_prefix(".").unwrap_or(&here);
-    if let Some(dir) =
-        earlier.filter(|dir| !here.exists() && dir.ends_with(name) && is_of_node(dir))
-    {
-        location.warning = Some(format!(
-            "it uses the data directory {} of an earlier config file; set data_dir to an absolute path, \
-             or delete the link {} for a new directory",
-            dir.display(),
-            location.link.display()
-        ));
-        location.is_in_file = false;
-        return Ok((dir, location));
-    }
     // a service or container has its settings there, and its disk at the working directory
     let is_for_settings =
         NOT_FOR_DATA.iter().any(|dir| parent.starts_with(dir)) || !is_writable(&parent);
@@ -127,6 +132,10 @@ pub(super) fn resolve(
     let is_new = !here.exists() && format_of(&beside).is_none();
     if is_new && is_in_file && !is_for_settings && !is_linked {
         location.is_new = true;
+        location.warning = Some(format!(
+            "the new data directory is {}, beside the config file and not in the working directory",
+            beside.display()
+        ));
         return Ok((beside, location));
     }
     let (shown, other) = (here.display(), beside.display());
