@@ -362,7 +362,7 @@ async fn a_revert_claims_nothing_that_a_gap_may_hide() {
     run("put c:session 1 --ttl 1h; put c:ended 1 --ttl 1h").await;
     let late = mark(&all).await;
     run("put c:hidden new; put c:session 2 --ttl 1h; put c:session 3; put c:unknown 3").await;
-    run("del c:ended; put c:ended 2").await;
+    run("del c:ended; put c:ended 2; del c:blind; put c:blind 1").await;
     let preview = async |time: &str| {
         let line = format!(
             "revert --prefix=c: --delete --incomplete --output=json --plan={plan} --to={time}"
@@ -370,12 +370,36 @@ async fn a_revert_claims_nothing_that_a_gap_may_hide() {
         succeeds(&all, &words(&line)).await.json()
     };
     let (complete, incomplete) = (preview(&late).await, preview(&early).await);
-    assert_eq!(complete["delete"]["keys"], json!(["c:hidden"]));
+    assert_eq!(complete["delete"]["keys"], json!(["c:blind", "c:hidden"]));
     assert_eq!(
         complete["skipped"]["expiring"]["keys"],
         json!(["c:ended", "c:session"])
     );
     assert_eq!(incomplete["delete"]["count"], 0, "{incomplete}");
+}
+
+#[tokio::test]
+async fn the_history_is_complete_only_since_a_merge() {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_HISTORY_PREFIXES", "c:");
+    cluster.form(1).await;
+    let other = cluster.add(&[]).await;
+    cluster.nodes[other].serves().await;
+    let [all, merging] = [0, other].map(|node| [cluster.nodes[node].address()]);
+    succeeds(&merging, &words("put c:db old")).await;
+    let time = mark(&all).await;
+    succeeds(&merging, &words("put c:db new")).await;
+    let adopt = [
+        "adopt",
+        "--endpoints",
+        &merging[0],
+        "--into",
+        &all[0],
+        "--yes",
+    ];
+    succeeds(&[], &adopt).await;
+    let revert = ["revert", "c:db", "--to", &time, "--delete", "--yes"];
+    assert_eq!(ringmaster(&all, &revert).await.code, Some(4));
 }
 
 #[tokio::test]

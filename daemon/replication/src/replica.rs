@@ -191,7 +191,11 @@ impl LocalReplica {
     /// Serves the requests of repair, transfers and tombstone GC.
     async fn maintain(&self, epoch: Epoch, request: Request) -> Result<Response, ReplicaRefusal> {
         match request {
-            Request::PromiseAll { round } => self.promise_all(epoch, round).await,
+            Request::PromiseAll { round } => {
+                // only a merge sends it, before its first record
+                self.store.journals().note_merge();
+                self.promise_all(epoch, round).await
+            }
             Request::Merge { entries, issued } => self.merge(epoch, entries, issued).await,
             Request::TombstoneCheck { partition, keys } => {
                 self.check_tombstones(epoch, partition, keys).await

@@ -8,7 +8,7 @@ use ringd_base::durable;
 
 use crate::commit_log::frame::u64_at;
 
-const NAME: &str = "checkpoint";
+pub(crate) const NAME: &str = "checkpoint";
 const MAGIC: &[u8; 8] = b"RINGCKP\x01";
 const LEN: usize = 8 + 8 + 4;
 

@@ -77,15 +77,17 @@ pub(crate) fn is_own_file(name: &str) -> bool {
 }
 
 impl Journals {
-    /// For a store whose log ends at `lsn`. It reads no segment.
-    pub fn open(store_dir: &Path, config: JournalConfig, lsn: u64) -> Self {
+    /// For a store whose log ends at `lsn`, and was last written at `written_ms`. It reads no segment.
+    pub fn open(store_dir: &Path, config: JournalConfig, lsn: u64, written_ms: u64) -> Self {
         let dir = store_dir.join(DIRECTORY);
         if !config.prefixes.is_empty() {
             // a failure shows at the first append
             drop(fs::create_dir(&dir));
         }
         let is_continuous = position::continues_at(&dir, lsn) || broken("history-position");
-        let state = State::load(&dir, &config.prefixes, is_continuous, unix_ms());
+        // a clock that is behind must not end a gap before the writes in it
+        let now = unix_ms().max(written_ms);
+        let state = State::load(&dir, &config.prefixes, is_continuous, now);
         let journals = Self {
             purges: Mutex::new(Purges::load(&dir)),
             authors: Mutex::new(vec![Vec::new(); config.prefixes.len()]),
@@ -179,6 +181,14 @@ impl Journals {
         let all = std::mem::replace(&mut *self.authors.lock(), empty);
         for (journal, frames) in all.iter().enumerate().filter(|(_, f)| !f.is_empty()) {
             self.write(&mut self.state.lock(), journal, frames, unix_ms());
+        }
+    }
+
+    /// Records arrive from another cluster, with earlier timestamps but without their history.
+    pub fn note_merge(&self) {
+        let (mut state, now) = (self.state.lock(), unix_ms());
+        for journal in 0..self.config.prefixes.len() {
+            state.note_gap(journal, now);
         }
     }
 

@@ -11,12 +11,12 @@
 //! note = lsn u64 | store u32 | boot u32 | table modified u64 | table snapshots u32 | crc u32
 //! ```
 //!
-//! The fields of the table are 0 while the store is open.
+//! While the store is open, `table modified` is 0, and `table snapshots` has the inode of the note's file.
 
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     sync::atomic::{AtomicU32, Ordering},
 };
@@ -69,7 +69,8 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     let (lsn, modified) = (u64_at(&bytes, 0)?, u64_at(&bytes, 16)?);
     if modified == 0 {
         let is_same_boot = !boot().is_empty() && u32_at(&bytes, 12)? == tag(&boot());
-        return Some(LastEntry::Open { lsn, is_same_boot });
+        let is_left_over = is_older_than_checkpoint(dir, u32_at(&bytes, 24)?) == Some(true);
+        return (!is_left_over).then_some(LastEntry::Open { lsn, is_same_boot });
     }
     // with another checkpoint or other snapshots, a release has run since, or the operator has restored a copy
     if matches!(checkpoint::read(dir), Ok(Some(at)) if at != lsn) {
@@ -80,6 +81,27 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     (table.snapshots == u32_at(&bytes, 24)?).then_some(LastEntry::Closed { lsn, is_synced })
 }
 
+/// Whether the files in `dir` are those of a clean close, and not those of a running store or an unfinished copy. A
+/// store without a note gives no reason for doubt.
+pub fn looks_closed(dir: &Path) -> bool {
+    let Ok(bytes) = fs::read(dir.join(NAME)) else {
+        return true;
+    };
+    // a copy may have only whole seconds
+    let second = |nanos: u64| nanos / 1_000_000_000;
+    let table = TableStamp::of(&dir.join("table")).map(|table| second(table.modified));
+    matches!(read(dir), Some(LastEntry::Closed { .. })) && table >= u64_at(&bytes, 16).map(second)
+}
+
+/// Either that checkpoint covers the note, or it is of a copy that was restored over the store, or of another release.
+/// The times say nothing if the note is a copy itself, and so has another inode.
+fn is_older_than_checkpoint(dir: &Path, inode: u32) -> Option<bool> {
+    let note = dir.join(NAME).metadata().ok()?;
+    let checkpoint = dir.join(checkpoint::NAME).metadata().ok()?;
+    let changed = |file: &fs::Metadata| (file.ctime(), file.ctime_nsec());
+    Some(note.ino() as u32 == inode && changed(&checkpoint) > changed(&note))
+}
+
 /// Keeps the note current while the store is open.
 pub(crate) struct Recorder {
     path: PathBuf,
@@ -87,20 +109,27 @@ pub(crate) struct Recorder {
     file: Option<File>,
     store: AtomicU32,
     boot: u32,
+    while_open: TableStamp,
 }
 
 impl Recorder {
     /// Durably withdraws the note of a clean close, because the log is about to grow beyond `lsn`.
     pub fn open(dir: &Path, lsn: u64) -> Self {
         let path = dir.join(NAME);
+        let file = open(&path).ok();
+        let inode = path.metadata().map_or(0, |found| found.ino());
         let recorder = Self {
-            file: open(&path).ok(),
+            file,
+            while_open: TableStamp {
+                modified: 0,
+                snapshots: inode as u32,
+            },
             path,
             store: AtomicU32::new(store_tag(dir)),
             boot: tag(&boot()),
         };
         let write = |file: &File| {
-            file.write_all_at(&recorder.encode(lsn, TableStamp::default()), 0)?;
+            file.write_all_at(&recorder.encode(lsn, recorder.while_open), 0)?;
             file.sync_data()
         };
         if recorder
@@ -121,7 +150,7 @@ impl Recorder {
     /// The entries up to `lsn` are synced.
     pub fn record(&self, lsn: u64) {
         if let Some(file) = &self.file {
-            drop(file.write_all_at(&self.encode(lsn, TableStamp::default()), 0));
+            drop(file.write_all_at(&self.encode(lsn, self.while_open), 0));
         }
     }
 

@@ -99,6 +99,7 @@ pub use self::answers::{
 pub use self::change_buffer::{ChangeCursor, Changes};
 pub use self::deadlines::Deadline;
 pub use self::digest::BRANCHES;
+pub use self::last_entry::looks_closed;
 pub use self::proposals::ProposalPage;
 pub use self::sizes::{SizedKey, Visit};
 pub use self::space::guard::{free_bytes, is_full};
@@ -197,8 +198,10 @@ impl Store {
             path: config.dir.display().to_string(),
             why: e.to_string(),
         };
-        let (recovered, report) = recovery::recover(config, disk.as_mut())?;
         let log_dir = recovery::log_dir(&config.dir);
+        // before the recovery writes to it
+        let written_ms = commit_log::files::last_written_ms(&log_dir).unwrap_or(0);
+        let (recovered, report) = recovery::recover(config, disk.as_mut())?;
         let applied = recovered.log.next_lsn - 1;
         let log = CommitLog::resume(
             &log_dir,
@@ -213,7 +216,12 @@ impl Store {
         let guard = Arc::new(recovered.guard);
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS);
         let last_entry = Arc::new(Recorder::open(&config.dir, applied));
-        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), applied));
+        let journals = Arc::new(Journals::open(
+            &config.dir,
+            config.history.clone(),
+            applied,
+            written_ms,
+        ));
         let started = threads::start(config, &core, &guard, log, &last_entry, &journals, requests);
         let inner = Inner {
             core,

@@ -5,10 +5,11 @@ pub mod revert;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_client::{
     Client,
-    admin::PAGE_MAX,
+    admin::{Node, PAGE_MAX},
     history::{Coverage, Gap, KeyHistory, KeyVersion, Keys, VersionsQuery},
 };
 use ringmaster_shared::{api::top::ClientId, id::NodeId};
@@ -207,10 +208,7 @@ pub fn gaps(coverage: &Coverage) -> String {
 pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String> {
     /// Of the versions and the author of a delete, without the key and the value.
     const ENTRY_BYTES: u64 = 200;
-    let status = client
-        .read(ringmaster_client::admin::Node::status)
-        .await
-        .ok()?;
+    let status = client.read(Node::status).await.ok()?;
     let journals = &status.storage.journals;
     let Some(journal) = journals
         .iter()
@@ -229,6 +227,24 @@ pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String>
     if coverage.complete_since.is_none() {
         let why = completeness(&coverage);
         return Some(format!("{why}, so `revert` may not undo the delete"));
+    }
+    let members = client.read(Node::members).await.ok()?.cluster_members;
+    let statuses = join_all(
+        members
+            .values()
+            .map(|member| client.node(&member.address).status()),
+    )
+    .await;
+    if let Some(full) = statuses
+        .iter()
+        .flatten()
+        .chain([&status])
+        .find(|status| status.storage.read_only)
+    {
+        let id = &full.node.id;
+        return Some(format!(
+            "{id} keeps no history while its disk is nearly full, so `revert` may not undo the delete"
+        ));
     }
     let sizes = client.read(|node| node.sizes(prefix, 1)).await.ok()?;
     let replication = &status.replication;

@@ -100,14 +100,13 @@ fn command(client: &Client, plan: &Path) -> String {
     format!("ringmaster revert --apply {plan} {flags}")
 }
 
-/// Has the command for the rest, and prints it if an error or a signal ends the revert early. The first command would
-/// not do: by then, an age such as `10m` means a later time.
+/// Has the way to revert the rest, and prints it if a signal ends the revert early.
 struct Unfinished(Option<String>);
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        if let Some(command) = &self.0 {
-            report!("what was reverted so far stays; for the rest, run: {command}");
+        if let Some(rest) = &self.0 {
+            report!("what was reverted so far stays; {rest}");
         }
     }
 }
@@ -233,18 +232,24 @@ async fn apply(
 ) -> Result<Exit> {
     let mut applied = Applied::default();
     let plan = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let mut unfinished = Unfinished(Some(command(client, path)));
+    let mut unfinished = Unfinished(Some(match preview {
+        // not the same command: by then, an age such as `10m` means a later time
+        Some(_) => format!("for the rest, run: {}", command(client, path)),
+        None => "for the rest, apply the same plan again".to_owned(),
+    }));
     let ended = revert::apply(client, &plan, summary.steps, OBSERVER, &mut applied).await;
     let keys = |count: u64| format::plural(count as usize, "key");
     let written = applied.restored + applied.deleted;
+    let rest = unfinished.0.take().unwrap_or_default();
     if let Err(error) = ended {
         let done = keys(written);
-        return Err(CliError::failed(format!("{error:#}; {done} reverted")));
+        return Err(CliError::failed(format!(
+            "{error:#}; at least {done} reverted; {rest}"
+        )));
     }
-    unfinished.0 = None;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     // it holds values, and the operator has not chosen its place
-    if name.starts_with(TEMPORARY) {
+    if name.starts_with(TEMPORARY) && path.parent() == Some(&std::env::temp_dir()) {
         drop(fs::remove_file(path));
     }
     let mut lines = vec![format!("restored {}", keys(applied.restored))];

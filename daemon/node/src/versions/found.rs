@@ -4,7 +4,7 @@
 
 use std::{
     cmp::{Ordering, Reverse},
-    collections::HashMap,
+    collections::{HashMap, HashSet},
 };
 
 use bytes::Bytes;
@@ -47,7 +47,7 @@ pub struct Found {
     pub versions: Vec<Known>,
     /// There are further ones.
     pub is_cut: bool,
-    /// The timestamp of the first version after `since`, and whether that had a TTL or was a delete.
+    /// The timestamp of the first version after `since`, and whether that had a TTL, or may have deleted a value with one.
     pub first: Option<(Hlc, bool)>,
     /// The one with the highest rank up to `since`, of those that may have lasted until then.
     pub before: Option<Known>,
@@ -57,6 +57,8 @@ pub struct Found {
 #[derive(Default)]
 pub struct Gathering {
     versions: HashMap<Dot, Known>,
+    /// The writes that have an entry of their own. The delete of a value with a TTL has none.
+    journaled: HashSet<Dot>,
     authors: Vec<Authors>,
 }
 
@@ -104,6 +106,9 @@ impl Gathering {
             Entry::Authors(authors) => self.authors.push(authors),
             Entry::Versions(versions) => {
                 for version in versions {
+                    if version.sibling.hlc == seen {
+                        self.journaled.insert(version.sibling.dot.clone());
+                    }
                     self.add_version(Known { version, seen }, window);
                 }
             }
@@ -145,15 +150,12 @@ impl Gathering {
         let (mut versions, mut earlier): (Vec<_>, Vec<_>) =
             all.partition(|known| is_after(known.version.sibling.hlc));
         earlier.retain(|known| known.may_have_lasted(Hlc(window.since.unwrap_or_default().0 + 1)));
-        let first = versions
-            .iter()
-            .map(|known| {
-                (
-                    known.version.sibling.hlc,
-                    known.deadline().is_some() || !known.has_value(),
-                )
-            })
-            .min();
+        let start = |known: &Known| {
+            let sibling = &known.version.sibling;
+            let is_other_delete = !known.has_value() && !self.journaled.contains(&sibling.dot);
+            (sibling.hlc, known.deadline().is_some() || is_other_delete)
+        };
+        let first = versions.iter().map(start).min();
         versions.sort_unstable_by(|a, b| b.by_rank(a));
         let mut bytes = 0;
         let fitting = versions.iter().take(window.versions).take_while(|known| {

@@ -83,7 +83,7 @@ impl Node {
     }
 
     fn start(&mut self) {
-        self.journals = Journals::open(&self.store, self.config.clone(), self.lsn);
+        self.journals = Journals::open(&self.store, self.config.clone(), self.lsn, 0);
         self.is_old = false;
     }
 
@@ -191,7 +191,7 @@ impl World {
             fs::create_dir(&store).expect("created");
             Node {
                 id: NodeId::new(&format!("node-{n}")).expect("valid"),
-                journals: Journals::open(&store, config.clone(), 0),
+                journals: Journals::open(&store, config.clone(), 0, 0),
                 store,
                 config: config.clone(),
                 lsn: 0,

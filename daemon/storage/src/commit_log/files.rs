@@ -12,6 +12,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::UNIX_EPOCH,
 };
 
 use parking_lot::Mutex;
@@ -210,4 +211,11 @@ fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
+}
+
+/// When the last segment was last written, in Unix milliseconds.
+pub(crate) fn last_written_ms(dir: &Path) -> Option<u64> {
+    let last = list_segments(dir).ok()?.pop()?;
+    let modified = last.path.metadata().ok()?.modified().ok()?;
+    u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
 }

@@ -307,7 +307,7 @@ mod tests {
             recovery::recover(&config, &mut FileDisk::new(1 << 20)).expect("opens");
         let core = Arc::new(recovered.core);
         let applier = Applier::new(Arc::clone(&core), Arc::new(recovered.guard), 0);
-        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), 0));
+        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), 0, 0));
         let mut batch = Batch::new(Arc::clone(&core), journals, None, None);
         let mut ask = |names: &[&str], len| {
             let (reply, answer) = oneshot::channel();
@@ -353,7 +353,7 @@ mod tests {
         guard.look();
         let applier = Applier::new(Arc::clone(&core), Arc::clone(&guard), 0);
         disk.fill(0);
-        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), 0));
+        let journals = Arc::new(Journals::open(&config.dir, config.history.clone(), 0, 0));
         let mut batch = Batch::new(Arc::clone(&core), journals, None, None);
         let (reply, mut answer) = oneshot::channel();
         batch.stage(Request::Merge {

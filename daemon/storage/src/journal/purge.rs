@@ -23,6 +23,8 @@ pub const NAME: &str = "purges";
 /// Each purge begins by replacing it, so one that a crash has left is not kept.
 const TEMP: &str = "purges.new";
 const REMEMBERED_MAX: usize = 1000;
+/// Keys with timestamps in the future that one purge remembers singly.
+const AHEAD_MAX: usize = 100;
 
 /// Each with the timestamp up to which it applies; the latest first.
 #[derive(Default)]
@@ -90,8 +92,21 @@ impl Journals {
     /// Removes the values of these keys, durably, and refuses those up to `through` from now on. Returns the number of
     /// entries that had one. Blocking.
     pub fn purge(&self, keys: &Keys, through: Hlc) -> io::Result<u64> {
-        self.purges.lock().add(keys, through);
-        // also those of a coordinator whose clock was ahead
+        // a clock that was ahead has given these keys later timestamps, which their current values may still have
+        let reader = self.reader(keys.prefix(), true);
+        let ahead = reader
+            .keys(None)
+            .flatten()
+            .filter(|(key, hlc)| *hlc > through && keys.contains(key));
+        let mut all: Vec<_> = ahead
+            .take(AHEAD_MAX)
+            .map(|(key, hlc)| (Keys::Key(key.to_owned()), hlc))
+            .collect();
+        drop(reader);
+        all.push((keys.clone(), through));
+        for (keys, through) in all {
+            self.purges.lock().add(&keys, through);
+        }
         self.remove(keys.prefix(), &Purges(vec![(keys.clone(), Hlc(u64::MAX))]))
     }
 

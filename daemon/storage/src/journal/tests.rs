@@ -197,8 +197,21 @@ async fn a_journal_that_cannot_be_written_fails_neither_a_start_nor_a_write() {
 }
 
 #[tokio::test]
+async fn a_gap_ends_after_its_writes_although_the_clock_is_behind() {
+    let dir = tempfile::tempdir().expect("a directory");
+    write(&open(dir.path(), &[]), "c/k", record("a", 1, 1, 1)).await;
+    let written = unix_ms() + 3_600_000;
+    let segments = crate::commit_log::files::list_segments(&dir.path().join("store/log"));
+    let segment = fs::File::open(&segments.expect("listed")[0].path).expect("opened");
+    let time = std::time::UNIX_EPOCH + Duration::from_millis(written);
+    segment.set_modified(time).expect("dated");
+    assert!(complete_since(&open(dir.path(), &["c/"]), "c/") >= written);
+}
+
+#[tokio::test]
 async fn after_a_purge_no_segment_has_the_value_or_gets_it_again() {
-    for rule in ["", "history-purge"] {
+    // in the second case, the value's timestamp is after the purge
+    for (rule, through) in [("", Hlc(1)), ("", Hlc(0)), ("history-purge", Hlc(1))] {
         let dir = tempfile::tempdir().expect("a directory");
         let store = open(dir.path(), &[""]);
         let secret = record("a", 1, 1, 100);
@@ -219,7 +232,7 @@ async fn after_a_purge_no_segment_has_the_value_or_gets_it_again() {
         let (began, purged) = (later(), Keys::Key("secret".into()));
         assert!(is_kept());
         assert_eq!(
-            while_broken(rule, || store.journals().purge(&purged, Hlc(1))).ok(),
+            while_broken(rule, || store.journals().purge(&purged, through)).ok(),
             Some(1)
         );
         assert!(!is_kept());

@@ -145,6 +145,21 @@ async fn a_copy_that_is_restored_over_a_later_store_opens() {
     assert_eq!(reopen(dir.path()).0.stats().keys, 5);
 }
 
+#[tokio::test]
+async fn the_note_of_a_killed_store_does_not_count_for_a_copy_that_is_restored_over_it() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = open(dir.path());
+    fill(&store, 5).await;
+    let path = dir.path().join("store");
+    assert!(last_entry::read(&path).is_some());
+    // file times advance in steps
+    until("the checkpoint is newer", async || {
+        checkpoint::write(&path, 3).expect("written");
+        last_entry::read(&path).is_none()
+    })
+    .await;
+}
+
 /// sled keeps the name of its snapshot as long as little is written.
 #[tokio::test]
 async fn the_note_of_a_close_counts_only_with_its_checkpoint() {

@@ -12,13 +12,13 @@ use super::record_pusher::{RecordPusher, WriteError};
 use crate::SharedNode;
 
 impl RecordPusher {
-    /// Returns when a write quorum of every partition refuses the rounds that this node may have promised. A cluster
-    /// without anchors may have members that do not know the request.
+    /// Returns when a write quorum of every partition refuses the rounds that this node may have promised, and has
+    /// noted the merge in its key history. A cluster without anchors may have members that do not know the request.
     pub(super) async fn push_promises(&self, node: &SharedNode) {
         let round = node.identity.ballot_bound();
         let promise = || async {
             let topology = self.topology();
-            if !topology.accepts_anchors || round == 0 {
+            if !topology.accepts_anchors || (round == 0 && self.total == 0) {
                 return Ok(());
             }
             let partitions = 0..topology.partition_count();
