@@ -125,16 +125,35 @@ async fn a_file_without_its_data_dir_moves_no_node() {
 }
 
 #[tokio::test]
-async fn a_new_relative_directory_is_found_after_either_the_file_or_the_working_directory_has_changed()
- {
+async fn a_new_relative_directory_is_left_behind_by_no_other_working_directory_or_file() {
     let mut node = Scripted::new(&binaries().ringd);
     node.start_in("first", "conf").await;
     write(&node.cluster.api(0), "kept").await;
-    for (working_dir, config_dir) in [("second", "conf"), ("first", "new-conf")] {
-        node.cluster.nodes[0].stop().await;
-        node.start_in(working_dir, config_dir).await;
-        node.has_key().await;
-    }
+    node.cluster.nodes[0].stop().await;
+    let check = |working_dir: &str, config: &str| {
+        let own = &node.cluster.nodes[0];
+        let mut ringd = process::command(&binaries().ringd);
+        ringd.args([
+            "--check",
+            "--config",
+            config,
+            "--node-id",
+            &own.id,
+            "--port",
+            &own.port.to_string(),
+        ]);
+        let ended = ringd.current_dir(node.dir.join(working_dir)).output();
+        ended.expect("it runs").status.code()
+    };
+    fs::write(node.dir.join("first/ringd.toml"), "data_dir = './state'").expect("written");
+    fs::write(node.dir.join("other.toml"), "data_dir = 'other'").expect("written");
+    copy_dir(&node.dir.join("first"), &node.dir.join("clone"));
+    assert_eq!(check("first", "../new-conf/ringd.toml"), Some(2));
+    assert_eq!(check("first", "ringd.toml"), Some(2));
+    assert_eq!(check("first", "../other.toml"), Some(0));
+    assert_eq!(check("clone", "../new-conf/ringd.toml"), Some(0));
+    node.start_in("second", "conf").await;
+    node.has_key().await;
 }
 
 #[tokio::test]
@@ -288,16 +307,17 @@ async fn a_standby_waits_for_the_second_pass_of_a_copy() {
     fs::write(new.join("store/table/large"), vec![0; 16 << 20]).expect("written");
     edit(&cluster, other_directory);
     fails(&cluster, &["start"], "copy the whole data directory").await;
+    fs::rename(&old, old.with_extension("old")).expect("renamed");
+    fails(&cluster, &["start"], "copy the whole data directory").await;
 }
 
 #[tokio::test]
 async fn no_restart_of_all_nodes_applies_an_address_that_leads_elsewhere() {
     let cluster = start(3).await;
-    for address in [
-        format!("localhost:{}", free_port()),
-        cluster.nodes[0].address(),
-    ] {
-        edit(&cluster, |_| format!("advertise = '{address}'"));
+    let unused = format!("advertise = 'localhost:{}'", free_port());
+    let taken = format!("advertise = '{}'", cluster.nodes[0].address());
+    for settings in [&unused, &taken, &format!("{unused}\nbind = '0.0.0.0'")] {
+        edit(&cluster, |_| settings.clone());
         refuses(&cluster, &[ROLLING, CLEAN], "correct advertise").await;
     }
 }

@@ -116,7 +116,12 @@ fn changed(case: &Case, files: &Files) -> Finding {
             "The console restarts only members of the ring. Stop the node, and start it again.",
         );
     }
-    if !any_needs(TakesEffect::Alone) && case.cluster.ring_members().count() >= ROLLING_MEMBERS_MIN
+    // a wrong address cuts the paths that a rolling restart needs
+    let is_advertise =
+        |(_, file): &(_, &ConfigFileStatus)| file.changed.iter().any(|key| key == "advertise");
+    if !any_needs(TakesEffect::Alone)
+        && !files.iter().any(is_advertise)
+        && case.cluster.ring_members().count() >= ROLLING_MEMBERS_MIN
     {
         return finding
             .advise("A rolling restart applies them:")

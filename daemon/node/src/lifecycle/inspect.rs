@@ -1,6 +1,6 @@
 //! Collects what [`preflight`] decides from: the files, the binary on disk and the other members.
 
-use std::time::Duration;
+use std::{net::SocketAddr, path::Path, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use ringd_base::{
@@ -8,7 +8,10 @@ use ringd_base::{
     identity::{IdentityStore, Recorded},
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::{TcpStream, lookup_host},
+    time::timeout,
+};
 
 use super::{
     copies,
@@ -17,7 +20,7 @@ use super::{
 };
 use crate::{
     Node,
-    config::{Config, ConfigFile},
+    config::{Config, ConfigFile, seeds},
     data_dir::{STORE_DIR, blocking, restore_identity_file},
     membership::{
         duplicates,
@@ -68,24 +71,47 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
     check.untrusted = node.access.restart_would_cut_off();
     if let Ok(next) = &check.next
         && next.advertise != check.own.advertise
-        && (next.bind, next.port) == (check.own.bind, check.own.port)
+        && check.own.moves_to(next).is_none()
     {
-        let connected = timeout(CONNECT_TIME, TcpStream::connect(&next.advertise)).await;
-        check.is_misadvertised =
-            !matches!(connected, Ok(Ok(_))) || other_members(node).contains(&next.advertise);
+        let probe = timeout(CONNECT_TIME, leads_to_node(node, next));
+        check.is_misadvertised = probe.await != Ok(true);
     }
     // these take time, and matter only for another data directory
     if let Ok(next) = &check.next
         && next.directory != check.own.directory
     {
         let (own, copy) = (node.config.data_dir.clone(), next.data_dir.clone());
-        let compare = move || copies::is_complete(&own, copy.as_ref());
+        // the original may have left its path
+        let store = Path::new(&copy).join(STORE_DIR);
+        let compare =
+            move || copies::is_complete(&own, copy.as_ref()) && ringd_storage::looks_closed(&store);
         check.is_partial_copy = !blocking("comparing the stores", compare)
             .await
             .is_ok_and(|is_complete| is_complete);
         check.has_replicas = has_replicas(node).await;
     }
     check
+}
+
+/// Whether the members would reach this node at the new address of `next`, as far as this machine can tell.
+async fn leads_to_node(node: &Node, next: &Start) -> bool {
+    let resolve = async |address: &str| -> Vec<SocketAddr> {
+        lookup_host(address).await.into_iter().flatten().collect()
+    };
+    let (old, new) = (
+        resolve(&node.config.advertise).await,
+        resolve(&next.advertise).await,
+    );
+    let is_loopback = |all: &[SocketAddr]| all.iter().all(|at| at.ip().is_loopback());
+    let others = other_members(node);
+    if others.contains(&next.advertise)
+        || (!others.is_empty() && is_loopback(&new) && !is_loopback(&old))
+    {
+        return false;
+    }
+    new.iter()
+        .any(|at| seeds::leads_here(*at, next.bind, next.port))
+        || TcpStream::connect(&new[..]).await.is_ok()
 }
 
 /// See [`Check::has_replicas`]. The node asks again when it has stopped. So of several nodes that leave their directories
