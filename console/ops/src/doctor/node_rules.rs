@@ -110,10 +110,21 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         Some(seed) => {
             // the members may know it by an earlier address
             let (node, at) = (id.clone(), status.node.address.clone());
-            vec![
-                Fix::advice("If it belongs to this cluster, give it a seed that works:"),
-                case.run(Operation::Seed { node, at, seed }),
-            ]
+            let is_seed_in_standby = |(_, own): &(&NodeId, &StatusResponse)| {
+                own.node.address == seed && own.node.lifecycle == Lifecycle::Standby
+            };
+            match case.answering().find(is_seed_in_standby) {
+                Some((member, _)) => vec![
+                    Fix::advice(format!(
+                        "If it belongs to this cluster, start {member} first, which admits no node in standby:"
+                    )),
+                    case.run(Operation::Start(vec![member.clone()])),
+                ],
+                None => vec![
+                    Fix::advice("If it belongs to this cluster, give it a seed that works:"),
+                    case.run(Operation::Seed { node, at, seed }),
+                ],
+            }
         }
         None => match case.known_seed(id) {
             Some(seed) => vec![case.curl(&[], &format!("{seed}/gossip/status"))],

@@ -97,7 +97,12 @@ impl Runner {
             .members()
             .filter(|(target, _)| open.contains(&target.id));
         let answers = sent.map(|(target, view)| {
-            let old = view.map_or(0, |v| v.status.node.generation);
+            // in a takeover, a node that was in standby already starts in that generation
+            let old = view.map_or(0, |view| {
+                let own = &view.status.node;
+                own.generation
+                    .saturating_sub((own.lifecycle == Lifecycle::Standby).into())
+            });
             let others = before.targets.iter().filter(|t| *t != target);
             let others = others.map(|t| t.advertised.clone()).collect();
             let line = start_node(&orders, target, old, others);
