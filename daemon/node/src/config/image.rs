@@ -65,12 +65,12 @@ fn check_volume_of_file(layers: &Layers, usual: &Path) -> Result<(), Failure> {
             .find_map(|dir| statx(CWD, dir, AtFlags::empty(), StatxFlags::MNT_ID).ok())?;
         Some((found.stx_dev_major, found.stx_dev_minor, found.stx_mnt_id))
     };
-    let [variable, file] = layers
-        .variable_and_file("data_dir")
+    let [flag, variable, file] = layers
+        .of_each_source("data_dir")
         .map(|text| text.map(PathBuf::from));
     let is_volume = |dir: &Path| dir.is_absolute() && mount(dir) != mount(Path::new("/"));
-    let is_unused =
-        variable.as_deref() == Some(usual) && format_of(usual).is_none() && !is_volume(usual);
+    let is_chosen = flag.is_none() && variable.as_deref() == Some(usual);
+    let is_unused = is_chosen && format_of(usual).is_none() && !is_volume(usual);
     match file.filter(|dir| is_unused && is_volume(dir)) {
         Some(dir) => Err(Failure::Usage(format!(
             "the image's RINGD_DATA_DIR overrides data_dir of the config file, and {} is no volume; set RINGD_DATA_DIR={}",
@@ -165,6 +165,9 @@ mod tests {
             let layers = Layers::load([].into(), &environment, file.path().to_str()).expect("read");
             let checked = check_volume_of_file(&layers, Path::new(usual));
             assert_eq!(checked.is_ok(), starts, "{usual} {variable} {in_file}");
+            let flags = [("data_dir".to_owned(), vec![in_file.to_owned()])].into();
+            let layers = Layers::load(flags, &environment, file.path().to_str()).expect("read");
+            assert!(check_volume_of_file(&layers, Path::new(usual)).is_ok());
         }
     }
 

@@ -98,8 +98,7 @@ pub(super) fn joined(given: &[Given]) -> String {
 /// Texts by setting key, as they came from one source.
 pub type Layer = BTreeMap<String, Vec<Given>>;
 
-/// The places of the variables and the config file among the sources, after the flags.
-const VARIABLES: usize = 1;
+/// The place of the config file among the sources, after flags and variables.
 const FILE: usize = 2;
 
 /// All sources, strongest first.
@@ -152,8 +151,9 @@ impl Layers {
         Ok(this)
     }
 
-    pub(super) fn variable_and_file(&self, key: &str) -> [Option<String>; 2] {
-        [VARIABLES, FILE].map(|source| Some(joined(self.sources.get(source)?.get(key)?)))
+    /// The texts of the flag, the variable and the config file.
+    pub(super) fn of_each_source(&self, key: &str) -> [Option<String>; 3] {
+        std::array::from_fn(|source| Some(joined(self.sources.get(source)?.get(key)?)))
     }
 
     /// The keys whose text in the config file is not in effect.
