@@ -93,7 +93,7 @@ impl Journals {
     /// entries that had one. Blocking.
     pub fn purge(&self, keys: &Keys, through: Hlc) -> io::Result<u64> {
         // a clock that was ahead has given these keys later timestamps, which their current values may still have
-        let reader = self.reader(keys.prefix(), true);
+        let reader = self.reader(keys.prefix(), false);
         let ahead = reader
             .keys(None)
             .flatten()
