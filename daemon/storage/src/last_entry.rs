@@ -19,6 +19,7 @@ use std::{
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     sync::atomic::{AtomicU32, Ordering},
+    time::SystemTime,
 };
 
 use crate::{
@@ -93,13 +94,19 @@ pub fn looks_closed(dir: &Path) -> bool {
     matches!(read(dir), Some(LastEntry::Closed { .. })) && table >= u64_at(&bytes, 16).map(second)
 }
 
-/// Either that checkpoint covers the note, or it is of a copy that was restored over the store, or of another release.
+/// Then that checkpoint is of a copy that was restored over the store, or of another release.
 /// The times say nothing if the note is a copy itself, and so has another inode.
 fn is_older_than_checkpoint(dir: &Path, inode: u32) -> Option<bool> {
     let note = dir.join(NAME).metadata().ok()?;
     let checkpoint = dir.join(checkpoint::NAME).metadata().ok()?;
     let changed = |file: &fs::Metadata| (file.ctime(), file.ctime_nsec());
     Some(note.ino() as u32 == inode && changed(&checkpoint) > changed(&note))
+}
+
+/// After a checkpoint, which does not cover the entries that were synced while it ran.
+pub(crate) fn outlast_checkpoint(dir: &Path) {
+    let note = File::options().write(true).open(dir.join(NAME));
+    drop(note.and_then(|note| note.set_modified(SystemTime::now())));
 }
 
 /// Keeps the note current while the store is open.
