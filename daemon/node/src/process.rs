@@ -8,7 +8,7 @@ use ringd_redis::Scripts;
 use crate::{
     Build,
     config::Config,
-    lifecycle::{binary::BinaryFile, hold::Hold},
+    lifecycle::{binary::BinaryFile, hold::Hold, start_report::Inode},
     status::metrics::Metrics,
     usage::Recorder,
 };
@@ -22,6 +22,8 @@ pub struct Restarted {
     pub seeds: Option<Vec<String>>,
     /// The last entry in the log of the data directory that the restart has left; 0 if it has kept that.
     pub left_lsn: u64,
+    /// The data directory that the restart has found to be an unfinished copy.
+    pub partial_copy: Option<Inode>,
     /// What the restart could not apply, and why.
     pub failure: Option<String>,
 }

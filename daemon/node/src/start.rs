@@ -84,7 +84,10 @@ pub async fn start(
     };
     let store = isolated_store(node).await?;
     let has_replicas = !inspect::other_members(node).is_empty();
-    if step == Step::Return && has_replicas && store.last_lsn() < node.restarted.left_lsn {
+    let partial_copy = node.restarted.partial_copy;
+    let is_outdated = store.last_lsn() < node.restarted.left_lsn
+        || (partial_copy.is_some() && partial_copy == node.start.directory);
+    if step == Step::Return && has_replicas && is_outdated {
         return duplicates::mark_outdated(node).await;
     }
     // before other nodes can connect: they must not read data of the old cluster

@@ -208,6 +208,7 @@ fn restarted(left: &mut Leftovers, ticket: Option<&StandbyTicket>) -> Restarted 
         members: left.handover.members.clone(),
         seeds: left.handover.seeds.take(),
         left_lsn: left.handover.lsn * u64::from(left.handover.changes_directory),
+        partial_copy: left.handover.partial_copy,
         failure: left.failure.take(),
     }
 }
@@ -223,6 +224,7 @@ fn handover(node: &Node, restart: &Restart, earlier: Handover) -> Handover {
         lsn: node.stage().store().map_or(earlier.lsn, Store::last_lsn),
         changes_directory: restart.leaves_directory_of(&node.start)
             || (earlier.changes_directory && node.stage().store().is_none()),
+        partial_copy: restart.partial_copy(),
     }
 }
 

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::start_report::inode_at;
 use crate::data_dir::STORE_DIR;
 
 /// The parts of a store that a complete copy has. The rest is small, or can be made again.
@@ -14,7 +15,13 @@ const STORE_PARTS: [&str; 2] = ["log", "table"];
 
 /// Takes two data directories. Blocking.
 pub fn is_complete(original: &Path, copy: &Path) -> bool {
+    let is_in_place = inode_at(original) == inode_at(copy);
+    let store = copy.join(STORE_DIR);
     let (original, copy) = (store_files(original), store_files(copy));
+    // nothing is left of a store that was moved or replaced
+    if original.is_empty() || is_in_place {
+        return ringd_storage::looks_closed(&store);
+    }
     let is_current = |(old, new): (&fs::Metadata, &fs::Metadata)| {
         // some tools and file systems keep only whole seconds, or microseconds
         let unit = [1_000_000_000, 1000]
@@ -24,9 +31,7 @@ pub fn is_complete(original: &Path, copy: &Path) -> bool {
         let time = |file: &fs::Metadata| (file.mtime(), file.mtime_nsec() / unit);
         old.len() == new.len() && time(new) >= time(old)
     };
-    // nothing is left of a store that was moved
-    original.is_empty()
-        || (original.keys().eq(copy.keys()) && original.values().zip(copy.values()).all(is_current))
+    original.keys().eq(copy.keys()) && original.values().zip(copy.values()).all(is_current)
 }
 
 /// What cannot be read counts as empty.
@@ -70,6 +75,16 @@ mod tests {
                 .expect("dated");
         }
         dir
+    }
+
+    /// As after a close on a full disk.
+    #[test]
+    fn only_a_copy_without_its_original_needs_the_note_of_a_clean_close() {
+        let files = [("log/1.log", 9, 1500), ("last-entry", 32, 1500)];
+        let (original, copy) = (directory(&files), directory(&files));
+        assert!(is_complete(original.path(), copy.path()));
+        assert!(!is_complete(directory(&[]).path(), copy.path()));
+        assert!(!is_complete(copy.path(), copy.path()));
     }
 
     #[test]

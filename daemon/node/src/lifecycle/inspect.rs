@@ -1,6 +1,6 @@
 //! Collects what [`preflight`] decides from: the files, the binary on disk and the other members.
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use ringd_base::{
@@ -81,10 +81,7 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
         && next.directory != check.own.directory
     {
         let (own, copy) = (node.config.data_dir.clone(), next.data_dir.clone());
-        // the original may have left its path
-        let store = Path::new(&copy).join(STORE_DIR);
-        let compare =
-            move || copies::is_complete(&own, copy.as_ref()) && ringd_storage::looks_closed(&store);
+        let compare = move || copies::is_complete(&own, copy.as_ref());
         check.is_partial_copy = !blocking("comparing the stores", compare)
             .await
             .is_ok_and(|is_complete| is_complete);

@@ -250,7 +250,7 @@ fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), 
             "its data directory was replaced with one that lacks the latest writes; to restore a backup, stop the node and start it"
         }
         (true, true) => {
-            "its new data_dir lacks the latest writes or has leftover files; empty it, and copy the whole data directory again"
+            "its new data_dir lacks the latest writes or differs from the old one; wait until the copy or move has ended, or copy the whole data directory to a new place"
         }
         (true, false) => {
             "its new data_dir lacks the latest writes; stop it and move its data there"

@@ -11,7 +11,7 @@ use ringd_base::{failpoints::broken, failure::Failure, lifecycle::facts::Process
 
 use super::{
     preflight::{self, Changes, Check, RestartKind},
-    start_report::Start,
+    start_report::{Inode, Start},
     ticket::StandbyTicket,
 };
 
@@ -470,6 +470,12 @@ impl Restart {
     pub fn leaves_directory_of(&self, own: &Start) -> bool {
         let next = self.approval.as_ref();
         next.is_some_and(|(next, _)| next.directory != own.directory)
+    }
+
+    /// The approved data directory, if it is an unfinished copy.
+    pub fn partial_copy(&self) -> Option<Inode> {
+        let (next, _) = self.approval.as_ref()?;
+        next.directory.filter(|_| self.is_partial_copy)
     }
 
     /// Both were accepted, so the next process does both.

@@ -3,7 +3,8 @@
 use ringmaster_shared::api::admin::{STANDBY_SECONDS_DEFAULT, STANDBY_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
-use crate::{config::STANDBY_VARIABLE, lifecycle::lease::CarriedLease};
+use super::{lease::CarriedLease, start_report::Inode};
+use crate::config::STANDBY_VARIABLE;
 
 /// Carries a [`Handover`] across one `exec`. Earlier versions would report an unknown `RINGD_` variable.
 pub const HANDOVER_VARIABLE: &str = "_RINGD_PREVIOUS";
@@ -20,6 +21,8 @@ pub struct Handover {
     pub lsn: u64,
     /// The next process has another data directory, which is outdated unless it has that entry.
     pub changes_directory: bool,
+    /// That directory, if it is an unfinished copy. It may have the entry, and still lack large values.
+    pub partial_copy: Option<Inode>,
 }
 
 impl Handover {
