@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmaster_shared::{
-    api::health::PathFault, event::Severity, id::NodeId, member::MemberStatus,
+    api::health::{PathFault, StatusResponse},
+    event::Severity,
+    id::NodeId,
+    member::{Lifecycle, MemberStatus},
 };
 
 use super::{
@@ -14,7 +17,12 @@ use super::{
     fix::Fix,
 };
 use crate::{
-    cluster::{CutPath, paths::stopped_paths, same_address},
+    cluster::{
+        CutPath,
+        members::RETURNS_S,
+        paths::{stopped_paths, uptime_s},
+        same_address,
+    },
     format,
 };
 
@@ -27,6 +35,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         .iter()
         .partition(|cut| new_address(case, cut).is_some());
     found.extend(to_old_addresses.first().and_then(|cut| moved(case, cut)));
+    found.extend(case.answering().filter_map(|(_, own)| unlisted(case, own)));
     for code in [
         Code::HandshakeRefused,
         Code::LargeMessagesLost,
@@ -64,6 +73,27 @@ fn moved(case: &Case, cut: &CutPath) -> Option<Finding> {
         "Add {address} to the seeds of {from}, and restart {from}."
     ));
     Some(finding.since(cut.since))
+}
+
+/// Members do not store the address of a candidate. After their restart, only the candidate can make contact.
+fn unlisted(case: &Case, own: &StatusResponse) -> Option<Finding> {
+    let id = &own.node.id;
+    if own.node.lifecycle != Lifecycle::Candidate || case.cluster.is_foreign(own) {
+        return None;
+    }
+    let member = case.cluster.serving_with(id, case.now_ms).next()?;
+    if case.cluster.member(id).is_some() || uptime_s(own).min(uptime_s(member)) < RETURNS_S {
+        return None;
+    }
+    let (title, address) = (
+        format!("{id} has lost contact with its cluster"),
+        &member.node.address,
+    );
+    let finding = Finding::warning(Code::PathCut, title)
+        .explain("It is a candidate, and holds no data. The members do not list it, so it cannot forward requests.")
+        .advise(format!("Add {address} to the seeds of {id}, and restart {id}."))
+        .advise("If it has that seed, check that UDP and TCP pass between the two.");
+    Some(finding.caused_by([id]))
 }
 
 fn code_of(cut: &CutPath) -> Code {

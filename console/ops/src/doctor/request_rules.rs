@@ -232,7 +232,9 @@ fn explains(case: &Case, finding: &Finding, id: &NodeId, code: Option<ErrorCode>
         Code::QuorumLost | Code::WriteQuorumLost => true,
         // as an error, it takes the place of the finding about the quorum
         Code::NodeStandby | Code::RefillBlocked => finding.severity == Severity::Error,
-        Code::HandshakeRefused | Code::LargeMessagesLost | Code::PathCut => case.is_in_cut(id),
+        Code::HandshakeRefused | Code::LargeMessagesLost | Code::PathCut => {
+            case.is_in_cut(id) || case.cluster.member(id).is_none()
+        }
         Code::NodeWontJoin => case
             .answer_of(id)
             .is_some_and(|own| own.node.lifecycle == Lifecycle::Joining),

@@ -2,6 +2,7 @@
 
 mod acceptors;
 mod access;
+mod candidates;
 mod commands;
 mod containers;
 mod culprits;
