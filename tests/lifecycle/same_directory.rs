@@ -312,6 +312,29 @@ async fn a_standby_waits_for_the_second_pass_of_a_copy() {
 }
 
 #[tokio::test]
+async fn a_copy_with_the_whole_log_but_without_large_values_is_re_replicated() {
+    let mut cluster = start(3).await;
+    let (before, large) = (cluster.statuses().await, json!("x".repeat(900_000)));
+    let reply = cluster.api(0).put("large", &large).await;
+    assert_eq!(reply.expect("a response").status, 200);
+    succeeds(&cluster, &["repair"]).await;
+    succeeds(&cluster, STANDBY).await;
+    let new = cluster.data_dir(0).with_extension("new");
+    copy_dir(&cluster.data_dir(0), &new);
+    let bodies = new.join("store/table/bodies");
+    fs::remove_dir_all(&bodies).expect("removed");
+    fs::create_dir(&bodies).expect("created");
+    edit(&cluster, |node| match node.id.as_str() {
+        "node-1" => other_directory(node),
+        _ => String::new(),
+    });
+    succeeds(&cluster, &["start", "node-1"]).await;
+    cluster.nodes[0].logs(EventCode::StorageRecovered).await;
+    cluster.agree().await;
+    same_cluster_with_data(&cluster, &before).await;
+}
+
+#[tokio::test]
 async fn no_restart_of_all_nodes_applies_an_address_that_leads_elsewhere() {
     let cluster = start(3).await;
     let unused = format!("advertise = 'localhost:{}'", free_port());
@@ -320,6 +343,22 @@ async fn no_restart_of_all_nodes_applies_an_address_that_leads_elsewhere() {
         edit(&cluster, |_| settings.clone());
         refuses(&cluster, &[ROLLING, CLEAN], "correct advertise").await;
     }
+}
+
+#[tokio::test]
+async fn a_restart_of_one_node_fails_if_no_member_reaches_its_new_address() {
+    let mut cluster = start(3).await;
+    let advertise = |port: u16| {
+        edit(&cluster, |node| match node.id.as_str() {
+            "node-1" => format!("advertise = '127.0.0.1:{port}'"),
+            _ => String::new(),
+        });
+    };
+    advertise(free_port());
+    fails(&cluster, SINGLE, "correct advertise").await;
+    advertise(cluster.nodes[0].port);
+    succeeds(&cluster, SINGLE).await;
+    cluster.agree().await;
 }
 
 #[tokio::test]

@@ -1,6 +1,9 @@
 //! Waits until an admin command has had its effect on a single node. Other members may be down in the meantime.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use ringmaster_client::Client;
 use ringmaster_shared::{
@@ -16,13 +19,14 @@ use super::{
     runner::poll_pause,
 };
 use crate::{
-    cluster::state::describe_state,
-    collect::{Collector, Snapshot},
+    cluster::{paths::takes_part, state::describe_state},
+    collect::{Collector, Probes, Snapshot},
     operations::order::{NodeOrder, NodeResult},
 };
 
 /// A peer that has not seen an effect by then is cut off, which is no failure of the command.
 pub(crate) const SEEN_WITHIN: Duration = Duration::from_secs(10);
+const NEW_ADDRESS_PROBED_FOR: Duration = Duration::from_secs(2);
 
 /// Returns the state of the node once the next command can rely on it, or why it has not reached that. `None` for an
 /// order whose response already shows its effect. `before` was taken before the order.
@@ -65,6 +69,7 @@ pub async fn wait_for_effect(
     }
     let collector = Collector::new(&client.with_endpoints(&addresses)).expecting(&members);
     let (began, mut timeout) = (Instant::now(), GateTimeout::new(Duration::ZERO));
+    let mut new_address = NewAddress::default();
     loop {
         let mut now = collector.endpoints().await;
         now.targets.clone_from(&members);
@@ -74,7 +79,16 @@ pub async fn wait_for_effect(
         {
             target.address.clone_from(new);
         }
-        let gate = gate(before, &now, node, began.elapsed());
+        let mut gate = gate(before, &now, node, began.elapsed());
+        let address = |snapshot: &Snapshot| Some(snapshot.status_of(node)?.node.address.clone());
+        if *order == NodeOrder::Restart
+            && address(&now).is_some_and(|at| Some(at) != address(before))
+        {
+            collector.probe_paths(&mut now, Probes::All).await;
+            gate = new_address
+                .gate(&now, node, began.elapsed())
+                .unwrap_or(gate);
+        }
         if let Gate::Met(state) = gate {
             return Some(Ok(match (order, &sent.moves_to) {
                 // a node in standby does not gossip, so the other endpoints still report its old address
@@ -88,6 +102,39 @@ pub async fn wait_for_effect(
             return Some(Err(why));
         }
         tokio::time::sleep(poll_pause(began)).await;
+    }
+}
+
+/// The members hear a node's gossip even if its new address leads nowhere. They then mark it dead and alive by turns,
+/// and probe it only while they consider it alive, so one look proves nothing.
+#[derive(Default)]
+struct NewAddress {
+    first_look: Option<Duration>,
+    /// The members whose probe of it has failed.
+    failed: BTreeSet<NodeId>,
+}
+
+impl NewAddress {
+    /// `None` if the address gives no reason to wait or to fail.
+    fn gate(&mut self, now: &Snapshot, node: &NodeId, waited: Duration) -> Option<Gate> {
+        let address = &now.status_of(node)?.node.address;
+        let cuts = now.failed_paths.iter();
+        let cuts = cuts.filter(|cut| cut.to == *node && cut.address == *address);
+        self.failed.extend(cuts.map(|cut| cut.from.clone()));
+        let peers = now
+            .answering()
+            .filter(|(peer, view)| peer.id != *node && takes_part(view.status.node.lifecycle));
+        let peers: Vec<_> = peers.map(|(peer, _)| &peer.id).collect();
+        if peers.is_empty() {
+            return None;
+        }
+        if peers.iter().all(|peer| self.failed.contains(*peer)) {
+            return Some(Gate::Failed(format!(
+                "restarted, but no member reaches it at {address}; correct advertise or open that port, and restart it again"
+            )));
+        }
+        let is_early = waited < *self.first_look.get_or_insert(waited) + NEW_ADDRESS_PROBED_FOR;
+        is_early.then(|| Gate::Waiting(format!("the members probe {address}")))
     }
 }
 
