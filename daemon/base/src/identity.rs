@@ -136,6 +136,7 @@ pub struct IdentityStore {
 struct Inner {
     node_id: NodeId,
     generation: Generation,
+    last_generation: Generation,
     file: IdentityFile,
     // locks are taken in this order
     /// See [`Turn`].
@@ -184,6 +185,7 @@ impl IdentityStore {
             state.actor_epoch = now.max(state.actor_epoch.saturating_add(1));
             state.dots_leased_to = 0;
         }
+        let last_generation = state.leased_generation.saturating_sub(GENERATIONS_LEASED);
         let generation = now.max(state.leased_generation.saturating_add(1));
         state.leased_generation = generation.saturating_add(GENERATIONS_LEASED);
         // an older copy of the data directory has an older lease, but the clock has moved past the dots used since
@@ -207,6 +209,7 @@ impl IdentityStore {
         let inner = Inner {
             node_id: node_id.clone(),
             generation,
+            last_generation,
             file,
             turn: Arc::default(),
             leasing: Mutex::default(),
@@ -241,6 +244,11 @@ impl IdentityStore {
 
     pub fn generation(&self) -> Generation {
         self.inner.generation
+    }
+
+    /// The generation that has opened this directory before, unless it has called [`Self::start_above`].
+    pub fn last_generation(&self) -> Generation {
+        self.inner.last_generation
     }
 
     /// The wall clock, or a later time that is known to have passed: many machines start with the clock

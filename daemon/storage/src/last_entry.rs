@@ -8,19 +8,21 @@
 //! only until sled opens the table again.
 //!
 //! ```text
-//! note = lsn u64 | store u32 | boot u32 | table modified u64 | table snapshots u32 | crc u32
+//! note = lsn u64 | store u32 | boot u32 | table modified u64 | table snapshots or generation u32 | crc u32
 //! ```
 //!
-//! While the store is open, `table modified` is 0, and `table snapshots` has the inode of the note's file.
+//! While the store is open, `table modified` is 0, and the next field has the low bits of the node's generation.
 
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::{FileExt, MetadataExt},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU32, Ordering},
-    time::SystemTime,
 };
+
+use parking_lot::Mutex;
+use ringmaster_shared::id::Generation;
 
 use crate::{
     checkpoint,
@@ -39,7 +41,11 @@ pub(crate) enum LastEntry {
     /// The log ends here, and a checkpoint covers it. `is_synced`: sled has not written since.
     Closed { lsn: u64, is_synced: bool },
     /// The log reaches at least this far.
-    Open { lsn: u64, is_same_boot: bool },
+    Open {
+        lsn: u64,
+        is_same_boot: bool,
+        generation: u32,
+    },
 }
 
 impl LastEntry {
@@ -47,6 +53,12 @@ impl LastEntry {
         match self {
             Self::Closed { lsn, .. } | Self::Open { lsn, .. } => lsn,
         }
+    }
+
+    /// Whether another generation than `last` has written it. Then a copy was restored over the store, or an earlier
+    /// release has run since.
+    pub fn is_left_over(self, last: Generation) -> bool {
+        matches!(self, Self::Open { generation, .. } if generation != last as u32)
     }
 }
 
@@ -70,8 +82,12 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     let (lsn, modified) = (u64_at(&bytes, 0)?, u64_at(&bytes, 16)?);
     if modified == 0 {
         let is_same_boot = !boot().is_empty() && u32_at(&bytes, 12)? == tag(&boot());
-        let is_left_over = is_older_than_checkpoint(dir, u32_at(&bytes, 24)?) == Some(true);
-        return (!is_left_over).then_some(LastEntry::Open { lsn, is_same_boot });
+        let generation = u32_at(&bytes, 24)?;
+        return Some(LastEntry::Open {
+            lsn,
+            is_same_boot,
+            generation,
+        });
     }
     // with another checkpoint or other snapshots, a release has run since, or the operator has restored a copy
     if matches!(checkpoint::read(dir), Ok(Some(at)) if at != lsn) {
@@ -82,33 +98,6 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     (table.snapshots == u32_at(&bytes, 24)?).then_some(LastEntry::Closed { lsn, is_synced })
 }
 
-/// Whether the files in `dir` are those of a clean close, and not those of a running store or an unfinished copy. A
-/// store without a note gives no reason for doubt.
-pub fn looks_closed(dir: &Path) -> bool {
-    let Ok(bytes) = fs::read(dir.join(NAME)) else {
-        return true;
-    };
-    // a copy may have only whole seconds
-    let second = |nanos: u64| nanos / 1_000_000_000;
-    let table = TableStamp::of(&dir.join("table")).map(|table| second(table.modified));
-    matches!(read(dir), Some(LastEntry::Closed { .. })) && table >= u64_at(&bytes, 16).map(second)
-}
-
-/// Then that checkpoint is of a copy that was restored over the store, or of another release.
-/// The times say nothing if the note is a copy itself, and so has another inode.
-fn is_older_than_checkpoint(dir: &Path, inode: u32) -> Option<bool> {
-    let note = dir.join(NAME).metadata().ok()?;
-    let checkpoint = dir.join(checkpoint::NAME).metadata().ok()?;
-    let changed = |file: &fs::Metadata| (file.ctime(), file.ctime_nsec());
-    Some(note.ino() as u32 == inode && changed(&checkpoint) > changed(&note))
-}
-
-/// After a checkpoint, which does not cover the entries that were synced while it ran.
-pub(crate) fn outlast_checkpoint(dir: &Path) {
-    let note = File::options().write(true).open(dir.join(NAME));
-    drop(note.and_then(|note| note.set_modified(SystemTime::now())));
-}
-
 /// Keeps the note current while the store is open.
 pub(crate) struct Recorder {
     path: PathBuf,
@@ -116,27 +105,23 @@ pub(crate) struct Recorder {
     file: Option<File>,
     store: AtomicU32,
     boot: u32,
-    while_open: TableStamp,
+    /// The last entry, and the generation. Locked while the note is written.
+    open: Mutex<(u64, Generation)>,
 }
 
 impl Recorder {
     /// Durably withdraws the note of a clean close, because the log is about to grow beyond `lsn`.
-    pub fn open(dir: &Path, lsn: u64) -> Self {
+    pub fn open(dir: &Path, lsn: u64, generation: Generation) -> Self {
         let path = dir.join(NAME);
-        let file = open(&path).ok();
-        let inode = path.metadata().map_or(0, |found| found.ino());
         let recorder = Self {
-            file,
-            while_open: TableStamp {
-                modified: 0,
-                snapshots: inode as u32,
-            },
+            file: open(&path).ok(),
+            open: Mutex::new((lsn, generation)),
             path,
             store: AtomicU32::new(store_tag(dir)),
             boot: tag(&boot()),
         };
         let write = |file: &File| {
-            file.write_all_at(&recorder.encode(lsn, recorder.while_open), 0)?;
+            file.write_all_at(&recorder.encode(lsn, 0, generation as u32), 0)?;
             file.sync_data()
         };
         if recorder
@@ -154,27 +139,38 @@ impl Recorder {
         self.store.store(tag(id), Ordering::Relaxed);
     }
 
+    /// Call it only while the store is open.
+    pub fn set_generation(&self, generation: Generation) {
+        self.update(|open| open.1 = generation);
+    }
+
     /// The entries up to `lsn` are synced.
     pub fn record(&self, lsn: u64) {
+        self.update(|open| open.0 = lsn);
+    }
+
+    fn update(&self, change: impl FnOnce(&mut (u64, Generation))) {
+        let mut open = self.open.lock();
+        change(&mut open);
         if let Some(file) = &self.file {
-            drop(file.write_all_at(&self.encode(lsn, self.while_open), 0));
+            drop(file.write_all_at(&self.encode(open.0, 0, open.1 as u32), 0));
         }
     }
 
     /// A checkpoint covers the whole log, which ends at `lsn`.
     pub fn close(&self, lsn: u64, table: TableStamp) {
         // by its name, in case it was deleted
-        let note = self.encode(lsn, table);
+        let note = self.encode(lsn, table.modified, table.snapshots);
         drop(open(&self.path).and_then(|file| file.write_all_at(&note, 0)));
     }
 
-    fn encode(&self, lsn: u64, table: TableStamp) -> [u8; LEN] {
+    fn encode(&self, lsn: u64, modified: u64, snapshots_or_generation: u32) -> [u8; LEN] {
         let mut note = [0; LEN];
         note[..8].copy_from_slice(&lsn.to_le_bytes());
         note[8..12].copy_from_slice(&self.store.load(Ordering::Relaxed).to_le_bytes());
         note[12..16].copy_from_slice(&self.boot.to_le_bytes());
-        note[16..24].copy_from_slice(&table.modified.to_le_bytes());
-        note[24..28].copy_from_slice(&table.snapshots.to_le_bytes());
+        note[16..24].copy_from_slice(&modified.to_le_bytes());
+        note[24..28].copy_from_slice(&snapshots_or_generation.to_le_bytes());
         let crc = crc32fast::hash(&note[..LEN - 4]);
         note[LEN - 4..].copy_from_slice(&crc.to_le_bytes());
         note
@@ -198,9 +194,15 @@ mod tests {
         fs::create_dir(&table).expect("made");
         let db = File::create(table.join("db")).expect("created");
         let note = || read(dir.path());
-        let open = |lsn, is_same_boot| Some(LastEntry::Open { lsn, is_same_boot });
+        let open = |lsn, is_same_boot| {
+            Some(LastEntry::Open {
+                lsn,
+                is_same_boot,
+                generation: 5,
+            })
+        };
         let closed = |lsn, is_synced| Some(LastEntry::Closed { lsn, is_synced });
-        let mut recorder = Recorder::open(dir.path(), 3);
+        let mut recorder = Recorder::open(dir.path(), 3, 5);
         assert_eq!(note(), open(3, true));
         recorder.boot = tag("an earlier boot");
         recorder.record(6);

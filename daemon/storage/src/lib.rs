@@ -68,7 +68,7 @@ use parking_lot::Mutex;
 use ringd_base::jobs::Jobs;
 use ringmaster_shared::{
     clock::Hlc,
-    id::PartitionId,
+    id::{Generation, PartitionId},
     key::Key,
     version::{Record, Value},
 };
@@ -99,7 +99,6 @@ pub use self::answers::{
 pub use self::change_buffer::{ChangeCursor, Changes};
 pub use self::deadlines::Deadline;
 pub use self::digest::BRANCHES;
-pub use self::last_entry::looks_closed;
 pub use self::proposals::ProposalPage;
 pub use self::sizes::{SizedKey, Visit};
 pub use self::space::guard::{free_bytes, is_full};
@@ -125,6 +124,8 @@ pub struct StoreConfig {
     /// Paces the compaction.
     pub jobs: Jobs,
     pub history: JournalConfig,
+    /// The generation that has used the data directory before this one; see [`Store::set_generation`].
+    pub last_generation: Generation,
 }
 
 impl StoreConfig {
@@ -215,7 +216,7 @@ impl Store {
         core.last_lsn.store(applied, Ordering::Release);
         let guard = Arc::new(recovered.guard);
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS);
-        let last_entry = Arc::new(Recorder::open(&config.dir, applied));
+        let last_entry = Arc::new(Recorder::open(&config.dir, applied, config.last_generation));
         let journals = Arc::new(Journals::open(
             &config.dir,
             config.history.clone(),
@@ -507,6 +508,11 @@ impl Store {
         })?;
         self.inner.last_entry.set_store(id);
         Ok(())
+    }
+
+    /// After a crash, the store notices a shortened log only if it is opened with this as its `last_generation`.
+    pub fn set_generation(&self, generation: Generation) {
+        self.inner.last_entry.set_generation(generation);
     }
 
     /// The ID from [`Self::mark_in_use`], if there is one.

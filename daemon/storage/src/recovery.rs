@@ -171,7 +171,8 @@ pub(super) fn recover(
     // at most three attempts: as it is, with a rebuilt table, empty
     let mut rebuilt = false;
     loop {
-        let last_entry = last_entry::read(&layout.dir);
+        let last_entry =
+            last_entry::read(&layout.dir).filter(|note| !note.is_left_over(config.last_generation));
         fs::create_dir_all(&layout.log).map_err(|e| layout.error(e.to_string()))?;
         sync_dir(&layout.dir).map_err(|e| layout.error(e.to_string()))?;
         let trouble = match attempt(config, &layout, last_entry, disk) {

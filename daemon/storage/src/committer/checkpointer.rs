@@ -17,7 +17,6 @@ use crate::{
     StoreConfig, checkpoint,
     commit_log::files::LogFiles,
     core::Core,
-    last_entry,
     space::guard::{Guard, is_full},
     summary::{self, Summary},
     table::TableError,
@@ -272,7 +271,6 @@ impl Checkpointer {
                 CheckpointFailure::Broken(why)
             }
         })?;
-        last_entry::outlast_checkpoint(&self.dir);
         self.write_summary(&summary);
         self.guard.mark_durable(lsn);
         let tight = self.guard.is_read_only();
@@ -347,22 +345,6 @@ mod tests {
         assert!(summary::read(dir.path()).is_none());
         let written = checkpoint::read(dir.path());
         assert!(matches!(written, Ok(None)), "the log has to be replayed");
-    }
-
-    /// It may name entries that were synced during the checkpoint.
-    #[test]
-    fn the_note_of_the_last_entry_counts_after_a_checkpoint() {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let config = crate::tests::config(dir.path());
-        let checkpointer = checkpointer(&config, 7);
-        last_entry::Recorder::open(&config.dir, 9);
-        let changed = |name| config.dir.join(name).metadata()?.modified();
-        let noted = changed(last_entry::NAME).expect("a note");
-        while changed(checkpoint::NAME).ok() <= Some(noted) {
-            assert!(checkpointer.checkpoint().is_ok());
-        }
-        let note = last_entry::read(&config.dir);
-        assert_eq!(note.map(last_entry::LastEntry::lsn), Some(9));
     }
 
     #[test]

@@ -145,19 +145,29 @@ async fn a_copy_that_is_restored_over_a_later_store_opens() {
     assert_eq!(reopen(dir.path()).0.stats().keys, 5);
 }
 
+/// Another one has run before a copy was restored over the store, or before a rollback.
 #[tokio::test]
-async fn the_note_of_a_killed_store_does_not_count_for_a_copy_that_is_restored_over_it() {
-    let dir = tempfile::tempdir().expect("temp dir");
-    let (store, _) = open(dir.path());
-    fill(&store, 5).await;
-    let path = dir.path().join("store");
-    assert!(last_entry::read(&path).is_some());
-    // file times advance in steps
-    until("the checkpoint is newer", async || {
-        checkpoint::write(&path, 3).expect("written");
-        last_entry::read(&path).is_none()
-    })
-    .await;
+async fn the_note_of_a_killed_store_counts_only_for_the_generation_that_has_used_it_last() {
+    for (last_generation, is_lost) in [(7, true), (6, false), (8, false)] {
+        let (dir, copy) = (
+            tempfile::tempdir().expect("temp dir"),
+            tempfile::tempdir().expect("temp dir"),
+        );
+        fill(&open(dir.path()).0, 5).await;
+        copy_dir(dir.path(), copy.path());
+        let (store, _) = reopen(dir.path());
+        fill(&store, 10).await;
+        store.set_generation(7);
+        drop(store);
+        let note = |dir: &tempfile::TempDir| dir.path().join("store/last-entry");
+        fs::copy(note(&dir), note(&copy)).expect("copied");
+        let config = StoreConfig {
+            last_generation,
+            ..config(copy.path())
+        };
+        let (_, report) = Store::open(config).expect("opens");
+        assert_eq!(report.lost_data, is_lost, "{last_generation}");
+    }
 }
 
 /// sled keeps the name of its snapshot as long as little is written.
