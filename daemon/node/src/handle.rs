@@ -43,6 +43,7 @@ use crate::{
     container,
     lifecycle::{
         binary::{self, BinaryFile},
+        copies::StoreFiles,
         driver::{self, Driver},
         hold::Hold,
         inspect,
@@ -96,6 +97,8 @@ pub struct Node {
     pub driver: Driver,
     /// How this generation has started, for a comparison with the next start.
     pub start: Start,
+    /// In a standby by an operator, who may then copy these files, and move the original away.
+    pub(crate) closed_store: Option<Arc<StoreFiles>>,
     /// Of data requests.
     pub admission: Arc<Admission>,
     /// The seeds in use, without this node.
@@ -183,7 +186,10 @@ impl Node {
         let mut history = HealthHistory::default();
         let first = view::build(&facts, &look, &mut history);
         let has_seeds = !config.other_seeds().is_empty() || config.discovery.is_some();
+        let may_move =
+            matches!(&state, State::Standby { ticket, has_store: false } if ticket.lease.is_none());
         Ok(Arc::new(Self {
+            closed_store: may_move.then(|| Arc::new(StoreFiles::of(&config.data_dir))),
             is_forming: AtomicBool::new(has_seeds && topology.current().is_none()),
             reached: Mutex::new(Reached::at_start(&facts.address)),
             driver: Driver::new(state, process.restarted.seeds.clone()),

@@ -1,7 +1,7 @@
 //! How a node starts, stops and restarts. [`state`] and [`preflight`] decide, and [`driver`] carries that out.
 
 pub(crate) mod binary;
-mod copies;
+pub(crate) mod copies;
 pub mod driver;
 #[cfg(test)]
 mod fixtures;

@@ -7,52 +7,54 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::start_report::inode_at;
 use crate::data_dir::STORE_DIR;
 
 /// The parts of a store that a complete copy has. The rest is small, or can be made again.
 const STORE_PARTS: [&str; 2] = ["log", "table"];
 
-/// Takes two data directories. Blocking.
-pub fn is_complete(original: &Path, copy: &Path) -> bool {
-    let is_in_place = inode_at(original) == inode_at(copy);
-    let store = copy.join(STORE_DIR);
-    let (original, copy) = (store_files(original), store_files(copy));
-    // nothing is left of a store that was moved or replaced
-    if original.is_empty() || is_in_place {
-        return ringd_storage::looks_closed(&store);
-    }
-    let is_current = |(old, new): (&fs::Metadata, &fs::Metadata)| {
-        // some tools and file systems keep only whole seconds, or microseconds
-        let unit = [1_000_000_000, 1000]
-            .into_iter()
-            .find(|unit| new.mtime_nsec() % unit == 0)
-            .unwrap_or(1);
-        let time = |file: &fs::Metadata| (file.mtime(), file.mtime_nsec() / unit);
-        old.len() == new.len() && time(new) >= time(old)
-    };
-    original.keys().eq(copy.keys()) && original.values().zip(copy.values()).all(is_current)
-}
+/// The size of each file, and its time in seconds and nanoseconds.
+pub struct StoreFiles(BTreeMap<PathBuf, (u64, i64, i64)>);
 
-/// What cannot be read counts as empty.
-fn store_files(data_dir: &Path) -> BTreeMap<PathBuf, fs::Metadata> {
-    let store = data_dir.join(STORE_DIR);
-    let (mut files, mut dirs) = (BTreeMap::new(), STORE_PARTS.map(PathBuf::from).to_vec());
-    while let Some(dir) = dirs.pop() {
-        for entry in fs::read_dir(store.join(&dir))
-            .into_iter()
-            .flatten()
-            .flatten()
-        {
-            let name = dir.join(entry.file_name());
-            match entry.metadata() {
-                Ok(found) if found.is_dir() => dirs.push(name),
-                Ok(found) if found.is_file() => drop(files.insert(name, found)),
-                _ => {}
+impl StoreFiles {
+    /// What cannot be read counts as empty. Blocking.
+    pub fn of(data_dir: &Path) -> Self {
+        let store = data_dir.join(STORE_DIR);
+        let (mut files, mut dirs) = (BTreeMap::new(), STORE_PARTS.map(PathBuf::from).to_vec());
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(store.join(&dir))
+                .into_iter()
+                .flatten()
+                .flatten()
+            {
+                let name = dir.join(entry.file_name());
+                match entry.metadata() {
+                    Ok(found) if found.is_dir() => dirs.push(name),
+                    Ok(found) if found.is_file() => {
+                        files.insert(name, (found.len(), found.mtime(), found.mtime_nsec()));
+                    }
+                    _ => {}
+                }
             }
         }
+        Self(files)
     }
-    files
+
+    /// Blocking.
+    pub fn are_copied_to(&self, data_dir: &Path) -> bool {
+        let (original, copy) = (&self.0, Self::of(data_dir).0);
+        let is_current = |(old, new): (&(u64, i64, i64), &(u64, i64, i64))| {
+            // some tools and file systems keep only whole seconds, or microseconds
+            let unit = [1_000_000_000, 1000]
+                .into_iter()
+                .find(|unit| new.2 % unit == 0)
+                .unwrap_or(1);
+            old.0 == new.0 && (new.1, new.2 / unit) >= (old.1, old.2 / unit)
+        };
+        // a node that has never had a store
+        original.is_empty()
+            || (original.keys().eq(copy.keys())
+                && original.values().zip(copy.values()).all(is_current))
+    }
 }
 
 #[cfg(test)]
@@ -77,20 +79,10 @@ mod tests {
         dir
     }
 
-    /// As after a close on a full disk.
-    #[test]
-    fn only_a_copy_without_its_original_needs_the_note_of_a_clean_close() {
-        let files = [("log/1.log", 9, 1500), ("last-entry", 32, 1500)];
-        let (original, copy) = (directory(&files), directory(&files));
-        assert!(is_complete(original.path(), copy.path()));
-        assert!(!is_complete(directory(&[]).path(), copy.path()));
-        assert!(!is_complete(copy.path(), copy.path()));
-    }
-
     #[test]
     fn a_copy_needs_the_latest_state_of_each_file_and_no_other() {
         let (log, body) = (("log/1.log", 9, 1500), ("table/bodies/1", 5, 700));
-        let original = directory(&[log, body]);
+        let original = StoreFiles::of(directory(&[log, body]).path());
         let cases: [(Files, bool); 7] = [
             (&[log, body], true),
             (&[("log/1.log", 9, 8200), body], true),
@@ -102,12 +94,8 @@ mod tests {
         ];
         for (files, expected) in cases {
             let copy = directory(files);
-            assert_eq!(
-                is_complete(original.path(), copy.path()),
-                expected,
-                "{files:?}"
-            );
-            assert!(is_complete(directory(&[]).path(), copy.path()));
+            assert_eq!(original.are_copied_to(copy.path()), expected, "{files:?}");
+            assert!(StoreFiles::of(directory(&[]).path()).are_copied_to(copy.path()));
         }
     }
 }

@@ -14,7 +14,6 @@ use tokio::{
 };
 
 use super::{
-    copies,
     preflight::{self, Changes, Check},
     start_report::{Start, data_directory_at, inode_at},
 };
@@ -80,8 +79,8 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
     if let Ok(next) = &check.next
         && next.directory != check.own.directory
     {
-        let (own, copy) = (node.config.data_dir.clone(), next.data_dir.clone());
-        let compare = move || copies::is_complete(&own, copy.as_ref());
+        let (closed, copy) = (node.closed_store.clone(), next.data_dir.clone());
+        let compare = move || closed.is_some_and(|files| files.are_copied_to(copy.as_ref()));
         check.is_partial_copy = !blocking("comparing the stores", compare)
             .await
             .is_ok_and(|is_complete| is_complete);

@@ -150,7 +150,7 @@ pub struct Check {
     pub at_own_path: Option<Inode>,
     /// How the binary on disk would start, or why it would not.
     pub next: Result<Start, String>,
-    /// The files of the store of `next` differ from the current ones, as during a copy.
+    /// The store of `next` is in another directory, and does not have the files with which a standby began.
     pub is_partial_copy: bool,
     /// From this machine, the new `advertise` of `next` does not lead to this node. From others it may, through NAT.
     pub is_misadvertised: bool,
@@ -246,6 +246,9 @@ fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), 
         return Ok(());
     }
     let why = match (is_named, is_closed) {
+        (false, true) if next.generation == own.generation => {
+            "its data directory was replaced with a copy that lacks the latest writes or large values; wait until the copy has ended, or put the original back"
+        }
         (false, _) => {
             "its data directory was replaced with one that lacks the latest writes; to restore a backup, stop the node and start it"
         }
