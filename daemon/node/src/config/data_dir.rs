@@ -124,13 +124,10 @@ fn choose(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location), Failure> 
         location.is_in_file = true;
         return Ok((beside, location));
     }
-    // a service or container has its settings there, and its disk at the working directory
-    let is_for_settings =
-        NOT_FOR_DATA.iter().any(|dir| parent.starts_with(dir)) || !is_writable(&parent);
     // a deployment may point the link to another directory
     let is_linked = file.is_some_and(|file| file.ancestors().any(Path::is_symlink));
     let is_new = !here.exists() && format_of(&beside).is_none();
-    if is_new && is_in_file && !is_for_settings && !is_linked {
+    if is_new && is_in_file && !is_for_settings(&parent) && !is_linked {
         location.is_new = true;
         location.warning = Some(format!(
             "the new data directory is {}, beside the config file and not in the working directory",
@@ -149,6 +146,11 @@ fn choose(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location), Failure> 
     location.warning = Some(format!("{danger}; set data_dir to an absolute path"));
     location.is_in_file = false;
     Ok((here, location))
+}
+
+/// A service or container has its settings in such a directory, and its disk at the working directory.
+pub(super) fn is_for_settings(dir: &Path) -> bool {
+    NOT_FOR_DATA.iter().any(|other| dir.starts_with(other)) || !is_writable(dir)
 }
 
 pub(super) fn is_same_place(a: &Path, b: &Path) -> bool {

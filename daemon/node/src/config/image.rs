@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use ringd_base::{failure::Failure, identity::format_of};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
-use super::{Config, Environment, Layers, listens_at, settings};
+use super::{Config, Environment, Layers, data_dir::is_for_settings, listens_at, settings};
 
 /// Not `node-1`: the volume of a cluster's member then refuses a start without its settings.
 const NODE_ID: &str = "single";
@@ -68,6 +68,9 @@ fn check_volume_of_file(layers: &Layers, usual: &Path) -> Result<(), Failure> {
     let [flag, variable, file] = layers
         .of_each_source("data_dir")
         .map(|text| text.map(PathBuf::from));
+    let beside = layers.file.as_ref().and_then(|file| file.path.parent());
+    let beside = beside.filter(|dir| !is_for_settings(dir));
+    let file = file.map(|dir| beside.unwrap_or(Path::new("")).join(dir));
     let is_volume = |dir: &Path| dir.is_absolute() && mount(dir) != mount(Path::new("/"));
     let is_chosen = flag.is_none() && variable.as_deref() == Some(usual);
     let is_unused = is_chosen && format_of(usual).is_none() && !is_volume(usual);
@@ -159,7 +162,8 @@ mod tests {
             (plain, "/chosen", volume, true),
             (volume, volume, "/dev/shm/other", true),
         ] {
-            let mut file = tempfile::NamedTempFile::new().expect("a file");
+            // a volume, but one for settings
+            let mut file = tempfile::NamedTempFile::new_in("/dev/shm").expect("a file");
             writeln!(file, "data_dir = '{in_file}'").expect("written");
             let environment = environment(&[("RINGD_DATA_DIR", variable)]);
             let layers = Layers::load([].into(), &environment, file.path().to_str()).expect("read");
