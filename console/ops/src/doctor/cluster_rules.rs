@@ -141,8 +141,8 @@ fn several_clusters(case: &Case, count: usize, Sides { losing, into }: Sides) ->
              in each.",
         )
         .advise(
-            "Decide which cluster stays (here the largest with keys). All other nodes push their data into \
-             it and join it; their clients lose their locks. A key written in several clusters keeps all values as \
+            "Decide which cluster stays (here the largest with keys that can take the data). All other nodes push \
+             their data into it and join it; their clients lose their locks. A key written in several clusters keeps all values as \
              siblings. Name all nodes that have to move; without --yes only the plan is shown:",
         )
         .step(case.run(Operation::Merge { losing, into }))

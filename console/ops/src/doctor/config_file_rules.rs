@@ -93,8 +93,8 @@ fn changed(case: &Case, files: &Files) -> Finding {
                  the new one, which may lack these writes.",
             )
             .advise(
-                "Set data_dir back. Or, one node at a time: put it into standby, move its data \
-                 directory to the new place, and start it.",
+                "Set data_dir back. To move the data, then take one node at a time: put it into \
+                 standby, move its data directory, set data_dir, and start it.",
             );
     }
     let finding = finding.explain("The config file was edited after the node had read it.");

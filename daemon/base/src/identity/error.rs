@@ -11,8 +11,12 @@ use crate::failure::Failure;
 pub enum IdentityError {
     /// It cannot be created or written to.
     #[error(
-        "cannot use the data directory {}: {why}; correct its owner or mode, or choose one that this user can write to with --data-dir",
-        .dir.display()
+        "cannot use the data directory {}: {why}; {}, or choose one that this user can write to with --data-dir",
+        .dir.display(),
+        match .why.kind() {
+            io::ErrorKind::ReadOnlyFilesystem => "mount it writable, add it to ReadWritePaths of a systemd unit",
+            _ => "correct its owner or mode",
+        }
     )]
     Unusable { dir: PathBuf, why: io::Error },
     #[error(
