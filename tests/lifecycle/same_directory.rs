@@ -12,6 +12,7 @@ use serde_json::json;
 use test_support::{
     binaries::{binaries, install},
     cluster::Cluster,
+    command::{endpoints, ringmaster},
     node::copy_dir,
     port::free_port,
     process,
@@ -312,6 +313,26 @@ async fn a_standby_waits_for_the_second_pass_of_a_copy() {
 }
 
 #[tokio::test]
+async fn a_standby_waits_for_the_large_values_of_a_copy_whose_original_has_left() {
+    let cluster = start(1).await;
+    let (api, large) = (cluster.api(0), json!("x".repeat(900_000)));
+    api.put("large", &large).await.expect("a response");
+    succeeds(&cluster, STANDBY).await;
+    let (own, old) = (
+        cluster.data_dir(0),
+        cluster.data_dir(0).with_extension("old"),
+    );
+    fs::rename(&own, &old).expect("renamed");
+    copy_dir(&old, &own);
+    let bodies = Path::new("store/table/bodies");
+    fs::remove_dir_all(own.join(bodies)).expect("removed");
+    fails(&cluster, &["start"], "lacks the latest writes").await;
+    copy_dir(&old.join(bodies), &own.join(bodies));
+    succeeds(&cluster, &["start"]).await;
+    assert_eq!(api.value("large").await.expect("read"), Some(large));
+}
+
+#[tokio::test]
 async fn a_copy_with_the_whole_log_but_without_large_values_is_re_replicated() {
     let mut cluster = start(3).await;
     let (before, large) = (cluster.statuses().await, json!("x".repeat(900_000)));
@@ -359,6 +380,18 @@ async fn a_restart_of_one_node_fails_if_no_member_reaches_its_new_address() {
     advertise(cluster.nodes[0].port);
     succeeds(&cluster, SINGLE).await;
     cluster.agree().await;
+}
+
+#[tokio::test]
+async fn a_node_that_has_a_cluster_does_not_claim_to_join_that_of_its_seed() {
+    let (cluster, other) = (start(1).await, start(1).await);
+    succeeds(&cluster, STANDBY).await;
+    let seed = other.nodes[0].address();
+    let ended = ringmaster(&endpoints(&cluster), &["start", "node-1", "--seed", &seed]).await;
+    assert!(
+        ended.code == Some(0) && ended.out.contains("has started"),
+        "{ended:?}"
+    );
 }
 
 #[tokio::test]

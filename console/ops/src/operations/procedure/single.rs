@@ -38,12 +38,18 @@ pub async fn wait_for_effect(
 ) -> Option<Result<String, String>> {
     let node = &sent.node_id;
     let lifecycle = before.status_of(node).map(|status| status.node.lifecycle);
+    let waits = matches!(lifecycle, Some(Lifecycle::Standby | Lifecycle::Joining));
+    let has_cluster = before
+        .status_of(node)
+        .is_some_and(|own| !own.cluster.cluster_id.is_empty());
     let gate: fn(&Snapshot, &Snapshot, &NodeId, Duration) -> Gate = match order {
         NodeOrder::Restart => |before, now, node, waited| {
             still_waits(before, now, node, waited).unwrap_or_else(|| is_back(before, now, node))
         },
         NodeOrder::Standby { .. } => |before, now, node, _| is_in_standby(before, now, node),
-        NodeOrder::Start if matches!(lifecycle, Some(Lifecycle::Standby | Lifecycle::Joining)) => {
+        NodeOrder::Start if waits => |_, now, node, waited| has_started(now, node, waited),
+        // it returns to its own cluster, whichever the seed belongs to
+        NodeOrder::Seed(_) if waits && has_cluster => {
             |_, now, node, waited| has_started(now, node, waited)
         }
         NodeOrder::Seed(_) if lifecycle != Some(Lifecycle::Serving) => {
@@ -81,7 +87,7 @@ pub async fn wait_for_effect(
         }
         let mut gate = gate(before, &now, node, began.elapsed());
         let address = |snapshot: &Snapshot| Some(snapshot.status_of(node)?.node.address.clone());
-        if *order == NodeOrder::Restart
+        if matches!(order, NodeOrder::Restart | NodeOrder::Start)
             && address(&now).is_some_and(|at| Some(at) != address(before))
         {
             collector.probe_paths(&mut now, Probes::All).await;
@@ -130,7 +136,7 @@ impl NewAddress {
         }
         if peers.iter().all(|peer| self.failed.contains(*peer)) {
             return Some(Gate::Failed(format!(
-                "restarted, but no member reaches it at {address}; correct advertise or open that port, and restart it again"
+                "runs, but no member reaches it at {address}; correct advertise or open that port, and restart it again"
             )));
         }
         let is_early = waited < *self.first_look.get_or_insert(waited) + NEW_ADDRESS_PROBED_FOR;
