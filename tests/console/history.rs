@@ -520,6 +520,9 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
     api.put("c:other", &json!(1)).await.expect("sent");
     console.press("q\t");
     console.press("x");
+    console.wait_for("the same outlook as in a shell", LONG, |screen| {
+        screen.contains("has room")
+    });
     types_what_is_asked(&mut console);
     console.wait_for("the delete", LONG, |screen| {
         screen.contains("deleted 2 keys")
@@ -534,4 +537,35 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
     });
     console.press("qq");
     quits(&mut console);
+}
+
+#[tokio::test]
+async fn the_plan_of_an_interrupted_revert_outlasts_the_dashboard() {
+    let mut cluster = cluster().await;
+    let (all, time) = (endpoints(&cluster), deleted_keys(&cluster, 2).await);
+    let mut console = open(&all[..1]);
+    console.wait_for("the cluster", LONG, |screen| is_well(screen, 3));
+    console.press(&format!(":revert --prefix c:k --to {time}\r"));
+    console.wait_for("the plan", LONG, |screen| screen.contains("apply it"));
+    for i in [1, 2] {
+        cluster.nodes[i].stop().await;
+    }
+    console.press("\ry\r");
+    console.wait_for("a retry", LONG, |screen| screen.contains("trying again"));
+    console.press("\x1b");
+    console.wait_for("its end", LONG, |screen| screen.contains("Enter close"));
+    let screen = console.text();
+    let plan = screen
+        .split_whitespace()
+        .find(|word| word.contains("ringmaster-revert-"));
+    let plan = plan.expect("the plan is named");
+    console.press("\r");
+    quits(&mut console);
+    for i in [1, 2] {
+        cluster.run(i, &[]).await;
+    }
+    cluster.agree().await;
+    succeeds(&all, &["revert", "--apply", plan]).await;
+    assert_eq!(export(&all).await.len(), 2);
+    assert!(!Path::new(plan).exists());
 }

@@ -11,6 +11,7 @@ mod task;
 
 use std::{
     io,
+    path::PathBuf,
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -24,6 +25,7 @@ use ringmaster_ops::{
         Collector, connect,
         link::driver::{self, LinkHandle},
     },
+    data::history::revert,
     operations::{
         merge::{self, Sides},
         order::NodeOrder,
@@ -125,8 +127,8 @@ struct Loop {
     procedure: Option<Run>,
     /// Of the subcommand that was started last.
     interrupt: Option<mpsc::Sender<()>>,
-    /// For the plan of a revert, which holds values. It is deleted when the dashboard ends.
-    plan_dir: Option<tempfile::TempDir>,
+    /// The plan of a revert that has not begun. It holds values, so it is deleted when the dashboard ends.
+    plan: Option<tempfile::TempPath>,
     /// Set if something has changed since the last draw.
     draw_at: Option<Instant>,
     drawn: Instant,
@@ -169,7 +171,7 @@ impl Loop {
             requests: Requests::new(client, sender),
             procedure: None,
             interrupt: None,
-            plan_dir: None,
+            plan: None,
             draw_at: Some(epoch),
             drawn: epoch,
         })
@@ -315,10 +317,7 @@ impl Loop {
             Effect::Subcommand(wanted) => {
                 let (interrupt, interrupts) = mpsc::channel(1);
                 self.interrupt = Some(interrupt);
-                if wanted.plan_flag.is_some() && self.plan_dir.is_none() {
-                    self.plan_dir = tempfile::tempdir().ok();
-                }
-                let plan = self.plan_dir.as_ref().map(|dir| dir.path().join("plan"));
+                let plan = wanted.plan_flag.and_then(|flag| self.plan_for(flag));
                 let (link, sender) = (self.app.ctx.link.clone(), self.requests.sender.clone());
                 self.requests
                     .spawn(|_| subcommand::run(wanted, link, plan, sender, interrupts));
@@ -337,6 +336,15 @@ impl Loop {
             }
         }
         Ok(None)
+    }
+
+    /// A revert deletes the plan that it has finished. After an interruption, that may have the only copy of a value.
+    fn plan_for(&mut self, flag: &str) -> Option<PathBuf> {
+        if flag == "--apply" {
+            return self.plan.take()?.keep().ok();
+        }
+        let plan = revert::new_plan(None).ok()?.into_temp_path();
+        Some(self.plan.insert(plan).to_path_buf())
     }
 
     fn command(&mut self, command: ProcedureCommand) {

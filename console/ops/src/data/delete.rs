@@ -52,6 +52,8 @@ pub struct Tally {
     pub locks: Vec<(String, Claim)>,
     /// A delete was sent.
     pub has_begun: bool,
+    /// Whether a revert could undo the delete, if the caller has asked for that.
+    pub outlook: Option<String>,
 }
 
 impl Tally {

@@ -32,7 +32,6 @@ use crate::{
 
 /// Keys that a table names in each group.
 const NAMED: usize = 10;
-const TEMPORARY: &str = "ringmaster-revert-";
 
 #[derive(Serialize)]
 struct Document<'a> {
@@ -61,7 +60,9 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
         to: time_of(client, args.to.as_ref()).await?.unwrap_or_default(),
         deletes: args.delete,
     };
-    let plan = new_plan(args.plan.as_deref())?;
+    let place = args.plan.as_deref().map(std::path::absolute).transpose();
+    let place = place.context("cannot find the working directory")?;
+    let plan = revert::new_plan(place.as_deref().and_then(Path::parent))?;
     let preview = revert::preview(client, &wanted, plan.as_file(), OBSERVER).await;
     let preview = preview.map_err(of_reading)?;
     check(&preview, &wanted, args.incomplete)?;
@@ -71,6 +72,14 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
         args.plan.as_deref(),
         args.yes || preview.summary().steps > 0,
     )?;
+    if preview.summary().steps == 0 && preview.skipped.is_empty() && preview.created.count == 0 {
+        report!(
+            "nothing differs from that time{}",
+            prefix_hint(&wanted.keys)
+        );
+    } else if preview.summary().steps == 0 {
+        report!("the plan changes no key");
+    }
     if let Some(path) = path.as_deref().filter(|_| args.yes) {
         return apply(client, (path, preview.summary()), Some(&preview), output).await;
     }
@@ -79,16 +88,9 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
         plan: path.as_deref(),
         applied: None,
     })?;
-    match path.filter(|_| preview.summary().steps > 0) {
-        None if preview.skipped.is_empty() && preview.created.count == 0 => report!(
-            "nothing differs from that time{}",
-            prefix_hint(&wanted.keys)
-        ),
-        None => report!("the plan changes no key"),
-        Some(path) => report!(
-            "this is only the plan, nothing was changed; to apply it: {}",
-            command(client, &path)
-        ),
+    if let Some(path) = path.filter(|_| preview.summary().steps > 0) {
+        let command = command(client, &path);
+        report!("this is only the plan, nothing was changed; to apply it: {command}");
     }
     Ok(exit::OK)
 }
@@ -109,20 +111,6 @@ impl Drop for Unfinished {
             report!("what was reverted so far stays; {rest}");
         }
     }
-}
-
-/// Only its owner can read it.
-fn new_plan(place: Option<&Path>) -> anyhow::Result<NamedTempFile> {
-    let place = place.map(std::path::absolute).transpose()?;
-    let dir = place
-        .as_deref()
-        .and_then(Path::parent)
-        .map_or_else(std::env::temp_dir, Path::to_owned);
-    let created = tempfile::Builder::new()
-        .prefix(TEMPORARY)
-        .suffix(".jsonl")
-        .tempfile_in(&dir);
-    created.with_context(|| format!("cannot write the plan in {}", dir.display()))
 }
 
 fn save(plan: NamedTempFile, place: Option<&Path>, is_needed: bool) -> Result<Option<PathBuf>> {
@@ -232,11 +220,9 @@ async fn apply(
 ) -> Result<Exit> {
     let mut applied = Applied::default();
     let plan = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let mut unfinished = Unfinished(Some(match preview {
-        // not the same command: by then, an age such as `10m` means a later time
-        Some(_) => format!("for the rest, run: {}", command(client, path)),
-        None => "for the rest, apply the same plan again".to_owned(),
-    }));
+    // not the same command: by then, an age such as `10m` means a later time
+    let rest = format!("for the rest, run: {}", command(client, path));
+    let mut unfinished = Unfinished(Some(rest));
     let ended = revert::apply(client, &plan, summary.steps, OBSERVER, &mut applied).await;
     let keys = |count: u64| format::plural(count as usize, "key");
     let written = applied.restored + applied.deleted;
@@ -247,9 +233,8 @@ async fn apply(
             "{error:#}; at least {done} reverted; {rest}"
         )));
     }
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // it holds values, and the operator has not chosen its place
-    if name.starts_with(TEMPORARY) && path.parent() == Some(&std::env::temp_dir()) {
+    // it holds values
+    if revert::is_temporary(path) {
         drop(fs::remove_file(path));
     }
     let mut lines = vec![format!("restored {}", keys(applied.restored))];

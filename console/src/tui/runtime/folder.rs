@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use ringmaster_client::admin::Retry;
-use ringmaster_ops::data::delete::{self, Prefix, Tally};
+use ringmaster_ops::data::{
+    delete::{self, Prefix, Tally},
+    history,
+};
 use tokio::sync::watch;
 
 use super::task::Task;
@@ -37,5 +40,9 @@ async fn walk(task: &Task, request: &FolderRequest, tally: &mut Tally) -> anyhow
     };
     let (applies, retry) = (request.op == FolderOp::Delete, Retry::new(PATIENCE));
     let client = task.pinned_client();
-    delete::in_batches(&client, &prefix, applies, &retry, tally, before_batch).await
+    delete::in_batches(&client, &prefix, applies, &retry, tally, before_batch).await?;
+    if !applies && tally.keys > 0 {
+        tally.outlook = history::outlook(&client, prefix.as_str(), tally.keys).await;
+    }
+    Ok(())
 }

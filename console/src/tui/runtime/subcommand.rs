@@ -90,7 +90,7 @@ fn start(
     };
     let mut arguments: Vec<OsString> = subcommand.arguments.iter().map(Into::into).collect();
     if let Some(flag) = subcommand.plan_flag {
-        let plan = plan.context("cannot create a temporary directory for the plan")?;
+        let plan = plan.context("cannot create a temporary file for the plan")?;
         arguments.splice(1..1, [flag.into(), plan.into()]);
     }
     // an upgrade may have replaced the file of this program

@@ -7,6 +7,7 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::{BufRead, BufReader, BufWriter, Seek, Write},
+    path::Path,
     time::Duration,
 };
 
@@ -20,12 +21,14 @@ use ringmaster_client::{
 };
 use ringmaster_shared::text::strip_bom;
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 
 use super::weaker;
 use crate::data::backup::Observer;
 
 /// Keys that a [`Count`] names.
 const NAMED_MAX: usize = 1000;
+const TEMPORARY: &str = "ringmaster-revert-";
 const WRITES_AT_ONCE: usize = 32;
 /// How long a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -110,6 +113,21 @@ impl Preview {
             .complete_since
             .is_some_and(|since| since <= to)
     }
+}
+
+/// An empty file for a plan, in `dir` or else among the temporary files. Only its owner can read it.
+pub fn new_plan(dir: Option<&Path>) -> anyhow::Result<NamedTempFile> {
+    let dir = dir.map_or_else(std::env::temp_dir, Path::to_owned);
+    let mut builder = tempfile::Builder::new();
+    let created = builder.prefix(TEMPORARY).suffix(".jsonl").tempfile_in(&dir);
+    created.with_context(|| format!("cannot write the plan in {}", dir.display()))
+}
+
+/// Whether the operator has left its place to [`new_plan`].
+pub fn is_temporary(plan: &Path) -> bool {
+    let name = plan.file_name().unwrap_or_default().to_string_lossy();
+    let dir = std::path::absolute(std::env::temp_dir()).ok();
+    name.starts_with(TEMPORARY) && plan.parent() == dir.as_deref()
 }
 
 /// Changes no key.

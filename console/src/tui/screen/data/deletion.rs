@@ -189,7 +189,8 @@ fn ask(ctx: &mut Context, prefix: &str, tally: &Tally) -> Result<(), String> {
         .flat_map(|own| &own.value.storage.journals);
     effects.push(
         if journals.any(|journal| prefix.starts_with(&journal.prefix)) {
-            "to undo it, press h and then U; keys with a TTL do not return".to_owned()
+            let unknown = || "`revert` may not undo the delete".to_owned();
+            tally.outlook.clone().unwrap_or_else(unknown)
         } else {
             "u cannot undo it".to_owned()
         },
