@@ -102,7 +102,14 @@ impl Operator {
             words.push("--yes".to_owned());
         }
         let before = self.before().await;
+        let is_merge = name == "adopt" || line.has("--merge");
+        if is_merge {
+            self.client.note_merge_begins();
+        }
         let ended = self.console(&words, accident).await?;
+        if is_merge {
+            self.client.note_merge_ends();
+        }
         // a busy node may miss one request
         self.site
             .until(5, |site, views| {

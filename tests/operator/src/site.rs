@@ -21,7 +21,7 @@ use test_support::{
     program::Program,
 };
 
-use crate::Programs;
+use crate::{Programs, client::TOMBSTONE_GRACE};
 
 pub const PORT: u16 = 8081;
 /// The namespace of the console; those of the machines follow.
@@ -70,8 +70,9 @@ impl Machine {
         let text = format!(
             "node_id = \"{id}\"\nbind = \"0.0.0.0\"\nport = {port}\nadvertise = \"{name}:{port}\"\n\
              data_dir = \"{}\"\nseed_nodes = {seeds:?}\n{settings}\n\
-             limits.background_share = 100\nstorage.segment_bytes = 1048576\nstorage.reserve_bytes = 1048576\nstorage.tombstone_grace = \"10s\"\n",
-            data_dir.display()
+             limits.background_share = 100\nstorage.segment_bytes = 1048576\nstorage.reserve_bytes = 1048576\nstorage.tombstone_grace = \"{}s\"\n",
+            data_dir.display(),
+            TOMBSTONE_GRACE.as_secs()
         );
         fs::write(self.dir.join("ringd.toml"), text).expect("written");
     }
