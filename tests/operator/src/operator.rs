@@ -102,12 +102,30 @@ impl Operator {
                 .await;
             self.follow_doctor().await?;
         }
+        if self.is_node_unknown_at_tunnel().await {
+            self.note("== name the new nodes as endpoints, too");
+            self.site.obstacles.tunnel = None;
+            self.site.apply_obstacles();
+            self.follow_doctor().await?;
+        }
         self.client.stop().await;
         self.check_with_clients().await?;
         self.check_hidden_value().await?;
         self.note("== reboot all machines");
         self.reboot().await?;
         self.check_with_clients().await
+    }
+
+    /// Whether a node runs to which neither the only endpoint nor its members lead, so that no doctor could find it.
+    async fn is_node_unknown_at_tunnel(&mut self) -> bool {
+        let views = self.site.views().await;
+        let Some(end) = self.site.obstacles.tunnel.and_then(|n| views.of(n)) else {
+            return false;
+        };
+        let known = &end.members.cluster_members;
+        views
+            .all()
+            .any(|(_, view)| !known.contains_key(&view.status.node.id))
     }
 
     /// As in the operations guide, the first node has no seed, and is the seed of the others.
