@@ -132,6 +132,15 @@ impl Cluster {
         found
     }
 
+    /// Counts the paths on which requests fail as failed probes, because the probes of a plan would find them too.
+    pub fn assume_failed_probes(&mut self, now_ms: u64) {
+        let of_node = |own: &StatusResponse| {
+            let paths = stopped_paths(own).map(|path| CutPath::new(&own.node.id, path));
+            paths.collect::<Vec<_>>()
+        };
+        self.failed_probes = self.answers(now_ms).flat_map(of_node).collect();
+    }
+
     /// Whether the member at the end of a failing path has run while the path failed.
     fn is_cut(&self, from: &StatusResponse, path: &UnreachedMember, now_ms: u64) -> bool {
         let id = &path.node_id;

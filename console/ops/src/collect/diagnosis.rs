@@ -120,6 +120,7 @@ impl Diagnosis {
             utc: Timestamp::now(),
         };
         self.cluster.apply_round(Some(&self.newest), nodes, at);
+        self.cluster.assume_failed_probes(at.now_ms);
         for events in events {
             self.cluster.apply(Report::Events(events), at);
         }

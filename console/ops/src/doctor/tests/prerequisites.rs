@@ -1,6 +1,6 @@
 //! The steps that a remedy needs come first, and no command is proposed that would be refused.
 
-use ringmaster_shared::api::health::ConfigFileStatus;
+use ringmaster_shared::api::health::{ConfigFileStatus, PathFault};
 use strum::IntoEnumIterator;
 
 use super::*;
@@ -162,4 +162,16 @@ fn no_operation_needs_what_it_achieves() {
             .any(|kind| kind.needs().contains(&need) || kind.achieves() == Some(need))
     };
     assert_eq!(Need::iter().find(|need| !is_used(*need)), None);
+}
+
+#[test]
+fn no_restart_is_proposed_over_a_path_that_has_only_just_failed() {
+    let mut scene = with_new_binary(fixture::healthy());
+    fixture::cut(&mut scene.cluster, "node-1", "node-3", 1);
+    change_status(&mut scene, "node-1", |own| {
+        own.gossip.as_mut().expect("it gossips").unreached[0].cause = Some(PathFault::Silent);
+    });
+    assert_eq!(commands_of(&scene, Code::UpgradeUnfinished), [UPGRADE]);
+    scene.cluster.assume_failed_probes(fixture::NOW_MS);
+    assert!(commands_of(&scene, Code::UpgradeUnfinished).is_empty());
 }
