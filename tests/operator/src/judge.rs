@@ -407,16 +407,15 @@ fn is_at_rest(views: &Views) -> bool {
         let is_behind = views
             .all()
             .any(|(_, other)| cluster(other) == cluster(view) && other.ring.epoch > ring.epoch);
-        // its request to join may be waiting for a majority
-        let has_lost_newcomer = view.members.cluster_members.values().any(|member| {
+        // gossip is about to notice its silence, and its request to join may be waiting for a majority
+        let has_lost_member = view.members.cluster_members.values().any(|member| {
             member.status.is_reachable()
-                && ring.nodes.iter().all(|node| node.id != member.node_id)
                 && views
                     .all()
                     .all(|(_, other)| other.status.node.id != member.node_id)
         });
         ring.transition.is_none()
-            && !has_lost_newcomer
+            && !has_lost_member
             && own.node.procedure.is_none()
             && !is_due
             && !has_moved
