@@ -136,7 +136,6 @@ pub struct IdentityStore {
 struct Inner {
     node_id: NodeId,
     generation: Generation,
-    last_generation: Generation,
     file: IdentityFile,
     // locks are taken in this order
     /// See [`Turn`].
@@ -185,7 +184,6 @@ impl IdentityStore {
             state.actor_epoch = now.max(state.actor_epoch.saturating_add(1));
             state.dots_leased_to = 0;
         }
-        let last_generation = state.leased_generation.saturating_sub(GENERATIONS_LEASED);
         let generation = now.max(state.leased_generation.saturating_add(1));
         state.leased_generation = generation.saturating_add(GENERATIONS_LEASED);
         // an older copy of the data directory has an older lease, but the clock has moved past the dots used since
@@ -209,7 +207,6 @@ impl IdentityStore {
         let inner = Inner {
             node_id: node_id.clone(),
             generation,
-            last_generation,
             file,
             turn: Arc::default(),
             leasing: Mutex::default(),
@@ -244,11 +241,6 @@ impl IdentityStore {
 
     pub fn generation(&self) -> Generation {
         self.inner.generation
-    }
-
-    /// The generation that has opened this directory before, unless it has called [`Self::start_above`].
-    pub fn last_generation(&self) -> Generation {
-        self.inner.last_generation
     }
 
     /// The wall clock, or a later time that is known to have passed: many machines start with the clock
@@ -444,8 +436,13 @@ impl IdentityStore {
         self.set_had_store()?;
         let known = self.state().store.filter(|_| !new);
         let id = known.unwrap_or_else(file::random_directory);
-        self.update(|state| state.store = Some(id))?;
+        self.update(|state| (state.store, state.keeps_last_entry) = (Some(id), true))?;
         Ok(id.to_string())
+    }
+
+    /// Whether the last process that has opened the store has kept its file `last-entry` current.
+    pub fn keeps_last_entry(&self) -> bool {
+        self.state().keeps_last_entry
     }
 
     /// The acceptor abstains on top of epochs up to this one: it may have voted there before its data

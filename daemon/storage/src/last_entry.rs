@@ -8,10 +8,10 @@
 //! only until sled opens the table again.
 //!
 //! ```text
-//! note = lsn u64 | store u32 | boot u32 | table modified u64 | table snapshots or generation u32 | crc u32
+//! note = lsn u64 | store u32 | boot u32 | table modified u64 | table snapshots u32 | crc u32
 //! ```
 //!
-//! While the store is open, `table modified` is 0, and the next field has the low bits of the node's generation.
+//! The fields of the table are 0 while the store is open.
 
 use std::{
     fs::{self, File},
@@ -20,9 +20,6 @@ use std::{
     path::{Path, PathBuf},
     sync::atomic::{AtomicU32, Ordering},
 };
-
-use parking_lot::Mutex;
-use ringmaster_shared::id::Generation;
 
 use crate::{
     checkpoint,
@@ -41,11 +38,7 @@ pub(crate) enum LastEntry {
     /// The log ends here, and a checkpoint covers it. `is_synced`: sled has not written since.
     Closed { lsn: u64, is_synced: bool },
     /// The log reaches at least this far.
-    Open {
-        lsn: u64,
-        is_same_boot: bool,
-        generation: u32,
-    },
+    Open { lsn: u64, is_same_boot: bool },
 }
 
 impl LastEntry {
@@ -53,12 +46,6 @@ impl LastEntry {
         match self {
             Self::Closed { lsn, .. } | Self::Open { lsn, .. } => lsn,
         }
-    }
-
-    /// Whether another generation than `last` has written it. Then a copy was restored over the store, or an earlier
-    /// release has run since.
-    pub fn is_left_over(self, last: Generation) -> bool {
-        matches!(self, Self::Open { generation, .. } if generation != last as u32)
     }
 }
 
@@ -82,12 +69,7 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     let (lsn, modified) = (u64_at(&bytes, 0)?, u64_at(&bytes, 16)?);
     if modified == 0 {
         let is_same_boot = !boot().is_empty() && u32_at(&bytes, 12)? == tag(&boot());
-        let generation = u32_at(&bytes, 24)?;
-        return Some(LastEntry::Open {
-            lsn,
-            is_same_boot,
-            generation,
-        });
+        return Some(LastEntry::Open { lsn, is_same_boot });
     }
     // with another checkpoint or other snapshots, a release has run since, or the operator has restored a copy
     if matches!(checkpoint::read(dir), Ok(Some(at)) if at != lsn) {
@@ -105,23 +87,20 @@ pub(crate) struct Recorder {
     file: Option<File>,
     store: AtomicU32,
     boot: u32,
-    /// The last entry, and the generation. Locked while the note is written.
-    open: Mutex<(u64, Generation)>,
 }
 
 impl Recorder {
     /// Durably withdraws the note of a clean close, because the log is about to grow beyond `lsn`.
-    pub fn open(dir: &Path, lsn: u64, generation: Generation) -> Self {
+    pub fn open(dir: &Path, lsn: u64) -> Self {
         let path = dir.join(NAME);
         let recorder = Self {
             file: open(&path).ok(),
-            open: Mutex::new((lsn, generation)),
             path,
             store: AtomicU32::new(store_tag(dir)),
             boot: tag(&boot()),
         };
         let write = |file: &File| {
-            file.write_all_at(&recorder.encode(lsn, 0, generation as u32), 0)?;
+            file.write_all_at(&recorder.encode(lsn, TableStamp::default()), 0)?;
             file.sync_data()
         };
         if recorder
@@ -139,38 +118,27 @@ impl Recorder {
         self.store.store(tag(id), Ordering::Relaxed);
     }
 
-    /// Call it only while the store is open.
-    pub fn set_generation(&self, generation: Generation) {
-        self.update(|open| open.1 = generation);
-    }
-
     /// The entries up to `lsn` are synced.
     pub fn record(&self, lsn: u64) {
-        self.update(|open| open.0 = lsn);
-    }
-
-    fn update(&self, change: impl FnOnce(&mut (u64, Generation))) {
-        let mut open = self.open.lock();
-        change(&mut open);
         if let Some(file) = &self.file {
-            drop(file.write_all_at(&self.encode(open.0, 0, open.1 as u32), 0));
+            drop(file.write_all_at(&self.encode(lsn, TableStamp::default()), 0));
         }
     }
 
     /// A checkpoint covers the whole log, which ends at `lsn`.
     pub fn close(&self, lsn: u64, table: TableStamp) {
         // by its name, in case it was deleted
-        let note = self.encode(lsn, table.modified, table.snapshots);
+        let note = self.encode(lsn, table);
         drop(open(&self.path).and_then(|file| file.write_all_at(&note, 0)));
     }
 
-    fn encode(&self, lsn: u64, modified: u64, snapshots_or_generation: u32) -> [u8; LEN] {
+    fn encode(&self, lsn: u64, table: TableStamp) -> [u8; LEN] {
         let mut note = [0; LEN];
         note[..8].copy_from_slice(&lsn.to_le_bytes());
         note[8..12].copy_from_slice(&self.store.load(Ordering::Relaxed).to_le_bytes());
         note[12..16].copy_from_slice(&self.boot.to_le_bytes());
-        note[16..24].copy_from_slice(&modified.to_le_bytes());
-        note[24..28].copy_from_slice(&snapshots_or_generation.to_le_bytes());
+        note[16..24].copy_from_slice(&table.modified.to_le_bytes());
+        note[24..28].copy_from_slice(&table.snapshots.to_le_bytes());
         let crc = crc32fast::hash(&note[..LEN - 4]);
         note[LEN - 4..].copy_from_slice(&crc.to_le_bytes());
         note
@@ -194,15 +162,9 @@ mod tests {
         fs::create_dir(&table).expect("made");
         let db = File::create(table.join("db")).expect("created");
         let note = || read(dir.path());
-        let open = |lsn, is_same_boot| {
-            Some(LastEntry::Open {
-                lsn,
-                is_same_boot,
-                generation: 5,
-            })
-        };
+        let open = |lsn, is_same_boot| Some(LastEntry::Open { lsn, is_same_boot });
         let closed = |lsn, is_synced| Some(LastEntry::Closed { lsn, is_synced });
-        let mut recorder = Recorder::open(dir.path(), 3, 5);
+        let mut recorder = Recorder::open(dir.path(), 3);
         assert_eq!(note(), open(3, true));
         recorder.boot = tag("an earlier boot");
         recorder.record(6);

@@ -68,7 +68,7 @@ use parking_lot::Mutex;
 use ringd_base::jobs::Jobs;
 use ringmaster_shared::{
     clock::Hlc,
-    id::{Generation, PartitionId},
+    id::PartitionId,
     key::Key,
     version::{Record, Value},
 };
@@ -124,8 +124,9 @@ pub struct StoreConfig {
     /// Paces the compaction.
     pub jobs: Jobs,
     pub history: JournalConfig,
-    /// The generation that has used the data directory before this one; see [`Store::set_generation`].
-    pub last_generation: Generation,
+    /// False if an earlier release has run since the last start, or its copy was restored over the store. The file
+    /// `last-entry` may then be left over from a longer log.
+    pub trusts_last_entry: bool,
 }
 
 impl StoreConfig {
@@ -216,7 +217,7 @@ impl Store {
         core.last_lsn.store(applied, Ordering::Release);
         let guard = Arc::new(recovered.guard);
         let (queue, requests) = mpsc::channel(QUEUE_REQUESTS);
-        let last_entry = Arc::new(Recorder::open(&config.dir, applied, config.last_generation));
+        let last_entry = Arc::new(Recorder::open(&config.dir, applied));
         let journals = Arc::new(Journals::open(
             &config.dir,
             config.history.clone(),
@@ -508,11 +509,6 @@ impl Store {
         })?;
         self.inner.last_entry.set_store(id);
         Ok(())
-    }
-
-    /// After a crash, the store notices a shortened log only if it is opened with this as its `last_generation`.
-    pub fn set_generation(&self, generation: Generation) {
-        self.inner.last_entry.set_generation(generation);
     }
 
     /// The ID from [`Self::mark_in_use`], if there is one.

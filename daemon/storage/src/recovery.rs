@@ -171,8 +171,8 @@ pub(super) fn recover(
     // at most three attempts: as it is, with a rebuilt table, empty
     let mut rebuilt = false;
     loop {
-        let last_entry =
-            last_entry::read(&layout.dir).filter(|note| !note.is_left_over(config.last_generation));
+        let last_entry = last_entry::read(&layout.dir)
+            .filter(|note| config.trusts_last_entry || matches!(note, LastEntry::Closed { .. }));
         fs::create_dir_all(&layout.log).map_err(|e| layout.error(e.to_string()))?;
         sync_dir(&layout.dir).map_err(|e| layout.error(e.to_string()))?;
         let trouble = match attempt(config, &layout, last_entry, disk) {

@@ -21,7 +21,7 @@ impl super::StoreConfig {
             quiet: Duration::from_secs(3600),
             jobs: Jobs::default(),
             history: super::JournalConfig::default(),
-            last_generation: 0,
+            trusts_last_entry: true,
         }
     }
 }

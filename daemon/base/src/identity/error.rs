@@ -14,7 +14,7 @@ pub enum IdentityError {
         "cannot use the data directory {}: {why}; {}, or choose one that this user can write to with --data-dir",
         .dir.display(),
         match .why.kind() {
-            io::ErrorKind::ReadOnlyFilesystem => "mount it writable, add it to ReadWritePaths of a systemd unit",
+            io::ErrorKind::ReadOnlyFilesystem => "make it writable (under systemd, with ReadWritePaths)",
             _ => "correct its owner or mode",
         }
     )]

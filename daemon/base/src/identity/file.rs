@@ -89,6 +89,9 @@ pub(super) struct Persisted {
     /// Which store; 0.1.0 gave them no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<DirectoryId>,
+    /// 0.6.0 and earlier drop the field, and do not update the store's file `last-entry`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_last_entry: bool,
     /// The store has belonged to a cluster that accepts deadlines. A merge drops the topology before the store.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_hold_deadlines: bool,
@@ -154,6 +157,7 @@ impl Persisted {
             lost_through: 0,
             had_store: false,
             store: None,
+            keeps_last_entry: false,
             may_hold_deadlines: false,
             may_hold_anchors: false,
             may_hold_format_6: false,

@@ -63,7 +63,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         quiet: STORE_QUIET,
         jobs: node.jobs.clone(),
         history: node.config.history.clone(),
-        last_generation: node.identity.last_generation(),
+        trusts_last_entry: node.identity.keeps_last_entry(),
     };
     let opened = blocking("opening the store", move || Store::open(config)).await?;
     let (store, report) = opened.map_err(|e| Failure::Failed(e.to_string()))?;
@@ -105,10 +105,8 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     Ok(store)
 }
 
-/// Gives the store to this generation, which drops its old copy of a partition before it gains that again.
-/// `clock` dates the GC watermark.
+/// Has the node drop its old copy of a partition before it gains that again. `clock` dates the GC watermark.
 pub fn attach(node: &SharedNode, store: &Store, clock: HybridClock) {
-    store.set_generation(node.identity.generation());
     node.topology
         .before_gaining(drop_old_copies(store.clone(), repair_settings(node), clock));
 }

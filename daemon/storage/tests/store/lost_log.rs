@@ -145,10 +145,9 @@ async fn a_copy_that_is_restored_over_a_later_store_opens() {
     assert_eq!(reopen(dir.path()).0.stats().keys, 5);
 }
 
-/// Another one has run before a copy was restored over the store, or before a rollback.
 #[tokio::test]
-async fn the_note_of_a_killed_store_counts_only_for_the_generation_that_has_used_it_last() {
-    for (last_generation, is_lost) in [(7, true), (6, false), (8, false)] {
+async fn the_note_of_a_killed_store_does_not_count_for_a_copy_from_an_earlier_release() {
+    for trusts_last_entry in [true, false] {
         let (dir, copy) = (
             tempfile::tempdir().expect("temp dir"),
             tempfile::tempdir().expect("temp dir"),
@@ -157,16 +156,15 @@ async fn the_note_of_a_killed_store_counts_only_for_the_generation_that_has_used
         copy_dir(dir.path(), copy.path());
         let (store, _) = reopen(dir.path());
         fill(&store, 10).await;
-        store.set_generation(7);
         drop(store);
         let note = |dir: &tempfile::TempDir| dir.path().join("store/last-entry");
         fs::copy(note(&dir), note(&copy)).expect("copied");
         let config = StoreConfig {
-            last_generation,
+            trusts_last_entry,
             ..config(copy.path())
         };
         let (_, report) = Store::open(config).expect("opens");
-        assert_eq!(report.lost_data, is_lost, "{last_generation}");
+        assert_eq!(report.lost_data, trusts_last_entry);
     }
 }
 
