@@ -356,6 +356,24 @@ async fn a_copy_with_the_whole_log_but_without_large_values_is_re_replicated() {
 }
 
 #[tokio::test]
+async fn a_clean_restart_keeps_a_store_that_was_re_replicated_into_a_new_directory() {
+    let mut cluster = start(3).await;
+    // the new log gets one entry for all of these
+    for _ in 0..600 {
+        write(&cluster.api(2), "often").await;
+    }
+    edit(&cluster, |node| match node.id.as_str() {
+        "node-3" => other_directory(node),
+        _ => String::new(),
+    });
+    succeeds(&cluster, &["restart", "node-3", "--yes"]).await;
+    cluster.agree().await;
+    succeeds(&cluster, CLEAN).await;
+    let store = cluster.data_dir(2).with_extension("new").join("store");
+    assert!(store.exists() && !store.join("set-aside").exists());
+}
+
+#[tokio::test]
 async fn no_restart_of_all_nodes_applies_an_address_that_leads_elsewhere() {
     let cluster = start(3).await;
     let unused = format!("advertise = 'localhost:{}'", free_port());

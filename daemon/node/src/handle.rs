@@ -97,7 +97,7 @@ pub struct Node {
     pub driver: Driver,
     /// How this generation has started, for a comparison with the next start.
     pub start: Start,
-    /// In a standby by an operator, who may then copy these files, and move the original away.
+    /// The store's files when an operator's standby began. A copy is compared with them.
     pub(crate) closed_store: Option<Arc<StoreFiles>>,
     /// Of data requests.
     pub admission: Arc<Admission>,

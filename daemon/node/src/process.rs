@@ -63,4 +63,9 @@ impl ProcessParts {
             program: Arc::new(BinaryFile::at(binary)),
         }
     }
+
+    /// For later generations. The first has judged it, and a re-replicated log may be shorter than the one that was left.
+    pub fn accept_data_directory(&mut self) {
+        (self.restarted.left_lsn, self.restarted.partial_copy) = (0, None);
+    }
 }

@@ -113,7 +113,7 @@ async fn run_node(
     let mut config = config.clone();
     let redis = open_redis_port(&mut config, &mut restarted).await?;
     let config = &config;
-    let process = ProcessParts::new(config, BUILD, program.path().to_owned(), restarted);
+    let mut process = ProcessParts::new(config, BUILD, program.path().to_owned(), restarted);
     let mut generation = Generation::open(config, &process, signals, ticket, false)?;
     let connections = descriptors::connections(config.limits.connections);
     limit_connections(connections.nodes);
@@ -177,6 +177,7 @@ async fn run_node(
         let start = Box::new(node.start.clone());
         if let Some(store) = kept_store {
             drop(node);
+            process.accept_data_directory();
             let open = || Generation::open(config, &process, signals, ticket.clone(), true);
             match generation.hand_over(&store, &server, open).await {
                 Ok(next) => {
@@ -224,7 +225,9 @@ fn handover(node: &Node, restart: &Restart, earlier: Handover) -> Handover {
         lsn: node.stage().store().map_or(earlier.lsn, Store::last_lsn),
         changes_directory: restart.leaves_directory_of(&node.start)
             || (earlier.changes_directory && node.stage().store().is_none()),
-        partial_copy: restart.partial_copy(),
+        partial_copy: restart.partial_copy().or(earlier
+            .partial_copy
+            .filter(|_| node.stage().store().is_none())),
     }
 }
 
