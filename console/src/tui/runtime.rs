@@ -338,7 +338,7 @@ impl Loop {
         Ok(None)
     }
 
-    /// A revert deletes the plan that it has finished. After an interruption, that may have the only copy of a value.
+    /// A plan is kept once it is applied, because it may have the only copy of a value. The revert deletes it at its end.
     fn plan_for(&mut self, flag: &str) -> Option<PathBuf> {
         if flag == "--apply" {
             return self.plan.take()?.keep().ok();

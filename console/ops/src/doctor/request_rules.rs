@@ -233,7 +233,7 @@ fn explains(case: &Case, finding: &Finding, id: &NodeId, code: Option<ErrorCode>
         // as an error, it takes the place of the finding about the quorum
         Code::NodeStandby | Code::RefillBlocked => finding.severity == Severity::Error,
         Code::HandshakeRefused | Code::LargeMessagesLost | Code::PathCut => {
-            case.is_in_cut(id) || case.cluster.member(id).is_none()
+            case.is_in_cut(id) || finding.absent.contains(id)
         }
         Code::NodeWontJoin => case
             .answer_of(id)

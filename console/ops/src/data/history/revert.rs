@@ -123,7 +123,7 @@ pub fn new_plan(dir: Option<&Path>) -> anyhow::Result<NamedTempFile> {
     created.with_context(|| format!("cannot write the plan in {}", dir.display()))
 }
 
-/// Whether the operator has left its place to [`new_plan`].
+/// Whether [`new_plan`] has chosen this path, and not the operator.
 pub fn is_temporary(plan: &Path) -> bool {
     let name = plan.file_name().unwrap_or_default().to_string_lossy();
     let dir = std::path::absolute(std::env::temp_dir()).ok();

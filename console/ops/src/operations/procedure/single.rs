@@ -86,14 +86,14 @@ pub async fn wait_for_effect(
             target.address.clone_from(new);
         }
         let mut gate = gate(before, &now, node, began.elapsed());
-        let address = |snapshot: &Snapshot| Some(snapshot.status_of(node)?.node.address.clone());
-        if matches!(order, NodeOrder::Restart | NodeOrder::Start)
-            && address(&now).is_some_and(|at| Some(at) != address(before))
-        {
+        let known = before.target(node).map(|target| &target.advertised);
+        let has_moved = now
+            .status_of(node)
+            .is_some_and(|own| takes_part(own.node.lifecycle) && Some(&own.node.address) != known);
+        if has_moved && matches!(order, NodeOrder::Restart | NodeOrder::Start) {
             collector.probe_paths(&mut now, Probes::All).await;
-            gate = new_address
-                .gate(&now, node, began.elapsed())
-                .unwrap_or(gate);
+            let is_met = matches!(gate, Gate::Met(_));
+            gate = new_address.gate(&now, node, is_met).unwrap_or(gate);
         }
         if let Gate::Met(state) = gate {
             return Some(Ok(match (order, &sent.moves_to) {
@@ -115,14 +115,15 @@ pub async fn wait_for_effect(
 /// and probe it only while they consider it alive, so one look proves nothing.
 #[derive(Default)]
 struct NewAddress {
-    first_look: Option<Duration>,
+    /// When the node first seemed to be back.
+    met_at: Option<Instant>,
     /// The members whose probe of it has failed.
     failed: BTreeSet<NodeId>,
 }
 
 impl NewAddress {
     /// `None` if the address gives no reason to wait or to fail.
-    fn gate(&mut self, now: &Snapshot, node: &NodeId, waited: Duration) -> Option<Gate> {
+    fn gate(&mut self, now: &Snapshot, node: &NodeId, is_met: bool) -> Option<Gate> {
         let address = &now.status_of(node)?.node.address;
         let cuts = now.failed_paths.iter();
         let cuts = cuts.filter(|cut| cut.to == *node && cut.address == *address);
@@ -139,7 +140,8 @@ impl NewAddress {
                 "runs, but no member reaches it at {address}; correct advertise or open that port, and restart it again"
             )));
         }
-        let is_early = waited < *self.first_look.get_or_insert(waited) + NEW_ADDRESS_PROBED_FOR;
+        let is_early = is_met
+            && self.met_at.get_or_insert_with(Instant::now).elapsed() < NEW_ADDRESS_PROBED_FOR;
         is_early.then(|| Gate::Waiting(format!("the members probe {address}")))
     }
 }
