@@ -235,6 +235,7 @@ mod tests {
             let mut view = view.lock().expect("one thread");
             view.status.node.id = id("node-1");
             view.status.node.lifecycle = lifecycle;
+            view.status.node.address.clone_from(&node.address);
             for (name, member) in &mut view.members.cluster_members {
                 member.address = if *name == id("node-1") {
                     node.address.clone()

@@ -23,7 +23,7 @@ fn a_candidate_that_the_members_do_not_list_gets_a_seed() {
     );
     // gossip may not have spread its join yet
     change_status(&mut scene, "node-4", |status| {
-        status.node.uptime_seconds = 2
+        status.node.uptime_seconds = 2;
     });
     assert!(!codes(&scene).contains(&Code::PathCut));
 }
