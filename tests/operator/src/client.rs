@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use test_support::client::{Api, Reply};
 
 const REQUEST_PAUSE: Duration = Duration::from_millis(200);
-pub const TOMBSTONE_GRACE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Key {
@@ -20,8 +19,6 @@ struct Key {
     /// Each write with its time and response, for the transcript.
     writes: Vec<String>,
     is_busy: bool,
-    /// When its delete was sent, and the value until then.
-    deleted: Option<(Instant, Option<Value>)>,
     /// Its writes fall under an exception of the guarantees.
     is_excused: bool,
 }
@@ -30,7 +27,6 @@ struct Key {
 struct State {
     keys: Vec<Key>,
     nodes: Vec<Api>,
-    first_merge: Option<Instant>,
 }
 
 #[derive(Clone, Default)]
@@ -107,7 +103,6 @@ impl Client {
             .await
             .is_ok_and(|found| found == known)
         {
-            self.state().keys[key].deleted = value.is_none().then(|| (Instant::now(), known));
             self.write(node, key, value).await;
         } else {
             self.state().keys[key].is_busy = false;
@@ -141,22 +136,6 @@ impl Client {
             .keys
             .iter_mut()
             .for_each(|key| key.is_excused = true);
-    }
-
-    pub fn note_merge_begins(&self) {
-        self.state().first_merge.get_or_insert_with(Instant::now);
-    }
-
-    /// The guarantees make an exception for a key whose tombstone was collected between two nodes of a merge.
-    pub fn note_merge_ends(&self) {
-        let state = &mut *self.state();
-        for key in &mut state.keys {
-            let is_collected = |(at, _): &mut (Instant, _)| {
-                state.first_merge.is_some_and(|began| began < *at) && at.elapsed() > TOMBSTONE_GRACE
-            };
-            key.allowed
-                .extend(key.deleted.take_if(is_collected).map(|(_, value)| value));
-        }
     }
 
     /// Stops writing. Returns when no request is on its way.

@@ -102,14 +102,7 @@ impl Operator {
             words.push("--yes".to_owned());
         }
         let before = self.before().await;
-        let is_merge = name == "adopt" || line.has("--merge");
-        if is_merge {
-            self.client.note_merge_begins();
-        }
         let ended = self.console(&words, accident).await?;
-        if is_merge {
-            self.client.note_merge_ends();
-        }
         // a busy node may miss one request
         self.site
             .until(5, |site, views| {
@@ -407,15 +400,16 @@ fn is_at_rest(views: &Views) -> bool {
         let is_behind = views
             .all()
             .any(|(_, other)| cluster(other) == cluster(view) && other.ring.epoch > ring.epoch);
-        // gossip is about to notice its silence, and its request to join may be waiting for a majority
-        let has_lost_member = view.members.cluster_members.values().any(|member| {
+        // its request to join may be waiting for a majority
+        let has_lost_newcomer = view.members.cluster_members.values().any(|member| {
             member.status.is_reachable()
+                && ring.nodes.iter().all(|node| node.id != member.node_id)
                 && views
                     .all()
                     .all(|(_, other)| other.status.node.id != member.node_id)
         });
         ring.transition.is_none()
-            && !has_lost_member
+            && !has_lost_newcomer
             && own.node.procedure.is_none()
             && !is_due
             && !has_moved

@@ -21,7 +21,7 @@ use test_support::{
     program::Program,
 };
 
-use crate::{Programs, client::TOMBSTONE_GRACE};
+use crate::Programs;
 
 pub const PORT: u16 = 8081;
 /// The namespace of the console; those of the machines follow.
@@ -70,9 +70,8 @@ impl Machine {
         let text = format!(
             "node_id = \"{id}\"\nbind = \"0.0.0.0\"\nport = {port}\nadvertise = \"{name}:{port}\"\n\
              data_dir = \"{}\"\nseed_nodes = {seeds:?}\n{settings}\n\
-             limits.background_share = 100\nstorage.segment_bytes = 1048576\nstorage.reserve_bytes = 1048576\nstorage.tombstone_grace = \"{}s\"\n",
-            data_dir.display(),
-            TOMBSTONE_GRACE.as_secs()
+             limits.background_share = 100\nstorage.segment_bytes = 1048576\nstorage.reserve_bytes = 1048576\nstorage.tombstone_grace = \"10s\"\n",
+            data_dir.display()
         );
         fs::write(self.dir.join("ringd.toml"), text).expect("written");
     }
