@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Takes two clusters through the life of a real one, so that an instrumented ringd records which code is used.
+"""Takes clusters through the life of a real one, so that an instrumented ringd records which code is used.
 
 Usage: tests/training/train.py RINGD RINGMASTER
 The compiler optimises code that this misses for size. Each phase has a number of actions, so a slow machine trains the same.
@@ -22,6 +22,7 @@ from connections import Http, Redis, Refused
 SEED = Random(1)
 RETRY_SECONDS = 0.05
 WATCHERS = 24
+JOURNALLED_KEYS = 50_000
 BROKEN = (OSError, asyncio.IncompleteReadError)
 
 
@@ -81,11 +82,11 @@ def load(cluster: Cluster, actions: int, clients: int, during: tuple[str, ...] =
     asyncio.run(both())
 
 
-async def create_users(cluster: Cluster) -> None:
+async def create_keys(cluster: Cluster, prefix: str, count: int) -> None:
     http = await Http.open(cluster, 0)
     with contextlib.closing(http.writer):
-        for first in range(0, USERS, 200):
-            entries = [{"key": f"users:{n}", "value": value(SEED)} for n in range(first, first + 200)]
+        for first in range(0, count, 200):
+            entries = [{"key": f"{prefix}{n}", "value": value(SEED)} for n in range(first, first + 200)]
             await http.send("POST", f"{BATCH}/put", {"entries": entries})
 
 
@@ -106,7 +107,7 @@ def form(cluster: Cluster) -> None:
 def train_without_tls(cluster: Cluster) -> None:
     with phase("quiet and busy clients"):
         form(cluster)
-        asyncio.run(create_users(cluster))
+        asyncio.run(create_keys(cluster, "users:", USERS))
         for actions, clients in [(6000, 1), (12_000, 8), (40_000, 48)]:
             load(cluster, actions, clients)
     with phase("hints for a stopped node"):
@@ -145,6 +146,19 @@ def train_with_tls(cluster: Cluster) -> None:
         load(cluster, 4000, 16, during=("restart", "--clean", "--yes"))
 
 
+def train_history(cluster: Cluster) -> None:
+    with phase("questions about a long key history"):
+        cluster.start(0)
+        asyncio.run(create_keys(cluster, "config/", JOURNALLED_KEYS))
+        # the first queries after a start read the journals whole
+        for _ in range(3):
+            cluster.stop(0)
+            cluster.start(0)
+            for n in SEED.sample(range(JOURNALLED_KEYS), 10):
+                cluster.run("history", f"config/{n}")
+            cluster.run("history", "--prefix", "config/12")
+
+
 def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
@@ -154,6 +168,8 @@ def main() -> None:
             train_without_tls(cluster)
         with Cluster(ringd, ringmaster, Path(root, "tls"), tls=True) as cluster:
             train_with_tls(cluster)
+        with Cluster(ringd, ringmaster, Path(root, "history"), tls=False) as cluster:
+            train_history(cluster)
 
 
 if __name__ == "__main__":
