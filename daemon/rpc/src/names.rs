@@ -16,13 +16,16 @@ static NAMES: LazyLock<Names> = LazyLock::new(Names::default);
 
 #[derive(Default)]
 struct Names {
+    /// By host, because a node can move to another port while lookups fail.
     last: Mutex<HashMap<String, Vec<SocketAddr>>>,
 }
 
 impl Names {
     fn last(&self, address: &str) -> Option<Vec<SocketAddr>> {
-        let last = self.last.lock();
-        last.get(address).cloned()
+        let (host, port) = address.rsplit_once(':')?;
+        let (mut last, port) = (self.last.lock().get(host)?.clone(), port.parse().ok()?);
+        last.iter_mut().for_each(|at| at.set_port(port));
+        Some(last)
     }
 
     /// Remembers what a lookup found; otherwise returns what the last successful one did.
@@ -33,11 +36,12 @@ impl Names {
     ) -> Result<Vec<SocketAddr>, String> {
         let why = match found {
             Ok(found) if !found.is_empty() => {
+                let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
                 let mut last = self.last.lock();
-                if last.len() >= NAMES_MAX && !last.contains_key(address) {
+                if last.len() >= NAMES_MAX && !last.contains_key(host) {
                     last.clear();
                 }
-                last.insert(address.to_owned(), found.clone());
+                last.insert(host.to_owned(), found.clone());
                 return Ok(found);
             }
             Ok(_) => "the name has no address".to_owned(),
@@ -97,6 +101,8 @@ mod tests {
         assert_eq!(names.settle("b:8081", fails()), fails());
         assert_eq!(names.settle("a:8081", Ok(vec![at(2)])), Ok(vec![at(2)]));
         assert_eq!(names.settle("a:8081", fails()), Ok(vec![at(2)]));
+        let moved = SocketAddr::from(([10, 0, 0, 2], 8082));
+        assert_eq!(names.settle("a:8082", fails()), Ok(vec![moved]));
         for n in 0..=NAMES_MAX {
             names
                 .settle(&n.to_string(), Ok(vec![at(3)]))
