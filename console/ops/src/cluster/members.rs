@@ -152,6 +152,11 @@ impl Cluster {
             })
     }
 
+    /// Whether the member answers neither this console nor the other members.
+    pub fn is_silent_to_all(&self, id: &NodeId) -> bool {
+        self.own_status(id).is_none() && !self.is_reached_by_members(id)
+    }
+
     /// Whether a new process of a stopped or dead member answers this console, and gossip has not found it yet.
     pub fn is_rejoining(&self, id: &NodeId) -> bool {
         let both = self.member(id).zip(self.own_status(id));

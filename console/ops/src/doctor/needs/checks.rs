@@ -304,11 +304,8 @@ impl<'a> Question<'a> {
     }
 
     fn receiver_has_ended(&self) -> Option<Unmet> {
-        let has_ended = |id: &&NodeId| {
-            self.request.receivers.contains(id)
-                && self.cluster.own_status(id).is_none()
-                && !self.cluster.is_reached_by_members(id)
-        };
+        let has_ended =
+            |id: &&NodeId| self.request.receivers.contains(id) && self.cluster.is_silent_to_all(id);
         let id = self.cluster.ring_members().find(has_ended)?;
         Some(self.fails(format!("{id} would take over partitions, but answers neither this console nor the other members")))
     }

@@ -6,6 +6,7 @@ use ringmaster_client::{Client, Error as ClientError, admin::PATIENT_TIMEOUT};
 use ringmaster_shared::{
     api::ring::{Change, PlanResponse},
     id::NodeId,
+    member::MemberStatus,
 };
 
 use crate::{
@@ -20,13 +21,14 @@ const ANSWER_TIME: Duration = Duration::from_secs(1);
 ///
 /// A node that sees only itself is asked last, because it would consider all others down.
 pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Client), ClientError> {
-    let ranked = rank_endpoints(client).await;
+    let quick = client.with_timeout(ANSWER_TIME);
+    let first_look = Collector::new(&quick);
+    // both can take seconds, which must not fall between the plan and the member list of the snapshot
+    let (ranked, asked) = tokio::join!(rank_endpoints(client), first_look.endpoints());
     let one_by_one = ranked.without_hedging().with_timeout(PATIENT_TIMEOUT);
     let answer =
         one_by_one.read(|node| async move { Ok((node.plan(change).await?, node.address())) });
     let (mut plan, planner) = answer.await?;
-    let quick = client.with_timeout(ANSWER_TIME);
-    let asked = Collector::new(&quick).endpoints().await;
     let collector = Collector::new(&quick.with_endpoints(&endpoints_beside(&asked, planner)));
     // the node has just answered; if it is slow now, its plan counts as it is
     if let Ok(snapshot) = collector.snapshot(Probes::All).await {
@@ -77,22 +79,25 @@ fn obstacle(snapshot: &Snapshot, change: &Change, receivers: Vec<NodeId>) -> Opt
         },
         snapshot.cluster(),
     );
-    // the node has judged the other needs, and knows which partitions move
-    let unmet = request.unmet(&cluster).find(|unmet| {
-        matches!(
-            unmet.need,
-            Need::NotCutOff | Need::OpenPaths | Need::ReceiversRun
-        )
+    let has_just_ended = |id: &NodeId| {
+        cluster
+            .gossip_status(id)
+            .is_some_and(MemberStatus::is_reachable)
+            && cluster.is_silent_to_all(id)
+    };
+    // the node has judged the other needs, and knows which partitions move; but it counts on all that are not marked dead
+    let unmet = request.unmet(&cluster).find_map(|unmet| match unmet.need {
+        Need::NotCutOff | Need::OpenPaths | Need::ReceiversRun => Some(unmet.why),
+        Need::Quorum => cluster.ring_members().find(|id| has_just_ended(id)).map(|id| {
+            format!("{id} is needed for a quorum, but answers neither this console nor the other members")
+        }),
+        _ => None,
     });
-    foreign
-        .map(|error| error.to_string())
-        .or(unmet.map(|unmet| unmet.why))
+    foreign.map(|error| error.to_string()).or(unmet)
 }
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::member::MemberStatus;
-
     use super::*;
     use crate::fixture::procedure::{cut, id, no_answer, snapshot};
 
@@ -117,6 +122,19 @@ mod tests {
         cut(&mut three, "c", "b");
         let why = super::obstacle(&three, &leave, vec![id("b")]).expect("it has ended");
         assert!(why.starts_with("b would take over"), "{why}");
+    }
+
+    #[test]
+    fn a_member_that_has_just_ended_does_not_count_for_the_quorum() {
+        let (mut two, leave) = (
+            snapshot(&["a", "b"], &[5, 5]),
+            Change::Leave { node: id("a") },
+        );
+        two.answers[1].view = Err(no_answer());
+        assert_eq!(obstacle(&two, &leave), None, "a reaches it");
+        cut(&mut two, "a", "b");
+        let why = obstacle(&two, &leave).expect("it has ended");
+        assert!(why.starts_with("b is needed for a quorum"), "{why}");
     }
 
     #[test]
