@@ -14,7 +14,8 @@ use ringd_base::{
 use ringd_gossip::{GossipHandle, GossipParts, claim};
 use ringd_replication::{
     clock::HybridClock, coordinator::Coordinator, incoming_hints::IncomingHints,
-    network::LiveNetwork, promises::Promises, replica::LocalReplica, watched_keys::WatchedKeys,
+    incoming_merge::IncomingMerge, network::LiveNetwork, promises::Promises, replica::LocalReplica,
+    watched_keys::WatchedKeys,
 };
 use ringd_rpc::peers::Peers;
 use ringd_storage::Store;
@@ -218,6 +219,7 @@ pub fn accept_peers(
         topology: node.topology.clone(),
         promises: Promises::of_this_node(&node.identity),
         incoming_hints: IncomingHints::default(),
+        incoming_merge: IncomingMerge::default(),
         watched: WatchedKeys::default(),
         jobs: node.jobs.clone(),
         own_writes: Arc::default(),

@@ -17,6 +17,7 @@ pub mod coordinator;
 pub mod gossip_fixtures;
 pub mod hints;
 pub mod incoming_hints;
+pub mod incoming_merge;
 pub mod key_locks;
 pub mod network;
 #[cfg(test)]

@@ -13,12 +13,13 @@ mod listing;
 pub mod paced_scans;
 mod refusals;
 pub(crate) mod rules;
+mod tombstones;
 mod votes;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use ringd_base::{identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle, time::unix_ms};
+use ringd_base::{identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle};
 use ringd_rpc::frames::{FRAME_BYTES_MAX, Held, KeyAnswer, RefusalCode, Request, Response};
 use ringd_storage::{BRANCHES, StorageError, Store};
 use ringd_topology::{EpochGuard, TopologyHandle};
@@ -32,13 +33,10 @@ use tokio::time::Instant;
 
 #[cfg(test)]
 pub(crate) use self::batches::BATCH_ANSWER_BYTES;
-use self::{
-    refusals::{ReplicaRefusal, not_replica, refusal},
-    rules::KeyFacts,
-};
+use self::refusals::{ReplicaRefusal, not_replica, refusal};
 use super::{
-    clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
-    traffic::wire_bytes, watched_keys::WatchedKeys,
+    clock::HybridClock, incoming_hints::IncomingHints, incoming_merge::IncomingMerge,
+    key_locks::KeyLocks, promises::Promises, traffic::wire_bytes, watched_keys::WatchedKeys,
 };
 
 /// Maximum bytes of records per response; a single larger record is still sent.
@@ -64,6 +62,8 @@ pub struct LocalReplica {
     pub promises: Promises,
     /// From other nodes; clones share them.
     pub incoming_hints: IncomingHints,
+    /// Of another cluster; clones share it.
+    pub incoming_merge: IncomingMerge,
     /// By any node; clones share them.
     pub watched: WatchedKeys,
     /// Of this node; clones share them.
@@ -192,7 +192,8 @@ impl LocalReplica {
     async fn maintain(&self, epoch: Epoch, request: Request) -> Result<Response, ReplicaRefusal> {
         match request {
             Request::PromiseAll { round } => {
-                // only a merge sends it, before its first record
+                // only a merge sends it, from before its first record until its last
+                self.incoming_merge.note(self.grace_ms);
                 self.store.journals().note_merge();
                 self.promise_all(epoch, round).await
             }
@@ -341,100 +342,6 @@ impl LocalReplica {
         Ok(Response::Merged {
             changed: u32::try_from(merged.changed).unwrap_or(u32::MAX),
         })
-    }
-
-    /// Answers a check of tombstones that another member wants to drop.
-    async fn check_tombstones(
-        &self,
-        epoch: Epoch,
-        partition: PartitionId,
-        keys: Vec<(Key, u64)>,
-    ) -> Result<Response, ReplicaRefusal> {
-        let guard = self.settled_guard(epoch)?;
-        self.must_have_data()?;
-        if !self.clock.is_checked() {
-            return Err(refusal(
-                RefusalCode::TooBusy,
-                "this node has not compared its clock with others yet",
-            ));
-        }
-        let is_replica = guard.topology.is_replica(partition, &self.node_id);
-        let (clock, grace_ms) = (self.clock.clone(), self.grace_ms);
-        let own_writes = self.own_writes.clone();
-        let answer = self
-            .off_thread(move |store| {
-                let state = |(key, fingerprint): &(Key, u64)| {
-                    let facts = KeyFacts {
-                        is_writing: own_writes.is_locked(key),
-                        has_hint: store.is_hinted(key)?,
-                        is_replica,
-                        has_proposal: store.has_proposal(key),
-                        fingerprint: if is_replica {
-                            store.fingerprint(key)?
-                        } else {
-                            None
-                        },
-                    };
-                    Ok(facts.tombstone_state(*fingerprint))
-                };
-                let states = keys.iter().take(KEYS_MAX).map(state);
-                let states = states.collect::<Result<_, StorageError>>()?;
-                let clock = clock.next(store.highest_gc_watermark());
-                Ok(Response::Tombstones {
-                    states,
-                    clock,
-                    grace_ms,
-                })
-            })
-            .await;
-        drop(guard);
-        answer
-    }
-
-    async fn drop_tombstones(
-        &self,
-        epoch: Epoch,
-        partition: PartitionId,
-        keys: Vec<(Key, u64)>,
-        watermark: Hlc,
-    ) -> Result<Response, ReplicaRefusal> {
-        let guard = self.settled_guard(epoch)?;
-        self.must_have_data()?;
-        self.must_hold(&guard, partition)?;
-        if watermark.unix_ms() > unix_ms() {
-            // the watermark would refuse writes that begin here now
-            return Err(refusal(
-                RefusalCode::TooBusy,
-                "the GC watermark is ahead of this node's clock",
-            ));
-        }
-        // in order and each once, so that two drops cannot wait for each other
-        let keys: BTreeMap<Key, u64> = keys.into_iter().collect();
-        let (mut going, mut locks) = (Vec::new(), Vec::new());
-        for (key, fingerprint) in keys {
-            // or a proposal that is being synced would be missed
-            locks.push(self.promises.lock(&key).await?);
-            if rules::may_drop_tombstone(self.store.has_proposal(&key)) {
-                going.push((key, fingerprint));
-            }
-        }
-        self.store
-            .forget_tombstones(partition, going, watermark)
-            .await?;
-        drop(guard);
-        Ok(Response::Done)
-    }
-
-    /// Requires exactly this epoch, without a ring change in progress.
-    fn settled_guard(&self, epoch: Epoch) -> Result<EpochGuard, ReplicaRefusal> {
-        let guard = self.topology.guard(epoch)?;
-        if guard.topology.transition.is_some() {
-            return Err(refusal(
-                RefusalCode::TooBusy,
-                "a ring change is in progress",
-            ));
-        }
-        Ok(guard)
     }
 
     async fn scan(

@@ -228,7 +228,7 @@ pub enum Request {
     /// The receiver's wall clock. Only in a cluster that accepts deadlines.
     Clock,
     /// Epoch-checked. Promises all rounds up to this one, for all keys. From a node that merges into this cluster, and
-    /// only if that accepts anchors.
+    /// only if that accepts anchors. The node repeats it during its push, which postpones tombstone GC.
     PromiseAll {
         round: u64,
     },

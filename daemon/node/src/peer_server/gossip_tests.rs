@@ -15,8 +15,8 @@ use ringd_gossip::{
     encryption::{Encryption, Verify, joining::Proof},
 };
 use ringd_replication::{
-    clock::HybridClock, incoming_hints::IncomingHints, promises::Promises, replica::LocalReplica,
-    watched_keys::WatchedKeys,
+    clock::HybridClock, incoming_hints::IncomingHints, incoming_merge::IncomingMerge,
+    promises::Promises, replica::LocalReplica, watched_keys::WatchedKeys,
 };
 use ringd_rpc::{
     accept::PEER_PATH,
@@ -181,6 +181,7 @@ async fn start_node_in(
         clock: HybridClock::default(),
         promises: Promises::of_this_node(&identity),
         incoming_hints: IncomingHints::default(),
+        incoming_merge: IncomingMerge::default(),
         watched: WatchedKeys::default(),
         jobs: Jobs::default(),
         own_writes: Arc::default(),

@@ -2,7 +2,10 @@
 
 use ringd_base::{jobs::Jobs, lifecycle::LifecycleHandle, time::unix_ms};
 use ringd_gossip::encryption::Verify;
-use ringd_replication::{clock::HybridClock, incoming_hints::IncomingHints, promises::Promises};
+use ringd_replication::{
+    clock::HybridClock, incoming_hints::IncomingHints, incoming_merge::IncomingMerge,
+    promises::Promises,
+};
 use ringd_rpc::{
     accept::{Handler, handshake::Caller},
     frames::{MemberState, RefusalCode, Request, Response},
@@ -50,6 +53,7 @@ impl TestServer {
             clock: HybridClock::default(),
             promises,
             incoming_hints: IncomingHints::default(),
+            incoming_merge: IncomingMerge::default(),
             watched: ringd_replication::watched_keys::WatchedKeys::default(),
             jobs: Jobs::default(),
             own_writes: Arc::default(),

@@ -11,7 +11,7 @@ use ringmaster_shared::{clock::Hlc, id::NodeId, key::Key};
 /// Tombstones by key and fingerprint.
 pub type Keys = Vec<(Key, u64)>;
 
-/// One member's answer to a check, with states in the order of the keys.
+/// One member's answer to a check, with states in the order of the keys. It has none during a cluster merge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     pub states: Vec<TombstoneState>,
@@ -27,7 +27,7 @@ pub struct CheckResult {
     pub confirmed: Keys,
     /// Members that did not answer or did not confirm every key.
     pub blockers: BTreeSet<NodeId>,
-    /// A member did not answer, or clocks are too far apart: no other tombstone would be confirmed either.
+    /// A member did not answer or knows of a merge, or clocks are too far apart: no other tombstone would be confirmed either.
     pub has_failed: bool,
     /// Blockers that hold another version; a comparison would repair them.
     pub behind: BTreeSet<NodeId>,
@@ -41,7 +41,7 @@ pub struct CheckResult {
 }
 
 /// Evaluates one check. `asked` maps all members of the ring to whether they hold the partition. An
-/// answer with the wrong number of states counts as none.
+/// answer with the wrong number of states confirms nothing.
 pub fn evaluate(
     keys: &Keys,
     asked: &BTreeMap<NodeId, bool>,
@@ -51,6 +51,11 @@ pub fn evaluate(
     let mut open = vec![true; keys.len()];
     for (member, is_replica) in asked {
         let answer = answers.get(member);
+        // its pause for a merge ends automatically, so this member is not reported as a blocker
+        if answer.is_some_and(|a| a.states.is_empty()) {
+            verdict.has_failed = true;
+            continue;
+        }
         let Some(answer) = answer.filter(|a| a.states.len() == keys.len()) else {
             verdict.blockers.insert(member.clone());
             verdict.has_failed = true;
@@ -159,7 +164,7 @@ mod tests {
     fn a_tombstone_needs_all_replicas_and_no_pending_hint() {
         let both: Reply<'_> = Some(&[Holds, Holds]);
         let none: Reply<'_> = Some(&[Gone, Gone]);
-        let cases: [Case<'_>; 8] = [
+        let cases: [Case<'_>; 9] = [
             ([both, both, none], &[1, 2], &[], &[]),
             ([both, Some(&[Holds, Differs]), none], &[1], &["b"], &["b"]),
             ([both, both, Some(&[Hinted, Gone])], &[2], &["x"], &[]),
@@ -169,6 +174,8 @@ mod tests {
             ([both, None, none], &[], &["b"], &[]),
             ([both, both, None], &[], &["x"], &[]),
             ([both, Some(&[Holds]), none], &[], &["b"], &[]),
+            // a member that knows of a merge
+            ([both, both, Some(&[])], &[], &[], &[]),
         ];
         for (replies, confirmed, blockers, behind) in cases {
             let verdict = judged(replies);

@@ -127,6 +127,47 @@ async fn late_messages_are_refused_after_a_tombstone_is_dropped() {
 }
 
 #[tokio::test]
+async fn tombstones_stay_while_another_cluster_pushes_its_data() {
+    let [kept, control] =
+        [(); 2].map(|()| TestCluster::start_with(&settled(1, &THREE), &THREE, hasty()));
+    let delete = async |lab: &TestCluster, k| {
+        lab.put("a", k, 1).await.expect("written");
+        lab.write("a", k, None, None).await.expect("deleted");
+    };
+    // the collector need not hear of it
+    let topology = settled(1, &THREE);
+    let replicas = topology.replicas(topology.partition_of(&key("k")));
+    let announce = async || {
+        let request = Request::PromiseAll { round: 0 };
+        assert_eq!(
+            deliver(&kept, replicas[2].as_str(), request).await,
+            Response::Done
+        );
+    };
+    let push = async || loop {
+        announce().await;
+        tokio::time::sleep(hasty().tombstone_grace).await;
+    };
+    announce().await;
+    delete(&kept, "k").await;
+    for k in ["one", "two", "three"] {
+        delete(&control, k).await;
+        tokio::select! {
+            () = until_collected(&control, "a cluster without a merge collects", || is_forgotten(&control, k)) => {}
+            () = push() => {}
+        }
+    }
+    assert!(!is_forgotten(&kept, "k"));
+    assert!(waited_for(&kept).is_empty());
+    assert!(
+        !THREE
+            .iter()
+            .any(|at| saw(&kept, at, EventCode::TombstonesBlocked))
+    );
+    until_collected(&kept, "collection resumes", || is_forgotten(&kept, "k")).await;
+}
+
+#[tokio::test]
 async fn one_cycle_drops_many_pages_of_a_partition() {
     const TOMBSTONES: usize = 3000;
     let topology = settled(1, &THREE);

@@ -53,9 +53,27 @@ pub async fn everything(
         plural(thousands(pusher.total), "record"),
         route.into
     );
-    pusher.push_promises(node).await;
+    pusher.announce(node).await;
+    tokio::select! {
+        pushed = push_records(node, store, &pusher) => pushed?,
+        never = pusher.keep_announcing() => match never {},
+    }
+    let message = format!(
+        "pushed {} into cluster {}",
+        plural(thousands(pusher.pushed()), "record"),
+        route.into
+    );
+    node.info(EventCode::ClusterAdopted, message);
+    Ok(pusher.addresses())
+}
+
+async fn push_records(
+    node: &SharedNode,
+    store: &Store,
+    pusher: &RecordPusher,
+) -> Result<(), Failure> {
     let mut damaged = Damaged::default();
-    for partition in 0..route.partition_count {
+    for partition in 0..pusher.route.partition_count {
         let mut after: Option<Key> = None;
         loop {
             let from = after.take();
@@ -73,15 +91,8 @@ pub async fn everything(
             }
         }
     }
-    push_hints(node, store, &pusher, &mut damaged).await?;
-    damaged.settle(node, &pusher).await?;
-    let message = format!(
-        "pushed {} into cluster {}",
-        plural(thousands(pusher.pushed()), "record"),
-        route.into
-    );
-    node.info(EventCode::ClusterAdopted, message);
-    Ok(pusher.addresses())
+    push_hints(node, store, pusher, &mut damaged).await?;
+    damaged.settle(node, pusher).await
 }
 
 /// Pending hints may be the only copy of a write.

@@ -1,4 +1,7 @@
-//! Keeps the order of each key's writes across a cluster merge: which sibling wins, and which fencing token is next.
+//! Keeps the order of each key's writes across a cluster merge: which sibling wins, which fencing token is next, and
+//! that a delete there outlasts the copies that follow.
+
+use std::{convert::Infallible, time::Duration};
 
 use ringd_rpc::frames::{Request, Response};
 use ringmaster_shared::{
@@ -7,28 +10,49 @@ use ringmaster_shared::{
     topology::{Access, Topology},
     version::{Record, VersionVector},
 };
+use tokio::time::sleep;
 
 use super::record_pusher::{RecordPusher, WriteError};
 use crate::SharedNode;
 
+/// Often enough for any `storage.tombstone_grace` of a second or more.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(3);
+
 impl RecordPusher {
-    /// Returns when a write quorum of every partition refuses the rounds that this node may have promised, and has
-    /// noted the merge in its key history. A cluster without anchors may have members that do not know the request.
-    pub(super) async fn push_promises(&self, node: &SharedNode) {
+    /// Returns when a write quorum of every partition refuses the rounds that this node may have promised, has noted the
+    /// merge in its key history, and keeps its tombstones.
+    pub(super) async fn announce(&self, node: &SharedNode) {
         let round = node.identity.ballot_bound();
-        let promise = || async {
-            let topology = self.topology();
-            if !topology.accepts_anchors || (round == 0 && self.total == 0) {
-                return Ok(());
+        if round > 0 || self.total > 0 {
+            self.until_done(node, || self.promise_all(round)).await;
+        }
+    }
+
+    /// Makes the other cluster keep its tombstones while the push advances. A stuck push does not stop its GC for ever.
+    pub(super) async fn keep_announcing(&self) -> Infallible {
+        let mut announced = 0;
+        loop {
+            sleep(ANNOUNCE_EVERY).await;
+            let pushed = self.pushed();
+            if std::mem::replace(&mut announced, pushed) < pushed {
+                // a failure is harmless, because each member that received it postpones GC
+                let _ = self.promise_all(0).await;
             }
-            let partitions = 0..topology.partition_count();
-            let groups =
-                partitions.flat_map(|p| topology.requirement(p, Access::Write).groups.to_vec());
-            let need: QuorumRequirement = groups.collect();
-            let request = Request::PromiseAll { round };
-            self.ask(&topology, &need, &request, 0).await.map(drop)
-        };
-        self.until_done(node, promise).await;
+        }
+    }
+
+    async fn promise_all(&self, round: u64) -> Result<(), WriteError> {
+        let topology = self.topology();
+        // such a cluster may have members that do not know the request
+        if !topology.accepts_anchors {
+            return Ok(());
+        }
+        let partitions = 0..topology.partition_count();
+        let groups =
+            partitions.flat_map(|p| topology.requirement(p, Access::Write).groups.to_vec());
+        let need: QuorumRequirement = groups.collect();
+        let request = Request::PromiseAll { round };
+        self.ask(&topology, &need, &request, 0).await.map(drop)
     }
 
     /// The record as the other cluster has to store it.
