@@ -32,6 +32,7 @@ mod remedies;
 mod restore;
 mod screens;
 mod sees;
+mod silence;
 mod split;
 mod supervisor;
 mod suspend;

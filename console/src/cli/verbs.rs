@@ -87,11 +87,7 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
             "warning: {prefix:?} is a literal prefix, not a pattern; you probably mean {meant:?}"
         );
     }
-    let client = if has_long_timeout(verb) {
-        client.reporting_silence(report_silence)
-    } else {
-        client
-    };
+    let client = client.reporting_silence(report_silence);
     let call = call(&client, common, verb);
     let changes = call.changes;
     let work = async {
@@ -126,15 +122,6 @@ fn explain_end(common: &Common, verb: &BatchVerb, exit: Exit) {
             "these are the default endpoints; name your nodes with --endpoint HOST:PORT or RINGMASTER_ENDPOINTS"
         );
     }
-}
-
-/// Whether the subcommand gives a node much longer to answer than [`REPORT_SILENCE_AFTER`].
-fn has_long_timeout(verb: &BatchVerb) -> bool {
-    use BatchVerb as V;
-    matches!(
-        verb,
-        V::Ring(_) | V::Change(_) | V::Import(_) | V::Restore(_) | V::Backup(_) | V::Export(_)
-    )
 }
 
 /// Names a node that the subcommand waits for, once.

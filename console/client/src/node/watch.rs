@@ -50,7 +50,12 @@ impl Node<'_> {
         let mut request = get(format!("{}?wait={}", key_path(key), time.as_secs()));
         let tag = known.map(|known| (IF_NONE_MATCH.as_str(), format!("\"{known}\"")));
         request.headers.extend(tag);
-        let response = self.with_timeout(time + WAIT_GRACE).call(request).await;
+        // the node is meant to be silent for that time
+        let held = Node {
+            on_silence: None,
+            ..self.with_timeout(time + WAIT_GRACE)
+        };
+        let response = held.call(request).await;
         let read: Versions = match response {
             Err(error) if error.status() == Some(StatusCode::NOT_MODIFIED.as_u16()) => {
                 return Ok(Waited::Unchanged);
