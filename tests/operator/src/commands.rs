@@ -216,11 +216,13 @@ impl Operator {
             })
         };
         let in_a_ring = |id: &str, is_wanted: bool| {
-            let has =
-                |view: &ClusterResponse| view.ring.nodes.iter().any(|node| node.id.as_str() == id);
-            let is_done = after
-                .all()
-                .any(|(_, view)| has(view) == is_wanted && view.ring.transition.is_none());
+            // the automatic join of another node may have begun since
+            let is_done = after.all().any(|(_, view)| {
+                let found = view.ring.nodes.iter().find(|node| node.id.as_str() == id);
+                found.map_or(!is_wanted, |node| {
+                    is_wanted && !node.joining && !node.leaving
+                })
+            });
             (!is_done).then(|| format!("no ring has changed for {id}"))
         };
         let first_wrong = |is_wrong: &dyn Fn(usize, &ClusterResponse) -> bool| {
