@@ -2,7 +2,9 @@
 //!
 //! Promises: each step is one synced write of the whole file, so a crash leaves either the step
 //! before or the step after. Once the node has left its old cluster, nothing of it (topology, votes,
-//! members, actor) is left to act on. `node::adopt` decides when to take which step.
+//! members, actor) is left to act on. `membership::merge` in crate `node` decides when to take which step.
+
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use ringmaster_shared::id::ClusterId;
 use serde::{Deserialize, Serialize};
@@ -17,6 +19,9 @@ pub struct MergeRoute {
     pub into: ClusterId,
     /// `host:port` of the first nodes of `into` to contact.
     pub through: Vec<String>,
+    /// What the names in `through` stood for last, because the node forgets its remembered members.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub resolved: BTreeMap<String, Vec<SocketAddr>>,
     /// Of both clusters; the store cannot be opened with another one.
     pub partition_count: u16,
 }
@@ -177,6 +182,7 @@ mod tests {
             from: cluster('1'),
             into: cluster('2'),
             through: vec!["localhost:8082".into()],
+            resolved: [].into(),
             partition_count: 256,
         }
     }

@@ -527,6 +527,7 @@ fn lasts_until_the_store_is_wiped(number: u32) {
         from: cluster('1'),
         into: cluster('2'),
         through: Vec::new(),
+        resolved: [].into(),
         partition_count: 256,
     };
     store.leave_cluster(route).expect("writes");

@@ -24,7 +24,7 @@ use ringd_base::{
     failure::Failure,
     identity::{ClusterMerge, IdentityStore, MergeRoute, RememberedMember},
 };
-use ringd_rpc::frames::MemberState;
+use ringd_rpc::{frames::MemberState, names};
 use ringd_storage::{StorageError, Store};
 use ringmaster_shared::{
     event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT, quorum::partition_counts,
@@ -142,9 +142,7 @@ pub async fn check_request(node: &SharedNode, seeds: &[String]) -> Result<(), De
 pub async fn check_paths(node: &SharedNode, seeds: &[String]) -> Result<(), Declined> {
     let reader = ClusterReader::new(node);
     let asked = seeds.iter().map(|seed| Box::pin(reader.fetch(seed)));
-    let Ok((seen, _)) = select_ok(asked).await else {
-        return Ok(());
-    };
+    let (seen, _) = select_ok(asked).await.map_err(Declined::NotNow)?;
     let members = seen
         .members
         .iter()
@@ -360,7 +358,9 @@ fn verdict(node: &SharedNode, seen: &Seen) -> Verdict {
     judge(&us, seen)
 }
 
-async fn leave_cluster(node: &SharedNode, route: MergeRoute) -> Result<Started, Failure> {
+async fn leave_cluster(node: &SharedNode, mut route: MergeRoute) -> Result<Started, Failure> {
+    let known = route.through.iter().map(|at| (at.clone(), names::last(at)));
+    route.resolved = known.filter(|(_, found)| !found.is_empty()).collect();
     let message = if route.from == route.into {
         format!(
             "cluster {} removed {}; its data is copied back into the cluster, then it joins as a new node",

@@ -221,6 +221,7 @@ mod tests {
             from: cluster.clone(),
             into: cluster,
             through: list(&["m:1"]),
+            resolved: [].into(),
             partition_count: 256,
         }
     }

@@ -3,7 +3,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{net::UdpSocket, pin::pin, time::Duration};
 
-use ringd_base::{failure::Failure, identity::IdentityStore, time};
+use ringd_base::{
+    failure::Failure,
+    identity::{ClusterMerge, IdentityStore},
+    time,
+};
 use ringd_gossip::encryption::Encryption;
 use ringd_node::{
     Node, ProcessParts, SharedNode,
@@ -63,6 +67,12 @@ impl Generation {
         // before a standby, in which a clean restart deletes the remembered members
         for member in identity.remembered() {
             names::restore(&member.address, member.resolved);
+        }
+        if let Some(route) = identity.adopting().as_ref().and_then(ClusterMerge::route) {
+            route
+                .resolved
+                .iter()
+                .for_each(|(at, found)| names::restore(at, found.clone()));
         }
         let encryption = Encryption::load(
             config.encryption.keyring_file.as_deref(),

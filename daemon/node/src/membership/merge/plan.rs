@@ -100,6 +100,7 @@ pub fn judge(us: &Us, seen: &Seen) -> Verdict {
         from: us.cluster.clone(),
         into: theirs.cluster_id.clone(),
         through: through(seen, us.id),
+        resolved: [].into(),
         partition_count: us.partition_count,
     })
 }

@@ -203,6 +203,7 @@ mod tests {
             from: cluster(),
             into: cluster(),
             through: Vec::new(),
+            resolved: [].into(),
             partition_count: topology.partition_count(),
         };
         let seen = Seen {
