@@ -290,6 +290,8 @@ impl Operator {
                 self.site.start_with(n, &words);
             }
         }
+        // a node serves before its seed answers
+        self.until_marked_alive(n).await;
         // the doctor cannot know that of a node that is down; without the seed, it shows a split brain
         if !self.site.machines[n].has_process()
             && self.site.machines[n]
@@ -297,6 +299,7 @@ impl Operator {
                 .contains("the seed belongs to another cluster")
         {
             self.start_by_hand(n).await;
+            self.until_marked_alive(n).await;
         }
         let machine = &mut self.site.machines[n];
         let what = format!(
@@ -305,7 +308,6 @@ impl Operator {
             machine.last_words()
         );
         Rule::AdviceWorks.requires(machine.has_process(), what)?;
-        self.until_marked_alive(n).await;
         Ok(true)
     }
 

@@ -183,6 +183,16 @@ fn has_merged(case: &Case, event: &Event) -> bool {
         || joins.any(|join| join.time > event.time && join.subject.as_ref().is_some_and(is_sender))
 }
 
+/// Whether a process with the ID of this member has lately belonged to another cluster.
+pub(super) fn was_foreign(case: &Case, id: &NodeId) -> bool {
+    let is_sender = |event: &Event| {
+        foreign_sender(event).is_some_and(|sender| sender.node_id.as_ref() == Some(id))
+    };
+    let met = case.recent_events(EventCode::ForeignMessages);
+    met.iter()
+        .any(|event| is_sender(event) && !has_merged(case, event))
+}
+
 /// A node that refuses messages of another cluster, of which this console knows no member.
 fn other_cluster(case: &Case) -> Option<Finding> {
     let mut met = case.recent_events(EventCode::ForeignMessages);

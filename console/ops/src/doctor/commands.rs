@@ -275,8 +275,10 @@ impl Case<'_> {
         let flags = self.flags_of(id);
         let ringd = shell_word(process.program.as_deref().unwrap_or("ringd"));
         let flags = flags.join(" ");
-        // a member finds its cluster in its data directory
-        if self.known_seed(id).is_none() && self.is_in_ring(id) {
+        // a member finds its cluster in its data directory; if that is another one, a seed would end it
+        if self.is_in_ring(id)
+            && (self.known_seed(id).is_none() || super::cluster_rules::was_foreign(self, id))
+        {
             return Fix::Shell(format!("{ringd} {flags}"));
         }
         Fix::Shell(format!("{ringd} {flags} --seed-node={}", self.seed_for(id)))

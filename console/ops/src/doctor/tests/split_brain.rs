@@ -63,6 +63,13 @@ fn the_seed_of_a_node_is_in_its_own_cluster() {
         dead.expect("node-3 is dead").commands().remove(0)
     };
     assert!(start(&scene).ends_with("--seed-node=localhost:8081"));
+    // only the others have met it as a node of another cluster
+    let code = EventCode::ForeignMessages;
+    let mut met = fixture::event(1, code, Severity::Warning, "node-2", "refused");
+    met.details = serde_json::json!({ "source": "node-3" });
+    scene.cluster.events.push_back(met);
+    assert!(!start(&scene).contains("--seed-node"));
+    scene.cluster.events.pop_back();
     change_status(&mut scene, "node-1", |s| {
         s.cluster.cluster_id = "7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
     });
