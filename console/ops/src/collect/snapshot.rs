@@ -262,7 +262,7 @@ fn report((target, view): (&Target, Result<&ClusterResponse, ClientError>)) -> N
 }
 
 /// Of several clusters, the one for which most endpoints answer. Of equals, it is the one whose ring lists most
-/// endpoints, and then the one with the newest ring.
+/// endpoints, then the one with most members, and then the one with the newest ring.
 fn named_cluster(answers: &[Answer]) -> &str {
     let views = || answers.iter().flat_map(|answer| &answer.view);
     let is_endpoint = |node: &&RingNode| {
@@ -275,6 +275,9 @@ fn named_cluster(answers: &[Answer]) -> &str {
         (
             own.len(),
             ring.into_iter().flatten().filter(is_endpoint).count(),
+            own.iter()
+                .map(|view| view.status.replication.total_nodes)
+                .max(),
         )
     };
     let clusters = by_cluster(views().map(|view| (cluster_of(view), view))).into_iter();
