@@ -23,13 +23,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: Vec<String>) {
     let node = &node;
     let warn = |message| node.warn(EventCode::SeedRefused, message);
-    let mut silent_attempts = 0;
+    let (mut silent_attempts, mut is_late) = (0, false);
     while !seeds.is_empty() {
         let foreign = match join_through(node, &running.peers, &seeds, WaitMode::Serves).await {
             Ok(welcome) => return on_welcome(node, &running, welcome).await,
             Err(JoinRefused::Foreign(foreign)) => foreign,
-            Err(JoinRefused::Broken(failure)) => return refuse(node, failure),
+            Err(JoinRefused::Broken(failure)) => return refuse(node, failure, is_late),
         };
+        is_late |= foreign.is_late;
         let seed = &foreign.seed;
         let mut comparison = Comparison::Pending;
         loop {
@@ -49,12 +50,12 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
                 SeedStep::MergeByFlag => {
                     return match merge::restart_to_merge(node, seed).await {
                         Ok(order) => node.order(order),
-                        Err(why) => refuse(node, Failure::Failed(why)),
+                        Err(why) => refuse(node, Failure::Failed(why), is_late),
                     };
                 }
                 SeedStep::MergeOurs => {
                     if let Err(why) = auto_merge::merge_ours(node, seed).await {
-                        refuse(node, Failure::Failed(why));
+                        refuse(node, Failure::Failed(why), is_late);
                     }
                     return;
                 }
@@ -72,7 +73,7 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
                     seeds.retain(|other| other != seed);
                 }
                 SeedStep::Refuse => {
-                    return refuse(node, JoinRefused::Foreign(foreign).failure(node));
+                    return refuse(node, JoinRefused::Foreign(foreign).failure(node), is_late);
                 }
             }
             sleep(RETRY_PAUSE).await;
@@ -103,10 +104,11 @@ fn known(
     }
 }
 
-/// Ends a node that an operator has just started. One that served before its restart continues.
-fn refuse(node: &SharedNode, failure: Failure) {
+/// Ends a node that an operator has just started. One that served before its restart, or while its seed was silent,
+/// continues: it has clients, and no operator may be watching.
+fn refuse(node: &SharedNode, failure: Failure, is_late: bool) {
     node.error(EventCode::SeedRefused, failure.to_string());
-    if !node.restarted.was_member() {
+    if !is_late && !node.restarted.was_member() {
         node.order(Order::Fail(failure));
     }
 }

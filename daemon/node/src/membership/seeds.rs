@@ -71,6 +71,8 @@ pub struct Foreign {
     pub why: String,
     /// Other seeds did not answer, and may belong to this node's cluster.
     pub others_are_silent: bool,
+    /// The seed did not answer the first request.
+    pub is_late: bool,
 }
 
 impl Foreign {
@@ -146,6 +148,7 @@ pub async fn join_through(
         }
         if let Some(mut foreign) = first_foreign {
             foreign.others_are_silent = !refusals.is_empty();
+            foreign.is_late = attempt > 0;
             if meanwhile == WaitMode::Serves || !foreign.others_are_silent {
                 return Err(JoinRefused::Foreign(foreign));
             }
@@ -213,6 +216,7 @@ fn parse_answer(seed: &str, answer: Result<Response, PeerError>) -> Result<Welco
             theirs,
             why,
             others_are_silent: false,
+            is_late: false,
         })
     };
     match answer {
