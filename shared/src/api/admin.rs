@@ -76,6 +76,9 @@ pub struct AdoptOrder {
     pub seeds: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Only test whether the node reaches a quorum of that cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check_only: bool,
 }
 
 /// `POST /api/v1/admin/refill`: accept the loss of data or of acceptor state.

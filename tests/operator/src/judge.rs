@@ -168,8 +168,12 @@ impl Operator {
                     ended.code
                 ),
             )?;
-            // only the order makes a node try its paths to another cluster
+            // only the order makes a node of 0.6.0 try its paths to another cluster
             let has_tried_paths = (name == "adopt" || line.has("--merge"))
+                && before
+                    .views
+                    .all()
+                    .any(|(_, view)| view.status.node.version == "0.6.0")
                 && ["no seed said", "open that path"]
                     .iter()
                     .any(|words| why.contains(words));

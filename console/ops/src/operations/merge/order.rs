@@ -133,6 +133,7 @@ async fn send(client: &Client, order: &MergeOrder, step: &Step) -> Result<OrderR
     let body = AdoptOrder {
         seeds: order.into.clone(),
         reason: Some(reason.to_owned()),
+        check_only: false,
     };
     let patient = client.with_timeout(PATIENT_TIMEOUT);
     let answer = patient

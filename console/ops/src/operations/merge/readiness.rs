@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use ringmaster_client::admin::{Order, PATIENT_TIMEOUT};
+use ringmaster_shared::{api::admin::AdoptOrder, error::ErrorCode};
 use tokio::time::{Instant, sleep};
 
-use super::{Clients, Participants, Plan, Sides};
+use super::{Clients, Losing, Participants, Plan, Sides};
 use crate::{
     collect::{Collector, Probes},
     doctor::needs::{Need, Request},
@@ -76,5 +79,22 @@ pub async fn check(
         }
         sleep(POLL).await;
     }
-    Ok(())
+    let tests = losing.iter().map(|node| test_paths(clients, node, into));
+    join_all(tests).await.into_iter().collect()
+}
+
+/// A node of 0.6.0 or earlier tries its paths only with its order.
+async fn test_paths(clients: &Clients, node: &Losing, into: &[String]) -> Result<(), Refusal> {
+    let test = Order::Adopt(AdoptOrder {
+        seeds: into.to_vec(),
+        reason: None,
+        check_only: true,
+    });
+    let patient = clients.losing.with_timeout(PATIENT_TIMEOUT);
+    match patient.node(&node.endpoint).order(&test).await {
+        Err(error) if error.is(ErrorCode::Conflict) => {
+            Err(Refusal(format!("{}: {error}", node.status.node.id)))
+        }
+        _ => Ok(()),
+    }
 }

@@ -231,6 +231,12 @@ pub async fn adopt(
             "seeds: name 1 to {ADOPT_SEEDS_MAX} nodes of the cluster to join, and not this one"
         )));
     }
+    if order.check_only {
+        merge::check_paths(&node, &others)
+            .await
+            .map_err(declined_merge)?;
+        return Ok(done(&node, StatusCode::OK, "reaches the other cluster"));
+    }
     let is_of_procedure = procedure::admit(&node, &headers)?;
     let is_removed = departure::waits_after_removal(&node);
     // before the seeds are asked, which may take seconds
@@ -251,13 +257,7 @@ pub async fn adopt(
         // a stopping node refuses the request anyway, and waiting for seeds would delay its exit
         _ = node.driver.cause() => return Err(conflict(&node, Refusal::Stopping)),
     };
-    checked.map_err(|declined| match declined {
-        Declined::No(why) => ApiError::conflict(why),
-        Declined::NotNow(why) => {
-            let sentence = format!("no seed said which cluster it belongs to: {why}");
-            ApiError::conflict(sentence).retry_after(5)
-        }
-    })?;
+    checked.map_err(declined_merge)?;
     let message = format!("restarts {why}; it does not serve until it is a member there");
     let event = (AdminCommand::Merge, why.clone());
     let command = Command::Merge {
@@ -266,6 +266,16 @@ pub async fn adopt(
         is_removed,
     };
     give(&node, &api, command, is_of_procedure, event, &message).await
+}
+
+fn declined_merge(declined: Declined) -> ApiError {
+    match declined {
+        Declined::No(why) => ApiError::conflict(why),
+        Declined::NotNow(why) => {
+            let sentence = format!("no seed said which cluster it belongs to: {why}");
+            ApiError::conflict(sentence).retry_after(5)
+        }
+    }
 }
 
 fn check_seeds(seeds: &[String]) -> ApiResult<()> {
