@@ -473,6 +473,21 @@ async fn a_lone_node_serves_after_a_restart_with_a_seed_of_another_cluster() {
 }
 
 #[tokio::test]
+async fn a_lone_node_keeps_serving_if_a_seed_of_another_cluster_answers_later() {
+    let (mut own, mut other) = (Cluster::start(1).await, Cluster::start(1).await);
+    for cluster in [&mut own, &mut other] {
+        write(&cluster.api(0), "own").await;
+        assert!(cluster.nodes[0].stop().await.success());
+    }
+    own.run(0, &other.seed(0)).await;
+    own.nodes[0].prints("no seed answers yet").await;
+    other.run(0, &[]).await;
+    own.nodes[0].logs(EventCode::SeedRefused).await;
+    write(&own.api(0), "later").await;
+    assert!(own.nodes[0].stop().await.success());
+}
+
+#[tokio::test]
 async fn a_check_refuses_the_settings_that_a_start_refuses_and_neither_creates_a_directory() {
     for flag in ["--existing-cluster", "--adopt"] {
         let mut cluster = Cluster::empty();
