@@ -37,7 +37,7 @@ async fn following_the_doctor_leads_to_a_healthy_cluster() {
         "2 split:1 adopt",
         "3 rename:3",
         "3 tunnel:1 restart-clean restart-clean-without:2",
-        "1 stray restart-clean-merge wrong-seed restart-clean",
+        "1 wrong-seed stray restart-clean-merge restart-clean",
         "3 kill:2 candidate replace:2 old-copy:1",
         "1 candidate move:1 old-copy:1",
         "3 edit-port:2 dns:2",

@@ -2,7 +2,7 @@
 
 use ringmaster_shared::id::NodeId;
 
-use super::{effects_on_clients, replacement};
+use super::{effects_on_clients, replacement, waiting_for_seeds};
 use crate::{
     cluster::{Cluster, split::Sides},
     doctor::needs::{Need, OperationKind, Request},
@@ -38,6 +38,7 @@ pub fn preview(
     effects.extend(effects_on_clients(
         replacement(&statuses, options).as_deref(),
     ));
+    effects.extend(waiting_for_seeds(cluster));
     let mut nodes: Vec<NodeId> = statuses.iter().map(|own| own.node.id.clone()).collect();
     nodes.sort();
     Ok(Preview {
