@@ -6,10 +6,10 @@ use ringmaster_client::{Client, Error as ClientError, admin::PATIENT_TIMEOUT};
 use ringmaster_shared::{
     api::ring::{Change, PlanResponse},
     id::NodeId,
-    member::MemberStatus,
 };
 
 use crate::{
+    cluster::Cluster,
     collect::{Collector, Probes, Snapshot, snapshot::visibility::rank_endpoints},
     doctor::needs::{Need, OperationKind, Request},
 };
@@ -48,6 +48,10 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
         let receivers = receivers.map(|(id, _)| id.clone()).collect();
         plan.obstacles
             .extend(obstacle(&snapshot, change, receivers));
+        if plan.obstacles.is_empty() && *change != (Change::Cancel {}) {
+            let why = lost_quorum(&snapshot.cluster(), moving_replicas(&plan));
+            plan.obstacles.extend(why);
+        }
     }
     Ok((plan, one_by_one))
 }
@@ -79,25 +83,53 @@ fn obstacle(snapshot: &Snapshot, change: &Change, receivers: Vec<NodeId>) -> Opt
         },
         snapshot.cluster(),
     );
-    let has_just_ended = |id: &NodeId| {
-        cluster
-            .gossip_status(id)
-            .is_some_and(MemberStatus::is_reachable)
-            && cluster.is_silent_to_all(id)
-    };
-    // the node has judged the other needs, and knows which partitions move; but it counts on all that are not marked dead
-    let unmet = request.unmet(&cluster).find_map(|unmet| match unmet.need {
-        Need::NotCutOff | Need::OpenPaths | Need::ReceiversRun => Some(unmet.why),
-        Need::Quorum => cluster.ring_members().find(|id| has_just_ended(id)).map(|id| {
-            format!("{id} is needed for a quorum, but answers neither this console nor the other members")
-        }),
-        _ => None,
+    // the node has judged the other needs, and knows which partitions move
+    let unmet = request.unmet(&cluster).find(|unmet| {
+        matches!(
+            unmet.need,
+            Need::NotCutOff | Need::OpenPaths | Need::ReceiversRun
+        )
     });
-    foreign.map(|error| error.to_string()).or(unmet)
+    foreign
+        .map(|error| error.to_string())
+        .or(unmet.map(|unmet| unmet.why))
+}
+
+/// The old and the new replicas of each partition that moves.
+fn moving_replicas(plan: &PlanResponse) -> impl Iterator<Item = Vec<&NodeId>> {
+    let pairs = plan.table.iter().zip(&plan.target);
+    let sets = pairs
+        .filter(|(old, new)| old != new)
+        .flat_map(<[_; 2]>::from);
+    sets.map(|set| {
+        set.iter()
+            .filter_map(|n| plan.members.get(usize::from(*n)))
+            .collect()
+    })
+}
+
+/// The planner counts on every member that is not marked dead yet.
+fn lost_quorum<'a>(
+    cluster: &Cluster,
+    mut sets: impl Iterator<Item = Vec<&'a NodeId>>,
+) -> Option<String> {
+    let id = sets.find_map(|set| {
+        let silent = set.iter().filter(|id| cluster.is_silent_to_all(id));
+        let silent: Vec<&NodeId> = silent.copied().collect();
+        silent
+            .first()
+            .copied()
+            .filter(|_| silent.len() * 2 >= set.len())
+    })?;
+    Some(format!(
+        "{id} is needed for a quorum, but answers neither this console nor the other members"
+    ))
 }
 
 #[cfg(test)]
 mod tests {
+    use ringmaster_shared::member::MemberStatus;
+
     use super::*;
     use crate::fixture::procedure::{cut, id, no_answer, snapshot};
 
@@ -126,14 +158,17 @@ mod tests {
 
     #[test]
     fn a_member_that_has_just_ended_does_not_count_for_the_quorum() {
-        let (mut two, leave) = (
-            snapshot(&["a", "b"], &[5, 5]),
-            Change::Leave { node: id("a") },
-        );
-        two.answers[1].view = Err(no_answer());
-        assert_eq!(obstacle(&two, &leave), None, "a reaches it");
-        cut(&mut two, "a", "b");
-        let why = obstacle(&two, &leave).expect("it has ended");
+        let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        let all = ["a", "b", "c"].map(id);
+        let of = |snapshot: &Snapshot, replicas: &[NodeId]| {
+            lost_quorum(&snapshot.cluster(), [replicas.iter().collect()].into_iter())
+        };
+        three.answers[1].view = Err(no_answer());
+        cut(&mut three, "a", "b");
+        assert_eq!(of(&three, &all[1..]), None, "c reaches it");
+        cut(&mut three, "c", "b");
+        assert_eq!(of(&three, &all), None, "two of three are enough");
+        let why = of(&three, &all[1..]).expect("it has ended");
         assert!(why.starts_with("b is needed for a quorum"), "{why}");
     }
 
