@@ -77,6 +77,8 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
             "nothing differs from that time{}",
             prefix_hint(&wanted.keys)
         );
+    } else if preview.summary().steps == 0 && preview.summary().lost > 0 && !args.yes {
+        report!("the plan changes no key; --yes would be refused, because it has to skip keys");
     } else if preview.summary().steps == 0 {
         report!("the plan changes no key");
     }
