@@ -211,12 +211,14 @@ impl Operator {
         self.site.machines[n].has_process()
     }
 
-    /// Whether `message` names a broken binary, a typo or an old copy of the data directory, which this repairs.
+    /// Whether `message` names a broken or too old binary, a typo or an old copy of the data directory, which this repairs.
     pub fn repair_machine(&mut self, n: usize, message: &str) -> bool {
         let machine = &mut self.site.machines[n];
         let has_typo = machine.settings.contains(&TYPO) && message.contains("no_such_setting");
         let is_broken = std::fs::metadata(machine.binary()).is_ok_and(|file| file.len() < 1000)
             && message.contains("shared libraries");
+        // the doctor knows the flags of the last process, but not the binary that has replaced it since
+        let is_broken = is_broken || message.contains("unknown flag --history-prefixes");
         if has_typo {
             machine.settings.retain(|line| *line != TYPO);
             machine.write_config();
