@@ -15,7 +15,7 @@ use crate::{
     commands::Line,
     judge::older_node_that_moves,
     operator::Operator,
-    site::{Machine, Views},
+    site::{Machine, PORT, Views},
     story::{At, Subcommand},
     verdict::{Rule, Verdict},
 };
@@ -250,11 +250,14 @@ impl Operator {
             .split(' ')
             .find_map(|word| word.strip_prefix("--node-id="))
             .unwrap_or_default();
-        // a renamed node that has never run, or has moved too: only a person knows that it is the same machine
         let renamed = format!("new-{id}");
-        if let Some(n) = self.site.machines.iter_mut().position(|machine| {
-            machine.id == renamed && (!machine.has_process() || machine.name.starts_with("new-"))
-        }) {
+        if let Some(n) = self
+            .site
+            .machines
+            .iter()
+            .position(|machine| machine.id == renamed)
+            && self.is_rename_hidden(n).await
+        {
             self.undo_rename(n).await;
             return Ok(true);
         }
@@ -309,6 +312,23 @@ impl Operator {
         );
         Rule::AdviceWorks.requires(machine.has_process(), what)?;
         Ok(true)
+    }
+
+    /// Whether only a person can know that this is the machine of the old ID: the renamed node has never run, has moved
+    /// too, or is known neither to the console nor to a member.
+    async fn is_rename_hidden(&mut self, n: usize) -> bool {
+        let views = self.site.views().await;
+        let is_firewalled = self.site.obstacles.firewalled.contains(&n);
+        let machine = &mut self.site.machines[n];
+        let mut listed = views
+            .all()
+            .filter(|(other, _)| *other != n)
+            .flat_map(|(_, view)| view.members.cluster_members.keys());
+        let is_unknown = is_firewalled && listed.all(|id| id.as_str() != machine.id);
+        !machine.has_process()
+            || machine.name.starts_with("new-")
+            || machine.port != PORT
+            || is_unknown
     }
 
     /// `--salvage STORE > FILE`, the import of that file, and the removal of the store.
