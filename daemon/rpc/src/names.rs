@@ -24,7 +24,9 @@ impl Names {
     fn last(&self, address: &str) -> Option<Vec<SocketAddr>> {
         let (host, port) = address.rsplit_once(':')?;
         let (mut last, port) = (self.last.lock().get(host)?.clone(), port.parse().ok()?);
-        last.iter_mut().for_each(|at| at.set_port(port));
+        for at in &mut last {
+            at.set_port(port);
+        }
         Some(last)
     }
 

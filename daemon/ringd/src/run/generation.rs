@@ -69,10 +69,9 @@ impl Generation {
             names::restore(&member.address, member.resolved);
         }
         if let Some(route) = identity.adopting().as_ref().and_then(ClusterMerge::route) {
-            route
-                .resolved
-                .iter()
-                .for_each(|(at, found)| names::restore(at, found.clone()));
+            for (address, found) in &route.resolved {
+                names::restore(address, found.clone());
+            }
         }
         let encryption = Encryption::load(
             config.encryption.keyring_file.as_deref(),

@@ -55,7 +55,7 @@ pub async fn everything(
     );
     pusher.announce(node).await;
     tokio::select! {
-        pushed = push_records(node, store, &pusher) => pushed?,
+        ended = push_records(node, store, &pusher) => ended?,
         never = pusher.keep_announcing() => match never {},
     }
     let message = format!(
