@@ -165,6 +165,7 @@ mod tests {
         };
         three.answers[1].view = Err(no_answer());
         cut(&mut three, "a", "b");
+        cut(&mut three, "c", "another");
         assert_eq!(of(&three, &all[1..]), None, "c reaches it");
         cut(&mut three, "c", "b");
         assert_eq!(of(&three, &all), None, "two of three are enough");

@@ -14,6 +14,16 @@ enum Then {
     Declines,
 }
 
+fn answer(name: &str, message: &str) -> OrderResponse {
+    OrderResponse {
+        moves_to: None,
+        node_id: id(name),
+        accepted: true,
+        lifecycle: Lifecycle::Draining,
+        message: message.to_owned(),
+    }
+}
+
 /// A node of the losing cluster. After the order it restarts, and then does what `then` says.
 async fn losing(name: &'static str, then: Then) -> fake_node::FakeNode {
     use fake_node::{FakeNode, ok, refused};
@@ -22,16 +32,11 @@ async fn losing(name: &'static str, then: Then) -> fake_node::FakeNode {
     let ring = fixture::cluster(3).ring.expect("a ring").value;
     let mut since = None;
     FakeNode::start(move |request, body| match request {
+        "POST /api/v1/admin/adopt" if body["check_only"] == true => ok(&answer(name, "reaches it")),
         "POST /api/v1/admin/adopt" => {
             assert_eq!(body["seeds"].as_array().map(Vec::len), Some(1));
             since = Some(0);
-            ok(&OrderResponse {
-                moves_to: None,
-                node_id: id(name),
-                accepted: true,
-                lifecycle: Lifecycle::Draining,
-                message: "restarts".to_owned(),
-            })
+            ok(&answer(name, "restarts"))
         }
         "GET /api/v1/status" => {
             let mut status = status.clone();
@@ -157,7 +162,8 @@ async fn refusing(name: &'static str) -> fake_node::FakeNode {
 
     let (status, members) = crate::ops_fixture::merge::losing(name);
     let ring = fixture::cluster(3).ring.expect("a ring").value;
-    FakeNode::start(move |request, _| match request {
+    FakeNode::start(move |request, body| match request {
+        "POST /api/v1/admin/adopt" if body["check_only"] == true => ok(&answer(name, "reaches it")),
         "POST /api/v1/admin/adopt" => {
             refused(ringmaster_shared::error::ErrorCode::Conflict, "not now")
         }
