@@ -3,7 +3,7 @@
 use super::{
     case::Case,
     finding::Finding,
-    fix::Fix,
+    fix::{Fix, Operation},
     needs::{Need, Unmet},
 };
 
@@ -67,6 +67,7 @@ fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
 fn steps_for(case: &Case, unmet: &Unmet) -> Vec<Fix> {
     match (unmet.remedy(case.cluster), unmet.need) {
         (Some(operation), _) => vec![case.run(operation)],
+        (None, Need::Quorum) if unmet.nodes.is_empty() => other_quorums(case),
         (None, Need::Answers | Need::Quorum | Need::KeepsQuorum) => {
             case.start_advice("", &unmet.nodes)
         }
@@ -75,4 +76,24 @@ fn steps_for(case: &Case, unmet: &Unmet) -> Vec<Fix> {
         )],
         (None, _) => Vec::new(),
     }
+}
+
+/// For a merge that has no cluster to keep. The doctor does not know the members of the other clusters.
+fn other_quorums(case: &Case) -> Vec<Fix> {
+    let mut steps = Vec::new();
+    for side in case.cluster.sides(case.now_ms) {
+        let is_foreign = side
+            .nodes
+            .iter()
+            .all(|(_, own)| case.cluster.is_foreign(own));
+        if is_foreign && !side.has_quorum() {
+            let id = side.cluster_id;
+            steps.push(Fix::Advice(format!(
+                "Cluster {id} has no quorum either. If a member of it is down, bring it back first:"
+            )));
+            let endpoints = side.nodes.iter().map(|(at, _)| (*at).clone());
+            steps.push(case.run(Operation::Diagnose(endpoints.collect())));
+        }
+    }
+    steps
 }

@@ -53,6 +53,25 @@ fn one_merge_unites_three_clusters() {
     );
 }
 
+#[test]
+fn without_any_quorum_the_doctor_leads_to_the_other_cluster() {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-1", |s| {
+        s.replication.quorum_available = false
+    });
+    for node in ["node-2", "node-3"] {
+        change_status(&mut scene, node, |s| {
+            s.cluster.cluster_id = "7777".to_owned();
+            s.replication.total_nodes = 2;
+            s.replication.quorum_available = false;
+        });
+    }
+    assert_eq!(
+        findings(&scene)[0].commands(),
+        ["ringmaster doctor --endpoint localhost:8082,localhost:8083"]
+    );
+}
+
 /// A member that returned with a seed of the other cluster would be refused.
 #[test]
 fn the_seed_of_a_node_is_in_its_own_cluster() {
