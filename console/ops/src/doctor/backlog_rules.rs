@@ -236,6 +236,18 @@ fn dirty_partitions(case: &Case, mut dirty: Vec<Backlog>) -> Option<Finding> {
     Some(finding.steps(fix).since(newest.map(|e| e.time)))
 }
 
+/// Whether only nodes of 0.6.0 or earlier report blocked tombstones, beside newer ones that postpone their collection.
+fn may_follow_a_merge(case: &Case, reports: &[&Event]) -> bool {
+    let is_older = |id: &NodeId| {
+        let version = case
+            .answer_of(id)
+            .map_or("", |own| own.node.version.as_str());
+        (0..=6).any(|minor| version.starts_with(&format!("0.{minor}.")))
+    };
+    reports.iter().all(|event| is_older(&event.reporter))
+        && case.answering().any(|(id, _)| !is_older(id))
+}
+
 /// Tombstones that a member has not confirmed for a long time.
 fn blocked_tombstones(case: &Case) -> Option<Finding> {
     // waiting for a member is normal; the node reports when it takes too long
@@ -265,6 +277,10 @@ fn blocked_tombstones(case: &Case) -> Option<Finding> {
     let mut fix = case.start_advice(how, away.iter().copied());
     if fix.is_empty() && members.iter().any(|id| case.is_in_cut(id)) {
         fix.push(Fix::advice("Open the cut path; its finding has the steps."));
+    } else if fix.is_empty() && may_follow_a_merge(case, &events) {
+        fix.push(Fix::advice(
+            "Finish the upgrade. After a merge, newer nodes keep their tombstones for a while, and older ones report that.",
+        ));
     } else if fix.is_empty() {
         let advice = "It is running; comparing the replicas usually resolves this:";
         fix.extend([Fix::advice(advice), case.run(Operation::Repair)]);

@@ -57,7 +57,7 @@ fn one_merge_unites_three_clusters() {
 fn without_any_quorum_the_doctor_leads_to_the_other_cluster() {
     let mut scene = fixture::healthy();
     change_status(&mut scene, "node-1", |s| {
-        s.replication.quorum_available = false
+        s.replication.quorum_available = false;
     });
     for node in ["node-2", "node-3"] {
         change_status(&mut scene, node, |s| {
