@@ -22,7 +22,9 @@ use ringmaster_shared::{
 use self::visibility::newest_of;
 use crate::cluster::{
     Arrival, Cluster, CutPath, FailureCause, Known, NodeReport, ROUND_INTERVAL_MS, Target,
-    same_address, split::by_cluster, target::members_of,
+    same_address,
+    split::{by_cluster, has_records},
+    target::members_of,
 };
 
 #[derive(Debug, Clone, Default)]
@@ -262,7 +264,7 @@ fn report((target, view): (&Target, Result<&ClusterResponse, ClientError>)) -> N
 }
 
 /// Of several clusters, the one for which most endpoints answer. Of equals, it is the one whose ring lists most
-/// endpoints, then the one with most members, and then the one with the newest ring.
+/// endpoints, then the one with most members, then one with keys, and then the one with the newest ring.
 fn named_cluster(answers: &[Answer]) -> &str {
     let views = || answers.iter().flat_map(|answer| &answer.view);
     let is_endpoint = |node: &&RingNode| {
@@ -278,6 +280,7 @@ fn named_cluster(answers: &[Answer]) -> &str {
             own.iter()
                 .map(|view| view.status.replication.total_nodes)
                 .max(),
+            own.iter().any(|view| has_records(&view.status)),
         )
     };
     let clusters = by_cluster(views().map(|view| (cluster_of(view), view))).into_iter();
