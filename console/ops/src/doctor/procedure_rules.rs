@@ -55,14 +55,26 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         ))
         .evidence([format!("step: {}", procedure.title)])
         .evidence([format!("nodes in starting order: {nodes}")]);
+    // in a split brain, the restart may be that of another cluster
+    let mut answers = case.cluster.all_answers().map(|(_, own)| own);
+    let holder = answers.find(|own| {
+        own.node
+            .procedure
+            .as_ref()
+            .is_some_and(|held| held.procedure.id == procedure.id)
+    });
+    let run = |operation| match holder.filter(|own| case.cluster.is_foreign(own)) {
+        Some(own) => case.run(Operation::At(own.node.address.clone(), Box::new(operation))),
+        None => case.run(operation),
+    };
     let finding = if is_own {
         finding.advise("Wait until it is done. Procedures shows its steps, and can cancel it.")
     } else {
         finding
             .advise("Wait until it is done. Or take it over and continue it:")
-            .step(case.run(Operation::FinishRestart))
+            .step(run(Operation::FinishRestart))
             .advise("or abort it and return every node to service:")
-            .step(case.run(Operation::AbortRestart))
+            .step(run(Operation::AbortRestart))
     };
     found.push(finding.since(running.since));
 }
