@@ -55,6 +55,7 @@ features! {
     BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
     BATCH_IF_ABSENT: "post /api/v1/batch/put ?if_absent", "write only the absent keys of a batch";
     RESTART_CHECK: "post /api/v1/admin/restart .check_only", "test a restart beforehand";
+    MERGE_CHECK: "post /api/v1/admin/adopt .check_only", "test a merge beforehand";
     WAIT: "get /api/v1/data/{key} ?wait", "wait for a change of a key";
     WATCH: "get /api/v1/watch", "watch keys";
     TTL: "put /api/v1/data/{key} .ttl", "store values that expire";

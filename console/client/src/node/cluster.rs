@@ -197,7 +197,11 @@ impl Node<'_> {
             ),
             Order::Standby(body) => ("standby", json!(body), None),
             Order::Start(body) => ("start", json!(body), None),
-            Order::Adopt(body) => ("adopt", json!(body), None),
+            Order::Adopt(body) => (
+                "adopt",
+                json!(body),
+                body.check_only.then_some(Feature::MERGE_CHECK),
+            ),
             Order::Refill(body) => ("refill", json!(body), Some(Feature::REFILL)),
         };
         let response = self.post(&format!("/api/v1/admin/{verb}"), &body).await;
