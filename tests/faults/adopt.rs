@@ -26,6 +26,7 @@ use test_support::{
     cluster::Cluster,
     lifecycle::PATIENT,
     node::Node,
+    proxy::CuttableProxy,
     raw::start_incomplete_request,
     wait::{GENEROUS, eventually, holds, same},
 };
@@ -272,6 +273,21 @@ async fn request_merge(api: &Api, seeds: &[String]) -> Reply {
     let body = json!({"seeds": seeds, "reason": "a test"});
     let reply = api.send(Method::POST, "/api/v1/admin/adopt", Some(&body));
     reply.await.expect("response")
+}
+
+#[tokio::test]
+async fn the_test_of_a_merge_waits_for_a_seed_that_is_starting() {
+    let (mut own, other) = (Cluster::start(1).await, Cluster::start(1).await);
+    let port = other.nodes[0].port;
+    // the first connection leads to no node
+    let seed = CuttableProxy::to(port).await;
+    seed.lead_to(&[port, 9, port, port, port, port, port, port]);
+    let body = json!({"seeds": [format!("127.0.0.1:{}", seed.port)], "check_only": true});
+    let api = own.api(0);
+    let reply = api.send(Method::POST, "/api/v1/admin/adopt", Some(&body));
+    let reply = reply.await.expect("response");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    own.agree().await;
 }
 
 #[tokio::test]

@@ -141,8 +141,7 @@ pub async fn check_request(node: &SharedNode, seeds: &[String]) -> Result<(), De
 /// cluster, and then wait for a path to open.
 pub async fn check_paths(node: &SharedNode, seeds: &[String]) -> Result<(), Declined> {
     let reader = ClusterReader::new(node);
-    let asked = seeds.iter().map(|seed| Box::pin(reader.fetch(seed)));
-    let (seen, _) = select_ok(asked).await.map_err(Declined::NotNow)?;
+    let seen = first_answer(&reader, seeds).await?;
     let members = seen
         .members
         .iter()
@@ -163,6 +162,21 @@ pub async fn check_paths(node: &SharedNode, seeds: &[String]) -> Result<(), Decl
             node.facts.id
         ))),
         _ => Ok(()),
+    }
+}
+
+/// Waits for a seed as long as an order does, because a script may have started them a moment ago.
+async fn first_answer(reader: &ClusterReader, seeds: &[String]) -> Result<Seen, Declined> {
+    let (until, mut attempt) = (Instant::now() + ORDER_TIME, 0);
+    loop {
+        let asked = seeds.iter().map(|seed| Box::pin(reader.fetch(seed)));
+        let pause = BACKOFF.jittered(attempt);
+        match select_ok(asked).await {
+            Ok((seen, _)) => return Ok(seen),
+            Err(why) if Instant::now() + pause > until => return Err(Declined::NotNow(why)),
+            Err(_) => sleep(pause).await,
+        }
+        attempt += 1;
     }
 }
 
