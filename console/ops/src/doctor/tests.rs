@@ -443,6 +443,31 @@ fn add_event(scene: &mut Scene, code: EventCode) {
 }
 
 #[test]
+fn tombstones_that_only_an_older_node_reports_wait_for_the_upgrade() {
+    for (reporter, others, repairs) in [
+        ("0.6.0", "0.6.0", true),
+        ("0.6.0", "0.7.0", false),
+        ("0.6.0", "0.60.0", false),
+        ("0.7.0", "0.6.0", true),
+    ] {
+        let mut scene = fixture::healthy();
+        add_event(&mut scene, EventCode::TombstonesBlocked);
+        for node in ["node-1", "node-3"] {
+            change_status(&mut scene, node, |s| s.node.version = others.to_owned());
+        }
+        change_status(&mut scene, "node-2", |s| {
+            s.node.version = reporter.to_owned();
+            s.storage.tombstones_wait_for = vec![id("node-3")];
+        });
+        let found = findings(&scene);
+        let blocked = found.iter().find(|f| f.code == Code::TombstonesBlocked);
+        let commands = blocked.expect("a finding").commands();
+        let proposes = commands.iter().any(|line| line.contains("repair"));
+        assert_eq!(proposes, repairs, "{reporter} beside {others}");
+    }
+}
+
+#[test]
 fn old_events_and_those_of_an_earlier_process_are_ignored() {
     let mut scene = fixture::healthy();
     let old = fixture::event(
