@@ -127,6 +127,31 @@ fn a_foreign_node_with_a_newer_ring_does_not_choose_the_cluster() {
     }
 }
 
+#[test]
+fn of_clusters_with_as_many_endpoints_members_count_before_keys_and_keys_before_the_ring() {
+    // the members and the keys of each cluster; the other one has the newer ring
+    for (own, other, chosen) in [
+        ((2, 0), (1, 9), CLUSTER),
+        ((1, 9), (1, 0), CLUSTER),
+        ((1, 1), (1, 9), OTHER),
+    ] {
+        let sides = [("a", CLUSTER, 5, own), ("b", OTHER, 9, other)];
+        let answers = sides.map(|(who, cluster, epoch, (members, keys))| {
+            let mut answer = snapshot(&[who], &[epoch]).answers.remove(0);
+            let view = answer.view.as_mut().expect("a view");
+            view.members.cluster_id = cluster.into();
+            view.status.cluster.cluster_id = cluster.into();
+            view.status.replication.total_nodes = members;
+            (
+                view.status.storage.key_count,
+                view.status.storage.tombstones,
+            ) = (keys, 0);
+            answer
+        });
+        assert_eq!(named_cluster(&answers), chosen, "{own:?}, {other:?}");
+    }
+}
+
 /// The view of a node in this lifecycle, with or without gossip.
 fn view(who: &str, lifecycle: Lifecycle, gossips: bool) -> ClusterResponse {
     let view = snapshot(&[who], &[7]).answers.remove(0).view;
