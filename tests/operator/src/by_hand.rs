@@ -89,7 +89,8 @@ impl Operator {
             "CONSOLE_SEES_ONE",
             "OTHER_CLUSTER",
         ]
-        .contains(&code);
+        .contains(&code)
+            || text.contains("run the console where it reaches");
         if about_console && (tunnel.is_some() || !firewalled.is_empty()) {
             (*tunnel, *firewalled) = (None, Vec::new());
             self.site.apply_obstacles();

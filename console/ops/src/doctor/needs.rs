@@ -78,6 +78,8 @@ pub enum Need {
     NextStart,
     /// The nodes would return at their addresses.
     SameAddress,
+    /// No node leaves the port that is forwarded to this console.
+    SameEndpoint,
     /// The nodes run the binary and the settings on their disks. No operation needs it, but several achieve it.
     UpToDate,
 }
@@ -90,10 +92,15 @@ impl OperationKind {
         match self {
             Self::Drain => &[Endpoint, Answers, OtherNodeServes],
             Self::Resume | Self::Order => &[Endpoint, Answers],
-            Self::Start => &[Endpoint, Answers, NoOtherRestart, NextStart],
-            Self::Standby | Self::Restart => {
-                &[Endpoint, Answers, KeepsQuorum, NoOtherRestart, NextStart]
-            }
+            Self::Start => &[Endpoint, Answers, NoOtherRestart, NextStart, SameEndpoint],
+            Self::Standby | Self::Restart => &[
+                Endpoint,
+                Answers,
+                KeepsQuorum,
+                NoOtherRestart,
+                NextStart,
+                SameEndpoint,
+            ],
             Self::RollingRestart => &[
                 NoOtherRestart,
                 OneCluster,

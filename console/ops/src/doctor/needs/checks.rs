@@ -77,6 +77,7 @@ pub(super) fn unmet(need: Need, request: &Request, cluster: &Cluster) -> Option<
         Need::NoNamesake => asked.namesake(),
         Need::NextStart => asked.cannot_start(),
         Need::SameAddress => asked.moves(),
+        Need::SameEndpoint => asked.leaves_forwarded_port(),
         Need::UpToDate => None,
     }
 }
@@ -547,17 +548,10 @@ impl<'a> Question<'a> {
     }
 
     fn moves(&self) -> Option<Unmet> {
-        let has_new_port = |own: &&StatusResponse| {
-            own.node
-                .config_file
-                .iter()
-                .flat_map(|file| &file.changed)
-                .any(|key| key == "port")
-        };
         let own = self
             .statuses_of(&self.request.nodes)
             .into_iter()
-            .find(has_new_port)?;
+            .find(|own| has_changed(own, "port"))?;
         Some(self.fails_for(
             own,
             format!(
@@ -566,6 +560,27 @@ impl<'a> Question<'a> {
             ),
         ))
     }
+
+    fn leaves_forwarded_port(&self) -> Option<Unmet> {
+        self.statuses_of(&self.request.nodes).into_iter().find_map(|own| {
+            let id = &own.node.id;
+            let endpoint = self.cluster.nodes.get(id)?.stand_in()?;
+            // a new advertised address may be one that the console reaches
+            (has_changed(own, "port") && !has_changed(own, "advertise")).then(|| {
+                self.fails(format!(
+                    "{id} would move to another port, and this console reaches it only through {endpoint}; run the console \
+                     where it reaches {}",
+                    own.node.address
+                ))
+            })
+        })
+    }
+}
+
+/// Whether the config file of a node has a new value for this key.
+fn has_changed(status: &StatusResponse, key: &str) -> bool {
+    let file = status.node.config_file.as_ref();
+    file.is_some_and(|file| file.changed.iter().any(|changed| changed == key))
 }
 
 /// Whether the config file of a node differs from its running settings, or cannot be read.

@@ -102,6 +102,33 @@ fn a_node_of_another_cluster_moves_to_its_new_port_before_it_merges() {
 }
 
 #[test]
+fn no_order_moves_a_node_away_from_the_port_that_is_forwarded_to_the_console() {
+    use OperationKind::{Restart, Standby, Start};
+    let cases: [(&[&str], _, _); 4] = [
+        (&["port"], "localhost:9000".to_owned(), true),
+        (&["port"], fixture::address(0), false),
+        (&["advertise", "port"], "localhost:9000".to_owned(), false),
+        (&["zone"], "localhost:9000".to_owned(), false),
+    ];
+    for (changed, endpoint, is_refused) in cases {
+        let mut scene = fixture::healthy();
+        let file = ConfigFileStatus {
+            changed: changed.iter().map(ToString::to_string).collect(),
+            ..ConfigFileStatus::default()
+        };
+        change_status(&mut scene, "node-1", |own| {
+            own.node.config_file = Some(Box::new(file));
+        });
+        let node = scene.cluster.nodes.get_mut(&id("node-1"));
+        node.expect("a member").answers_at = vec![endpoint];
+        for kind in [Restart, Standby, Start] {
+            let checked = Request::new(kind, [id("node-1")]).check(&scene.cluster);
+            assert_eq!(checked.is_err(), is_refused, "{kind:?}: {checked:?}");
+        }
+    }
+}
+
+#[test]
 fn a_merge_keeps_the_cluster_that_has_keys() {
     let mut scene = fixture::changes::two_clusters();
     let kept = |scene: &Scene| {
