@@ -291,6 +291,22 @@ async fn the_test_of_a_merge_waits_for_a_seed_that_is_starting() {
 }
 
 #[tokio::test]
+async fn a_node_that_the_other_cluster_does_not_reach_stays_in_its_own() {
+    let (mut cluster, way_back) = (Cluster::start(1).await, CuttableProxy::to(9).await);
+    let advertise = format!("--advertise=127.0.0.1:{}", way_back.port);
+    let lone = cluster.add(&[advertise]).await;
+    let (api, theirs) = (cluster.api(lone), [cluster.nodes[0].address()]);
+    cluster.nodes[lone].serves().await;
+    put(&api, "held", "b").await;
+    let refused = request_merge(&api, &theirs).await.error();
+    assert!(refused.error.contains("[UNREACHABLE]"), "{}", refused.error);
+    assert_eq!(api.value("held").await.expect("response"), Some(json!("b")));
+
+    way_back.lead_to(&[cluster.nodes[lone].port]);
+    assert_eq!(request_merge(&api, &theirs).await.status, 202);
+}
+
+#[tokio::test]
 async fn a_merge_request_is_checked_first() {
     let mut cluster = Cluster::start(1).await;
     let founder = cluster.add(&[]).await;

@@ -14,23 +14,22 @@
 
 mod cluster_reader;
 mod contents;
+mod paths;
 pub mod plan;
 mod push;
 
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
-use futures_util::future::{join_all, select_ok};
 use ringd_base::{
     failure::Failure,
     identity::{ClusterMerge, IdentityStore, MergeRoute, RememberedMember},
 };
-use ringd_rpc::{frames::MemberState, names};
+use ringd_rpc::names;
 use ringd_storage::{StorageError, Store};
-use ringmaster_shared::{
-    event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT, quorum::partition_counts,
-};
+use ringmaster_shared::{event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT};
 use tokio::time::{Instant, sleep};
 
+pub use self::paths::check_paths;
 use self::{
     cluster_reader::ClusterReader,
     contents::Lacking,
@@ -134,49 +133,6 @@ pub async fn check_request(node: &SharedNode, seeds: &[String]) -> Result<(), De
         Outcome::Go { .. } => Ok(()),
         Outcome::Nothing(why) | Outcome::Refused(why) => Err(Declined::No(why)),
         Outcome::Silent(why) => Err(Declined::NotNow(why)),
-    }
-}
-
-/// Checks that this node reaches enough of the live members of the seeds' cluster. Otherwise it would leave its own
-/// cluster, and then wait for a path to open.
-pub async fn check_paths(node: &SharedNode, seeds: &[String]) -> Result<(), Declined> {
-    let reader = ClusterReader::new(node);
-    let seen = first_answer(&reader, seeds).await?;
-    let members = seen
-        .members
-        .iter()
-        .filter(|member| member.status.is_reachable() && member.id != node.facts.id);
-    let ask = async |member: &MemberState| (member.id.clone(), reader.fetch(&member.address).await);
-    let answers = join_all(members.map(ask)).await;
-    let has_quorum =
-        |ids: BTreeSet<NodeId>| partition_counts(&seen.topology, &ids).unavailable == 0;
-    let reached = answers
-        .iter()
-        .filter(|(_, answer)| answer.is_ok())
-        .map(|(id, _)| id.clone());
-    let is_cut = has_quorum(answers.iter().map(|(id, _)| id.clone()).collect())
-        && !has_quorum(reached.collect());
-    match answers.into_iter().find_map(|(_, answer)| answer.err()) {
-        Some(why) if is_cut => Err(Declined::No(format!(
-            "{} does not reach a quorum of the other cluster: {why}; open that path first",
-            node.facts.id
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Waits for a seed as long as an order does, because a script may have started them a moment ago.
-async fn first_answer(reader: &ClusterReader, seeds: &[String]) -> Result<Seen, Declined> {
-    let (until, mut attempt) = (Instant::now() + ORDER_TIME, 0);
-    loop {
-        let asked = seeds.iter().map(|seed| Box::pin(reader.fetch(seed)));
-        let pause = BACKOFF.jittered(attempt);
-        match select_ok(asked).await {
-            Ok((seen, _)) => return Ok(seen),
-            Err(why) if Instant::now() + pause > until => return Err(Declined::NotNow(why)),
-            Err(_) => sleep(pause).await,
-        }
-        attempt += 1;
     }
 }
 

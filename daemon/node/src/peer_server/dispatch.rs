@@ -247,10 +247,19 @@ impl PeerServer {
         refused(RefusalCode::Keys, reason)
     }
 
-    async fn welcome(&self, member: MemberState, directory: Option<DirectoryId>) -> Response {
+    pub(super) fn local_peer(&self) -> LocalPeer {
         let own = self.gossip().map(|gossip| gossip.generation());
-        let generation = own.unwrap_or_else(|| self.replica.identity.generation());
-        if let Some(refusal) = duplicate_id(&self.replica.node_id, generation, &member) {
+        LocalPeer {
+            node_id: self.replica.node_id.clone(),
+            generation: own.unwrap_or_else(|| self.replica.identity.generation()),
+            directory: Some(self.replica.identity.directory()),
+            tls: self.tls.clone(),
+        }
+    }
+
+    async fn welcome(&self, member: MemberState, directory: Option<DirectoryId>) -> Response {
+        let local = self.local_peer();
+        if let Some(refusal) = duplicate_id(&local.node_id, local.generation, &member) {
             return refusal;
         }
         let Some((cluster_id, topology, gossip)) = self.cluster() else {
@@ -265,12 +274,6 @@ impl PeerServer {
                 reason: refusal.to_string(),
             };
         }
-        let local = LocalPeer {
-            node_id: self.replica.node_id.clone(),
-            generation,
-            directory: Some(self.replica.identity.directory()),
-            tls: self.tls.clone(),
-        };
         // a ring member may return without UDP, which gossip then reports
         let needs_udp = !topology.contains(&member.id);
         if let Err(reason) = reachability_check::check(local, &member, needs_udp).await {
@@ -447,7 +450,7 @@ fn still_alive(other: &MemberState) -> JoinRefusal {
 }
 
 /// Why the member state of a joining node is invalid. The message does not repeat invalid values.
-fn invalid_member(member: &MemberState, unix_ms: u64) -> Option<String> {
+pub(super) fn invalid_member(member: &MemberState, unix_ms: u64) -> Option<String> {
     let id = member.id.clone();
     if claim::is_too_far_ahead(member.generation, unix_ms) {
         let days = member.generation.saturating_sub(unix_ms) / DAY_MS;

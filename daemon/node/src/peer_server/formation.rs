@@ -1,16 +1,21 @@
 //! Answers requests while clusters form: this node's standing, its support for a founding claim,
-//! and whether it merges into another cluster.
+//! whether it merges into another cluster, and whether it reaches a node that wants to merge into this one.
 
 use std::sync::Arc;
 
-use ringd_base::identity::FoundingClaim;
+use ringd_base::{identity::FoundingClaim, time::unix_ms};
 use ringd_gossip::encryption::joining::{self, JoinCheck};
 use ringd_rpc::frames::{
-    ADDRESSES_MAX, FormationRequest, FormationResponse, RefusalCode, Response, Signed, Standing,
+    ADDRESSES_MAX, FormationRequest, FormationResponse, MemberState, RefusalCode, Response, Signed,
+    Standing,
 };
 use tokio::sync::watch;
 
-use super::{PeerServer, reachability_check::ReceivedDatagrams};
+use super::{
+    PeerServer,
+    dispatch::invalid_member,
+    reachability_check::{self, ReceivedDatagrams},
+};
 use crate::lifecycle::state::Order;
 
 /// Maximum number of seeds in a merge request.
@@ -35,8 +40,9 @@ impl FormationParts {
 
 impl PeerServer {
     pub(super) async fn formation(&self, request: FormationRequest) -> Response {
-        if let FormationRequest::Support { from, .. } | FormationRequest::Merge { from, .. } =
-            &request
+        if let FormationRequest::Support { from, .. }
+        | FormationRequest::Merge { from, .. }
+        | FormationRequest::Reaches { from } = &request
             && let Err(reason) = self.check_proof(from)
         {
             let code = RefusalCode::Keys;
@@ -49,6 +55,7 @@ impl PeerServer {
             }
             FormationRequest::Support { claim, .. } => self.support(claim).await,
             FormationRequest::Merge { seeds, from } => self.merge(seeds, &from),
+            FormationRequest::Reaches { from } => self.reaches(&from.member).await,
             // gossip reads the port already, and detects blocked UDP itself
             FormationRequest::Heard { .. } if self.gossip().is_some() => Ok(()),
             FormationRequest::Heard { number } => {
@@ -60,6 +67,13 @@ impl PeerServer {
             Ok(()) => FormationResponse::Agreed,
             Err(reason) => FormationResponse::Declined { reason },
         })
+    }
+
+    async fn reaches(&self, member: &MemberState) -> Result<(), String> {
+        if let Some(reason) = invalid_member(member, unix_ms()) {
+            return Err(reason);
+        }
+        reachability_check::check(self.local_peer(), member, false).await
     }
 
     async fn support(&self, claim: FoundingClaim) -> Result<(), String> {

@@ -273,6 +273,7 @@ fn requests() -> Vec<Request> {
             entries: vec![(key("k"), WriteBallot { round: 2, tie: 3 })],
             issued: Hlc(1),
         },
+        Request::Formation(FormationRequest::Reaches { from: signed() }),
     ]
 }
 
