@@ -184,7 +184,7 @@ async fn one_merge_unites_three_clusters() {
         cluster.write(i, &key, &json!(i), GENEROUS).await;
     }
     let mut console = open(&endpoints(&cluster));
-    console.wait_for("the first sign", GENEROUS, |s| s.contains("Split brain"));
+    console.wait_for("the first sign", GENEROUS, |s| s.contains("SPLIT BRAIN"));
     console.press("8");
     console.wait_for("the finding", GENEROUS, |s| {
         s.contains("belong to 3 clusters") && s.contains("Enter plan the merge")
