@@ -92,7 +92,7 @@ async fn the_dashboard_moves_to_another_cluster_only_when_the_operator_agrees() 
     let all = endpoints(&cluster);
     let mut console = open(&all);
     let seen = console.wait_for("both clusters", GENEROUS, |s| {
-        s.contains("Split brain") && connected_to(s).is_some()
+        s.to_uppercase().contains("SPLIT BRAIN") && connected_to(s).is_some()
     });
     let own = usize::from(connected_to(&seen).as_ref() == Some(&all[1]));
     console.press("5pk\r");
