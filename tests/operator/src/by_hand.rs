@@ -5,6 +5,8 @@ use test_support::binaries::install;
 
 use crate::{
     accidents::TYPO,
+    commands::Line,
+    console::Ended,
     operator::Operator,
     site::{Machine, Obstacles},
 };
@@ -24,6 +26,11 @@ impl Operator {
             }
         }
         "start all nodes"
+    }
+
+    /// No node reports a cut between two clusters, so only the refusal of their merge names it.
+    pub fn opens_path_of_merge(&mut self, line: &Line, ended: &Ended) -> bool {
+        line.name() == "adopt" && ended.code == 4 && self.repair_network(&ended.err)
     }
 
     /// Whether the message names a cut or a name that does not resolve, which this repairs.

@@ -227,8 +227,7 @@ impl Operator {
             self.failed_advice = None;
             return Ok(true);
         }
-        // no node reports a cut between two clusters, so only the refusal names it
-        if name == "adopt" && ended.code == 4 && self.repair_network(&ended.err) {
+        if self.opens_path_of_merge(line, &ended) {
             return Ok(true);
         }
         if let Some(id) = older_node_that_moves(&ended, &self.site.views().await) {

@@ -74,7 +74,11 @@ impl Operator {
             return Ok(false);
         };
         let (ended, has_changed) = if line.has_plan() {
-            (self.console(&line.0, None).await?, false)
+            let mut plan = self.console(&line.0, None).await?;
+            if self.opens_path_of_merge(&line, &plan) {
+                plan = self.console(&line.0, None).await?;
+            }
+            (plan, false)
         } else {
             let outcome = self.run_judged(&line, None).await?;
             (outcome.ended, outcome.has_changed)
