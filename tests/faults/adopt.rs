@@ -303,6 +303,11 @@ async fn a_node_that_the_other_cluster_does_not_reach_stays_in_its_own() {
     assert_eq!(api.value("held").await.expect("response"), Some(json!("b")));
 
     way_back.lead_to(&[cluster.nodes[lone].port]);
+    for (peer, status) in [("localhost:9", 409), (&theirs[0], 200), ("no port", 400)] {
+        let body = json!({"seeds": theirs, "check_only": true, "peers": [peer]});
+        let reply = api.send(Method::POST, "/api/v1/admin/adopt", Some(&body));
+        assert_eq!(reply.await.expect("response").status, status, "{peer}");
+    }
     assert_eq!(request_merge(&api, &theirs).await.status, 202);
 }
 

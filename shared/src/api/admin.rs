@@ -76,10 +76,15 @@ pub struct AdoptOrder {
     pub seeds: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Only test whether the node reaches a quorum of that cluster.
+    /// Only test whether the node and a quorum of that cluster reach each other.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub check_only: bool,
+    /// Nodes of any cluster, `host:port`, to and from each of which the node must also have a path.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<String>,
 }
+
+pub const ADOPT_PEERS_MAX: usize = 256;
 
 /// `POST /api/v1/admin/refill`: accept the loss of data or of acceptor state.
 ///

@@ -56,6 +56,7 @@ features! {
     BATCH_IF_ABSENT: "post /api/v1/batch/put ?if_absent", "write only the absent keys of a batch";
     RESTART_CHECK: "post /api/v1/admin/restart .check_only", "test a restart beforehand";
     MERGE_CHECK: "post /api/v1/admin/adopt .check_only", "test a merge beforehand";
+    MERGE_PEERS: "post /api/v1/admin/adopt .peers", "test its paths to given nodes before a merge";
     WAIT: "get /api/v1/data/{key} ?wait", "wait for a change of a key";
     WATCH: "get /api/v1/watch", "watch keys";
     TTL: "put /api/v1/data/{key} .ttl", "store values that expire";

@@ -197,6 +197,9 @@ impl Node<'_> {
             ),
             Order::Standby(body) => ("standby", json!(body), None),
             Order::Start(body) => ("start", json!(body), None),
+            Order::Adopt(body) if !body.peers.is_empty() => {
+                ("adopt", json!(body), Some(Feature::MERGE_PEERS))
+            }
             Order::Adopt(body) => (
                 "adopt",
                 json!(body),

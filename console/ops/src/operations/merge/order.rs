@@ -134,6 +134,7 @@ async fn send(client: &Client, order: &MergeOrder, step: &Step) -> Result<OrderR
         seeds: order.into.clone(),
         reason: Some(reason.to_owned()),
         check_only: false,
+        peers: Vec::new(),
     };
     let patient = client.with_timeout(PATIENT_TIMEOUT);
     let answer = patient

@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ringmaster_client::admin::{Order, PATIENT_TIMEOUT};
-use ringmaster_shared::{api::admin::AdoptOrder, error::ErrorCode};
+use ringmaster_shared::{
+    api::admin::{ADOPT_PEERS_MAX, AdoptOrder},
+    error::ErrorCode,
+    member::Lifecycle,
+};
 use tokio::time::{Instant, sleep};
 
 use super::{Clients, Losing, Participants, Plan, Sides};
@@ -28,16 +32,7 @@ pub async fn check(
     plan: &Plan,
     mut waits: impl FnMut(&str),
 ) -> Result<(), Refusal> {
-    let is_pending = |endpoint: &String| {
-        plan.steps
-            .iter()
-            .any(|step| step.is_pending() && step.endpoint == *endpoint)
-    };
-    let losing: Vec<_> = survey
-        .losing
-        .iter()
-        .filter(|node| is_pending(&node.endpoint))
-        .collect();
+    let losing = pending(survey, plan);
     let (remaining, began) = (
         Collector::new(&clients.into.with_endpoints(into)),
         Instant::now(),
@@ -79,16 +74,60 @@ pub async fn check(
         }
         sleep(POLL).await;
     }
-    let tests = losing.iter().map(|node| test_paths(clients, node, into));
+    let tests = losing
+        .iter()
+        .map(|node| test_paths(clients, node, into, &[]));
     join_all(tests).await.into_iter().collect()
 }
 
+/// A merge needs only paths to a quorum, but a clean restart after it needs those between all nodes.
+pub async fn check_all_paths(
+    clients: &Clients,
+    into: &[String],
+    survey: &Participants,
+    plan: &Plan,
+) -> Result<(), Refusal> {
+    let losing = pending(survey, plan);
+    let kept = survey
+        .into
+        .cluster_members
+        .values()
+        .filter(|member| member.status.is_reachable());
+    // one that has begun its merge answers no other node
+    let merging = losing
+        .iter()
+        .map(|node| &node.status.node)
+        .filter(|own| own.lifecycle == Lifecycle::Serving);
+    let peers = kept
+        .map(|member| &member.address)
+        .chain(merging.map(|own| &own.address));
+    let peers: Vec<String> = peers.take(ADOPT_PEERS_MAX).cloned().collect();
+    let tests = losing
+        .iter()
+        .map(|node| test_paths(clients, node, into, &peers));
+    join_all(tests).await.into_iter().collect()
+}
+
+fn pending<'a>(survey: &'a Participants, plan: &Plan) -> Vec<&'a Losing> {
+    let is_pending = |node: &&Losing| {
+        let mut steps = plan.steps.iter();
+        steps.any(|step| step.is_pending() && step.endpoint == node.endpoint)
+    };
+    survey.losing.iter().filter(is_pending).collect()
+}
+
 /// A node of 0.6.0 or earlier tries its paths only with its order.
-async fn test_paths(clients: &Clients, node: &Losing, into: &[String]) -> Result<(), Refusal> {
+async fn test_paths(
+    clients: &Clients,
+    node: &Losing,
+    into: &[String],
+    peers: &[String],
+) -> Result<(), Refusal> {
     let test = Order::Adopt(AdoptOrder {
         seeds: into.to_vec(),
         reason: None,
         check_only: true,
+        peers: peers.to_vec(),
     });
     let patient = clients.losing.with_timeout(PATIENT_TIMEOUT);
     match patient.node(&node.endpoint).order(&test).await {

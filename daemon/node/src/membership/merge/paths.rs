@@ -16,22 +16,34 @@ use crate::{
     membership::formation::{formation, signed},
 };
 
-/// Checks that this node and enough of the live members of the seeds' cluster reach each other.
-pub async fn check_paths(node: &SharedNode, seeds: &[String]) -> Result<(), Declined> {
+/// Checks that this node and enough of the live members of the seeds' cluster reach each other, and so do this
+/// node and each of `peers`.
+pub async fn check_paths(
+    node: &SharedNode,
+    seeds: &[String],
+    peers: &[String],
+) -> Result<(), Declined> {
     let reader = ClusterReader::new(node);
     let seen = first_answer(&reader, seeds).await?;
     let members = seen
         .members
         .iter()
         .filter(|member| member.status.is_reachable() && member.id != node.facts.id);
-    let ask = async |member: &MemberState| {
-        let (there, back) = tokio::join!(
-            reader.fetch(&member.address),
-            path_back(node, &member.address)
-        );
-        (member.id.clone(), there.and(back))
+    let both_ways = async |address: &String| {
+        let (there, back) = tokio::join!(reader.fetch(address), path_back(node, address));
+        there.and(back)
     };
-    let answers = join_all(members.map(ask)).await;
+    let ask = async |member: &MemberState| (member.id.clone(), both_ways(&member.address).await);
+    let (answers, of_peers) = tokio::join!(
+        join_all(members.map(ask)),
+        join_all(peers.iter().map(both_ways))
+    );
+    if let Some(why) = of_peers.into_iter().find_map(Result::err) {
+        return Err(Declined::No(format!(
+            "{} lacks a path to or from another node: {why}; open that path first",
+            node.facts.id
+        )));
+    }
     let has_quorum =
         |ids: BTreeSet<NodeId>| partition_counts(&seen.topology, &ids).unavailable == 0;
     let reached = answers

@@ -20,8 +20,8 @@ use ringd_node::{
 };
 use ringmaster_shared::{
     api::admin::{
-        AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder, RestartOrder,
-        STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
+        ADOPT_PEERS_MAX, AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder,
+        RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
     },
     error::ErrorCode,
     event::AdminCommand,
@@ -186,7 +186,7 @@ pub async fn start(
     headers: HeaderMap,
     OptionalBody(order): OptionalBody<StartOrder>,
 ) -> Accepted {
-    check_seeds(order.seeds.as_deref().unwrap_or_default())?;
+    check_addresses("seeds", order.seeds.as_deref().unwrap_or_default())?;
     let is_of_procedure = procedure::admit(&node, &headers)?;
     let further = order
         .seeds
@@ -223,7 +223,7 @@ pub async fn adopt(
     headers: HeaderMap,
     AdminBody(order): AdminBody<AdoptOrder>,
 ) -> Accepted {
-    check_seeds(&order.seeds)?;
+    check_addresses("seeds", &order.seeds)?;
     let config = &node.config;
     let others = seeds::without_self(&order.seeds, &config.advertise, config.bind, config.port);
     if others.is_empty() || others.len() > ADOPT_SEEDS_MAX {
@@ -231,8 +231,15 @@ pub async fn adopt(
             "seeds: name 1 to {ADOPT_SEEDS_MAX} nodes of the cluster to join, and not this one"
         )));
     }
+    if order.peers.len() > ADOPT_PEERS_MAX {
+        return Err(ApiError::bad_request(format!(
+            "peers: name at most {ADOPT_PEERS_MAX} nodes"
+        )));
+    }
+    check_addresses("peers", &order.peers)?;
+    let peers = seeds::without_self(&order.peers, &config.advertise, config.bind, config.port);
     if order.check_only {
-        merge::check_paths(&node, &others)
+        merge::check_paths(&node, &others, &peers)
             .await
             .map_err(declined_merge)?;
         return Ok(done(&node, StatusCode::OK, "reaches the other cluster"));
@@ -250,7 +257,7 @@ pub async fn adopt(
     );
     let check = async {
         merge::check_request(&node, &others).await?;
-        merge::check_paths(&node, &others).await
+        merge::check_paths(&node, &others, &peers).await
     };
     let checked = tokio::select! {
         checked = check => checked,
@@ -278,10 +285,10 @@ fn declined_merge(declined: Declined) -> ApiError {
     }
 }
 
-fn check_seeds(seeds: &[String]) -> ApiResult<()> {
-    for seed in seeds {
-        ringd_base::address::check_address(seed)
-            .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
+fn check_addresses(field: &str, addresses: &[String]) -> ApiResult<()> {
+    for address in addresses {
+        ringd_base::address::check_address(address)
+            .map_err(|why| ApiError::bad_request(format!("{field}: {address:?}: {why}")))?;
     }
     Ok(())
 }

@@ -60,6 +60,7 @@ pub async fn plan(
         return Err(Refusal(unmet.refusal(&cluster)));
     }
     readiness::check(&clients, &sides.into, &survey, &plan, waits).await?;
+    readiness::check_all_paths(&clients, &sides.into, &survey, &plan).await?;
     Ok(plan)
 }
 
