@@ -41,6 +41,7 @@ async fn following_the_doctor_leads_to_a_healthy_cluster() {
         "3 kill:2 candidate replace:2 old-copy:1",
         "1 candidate move:1 old-copy:1",
         "3 edit-port:2 dns:2",
+        "1 tunnel edit-port restart",
         "2 dns:2 split:2",
         "1 candidate stray kill:1",
     ])

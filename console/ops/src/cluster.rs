@@ -278,6 +278,8 @@ pub struct Cluster {
     pub failed_probes: Vec<CutPath>,
     /// Why nodes have refused the test of a restart, by their advertised addresses. Only subcommands ask for it.
     pub refused_restarts: BTreeMap<String, String>,
+    /// From the same test: the new addresses of nodes behind a forwarded port, if the console does not reach them.
+    pub unreached_moves: BTreeMap<String, String>,
     /// Merged from all nodes, newest last, at most [`EVENTS_MAX`].
     pub events: VecDeque<Event>,
     /// Of the nodes whose log the operator has opened.

@@ -11,6 +11,11 @@ impl Cluster {
         answering().next().is_some() && answering().all(|n| n.stand_in().is_some())
     }
 
+    /// Whether some node answers, but not at its advertised address.
+    pub fn has_stand_in(&self) -> bool {
+        self.nodes.values().any(|node| node.stand_in().is_some())
+    }
+
     /// The live members that do not answer, if no advertised address works from here. That says nothing about them.
     pub fn beyond_tunnel(&self) -> Vec<&NodeId> {
         if !self.uses_tunnel() {

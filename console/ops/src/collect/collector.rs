@@ -7,7 +7,10 @@
 mod locate;
 pub mod survey;
 
-use std::time::{Duration, Instant};
+use std::{
+    io::ErrorKind,
+    time::{Duration, Instant},
+};
 
 use futures_util::future::join_all;
 use ringmaster_client::{
@@ -22,6 +25,7 @@ use ringmaster_shared::{
     error::ErrorCode,
     id::NodeId,
 };
+use tokio::{net::TcpStream, time::timeout};
 
 use super::snapshot::{Answer, Snapshot};
 use crate::{
@@ -29,9 +33,12 @@ use crate::{
         Cluster, Target,
         paths::{CutPath, add_failed_paths, takes_part},
         restart::DrainCause,
+        same_address,
     },
     doctor::needs::checks::has_changed_settings,
 };
+
+const CONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// Which nodes probe their paths to the other members. An idle node does not notice a cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,10 +161,12 @@ impl Collector {
             ..RestartOrder::default()
         });
         let test = async |(at, own): (&str, &StatusResponse)| {
-            let error = self.client.node(at).order(&order).await.err()?;
-            error
-                .is(ErrorCode::Conflict)
-                .then(|| (own.node.address.clone(), error.why().to_owned()))
+            let answer = self.client.node(at).order(&order).await;
+            (
+                own.node.address.clone(),
+                !same_address(at, &own.node.address),
+                answer,
+            )
         };
         // a node with a lease refuses every test, and one that is stopping has passed it
         let is_due = |own: &StatusResponse| {
@@ -166,8 +175,22 @@ impl Collector {
         let due = cluster.all_answers().filter(|(at, own)| {
             is_wanted(at, own) && is_due(own) && cluster.lacks_operate().is_none()
         });
-        let refusals = join_all(due.map(test)).await;
-        cluster.refused_restarts = refusals.into_iter().flatten().collect();
+        let answers = join_all(due.map(test)).await;
+        cluster.refused_restarts.clear();
+        cluster.unreached_moves.clear();
+        for (address, is_forwarded, answer) in answers {
+            match answer.map(|answer| answer.moves_to) {
+                Err(error) if error.is(ErrorCode::Conflict) => {
+                    cluster
+                        .refused_restarts
+                        .insert(address, error.why().to_owned());
+                }
+                Ok(Some(new)) if is_forwarded && !has_path(&new).await => {
+                    cluster.unreached_moves.insert(address, new);
+                }
+                _ => {}
+            }
+        }
     }
 
     /// Adds the views of the members to those of the endpoints.
@@ -271,4 +294,14 @@ where
     let answers = answers.await.into_iter().zip(targets);
     let answers = answers.map(|(answer, t)| (t.id.clone(), answer.map_err(|e| e.to_string())));
     answers.collect()
+}
+
+/// Whether packets reach an address at which nothing listens yet.
+async fn has_path(address: &str) -> bool {
+    let connected = timeout(CONNECT_TIME, TcpStream::connect(address)).await;
+    connected.is_ok_and(|result| {
+        result
+            .err()
+            .is_none_or(|error| error.kind() == ErrorKind::ConnectionRefused)
+    })
 }

@@ -78,7 +78,7 @@ pub enum Need {
     NextStart,
     /// The nodes would return at their addresses.
     SameAddress,
-    /// No node leaves the port that is forwarded to this console.
+    /// A node that leaves the port which is forwarded to this console goes to an address that the console reaches.
     SameEndpoint,
     /// The nodes run the binary and the settings on their disks. No operation needs it, but several achieve it.
     UpToDate,

@@ -128,12 +128,13 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         }
     }
     let mut cluster = snapshot.cluster();
-    if order.interrupts() && nodes.len() > 1 {
+    let may_move = order.interrupts() || order == NodeOrder::Start;
+    if (order.interrupts() && nodes.len() > 1) || (may_move && cluster.has_stand_in()) {
         Collector::new(client).test_restarts(&mut cluster).await;
     }
     // the nodes that answer still get the order, and each result has its reason
     let left_to_nodes: &[Need] = if order == NodeOrder::Start {
-        &[Need::Answers, Need::NoOtherRestart]
+        &[Need::Answers, Need::NoOtherRestart, Need::NextStart]
     } else {
         &[Need::Answers]
     };

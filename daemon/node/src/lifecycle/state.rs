@@ -127,6 +127,10 @@ pub enum Effect {
     None,
     /// Check the next start, and give the command again with the result.
     Check,
+    /// Nothing: a restart would be accepted, and have this `moves_to`.
+    Tested {
+        moves_to: Option<String>,
+    },
     HoldRequests,
     ReleaseRequests,
     Start {
@@ -268,7 +272,11 @@ impl State {
             (_, Command::Restart { why }) => self.restart(self.kind(now), now, because(why)),
             (_, Command::TestRestart) => {
                 let approved = self.approve(self.kind(now), now)?;
-                Ok(approved.map_or(Effect::Check, |_| Effect::None))
+                Ok(
+                    approved.map_or(Effect::Check, |(check, next)| Effect::Tested {
+                        moves_to: check.own.moves_to(next),
+                    }),
+                )
             }
             (
                 _,

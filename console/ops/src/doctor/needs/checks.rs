@@ -548,10 +548,17 @@ impl<'a> Question<'a> {
     }
 
     fn moves(&self) -> Option<Unmet> {
+        let has_new_port = |own: &&StatusResponse| {
+            own.node
+                .config_file
+                .iter()
+                .flat_map(|file| &file.changed)
+                .any(|key| key == "port")
+        };
         let own = self
             .statuses_of(&self.request.nodes)
             .into_iter()
-            .find(|own| has_changed(own, "port"))?;
+            .find(has_new_port)?;
         Some(self.fails_for(
             own,
             format!(
@@ -562,25 +569,14 @@ impl<'a> Question<'a> {
     }
 
     fn leaves_forwarded_port(&self) -> Option<Unmet> {
-        self.statuses_of(&self.request.nodes).into_iter().find_map(|own| {
-            let id = &own.node.id;
-            let endpoint = self.cluster.nodes.get(id)?.stand_in()?;
-            // a new advertised address may be one that the console reaches
-            (has_changed(own, "port") && !has_changed(own, "advertise")).then(|| {
-                self.fails(format!(
-                    "{id} would move to another port, and this console reaches it only through {endpoint}; run the console \
-                     where it reaches {}",
-                    own.node.address
-                ))
-            })
+        let mut own = self.statuses_of(&self.request.nodes).into_iter();
+        own.find_map(|own| {
+            let (id, new) = (&own.node.id, self.cluster.unreached_moves.get(&own.node.address)?);
+            Some(self.fails(format!(
+                "{id} would move away from the port that is forwarded to this console; run the console where it reaches {new}"
+            )))
         })
     }
-}
-
-/// Whether the config file of a node has a new value for this key.
-fn has_changed(status: &StatusResponse, key: &str) -> bool {
-    let file = status.node.config_file.as_ref();
-    file.is_some_and(|file| file.changed.iter().any(|changed| changed == key))
 }
 
 /// Whether the config file of a node differs from its running settings, or cannot be read.

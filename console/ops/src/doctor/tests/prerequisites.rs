@@ -104,27 +104,14 @@ fn a_node_of_another_cluster_moves_to_its_new_port_before_it_merges() {
 #[test]
 fn no_order_moves_a_node_away_from_the_port_that_is_forwarded_to_the_console() {
     use OperationKind::{Restart, Standby, Start};
-    let cases: [(&[&str], _, _); 4] = [
-        (&["port"], "localhost:9000".to_owned(), true),
-        (&["port"], fixture::address(0), false),
-        (&["advertise", "port"], "localhost:9000".to_owned(), false),
-        (&["zone"], "localhost:9000".to_owned(), false),
-    ];
-    for (changed, endpoint, is_refused) in cases {
-        let mut scene = fixture::healthy();
-        let file = ConfigFileStatus {
-            changed: changed.iter().map(ToString::to_string).collect(),
-            ..ConfigFileStatus::default()
-        };
-        change_status(&mut scene, "node-1", |own| {
-            own.node.config_file = Some(Box::new(file));
-        });
-        let node = scene.cluster.nodes.get_mut(&id("node-1"));
-        node.expect("a member").answers_at = vec![endpoint];
-        for kind in [Restart, Standby, Start] {
-            let checked = Request::new(kind, [id("node-1")]).check(&scene.cluster);
-            assert_eq!(checked.is_err(), is_refused, "{kind:?}: {checked:?}");
-        }
+    let mut cluster = fixture::healthy().cluster;
+    let moves = &mut cluster.unreached_moves;
+    moves.insert(fixture::address(0), "inner:8082".to_owned());
+    for kind in [Restart, Standby, Start] {
+        let check = |node| Request::new(kind, [id(node)]).check(&cluster);
+        let why = check("node-1").expect_err("it moves");
+        assert!(why.ends_with("where it reaches inner:8082"), "{why}");
+        assert_eq!(check("node-2"), Ok(()));
     }
 }
 

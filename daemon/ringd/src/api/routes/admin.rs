@@ -97,8 +97,12 @@ pub async fn restart(
             is_of_procedure,
             &|| {},
         );
-        tested.await.map_err(|refusal| conflict(&node, refusal))?;
-        return Ok(done(&node, StatusCode::OK, "could restart"));
+        let effect = tested.await.map_err(|refusal| conflict(&node, refusal))?;
+        let (status, Json(mut response)) = done(&node, StatusCode::OK, "could restart");
+        if let Effect::Tested { moves_to } = effect {
+            response.moves_to = moves_to;
+        }
+        return Ok((status, Json(response)));
     }
     let why = reason(order.reason.as_deref());
     let event = (AdminCommand::Restart, format!("restart ({why})"));
