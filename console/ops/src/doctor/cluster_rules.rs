@@ -155,7 +155,8 @@ fn foreign_sender(event: &Event) -> Option<ForeignSender> {
     }
 }
 
-/// Whether the sender has merged into this cluster since the event: it is a member, or was one until it left.
+/// Whether the sender has merged into this cluster since the event: it is a member, or was one until it left. Or the
+/// reporter has merged, so that the event is about its former cluster.
 fn has_merged(case: &Case, event: &Event) -> bool {
     let Some(ForeignSender { node_id, address }) = foreign_sender(event) else {
         return false;
@@ -177,9 +178,10 @@ fn has_merged(case: &Case, event: &Event) -> bool {
             .as_ref()
             .is_some_and(|at| host_of(at) == host_of(case.address_of(node)))
     };
-    let mut merges = case.events(EventCode::ClusterAdopted);
+    let merges = case.events(EventCode::ClusterAdopted);
+    let mut merges = merges.filter(|merge| merge.time > event.time);
     nodes.any(|(node, known)| is_sender(node) || is_at(&known.address))
-        || merges.any(|merge| merge.time > event.time && is_on_its_host(&merge.reporter))
+        || merges.any(|merge| merge.reporter == event.reporter || is_on_its_host(&merge.reporter))
         || joins.any(|join| join.time > event.time && join.subject.as_ref().is_some_and(is_sender))
 }
 

@@ -128,6 +128,18 @@ fn another_cluster_is_reported_through_one_of_the_two() {
     let ask = "$ ringmaster doctor --endpoint localhost:8082,10.0.0.9:8081";
     assert_eq!(found[0].fix[1], ask);
 
+    // the reporter has merged since
+    let merged = fixture::event(
+        10,
+        EventCode::ClusterAdopted,
+        Severity::Info,
+        "node-2",
+        "left",
+    );
+    scene.cluster.events.push_back(merged);
+    assert_eq!(codes(&scene), []);
+    scene.cluster.events.pop_back();
+
     // it merged, and was removed from the ring
     let code = EventCode::MemberJoined;
     let mut joined = fixture::event(10, code, Severity::Info, "node-1", "joined");
