@@ -253,7 +253,7 @@ impl Operator {
             (name, _) if name.starts_with("restart --clean") => first_wrong(&|n, view| {
                 let is_left_out =
                     is_member(view) || !printed.contains(view.status.node.id.as_str());
-                is_left_out && !has_restarted(n) && is_seen(&self.site, n, view, after)
+                is_left_out && !has_restarted(n) && is_seen(&self.site, line, n, view, after)
             }),
             ("join", ids) => ids.iter().find_map(|id| in_a_ring(id, true)),
             ("leave" | "remove", [id]) => in_a_ring(id, false),
@@ -279,7 +279,7 @@ impl Operator {
                     Some(view.status.node.procedure.as_ref()?.procedure.id.clone())
                 };
                 let is_held = lease(view).is_some() && lease(view) == before.of(n).and_then(lease);
-                is_held && is_seen(&self.site, n, view, after)
+                is_held && is_seen(&self.site, line, n, view, after)
             }),
             ("bundle" | "backup", [file]) => {
                 (!self.site.root.join(file).exists()).then(|| "there is no file".to_owned())
@@ -311,8 +311,11 @@ impl Operator {
 }
 
 /// Whether the console could know the node: it reaches it, or a member considers it alive.
-fn is_seen(site: &Site, n: usize, view: &ClusterResponse, views: &Views) -> bool {
-    let is_hidden = site.obstacles.firewalled.contains(&n)
+fn is_seen(site: &Site, line: &Line, n: usize, view: &ClusterResponse, views: &Views) -> bool {
+    let endpoints = line.value_of("--endpoint");
+    let is_unnamed = endpoints.is_some_and(|list| list.split(',').all(|at| at != site.address(n)));
+    let is_hidden = (is_unnamed && cluster(view).is_empty())
+        || site.obstacles.firewalled.contains(&n)
         || site.obstacles.tunnel.is_some_and(|only| only != n);
     let sees_it = |(other, theirs): (usize, &ClusterResponse)| {
         let member = theirs.members.cluster_members.get(&view.status.node.id);
