@@ -300,6 +300,8 @@ impl Operator {
                 .last_words()
                 .contains("the seed belongs to another cluster")
         {
+            self.site.machines[n].seeds.clear();
+            self.site.machines[n].write_config();
             self.start_by_hand(n).await;
             self.until_marked_alive(n).await;
         }
