@@ -13,6 +13,7 @@ use std::{
 
 use ringd_rpc::{
     frames::{FormationRequest, FormationResponse, MemberState, Request, Response},
+    names,
     peers::{LocalPeer, Peers},
 };
 use tokio::{sync::watch, time::timeout};
@@ -125,14 +126,13 @@ pub async fn check(local: LocalPeer, member: &MemberState, needs_udp: bool) -> R
 }
 
 async fn send(address: &str, number: u64) {
-    let Ok(Ok(found)) = timeout(CONNECT, tokio::net::lookup_host(address)).await else {
+    let Ok(found) = names::lookup(address, CONNECT).await else {
         return; // no datagram arrives, so the check fails
     };
     let mut datagram = MARK.to_vec();
     datagram.extend(number.to_le_bytes());
-    let found: Vec<SocketAddr> = found.take(ADDRESSES).collect();
     for _ in 0..ATTEMPTS {
-        for to in &found {
+        for to in found.iter().take(ADDRESSES) {
             let any: IpAddr = match to {
                 SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
                 SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -161,6 +161,19 @@ mod tests {
         drop(reading);
         let ((), heard) = tokio::join!(send(&address, 8), arrived.wait_for(8));
         assert!(!heard, "gossip reads the port by then");
+    }
+
+    #[tokio::test]
+    async fn a_datagram_goes_to_the_last_address_of_a_name_that_does_not_resolve() {
+        let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+        let at = socket.local_addr().expect("bound");
+        // a label must not be empty, so no resolver is asked
+        let address = format!("gone..invalid:{}", at.port());
+        names::restore(&address, vec![at]);
+        let arrived = ReceivedDatagrams::default();
+        let _reading = arrived.listen(&socket).expect("reads");
+        let ((), heard) = tokio::join!(send(&address, 7), arrived.wait_for(7));
+        assert!(heard);
     }
 
     #[test]
