@@ -97,6 +97,16 @@ impl Case<'_> {
                     "If keys lack a quorum with either of them, run both: start {id} at another address."
                 )),
             ],
+            _ if self.answer_of(new).is_none()
+                && self.cluster.gossip_status(new) == Some(MemberStatus::Dead) =>
+            {
+                vec![
+                    Fix::Advice(format!("{taken} If it was renamed, {undo}.")),
+                    Fix::Advice(format!(
+                        "{new} is dead too. If either of them runs, check its network."
+                    )),
+                ]
+            }
             _ => vec![Fix::Advice(format!("{taken} If it was renamed, {undo}."))],
         }
     }
