@@ -15,7 +15,7 @@ use super::{
     code::Code,
     commands::host_of,
     finding::{Finding, has_code},
-    fix::Operation,
+    fix::{Fix, Operation},
     node_rules::join_refusal,
     ring_rules::fork_finding,
 };
@@ -218,7 +218,10 @@ fn other_cluster(case: &Case) -> Option<Finding> {
             "Correct the seeds. If both should be one cluster, ask a node of each, and follow the \
              advice.",
         )
-        .steps(both.map(|both| case.run(Operation::Diagnose(both))));
+        .step(match both {
+            Some(both) => case.run(Operation::Diagnose(both)),
+            None => Fix::advice("If the other node is down, bring it back first."),
+        });
     Some(finding.since(met.iter().map(|event| event.time).min()))
 }
 

@@ -128,6 +128,10 @@ fn another_cluster_is_reported_through_one_of_the_two() {
     let ask = "$ ringmaster doctor --endpoint localhost:8082,10.0.0.9:8081";
     assert_eq!(found[0].fix[1], ask);
 
+    let mut unknown = fixture::healthy();
+    unknown.cluster.events.push_back(event("node-9"));
+    assert!(findings(&unknown)[0].fix[1].ends_with("bring it back first."));
+
     // the reporter has merged since
     let merged = fixture::event(
         10,
