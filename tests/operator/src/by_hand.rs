@@ -146,7 +146,10 @@ impl Operator {
                 install(&self.site.programs.ringd, &machine.binary());
                 return Some("install the same binary on all machines");
             }
-            if is_named && text.contains("under its old ID") && machine.id.starts_with("new-") {
+            // after a second rename, no node knows the ID of this machine
+            let first_id = machine.id.trim_start_matches("new-");
+            let is_meant = is_named || text.contains(&format!("has the address of {first_id},"));
+            if is_meant && text.contains("under its old ID") && machine.id.starts_with("new-") {
                 self.undo_rename(n).await;
                 return Some("start a renamed node under its old ID");
             }

@@ -314,9 +314,7 @@ impl Operator {
 fn is_seen(site: &Site, line: &Line, n: usize, view: &ClusterResponse, views: &Views) -> bool {
     let endpoints = line.value_of("--endpoint");
     let is_unnamed = endpoints.is_some_and(|list| list.split(',').all(|at| at != site.address(n)));
-    let is_hidden = (is_unnamed && cluster(view).is_empty())
-        || site.obstacles.firewalled.contains(&n)
-        || site.obstacles.tunnel.is_some_and(|only| only != n);
+    let is_hidden = (is_unnamed && cluster(view).is_empty()) || site.obstacles.hides(n);
     let sees_it = |(other, theirs): (usize, &ClusterResponse)| {
         let member = theirs.members.cluster_members.get(&view.status.node.id);
         other != n

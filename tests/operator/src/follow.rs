@@ -319,13 +319,13 @@ impl Operator {
     /// too, or is known neither to the console nor to a member.
     async fn is_rename_hidden(&mut self, n: usize) -> bool {
         let views = self.site.views().await;
-        let is_firewalled = self.site.obstacles.firewalled.contains(&n);
+        let is_hidden = self.site.obstacles.hides(n);
         let machine = &mut self.site.machines[n];
         let mut listed = views
             .all()
             .filter(|(other, _)| *other != n)
             .flat_map(|(_, view)| view.members.cluster_members.keys());
-        let is_unknown = is_firewalled && listed.all(|id| id.as_str() != machine.id);
+        let is_unknown = is_hidden && listed.all(|id| id.as_str() != machine.id);
         !machine.has_process()
             || machine.name.starts_with("new-")
             || machine.port != PORT

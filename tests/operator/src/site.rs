@@ -123,6 +123,13 @@ pub struct Obstacles {
     pub firewalled: Vec<usize>,
 }
 
+impl Obstacles {
+    /// Whether the console does not reach this machine.
+    pub fn hides(&self, n: usize) -> bool {
+        self.firewalled.contains(&n) || self.tunnel.is_some_and(|only| only != n)
+    }
+}
+
 /// The view of each machine that answers, by its number.
 pub struct Views(pub Vec<Option<ClusterResponse>>);
 
