@@ -78,7 +78,7 @@ pub enum Need {
     NextStart,
     /// The nodes would return at their addresses.
     SameAddress,
-    /// A node that leaves the port which is forwarded to this console goes to an address that the console reaches.
+    /// The console will reach a node at its new port, if it reaches the node only through a forwarded one.
     SameEndpoint,
     /// The nodes run the binary and the settings on their disks. No operation needs it, but several achieve it.
     UpToDate,

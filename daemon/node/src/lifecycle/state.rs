@@ -127,7 +127,7 @@ pub enum Effect {
     None,
     /// Check the next start, and give the command again with the result.
     Check,
-    /// Nothing: a restart would be accepted, and have this `moves_to`.
+    /// Nothing to do: a restart would be accepted. `moves_to` is as in [`Self::ShutDown`].
     Tested {
         moves_to: Option<String>,
     },

@@ -548,17 +548,10 @@ impl<'a> Question<'a> {
     }
 
     fn moves(&self) -> Option<Unmet> {
-        let has_new_port = |own: &&StatusResponse| {
-            own.node
-                .config_file
-                .iter()
-                .flat_map(|file| &file.changed)
-                .any(|key| key == "port")
-        };
         let own = self
             .statuses_of(&self.request.nodes)
             .into_iter()
-            .find(has_new_port)?;
+            .find(|own| has_new_port(own))?;
         Some(self.fails_for(
             own,
             format!(
@@ -569,14 +562,22 @@ impl<'a> Question<'a> {
     }
 
     fn leaves_forwarded_port(&self) -> Option<Unmet> {
-        let mut own = self.statuses_of(&self.request.nodes).into_iter();
-        own.find_map(|own| {
+        let is_renewal = |own: &StatusResponse| {
+            self.request.kind == OperationKind::Standby && own.node.lifecycle == Lifecycle::Standby
+        };
+        let own = self.statuses_of(&self.request.nodes).into_iter();
+        own.filter(|own| has_new_port(own) && !is_renewal(own)).find_map(|own| {
             let (id, new) = (&own.node.id, self.cluster.unreached_moves.get(&own.node.address)?);
             Some(self.fails(format!(
                 "{id} would move away from the port that is forwarded to this console; run the console where it reaches {new}"
             )))
         })
     }
+}
+
+fn has_new_port(status: &StatusResponse) -> bool {
+    let file = status.node.config_file.as_ref();
+    file.is_some_and(|file| file.changed.iter().any(|key| key == "port"))
 }
 
 /// Whether the config file of a node differs from its running settings, or cannot be read.

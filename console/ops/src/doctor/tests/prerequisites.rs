@@ -103,15 +103,34 @@ fn a_node_of_another_cluster_moves_to_its_new_port_before_it_merges() {
 
 #[test]
 fn no_order_moves_a_node_away_from_the_port_that_is_forwarded_to_the_console() {
+    use Lifecycle::Serving;
     use OperationKind::{Restart, Standby, Start};
-    let mut cluster = fixture::healthy().cluster;
-    let moves = &mut cluster.unreached_moves;
-    moves.insert(fixture::address(0), "inner:8082".to_owned());
-    for kind in [Restart, Standby, Start] {
-        let check = |node| Request::new(kind, [id(node)]).check(&cluster);
-        let why = check("node-1").expect_err("it moves");
-        assert!(why.ends_with("where it reaches inner:8082"), "{why}");
-        assert_eq!(check("node-2"), Ok(()));
+    for (kind, lifecycle, changed, is_refused) in [
+        (Restart, Serving, "port", true),
+        (Standby, Serving, "port", true),
+        (Start, Lifecycle::Standby, "port", true),
+        // it only renews the hold
+        (Standby, Lifecycle::Standby, "port", false),
+        (Restart, Serving, "bind", false),
+    ] {
+        let mut scene = with_lifecycle(lifecycle);
+        let file = ConfigFileStatus {
+            changed: vec![changed.to_owned()],
+            ..ConfigFileStatus::default()
+        };
+        change_status(&mut scene, "node-2", |own| {
+            own.node.config_file = Some(Box::new(file));
+        });
+        let request = Request::new(kind, [id("node-2")]);
+        assert_eq!(
+            request.check(&scene.cluster),
+            Ok(()),
+            "it reaches the new address"
+        );
+        let moves = &mut scene.cluster.unreached_moves;
+        moves.insert(fixture::address(1), "inner:8082".to_owned());
+        let checked = request.check(&scene.cluster);
+        assert_eq!(checked.is_err(), is_refused, "{kind:?}: {checked:?}");
     }
 }
 
