@@ -302,12 +302,16 @@ async fn a_node_that_the_other_cluster_does_not_reach_stays_in_its_own() {
     assert!(refused.error.contains("[UNREACHABLE]"), "{}", refused.error);
     assert_eq!(api.value("held").await.expect("response"), Some(json!("b")));
 
-    way_back.lead_to(&[cluster.nodes[lone].port]);
-    for (peer, status) in [("localhost:9", 409), (&theirs[0], 200), ("no port", 400)] {
+    // the next connection still fails
+    let mut targets = [cluster.nodes[lone].port; 32];
+    targets[1] = 9;
+    way_back.lead_to(&targets);
+    for (peer, status) in [(&*theirs[0], 200), ("localhost:9", 409), ("no port", 400)] {
         let body = json!({"seeds": theirs, "check_only": true, "peers": [peer]});
         let reply = api.send(Method::POST, "/api/v1/admin/adopt", Some(&body));
         assert_eq!(reply.await.expect("response").status, status, "{peer}");
     }
+    way_back.lead_to(&targets[..1]);
     assert_eq!(request_merge(&api, &theirs).await.status, 202);
 }
 

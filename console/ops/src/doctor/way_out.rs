@@ -103,7 +103,7 @@ impl Case<'_> {
                 vec![
                     Fix::Advice(format!("{taken} If it was renamed, {undo}.")),
                     Fix::Advice(format!(
-                        "{new} is dead too. If either of them runs, check its network."
+                        "{new} is marked dead too. If either of them runs, check its network."
                     )),
                 ]
             }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{Clients, Losing, Participants, Plan, Sides};
 use crate::{
     collect::{Collector, Probes},
-    doctor::needs::{Need, Request},
+    doctor::needs::{Need, Request, checks::has_changed_settings},
     operations::procedure::Refusal,
 };
 
@@ -93,14 +93,13 @@ pub async fn check_all_paths(
         .cluster_members
         .values()
         .filter(|member| member.status.is_reachable());
-    // one that has begun its merge answers no other node
-    let merging = losing
-        .iter()
-        .map(|node| &node.status.node)
-        .filter(|own| own.lifecycle == Lifecycle::Serving);
+    // a node that has begun its merge answers no other, and one with changed settings may get another address
+    let merging = losing.iter().map(|node| &node.status);
+    let merging = merging
+        .filter(|own| own.node.lifecycle == Lifecycle::Serving && !has_changed_settings(own));
     let peers = kept
         .map(|member| &member.address)
-        .chain(merging.map(|own| &own.address));
+        .chain(merging.map(|own| &own.node.address));
     let peers: Vec<String> = peers.take(ADOPT_PEERS_MAX).cloned().collect();
     let tests = losing
         .iter()

@@ -1,4 +1,4 @@
-//! Tests the paths that a merge needs. Otherwise a node would leave its own cluster, and then wait for one to open.
+//! Tests the paths that a merge needs. Otherwise a node would leave its own cluster, and be unable to join the other.
 
 use std::collections::BTreeSet;
 
@@ -10,21 +10,38 @@ use ringd_rpc::{
 use ringmaster_shared::{id::NodeId, quorum::partition_counts};
 use tokio::time::{Instant, sleep};
 
-use super::{BACKOFF, Declined, ORDER_TIME, cluster_reader::ClusterReader, plan::Seen};
+use super::{BACKOFF, Declined, ORDER_TIME, cluster_reader::ClusterReader};
 use crate::{
     SharedNode,
     membership::formation::{formation, signed},
 };
 
 /// Checks that this node and enough of the live members of the seeds' cluster reach each other, and so do this
-/// node and each of `peers`.
+/// node and each of `peers`. Tries until [`ORDER_TIME`] after `began`, because a script may have just started them.
 pub async fn check_paths(
     node: &SharedNode,
     seeds: &[String],
     peers: &[String],
+    began: Instant,
 ) -> Result<(), Declined> {
+    let mut attempt = 0;
+    loop {
+        let (tested, pause) = (
+            test_once(node, seeds, peers).await,
+            BACKOFF.jittered(attempt),
+        );
+        if tested.is_ok() || began.elapsed() + pause > ORDER_TIME {
+            return tested;
+        }
+        sleep(pause).await;
+        attempt += 1;
+    }
+}
+
+async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Result<(), Declined> {
     let reader = ClusterReader::new(node);
-    let seen = first_answer(&reader, seeds).await?;
+    let asked = seeds.iter().map(|seed| Box::pin(reader.fetch(seed)));
+    let (seen, _) = select_ok(asked).await.map_err(Declined::NotNow)?;
     let members = seen
         .members
         .iter()
@@ -40,7 +57,7 @@ pub async fn check_paths(
     );
     if let Some(why) = of_peers.into_iter().find_map(Result::err) {
         return Err(Declined::No(format!(
-            "{} lacks a path to or from another node: {why}; open that path first",
+            "{} needs a path to and from each of the other nodes: {why}; open that path first",
             node.facts.id
         )));
     }
@@ -61,27 +78,12 @@ pub async fn check_paths(
     }
 }
 
-/// Waits for a seed as long as an order does, because a script may have started them a moment ago.
-async fn first_answer(reader: &ClusterReader, seeds: &[String]) -> Result<Seen, Declined> {
-    let (until, mut attempt) = (Instant::now() + ORDER_TIME, 0);
-    loop {
-        let asked = seeds.iter().map(|seed| Box::pin(reader.fetch(seed)));
-        let pause = BACKOFF.jittered(attempt);
-        match select_ok(asked).await {
-            Ok((seen, _)) => return Ok(seen),
-            Err(why) if Instant::now() + pause > until => return Err(Declined::NotNow(why)),
-            Err(_) => sleep(pause).await,
-        }
-        attempt += 1;
-    }
-}
-
-/// Fails only if the member at `address` says that it does not reach this node. One of 0.6.0 or earlier cannot say.
+/// Fails only if the member at `address` reports that it does not reach this node. Nodes of 0.6.0 or earlier report nothing.
 async fn path_back(node: &SharedNode, address: &str) -> Result<(), String> {
     let file = node.config.file_status();
-    let moves = file.is_some_and(|file| file.changed.iter().any(|key| key == "advertise"));
-    // only a running node accepts peers, and the merge applies a new address
-    if node.running().is_none() || moves {
+    let is_edited = file.is_some_and(|file| !file.changed.is_empty());
+    // only a running node accepts peers, and the merge applies the config file, which may open the path
+    if node.running().is_none() || is_edited {
         return Ok(());
     }
     let request = FormationRequest::Reaches { from: signed(node) };

@@ -242,11 +242,16 @@ pub async fn adopt(
     }
     check_addresses("peers", &order.peers)?;
     let peers = seeds::without_self(&order.peers, &config.advertise, config.bind, config.port);
+    let began = tokio::time::Instant::now();
     if order.check_only {
-        merge::check_paths(&node, &others, &peers)
+        merge::check_paths(&node, &others, &peers, began)
             .await
             .map_err(declined_merge)?;
-        return Ok(done(&node, StatusCode::OK, "reaches the other cluster"));
+        return Ok(done(
+            &node,
+            StatusCode::OK,
+            "has the paths that a merge needs",
+        ));
     }
     let is_of_procedure = procedure::admit(&node, &headers)?;
     let is_removed = departure::waits_after_removal(&node);
@@ -261,7 +266,7 @@ pub async fn adopt(
     );
     let check = async {
         merge::check_request(&node, &others).await?;
-        merge::check_paths(&node, &others, &peers).await
+        merge::check_paths(&node, &others, &peers, began).await
     };
     let checked = tokio::select! {
         checked = check => checked,
