@@ -32,6 +32,7 @@ pub fn check() -> Check {
         own: start(),
         cluster: Some(cluster(1)),
         at_own_path: start().directory,
+        named: None,
         next: Ok(start()),
         is_partial_copy: false,
         is_misadvertised: false,

@@ -146,6 +146,10 @@ pub fn check_of_files(
         own: own.clone(),
         cluster: own.cluster.clone(),
         at_own_path: data_directory_at(&config.data_dir),
+        named: config
+            .reloaded()
+            .ok()
+            .and_then(|next| data_directory_at(&next.data_dir)),
         next,
         is_partial_copy: false,
         is_misadvertised: false,

@@ -148,6 +148,8 @@ pub struct Check {
     pub cluster: Option<ClusterId>,
     /// The data directory to which the path of `own` leads by now.
     pub at_own_path: Option<Inode>,
+    /// The data directory that the settings on disk name for this binary. An earlier one may resolve them to another.
+    pub named: Option<Inode>,
     /// How the binary on disk would start, or why it would not.
     pub next: Result<Start, String>,
     /// The store of `next` is in another directory, and does not have the files with which a standby began.
@@ -208,7 +210,7 @@ fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), 
     if next.directory == own.directory {
         return Ok(());
     }
-    let is_named = next.has_new_value("data_dir", own);
+    let is_named = next.has_new_value("data_dir", own) && check.named != own.directory;
     if !is_named && next.directory != check.at_own_path && !broken("unnamed-directory") {
         return Err(format!(
             "it would leave its data directory for {}, although data_dir names no other; set data_dir to {}",

@@ -160,13 +160,17 @@ impl Machine {
         self.paths[path].map(|dir| dir.inode)
     }
 
-    /// Where the binary on disk would look for the data directory.
+    /// Where the current binary would look for the data directory.
+    pub fn named_path(&self) -> Path {
+        self.file.data_dir.unwrap_or(OTHER_PATH)
+    }
+
+    /// Where the binary on disk would look.
     pub fn next_path(&self) -> Path {
-        let named = self
-            .file
-            .data_dir
-            .filter(|_| self.binary != Binary::Earlier);
-        named.unwrap_or(OTHER_PATH)
+        match self.binary {
+            Binary::Earlier => OTHER_PATH,
+            _ => self.named_path(),
+        }
     }
 
     /// The `--check` of the binary on disk.

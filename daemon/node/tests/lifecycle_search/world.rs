@@ -239,6 +239,9 @@ impl World {
             own: node.start.clone(),
             cluster: node.start.cluster.clone(),
             at_own_path: machine.inode_at(node.path).map(|inode| (0, inode)),
+            named: machine
+                .inode_at(machine.named_path())
+                .map(|inode| (0, inode)),
             next: machine.check(),
             is_partial_copy: runs && is_partial,
             is_misadvertised: false,
