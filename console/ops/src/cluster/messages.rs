@@ -90,6 +90,14 @@ pub fn accepts_loss(order: &Event) -> bool {
     order.message.contains("refill, accepting loss")
 }
 
+/// Whether a `CLOCK_SKEW` is only about a generation that quick restarts have raised, as 0.6.0 and earlier report it.
+pub fn follows_quick_restarts(event: &Event) -> bool {
+    let ahead = event.message.split_once(" with a generation ");
+    let seconds =
+        ahead.and_then(|(_, rest)| rest.split_once(" s ahead of this one")?.0.parse().ok());
+    seconds.is_some_and(|seconds: u64| seconds <= 60)
+}
+
 /// Whether it is on its way into another cluster. It then takes no other seed.
 pub fn is_merging(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();

@@ -523,7 +523,8 @@ fn timestamps_ahead(case: &Case) -> Option<Finding> {
 /// Nodes whose clocks differ from those of the others, whichever this console is connected to.
 fn clocks(case: &Case) -> Option<Finding> {
     let off = case.cluster.clocks_off(case.now_ms, case.utc);
-    let events = case.recent_events(EventCode::ClockSkew);
+    let mut events = case.recent_events(EventCode::ClockSkew);
+    events.retain(|event| !messages::follows_quick_restarts(event));
     let wrong: Vec<&NodeId> = off.keys().collect();
     let title = match wrong[..] {
         [] if events.is_empty() => return None,

@@ -468,6 +468,25 @@ fn tombstones_that_only_an_older_node_reports_wait_for_the_upgrade() {
 }
 
 #[test]
+fn quick_restarts_of_an_older_node_are_no_wrong_clock() {
+    for (seconds, expected) in [(1, vec![]), (3600, vec![Code::ClockSkew])] {
+        let message = format!(
+            "the members know an earlier process of node-2 with a generation {seconds} s ahead of this one"
+        );
+        let event = fixture::event(
+            60,
+            EventCode::ClockSkew,
+            Severity::Warning,
+            "node-2",
+            &message,
+        );
+        let mut scene = fixture::healthy();
+        scene.cluster.events.push_back(event);
+        assert_eq!(codes(&scene), expected);
+    }
+}
+
+#[test]
 fn old_events_and_those_of_an_earlier_process_are_ignored() {
     let mut scene = fixture::healthy();
     let old = fixture::event(
