@@ -165,7 +165,8 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         if order == NodeOrder::Restart {
             report!("{} restarts; waiting until it serves", result.node_id);
         }
-        if let Some(effect) = wait_for_effect(client, &snapshot, result, &order).await {
+        let waits = |why: &str| report!("still waiting: {why}");
+        if let Some(effect) = wait_for_effect(client, &snapshot, result, &order, waits).await {
             result.ok = effect.is_ok();
             let (Ok(message) | Err(message)) = effect;
             result.message = message;

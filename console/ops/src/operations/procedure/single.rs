@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringmaster_client::Client;
+use ringmaster_client::{Client, admin::REPORT_SILENCE_AFTER};
 use ringmaster_shared::{
     api::{health::StatusResponse, ring::ClusterResponse},
     id::NodeId,
@@ -29,12 +29,14 @@ pub(crate) const SEEN_WITHIN: Duration = Duration::from_secs(10);
 const NEW_ADDRESS_PROBED_FOR: Duration = Duration::from_secs(2);
 
 /// Returns the state of the node once the next command can rely on it, or why it has not reached that. `None` for an
-/// order whose response already shows its effect. `before` was taken before the order.
+/// order whose response already shows its effect. `before` was taken before the order. `report` gets the reason once, if
+/// the wait lasts some seconds.
 pub async fn wait_for_effect(
     client: &Client,
     before: &Snapshot,
     sent: &NodeResult,
     order: &NodeOrder,
+    report: impl FnOnce(&str),
 ) -> Option<Result<String, String>> {
     let node = &sent.node_id;
     let lifecycle = before.status_of(node).map(|status| status.node.lifecycle);
@@ -75,7 +77,7 @@ pub async fn wait_for_effect(
     }
     let collector = Collector::new(&client.with_endpoints(&addresses)).expecting(&members);
     let (began, mut timeout) = (Instant::now(), GateTimeout::new(Duration::ZERO));
-    let mut new_address = NewAddress::default();
+    let (mut new_address, mut report) = (NewAddress::default(), Some(report));
     loop {
         let mut now = collector.endpoints().await;
         now.targets.clone_from(&members);
@@ -106,6 +108,12 @@ pub async fn wait_for_effect(
         }
         if let Some(why) = timeout.ends(&gate, began.elapsed()) {
             return Some(Err(why));
+        }
+        if began.elapsed() >= REPORT_SILENCE_AFTER
+            && let Some(why) = gate.why()
+            && let Some(report) = report.take()
+        {
+            report(why);
         }
         tokio::time::sleep(poll_pause(began)).await;
     }
