@@ -15,7 +15,7 @@
 //! | any | end with another id | no effect |
 //!
 //! A rolling restart that ends early leaves its expired lease behind, by which the node knows that it was not
-//! restarted. Any later end drops it.
+//! restarted. A dismissal drops it, which is an end without nodes.
 //!
 //! Consequences:
 //!
@@ -92,6 +92,15 @@ fn decide(
     now: Instant,
     utc: Timestamp,
 ) -> Result<Option<Lease>, LeaseRefusal> {
+    // a console that was taken over may end its procedure late; only an end without nodes dismisses another one
+    let is_late_end = |last: &&Lease| {
+        order.action == LeaseAction::End
+            && last.procedure.id != order.procedure.id
+            && !order.procedure.nodes.is_empty()
+    };
+    if let Some(last) = held.filter(is_late_end) {
+        return Ok(Some(last.clone()));
+    }
     let held = held.filter(|lease| !lease.left(now).is_zero());
     let is_own = held.is_some_and(|lease| lease.procedure.id == order.procedure.id);
     let replaces = |holder: &Lease| {
@@ -314,6 +323,23 @@ mod tests {
             assert!(admit(after.as_ref(), None, now).is_ok(), "others may begin");
             let b = NodeId::new("b").expect("valid");
             assert_eq!(missed(after.as_ref(), &b, now), is_remembered, "{step}");
+        }
+    }
+
+    #[test]
+    fn only_a_dismissal_makes_a_node_forget_the_restart_of_another_console() {
+        let now = Instant::now();
+        let last = lease("ann", now);
+        for (nodes, is_remembered) in [(1, true), (0, false)] {
+            let mut order = LeaseOrder {
+                action: LeaseAction::End,
+                procedure: procedure("bob"),
+                lease_seconds: 8,
+                replaces: None,
+            };
+            order.procedure.nodes = vec![NodeId::new("a").expect("valid"); nodes];
+            let after = decide(Some(&last), order, now, Timestamp::UNIX_EPOCH);
+            assert_eq!(after, Ok(is_remembered.then(|| last.clone())));
         }
     }
 
