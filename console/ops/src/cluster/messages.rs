@@ -98,6 +98,12 @@ pub fn follows_quick_restarts(event: &Event) -> bool {
     seconds.is_some_and(|seconds: u64| seconds <= 60)
 }
 
+/// Whether it has no cluster yet, and none of its seeds answers.
+pub fn waits_for_seed(node: &NodeStatus) -> bool {
+    let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
+    waiting_for.starts_with("a seed to answer")
+}
+
 /// Whether it is on its way into another cluster. It then takes no other seed.
 pub fn is_merging(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();

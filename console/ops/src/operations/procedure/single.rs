@@ -19,7 +19,7 @@ use super::{
     runner::poll_pause,
 };
 use crate::{
-    cluster::{paths::takes_part, state::describe_state},
+    cluster::{messages::waits_for_seed, paths::takes_part, state::describe_state},
     collect::{Collector, Probes, Snapshot},
     operations::order::{NodeOrder, NodeResult},
 };
@@ -232,13 +232,16 @@ fn has_joined(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
     }
 }
 
-/// A node that recovers its data may need others that a script starts next, so it counts as started.
+/// A node that recovers its data or waits for a seed may need others that a script starts next, so it counts as started.
 fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
-    if now
-        .status_of(node)
-        .is_some_and(|s| s.node.lifecycle == Lifecycle::Recovering)
-    {
-        return Gate::Met("has started, and is recovering its data".to_owned());
+    match now.status_of(node) {
+        Some(own) if own.node.lifecycle == Lifecycle::Recovering => {
+            return Gate::Met("has started, and is recovering its data".to_owned());
+        }
+        Some(own) if waits_for_seed(&own.node) && waited >= SEEN_WITHIN => {
+            return Gate::Met(format!("has started, and is {}", describe_state(own)));
+        }
+        _ => {}
     }
     if let Some(gate) = not_back(now, node, 0) {
         return gate;
@@ -272,5 +275,19 @@ mod tests {
             member.generation = view.status.node.generation;
         }
         assert_eq!(is_back(&before, &now, &a).why(), None);
+    }
+
+    #[test]
+    fn a_node_has_started_if_its_seeds_stay_silent_but_not_while_its_store_opens() {
+        let has_started = |waiting_for: &str, waited| {
+            let mut now = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+            let own = &mut now.answers[0].view.as_mut().expect("it answers").status;
+            own.node.lifecycle = Lifecycle::Joining;
+            own.node.waiting_for = Some(waiting_for.to_owned());
+            has_started(&now, &id("a"), waited).why().is_none()
+        };
+        assert!(has_started("a seed to answer: b:8081", SEEN_WITHIN));
+        assert!(!has_started("a seed to answer: b:8081", Duration::ZERO));
+        assert!(!has_started("the store to open", SEEN_WITHIN));
     }
 }
