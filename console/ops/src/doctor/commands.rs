@@ -140,6 +140,13 @@ impl Case<'_> {
                 None => down.push(id),
             }
         }
+        // of those with one address, only the latest can start there
+        for id in down.clone() {
+            if let Some(new) = down.iter().find(|new| self.has_taken_address(new, id)) {
+                steps.extend(self.advice_if_renamed(id, new));
+                down.retain(|other| *other != id);
+            }
+        }
         let follows_other_node = !steps.is_empty() && how.is_empty();
         if !down.is_empty() && !how.is_empty() {
             steps.push(Fix::advice(how));

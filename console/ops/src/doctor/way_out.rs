@@ -46,21 +46,14 @@ impl Case<'_> {
         }
     }
 
-    /// A later node with another ID at the address of `id`. Containers get the addresses of others all the time.
+    /// A node with another ID that runs, or may run, at the address of `id`.
     pub fn successor_at_address_of(&self, id: &NodeId) -> Option<&NodeId> {
-        let is_there =
-            |other: &NodeId, at: &str| other != id && same_address(at, self.address_of(id));
-        let answering = self
-            .answering()
-            .find(|(other, own)| is_there(other, &own.node.address));
-        let generation = self
-            .cluster
-            .member(id)
-            .map_or(0, |member| member.generation);
+        let answering = self.answering().find(|(other, own)| {
+            *other != id && same_address(&own.node.address, self.address_of(id))
+        });
         let listed = || {
             self.members().find(|m| {
-                is_there(&m.node_id, &m.address)
-                    && m.generation > generation
+                self.has_taken_address(&m.node_id, id)
                     && !matches!(m.status, MemberStatus::Stopped | MemberStatus::Left)
             })
         };
@@ -68,6 +61,16 @@ impl Case<'_> {
             .map(|(other, _)| other)
             .or_else(|| Some(&listed()?.node_id));
         successor.filter(|_| self.container_of(id).is_none())
+    }
+
+    /// Whether the member `new` started at the address of `id`, and later. Containers get the addresses of others all
+    /// the time.
+    pub fn has_taken_address(&self, new: &NodeId, id: &NodeId) -> bool {
+        let generation = self.cluster.member(id).map_or(0, |old| old.generation);
+        let is_later_there = self.cluster.member(new).is_some_and(|new| {
+            same_address(&new.address, self.address_of(id)) && new.generation > generation
+        });
+        is_later_there && self.container_of(id).is_none()
     }
 
     /// `id` cannot start while `new` has its port. Usually its host was renamed.

@@ -59,6 +59,23 @@ fn a_recovering_node_is_not_to_be_started() {
     assert!(fix[2].starts_with("$ ringd --node-id=node-3"), "{fix:?}");
 }
 
+#[test]
+fn only_the_later_of_two_members_with_one_address_is_started_there() {
+    for status in [MemberStatus::Stopped, MemberStatus::Dead] {
+        let mut scene = fixture::two_dead();
+        let members = &mut scene.cluster.members.as_mut().expect("members").value;
+        let old = members.cluster_members[&id("node-2")].clone();
+        let new = members.cluster_members.get_mut(&id("node-3"));
+        let new = new.expect("a member");
+        (new.address, new.generation, new.status) = (old.address, old.generation + 1, status);
+        let found = findings(&scene);
+        let fix = found[0].fix.join("\n");
+        assert!(fix.contains("node-3 has the address of node-2"), "{fix}");
+        assert!(fix.contains("ringd --node-id=node-3"), "{fix}");
+        assert!(!fix.contains("ringd --node-id=node-2"), "{fix}");
+    }
+}
+
 /// Two processes must not use one data directory, or one id.
 #[test]
 fn no_finding_suggests_to_start_a_running_node() {
