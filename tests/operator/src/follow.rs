@@ -280,20 +280,24 @@ impl Operator {
             return Ok(self.revive(id));
         };
         self.note(&format!("$ {command}"));
-        if command.contains('<') {
-            // only a person knows the values of placeholders
-            self.start_by_hand(n).await;
-        } else {
-            let words = shlex::split(command).unwrap_or_default();
-            self.site.start_with(n, &words);
-            while !self.has_started(n).await
-                && self.repair_machine(n, &self.site.machines[n].last_words())
-            {
+        let words = shlex::split(command).unwrap_or_default();
+        loop {
+            if command.contains('<') {
+                // only a person knows the values of placeholders
+                self.start_by_hand(n).await;
+            } else {
                 self.site.start_with(n, &words);
             }
+            // a node answers before its seed does, which may still refuse it
+            if self.has_started(n).await {
+                self.until_marked_alive(n).await;
+            }
+            if self.site.machines[n].has_process()
+                || !self.repair_machine(n, &self.site.machines[n].last_words())
+            {
+                break;
+            }
         }
-        // a node serves before its seed answers
-        self.until_marked_alive(n).await;
         // the doctor cannot know that of a node that is down; without the seed, it shows a split brain
         if !self.site.machines[n].has_process()
             && self.site.machines[n]
