@@ -240,9 +240,8 @@ impl Operator {
                 all_named(&|n, _| after.of(n).is_some_and(|view| !cluster(view).is_empty()))
             }
             ("restart", _) => all_named(&|n, is| {
-                let still_recovers =
-                    is == Lifecycle::Recovering && printed.contains("is still recovering");
-                has_restarted(n) && (is == Lifecycle::Serving || still_recovers)
+                let still_waits = printed.contains(&format!("is still {}", is.as_str()));
+                has_restarted(n) && (is == Lifecycle::Serving || still_waits)
             }),
             ("restart --rolling --outdated", _) => {
                 first_wrong(&|_, view| is_member(view) && view.status.node.program_replaced)

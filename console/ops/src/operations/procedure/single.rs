@@ -19,7 +19,7 @@ use super::{
     runner::poll_pause,
 };
 use crate::{
-    cluster::{messages::waits_for_seed, paths::takes_part, state::describe_state},
+    cluster::{messages::needs_others_to_join, paths::takes_part, state::describe_state},
     collect::{Collector, Probes, Snapshot},
     operations::order::{NodeOrder, NodeResult},
 };
@@ -154,18 +154,21 @@ impl NewAddress {
     }
 }
 
-/// A node that waited for an operator or for other replicas does so again, so it will not serve soon.
+/// Whether it waits for other nodes or for an operator, and has received no data so far.
+fn is_held_up(own: &StatusResponse) -> bool {
+    let copying = own.replication.copying;
+    (own.node.lifecycle == Lifecycle::Recovering || needs_others_to_join(&own.node))
+        && copying.is_none_or(|progress| progress.copied == 0)
+}
+
+/// A node that did not serve before is held up again, so it will not serve soon.
 fn still_waits(before: &Snapshot, now: &Snapshot, node: &NodeId, waited: Duration) -> Option<Gate> {
     let (old, new) = (before.status_of(node)?, now.status_of(node)?);
-    let is_recovering = [old, new]
-        .iter()
-        .all(|own| own.node.lifecycle == Lifecycle::Recovering);
-    let copied = |own: &StatusResponse| {
-        own.replication
-            .copying
-            .map_or(0, |progress| progress.copied)
-    };
-    let is_stuck = is_recovering && new.node.generation > old.node.generation && copied(new) == 0;
+    let did_wait = matches!(
+        old.node.lifecycle,
+        Lifecycle::Joining | Lifecycle::Recovering
+    );
+    let is_stuck = did_wait && new.node.generation > old.node.generation && is_held_up(new);
     (is_stuck && waited >= SEEN_WITHIN)
         .then(|| Gate::Met(format!("restarted, and is still {}", describe_state(new))))
 }
@@ -226,19 +229,19 @@ fn has_joined(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
         None => "has the seed, but does not answer".to_owned(),
     };
     if waited < SEEN_WITHIN {
-        Gate::Waiting(why)
+        Gate::Waiting(format!("{node} {why}"))
     } else {
         Gate::Failed(why)
     }
 }
 
-/// A node that recovers its data or waits for a seed may need others that a script starts next, so it counts as started.
+/// A node that recovers its data or cannot join may need others that a script starts next, so it counts as started.
 fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
     match now.status_of(node) {
         Some(own) if own.node.lifecycle == Lifecycle::Recovering => {
             return Gate::Met("has started, and is recovering its data".to_owned());
         }
-        Some(own) if waits_for_seed(&own.node) && waited >= SEEN_WITHIN => {
+        Some(own) if is_held_up(own) && waited >= SEEN_WITHIN => {
             return Gate::Met(format!("has started, and is {}", describe_state(own)));
         }
         _ => {}
@@ -278,16 +281,27 @@ mod tests {
     }
 
     #[test]
-    fn a_node_has_started_if_its_seeds_stay_silent_but_not_while_its_store_opens() {
-        let has_started = |waiting_for: &str, waited| {
-            let mut now = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-            let own = &mut now.answers[0].view.as_mut().expect("it answers").status;
-            own.node.lifecycle = Lifecycle::Joining;
-            own.node.waiting_for = Some(waiting_for.to_owned());
-            has_started(&now, &id("a"), waited).why().is_none()
-        };
-        assert!(has_started("a seed to answer: b:8081", SEEN_WITHIN));
-        assert!(!has_started("a seed to answer: b:8081", Duration::ZERO));
-        assert!(!has_started("the store to open", SEEN_WITHIN));
+    fn a_start_and_a_restart_return_if_other_nodes_hold_up_the_join() {
+        for (waiting_for, returns) in [
+            ("a seed to answer: b:8081", true),
+            ("the members of the ring to admit this node", true),
+            ("its partitions to be copied to it", true),
+            ("the store to open", false),
+        ] {
+            let [before, now] = [0, 1].map(|restarts| {
+                let mut snapshot = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+                let view = snapshot.answers[0].view.as_mut().expect("it answers");
+                view.status.node.lifecycle = Lifecycle::Joining;
+                view.status.node.waiting_for = Some(waiting_for.to_owned());
+                view.status.node.generation += restarts;
+                snapshot
+            });
+            for (waited, returns) in [(Duration::ZERO, false), (SEEN_WITHIN, returns)] {
+                let start = has_started(&now, &id("a"), waited);
+                assert_eq!(start.why().is_none(), returns, "{waiting_for}");
+                let restart = still_waits(&before, &now, &id("a"), waited);
+                assert_eq!(restart.is_some(), returns, "{waiting_for}");
+            }
+        }
     }
 }
