@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use futures_util::future::join_all;
-use ringmaster_shared::member::Lifecycle;
+use ringmaster_shared::{api::health::WaitingCause, member::Lifecycle};
 use serde_json::json;
 
 use crate::{
@@ -132,7 +132,7 @@ impl Operator {
         {
             self.plan_id = Some(id.to_owned());
         }
-        let unasked = self.joined_unasked(&before);
+        let unasked = self.changed_unasked(&before);
         let change = self.change(&before, &after, &unasked);
         let outcome = |ended| Outcome {
             ended,
@@ -226,19 +226,21 @@ impl Operator {
         self.site.root.join("bundle.json.gz").exists()
     }
 
-    /// A node without a cluster keeps trying its seeds, and the only member of an empty cluster merges automatically.
-    fn joined_unasked(&self, before: &Before) -> Vec<usize> {
-        const SIGNS: [&str; 3] = [
+    /// A node without a cluster keeps trying its seeds, the only member of an empty cluster merges automatically, and a
+    /// node with an old copy restarts when a peer tells it so.
+    fn changed_unasked(&self, before: &Before) -> Vec<usize> {
+        const SIGNS: [&str; 4] = [
+            "data directory is outdated",
             "code=CLUSTER_JOINED",
             "code=CLUSTER_ADOPTED",
             "which recognised it",
         ];
-        let has_joined = |n: &usize| {
+        let has_changed = |n: &usize| {
             let log = self.site.machines[*n].log();
             let new = log.get(before.log_lengths[*n]..).unwrap_or_default();
             SIGNS.iter().any(|sign| new.contains(sign)) && !new.contains("code=ORDER_RECEIVED")
         };
-        (0..before.log_lengths.len()).filter(has_joined).collect()
+        (0..before.log_lengths.len()).filter(has_changed).collect()
     }
 
     /// The first difference that only a subcommand makes in a cluster at rest.
@@ -419,6 +421,7 @@ fn is_at_rest(views: &Views) -> bool {
         ring.transition.is_none()
             && !has_lost_newcomer
             && own.node.procedure.is_none()
+            && own.node.waiting_cause != Some(WaitingCause::Stopping)
             && !is_due
             && !has_moved
             && !is_behind
