@@ -75,10 +75,15 @@ fn moved(case: &Case, cut: &CutPath) -> Option<Finding> {
     Some(finding.since(cut.since))
 }
 
-/// Members do not store the address of a candidate. After their restart, only the candidate can make contact.
+/// Members do not store the address of a node outside the ring. After their restart, only that node can make contact.
 fn unlisted(case: &Case, own: &StatusResponse) -> Option<Finding> {
     let id = &own.node.id;
-    if own.node.lifecycle != Lifecycle::Candidate || case.cluster.is_foreign(own) {
+    let waits = match own.node.lifecycle {
+        Lifecycle::Candidate => true,
+        Lifecycle::Joining => own.replication.total_nodes > 1 && !case.is_in_ring(id),
+        _ => false,
+    };
+    if !waits || case.cluster.is_foreign(own) {
         return None;
     }
     let member = case.cluster.serving_with(id, case.now_ms).next()?;
@@ -90,7 +95,7 @@ fn unlisted(case: &Case, own: &StatusResponse) -> Option<Finding> {
         &member.node.address,
     );
     let finding = Finding::warning(Code::PathCut, title)
-        .explain("It is a candidate, and holds no data. The members do not list it, so it cannot forward requests.")
+        .explain("It is not in the ring, and holds no data. The members do not list it, so it cannot forward requests.")
         .advise(format!("Add {address} to the seeds of {id}, and restart {id}."))
         .advise("If it has that seed, check that UDP and TCP pass between the two.");
     Some(finding.caused_by([id]))
