@@ -40,6 +40,7 @@ async fn following_the_doctor_leads_to_a_healthy_cluster() {
         "1 wrong-seed stray restart-clean-merge restart-clean",
         "3 kill:2 candidate replace:2 old-copy:1",
         "1 candidate move:1 old-copy:1",
+        "1 wrong-seed adopt:2",
         "3 edit-port:2 dns:2",
         "1 tunnel edit-port restart",
         "2 dns:2 split:2",

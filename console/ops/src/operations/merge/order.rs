@@ -8,7 +8,7 @@ use ringmaster_client::{
 };
 use ringmaster_shared::{
     api::{
-        admin::{AdoptOrder, OrderResponse},
+        admin::{AdoptOrder, OrderResponse, StartOrder},
         health::StatusResponse,
     },
     id::Generation,
@@ -18,13 +18,15 @@ use tokio::time::{Instant, sleep};
 
 use super::Step;
 use crate::{
-    cluster::{Target, state::describe_state},
+    cluster::{Target, messages::needs_others_to_join, state::describe_state},
     format::with_node_id,
 };
 
 const POLL: Duration = Duration::from_millis(200);
 /// A node answers in every stage of its merge, so one that is silent for so long has stopped.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// For a seed to admit a node that had no cluster. Its earlier process may have to be marked dead first.
+const ADMITTED_WITHIN: Duration = Duration::from_secs(30);
 
 /// The same for all nodes of a merge.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,8 +71,13 @@ pub(super) async fn merge_one(
 ) -> Result<String, Failure> {
     let began = Instant::now();
     let before = current_generation(client, step, into_cluster).await?;
+    let mut admitted_by = None;
     let answer = match send(client, order, step).await {
         Ok(answer) => answer.message,
+        Err(Failure(_, Cause::Request(_))) if takes_seeds(client, order, step).await => {
+            admitted_by = Some(Instant::now() + ADMITTED_WITHIN);
+            "has no data, so it only joins".to_owned()
+        }
         Err(Failure(_, Cause::Request(_))) if has_entered(client, step, into_cluster).await => {
             "has merged automatically since the plan".to_owned()
         }
@@ -90,8 +97,12 @@ pub(super) async fn merge_one(
             MergeState::Declined => return Err(Failure(declined(step), Cause::Incomplete)),
             MergeState::Waiting(why) => why,
         };
-        if status.is_ok() {
+        if let Ok(own) = &status {
             answered = Instant::now();
+            if own.cluster.cluster_id.is_empty() && admitted_by.is_some_and(|by| answered >= by) {
+                let text = format!("it keeps trying its new seeds: {why}");
+                return Err(Failure(text, Cause::Incomplete));
+            }
         }
         if Instant::now() >= deadline.min(answered + SILENCE_MAX) {
             let waited = began.elapsed().min(order.timeout).as_secs();
@@ -119,6 +130,17 @@ async fn current_generation(
     let planned = Target::new(step.node_id.clone(), cluster, step.endpoint.clone()).check(&status);
     planned.map_err(|error| Failure(format!("{error}; no order was sent"), Cause::OtherNode))?;
     Ok(status.node.generation)
+}
+
+/// A node that waits for its first seed refuses a merge, but joins if it gets the remaining cluster as seeds.
+async fn takes_seeds(client: &Client, order: &MergeOrder, step: &Step) -> bool {
+    let start = Order::Start(StartOrder {
+        seeds: Some(order.into.clone()),
+    });
+    let node = client.node(&step.endpoint);
+    let waits =
+        |own: StatusResponse| own.cluster.cluster_id.is_empty() && needs_others_to_join(&own.node);
+    node.status().await.is_ok_and(waits) && node.order(&start).await.is_ok()
 }
 
 /// Whether the node has entered the remaining cluster since the plan. A node without data merges automatically.
