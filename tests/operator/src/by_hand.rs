@@ -110,12 +110,15 @@ impl Operator {
         if asks_for_nodes && !std::mem::replace(&mut self.has_started_all, true) {
             return Some(self.restore_access().await);
         }
+        let has_departed = |machine: &Machine| machine.last_words().contains("to join again");
+        let machines = &mut self.site.machines;
         if text.contains("it founds a new cluster")
-            && self.site.machines.iter_mut().all(Machine::runs)
+            && machines.iter_mut().all(|m| m.runs() || has_departed(m))
+            && let Some(n) = machines.iter_mut().position(Machine::runs)
         {
-            self.site.machines[0].seeds.clear();
-            self.site.machines[0].write_config();
-            self.start_by_hand(0).await;
+            machines[n].seeds.clear();
+            machines[n].write_config();
+            self.start_by_hand(n).await;
             return Some("found a new cluster");
         }
         let undone = text
