@@ -5,7 +5,10 @@
 
 pub mod checks;
 
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{
+    api::procedure::{Procedure, ProcedureKind},
+    id::NodeId,
+};
 use strum::EnumIter;
 
 use super::fix::Operation;
@@ -24,7 +27,9 @@ pub enum OperationKind {
     Restart,
     RollingRestart,
     CleanRestart,
-    /// Continues the clean restart of another console.
+    /// Takes the leases of another console's restart, to continue it.
+    Finish,
+    /// Continues that clean restart, once it has the leases.
     TakeOver,
     Merge,
     Join,
@@ -133,6 +138,8 @@ impl OperationKind {
                 NextStart,
                 SameAddress,
             ],
+            // a node that is between two processes does not answer, and the takeover waits for it
+            Self::Finish => &[NextStart],
             // its nodes are between serving and standby, and the paths between them fail
             Self::TakeOver => &[
                 NoOtherRestart,
@@ -174,6 +181,7 @@ impl OperationKind {
             | Self::Standby
             | Self::Order
             | Self::CleanRestart
+            | Self::Finish
             | Self::TakeOver
             | Self::Leave
             | Self::Remove
@@ -315,6 +323,10 @@ impl Operation {
             Self::CleanRestart => (Kind::CleanRestart, members()),
             Self::RollingRestart => (Kind::RollingRestart, members()),
             Self::RestartOutdated => (Kind::RollingRestart, outdated(cluster)),
+            Self::FinishRestart => {
+                let running = cluster.procedure_under_way(cluster.picture_ms())?;
+                (Kind::Finish, nodes_left(&running.procedure).to_vec())
+            }
             Self::Restart(node) => (Kind::Restart, vec![node]),
             Self::Start(nodes) => (Kind::Start, nodes),
             Self::Drain(node) => (Kind::Drain, vec![node]),
@@ -335,7 +347,6 @@ impl Operation {
             | Self::ListLocks
             | Self::SaveRing
             | Self::EnableDatabases
-            | Self::FinishRestart
             | Self::AbortRestart
             | Self::DismissRestart(_)
             | Self::Seed { .. }
@@ -367,6 +378,15 @@ impl Operation {
             .filter(|single| single.achieves(cluster) == self.achieves(cluster))
             .collect()
     }
+}
+
+/// The nodes that a takeover of this procedure restarts.
+pub fn nodes_left(taken: &Procedure) -> &[NodeId] {
+    let done = match taken.kind {
+        ProcedureKind::CleanRestart => 0,
+        ProcedureKind::RollingRestart => taken.step.saturating_sub(1),
+    };
+    taken.nodes.get(done..).unwrap_or_default()
 }
 
 /// The members that [await a restart](awaits_restart).

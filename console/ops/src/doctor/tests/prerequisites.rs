@@ -180,6 +180,26 @@ fn a_member_that_runs_and_is_marked_dead_holds_up_a_restart() {
     assert!(refusal.contains("has marked node-3 dead"), "{refusal}");
 }
 
+#[test]
+fn a_restart_is_not_continued_with_a_config_file_that_would_stop_it() {
+    for (lifecycle, first) in [
+        (Lifecycle::Serving, "ringmaster restart --abort"),
+        (Lifecycle::Standby, "ringmaster restart --finish"),
+    ] {
+        let mut scene = fixture::clean_restart();
+        change_status(&mut scene, "node-1", |own| {
+            own.node.lifecycle = lifecycle;
+            own.node.config_file = Some(Box::new(ConfigFileStatus {
+                path: "ringd.toml".to_owned(),
+                changed: Vec::new(),
+                overridden: Vec::new(),
+                error: Some("unknown key".to_owned()),
+            }));
+        });
+        assert_eq!(commands_of(&scene, Code::RestartUnderWay), [first]);
+    }
+}
+
 /// Otherwise its prerequisites would be a circle.
 #[test]
 fn no_operation_needs_what_it_achieves() {

@@ -3,7 +3,10 @@
 use ringmaster_shared::id::NodeId;
 
 use super::lease::LEASE_SECONDS;
-use crate::operations::progress::{Procedure, ProcedureKind};
+use crate::{
+    doctor::needs::nodes_left,
+    operations::progress::{Procedure, ProcedureKind},
+};
 
 /// Steps and effects of continuing it.
 pub fn finishes(taken: &Procedure) -> (Vec<String>, Vec<String>) {
@@ -14,8 +17,7 @@ pub fn finishes(taken: &Procedure) -> (Vec<String>, Vec<String>) {
             "clear gossip state on all, start them together, verify".to_owned(),
         ],
         ProcedureKind::RollingRestart => {
-            let left = taken.nodes.get(taken.step.saturating_sub(1)..);
-            let left = names(left.unwrap_or_default());
+            let left = names(nodes_left(taken));
             vec![format!("restart one after the other: {left}")]
         }
     };
