@@ -52,7 +52,7 @@ pub enum End {
 pub enum Note {
     /// A step has begun, with its epoch and the number of partitions that move.
     Step(Epoch, Step, usize),
-    /// The message of a node's event, which names what the change waits for.
+    /// The message of a node's event, which names what the change waits for, or that no node answers.
     Stalled(String),
 }
 
@@ -85,7 +85,7 @@ pub async fn follow(
         .unwrap_or_default();
     let mut asked = client.endpoints().to_vec();
     let (mut epoch, mut reported) = (watch.epoch(), None);
-    let mut stalls = Stalls::new();
+    let (mut stalls, mut was_silent) = (Stalls::new(), false);
     let mut interrupt = std::pin::pin!(interrupt);
     loop {
         let ring = tokio::select! {
@@ -95,6 +95,12 @@ pub async fn follow(
         if sees_only_leaver && answered.elapsed() > SEEN_WITHIN {
             return (End::ContactLost, epoch);
         }
+        let is_silent = ring.is_none() && answered.elapsed() > SEEN_WITHIN;
+        if is_silent && !was_silent {
+            let nodes = asked.join(", ");
+            note(Note::Stalled(format!("no node answers at {nodes}")));
+        }
+        was_silent = is_silent;
         if let Some((ring, answers)) = ring {
             (sees_only_leaver, answered) = (sees_only_leaver && answers == 1, Instant::now());
             epoch = epoch.max(ring.epoch);
