@@ -171,7 +171,14 @@ fn has_merged(case: &Case, event: &Event) -> bool {
             .is_some_and(|m| !m.status.is_reachable() && m.status_since <= event.time)
     };
     let mut nodes = case.cluster.nodes.iter().filter(|(id, _)| !was_down(id));
-    let mut joins = case.events(EventCode::MemberJoined);
+    let joins = || case.events(EventCode::MemberJoined);
+    let had_its_address = |node: &NodeId| {
+        let mut own = joins().filter(|join| join.subject.as_ref() == Some(node));
+        own.any(|join| join.details["address"].as_str().is_some_and(is_at))
+    };
+    let entries = joins().chain(case.events(EventCode::MemberReturned));
+    let entries = entries.filter(|entry| entry.time > event.time);
+    let mut entered = entries.filter_map(|entry| entry.subject.as_ref());
     // it may have moved to another port for its merge
     let is_on_its_host = |node| {
         address
@@ -182,7 +189,7 @@ fn has_merged(case: &Case, event: &Event) -> bool {
     let mut merges = merges.filter(|merge| merge.time > event.time);
     nodes.any(|(node, known)| is_sender(node) || is_at(&known.address))
         || merges.any(|merge| merge.reporter == event.reporter || is_on_its_host(&merge.reporter))
-        || joins.any(|join| join.time > event.time && join.subject.as_ref().is_some_and(is_sender))
+        || entered.any(|node| is_sender(node) || had_its_address(node))
 }
 
 /// Whether a process with the ID of this member has lately belonged to another cluster.

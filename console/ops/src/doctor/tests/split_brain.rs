@@ -148,7 +148,19 @@ fn another_cluster_is_reported_through_one_of_the_two() {
     let code = EventCode::MemberJoined;
     let mut joined = fixture::event(10, code, Severity::Info, "node-1", "joined");
     joined.subject = Some(id("node-9"));
+    joined.details = serde_json::json!({"address": "10.0.0.9:8081"});
     scene.cluster.events.push_back(joined);
+    assert_eq!(codes(&scene), []);
+
+    // a member at that address returned, and has left since
+    let mut later = event("10.0.0.9:8081");
+    later.time = before(8);
+    scene.cluster.events.push_back(later);
+    assert_eq!(codes(&scene), [Code::OtherCluster]);
+    let code = EventCode::MemberReturned;
+    let mut returned = fixture::event(5, code, Severity::Info, "node-1", "is back");
+    returned.subject = Some(id("node-9"));
+    scene.cluster.events.push_back(returned);
     assert_eq!(codes(&scene), []);
 }
 
