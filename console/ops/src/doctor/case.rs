@@ -186,7 +186,9 @@ impl<'a> Case<'a> {
         let is_dead = self.cluster.gossip_status(id) == Some(MemberStatus::Dead);
         let hangs =
             |error: &NodeError| error.cause == FailureCause::Timeout || self.cluster.uses_tunnel();
-        is_dead && self.cluster.error_of(id).is_some_and(hangs)
+        // a subcommand asks only the members of the ring
+        let is_unasked = self.cluster.topology.is_some() && !self.is_in_ring(id);
+        is_dead && self.cluster.error_of(id).map_or(is_unasked, hangs)
     }
 
     /// The process of a member that [may hang](Self::may_hang), unless no node has seen it.

@@ -529,6 +529,8 @@ fn a_candidate_that_died_is_no_lost_replica() {
     assert_eq!(dead.title, "node-4 is dead; it was not in the ring");
     assert_eq!(dead.severity, Severity::Info);
     assert!(!dead.fix.iter().any(|f| f.contains("ringmaster remove")));
+    let checks_process = dead.fix.iter().any(|f| f.starts_with("$ ps "));
+    assert!(checks_process, "nothing shows that it has ended");
     let member = about("node-3 is dead").expect("a finding");
     assert!(member.explanation.contains("one replica fewer"));
 }
