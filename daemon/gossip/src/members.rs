@@ -316,12 +316,12 @@ impl MemberList {
         }
     }
 
-    /// Extends every suspicion by the `ms` for which this node itself was stalled.
-    pub fn extend_suspicions(&mut self, ms: u64) {
+    /// Extends every suspicion by the `ms` for which this node itself was stalled, but by no more than its age.
+    pub fn extend_suspicions(&mut self, now: Now, ms: u64) {
         for (_, id) in std::mem::take(&mut self.suspicions) {
             let member = self.members.get_mut(&id);
             if let Some(suspicion) = member.and_then(|m| m.local_record_mut().suspicion.as_mut()) {
-                suspicion.extend_by(ms);
+                suspicion.extend_by(ms.min(now.ms.saturating_sub(suspicion.since_ms())));
                 self.suspicions.insert((suspicion.ends_ms(), id));
             }
         }

@@ -437,7 +437,7 @@ impl Core {
             probe.postpone(now.ms, late_ms, patience);
         }
         self.due.probe = self.due.probe.saturating_add(late_ms);
-        self.members.extend_suspicions(late_ms);
+        self.members.extend_suspicions(now, late_ms);
         self.health.worsen(HealthSign::Stalled, 1);
     }
 

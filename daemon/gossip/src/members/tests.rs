@@ -79,7 +79,7 @@ proptest! {
             list.put(Arc::new(state), now, suspicion);
             check(&list)?;
             match what {
-                0 => list.extend_suspicions(3),
+                0 => list.extend_suspicions(now, 3),
                 1 => {
                     list.accuse(&id(&name), &id("x"));
                     check(&list)?;

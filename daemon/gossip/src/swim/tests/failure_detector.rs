@@ -240,6 +240,22 @@ fn a_stalled_node_does_not_suspect_others() {
 }
 
 #[test]
+fn a_stall_does_not_extend_a_suspicion_that_begins_after_it() {
+    let mut core = core_of("a");
+    for name in ["b", "c"] {
+        gossip(&mut core, 0, name, vec![]);
+    }
+    run_until(&mut core, 600);
+    // the packets that have waited come before the timers
+    let suspected = state("b", 1, 0, MemberStatus::Suspected);
+    gossip(&mut core, 60_000, "c", vec![suspected]);
+    core.tick(at(60_000));
+    assert_eq!(status_of(&core, "b"), Some(MemberStatus::Suspected));
+    run_until(&mut core, 66_000);
+    assert_eq!(status_of(&core, "b"), Some(MemberStatus::Dead));
+}
+
+#[test]
 fn a_member_that_was_removed_and_returned_is_probed_once_a_round() {
     let mut core = core_of("a");
     for n in 0..5 {

@@ -176,7 +176,7 @@ fn a_returning_member_affects_only_new_suspicions() {
         refutes(&mut core, &format!("n{n}"));
     }
     assert_eq!(wait_of(&core, "b"), (8_000, 0), "the end never moves later");
-    core.members.extend_suspicions(700);
+    core.members.extend_suspicions(at(1_000), 700);
     assert_eq!(wait_of(&core, "b"), (8_700, 0), "except by a stall");
     let again = state("n3", 1, 1, MemberStatus::Suspected);
     gossip(&mut core, 1, "slow", vec![again]);
