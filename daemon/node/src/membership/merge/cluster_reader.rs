@@ -12,7 +12,7 @@ use super::plan::Seen;
 use crate::SharedNode;
 
 /// How long one question may take.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_TIME: Duration = Duration::from_secs(3);
 
 /// Connections that belong to no cluster.
 #[derive(Clone)]

@@ -8,9 +8,15 @@ use ringd_rpc::{
     peers::Peers,
 };
 use ringmaster_shared::{id::NodeId, quorum::partition_counts};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    net::lookup_host,
+    time::{Instant, sleep, timeout},
+};
 
-use super::{BACKOFF, Declined, ORDER_TIME, cluster_reader::ClusterReader};
+use super::{
+    BACKOFF, Declined, ORDER_TIME,
+    cluster_reader::{ANSWER_TIME, ClusterReader},
+};
 use crate::{
     SharedNode,
     membership::formation::{formation, signed},
@@ -47,8 +53,12 @@ async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Res
         .iter()
         .filter(|member| member.status.is_reachable() && member.id != node.facts.id);
     let both_ways = async |address: &String| {
-        let (there, back) = tokio::join!(reader.fetch(address), path_back(node, address));
-        there.and(back)
+        let (name, there, back) = tokio::join!(
+            resolves(address),
+            reader.fetch(address),
+            path_back(node, address)
+        );
+        name.and(there).and(back)
     };
     let ask = async |member: &MemberState| (member.id.clone(), both_ways(&member.address).await);
     let (answers, of_peers) = tokio::join!(
@@ -76,6 +86,16 @@ async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Res
         ))),
         _ => Ok(()),
     }
+}
+
+/// This process may still know the address of a name that no longer resolves, but the one that merges will not.
+async fn resolves(address: &str) -> Result<(), String> {
+    let why = match timeout(ANSWER_TIME, lookup_host(address)).await {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "no answer in time".to_owned(),
+    };
+    Err(format!("{address}: cannot resolve the name: {why}"))
 }
 
 /// Fails only if the member at `address` reports that it does not reach this node. Nodes of 0.6.0 or earlier report nothing.
