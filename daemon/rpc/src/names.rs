@@ -79,17 +79,30 @@ pub async fn lookup(address: &str, limit: Duration) -> Result<Vec<SocketAddr>, S
         Some(_) => limit / 2,
         None => limit,
     };
-    let found = match timeout(limit, tokio::net::lookup_host(address)).await {
+    NAMES.settle(address, lookup_anew(address, limit).await)
+}
+
+/// Ignores the last addresses, like a process that has never found the name.
+pub async fn lookup_anew(address: &str, limit: Duration) -> Result<Vec<SocketAddr>, String> {
+    match timeout(limit, tokio::net::lookup_host(address)).await {
         Ok(Ok(found)) => Ok(found.take(ADDRESSES_MAX).collect()),
         Ok(Err(error)) => Err(format!("cannot resolve the name: {error}")),
         Err(_) => Err("name resolution timed out".to_owned()),
-    };
-    NAMES.settle(address, found)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_new_lookup_ignores_the_last_addresses() {
+        // the zero byte fails the lookup before it reaches a resolver
+        let (name, known) = ("gone\0:8081", vec![SocketAddr::from(([10, 0, 0, 1], 8081))]);
+        restore(name, known.clone());
+        assert_eq!(lookup(name, Duration::from_secs(60)).await, Ok(known));
+        assert!(lookup_anew(name, Duration::from_secs(60)).await.is_err());
+    }
 
     #[test]
     fn a_name_that_stops_resolving_keeps_its_last_addresses() {

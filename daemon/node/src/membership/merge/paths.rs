@@ -5,13 +5,11 @@ use std::collections::BTreeSet;
 use futures_util::future::{join_all, select_ok};
 use ringd_rpc::{
     frames::{FormationRequest, FormationResponse, MemberState},
+    names,
     peers::Peers,
 };
 use ringmaster_shared::{id::NodeId, quorum::partition_counts};
-use tokio::{
-    net::lookup_host,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep};
 
 use super::{
     BACKOFF, Declined, ORDER_TIME,
@@ -53,12 +51,14 @@ async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Res
         .iter()
         .filter(|member| member.status.is_reachable() && member.id != node.facts.id);
     let both_ways = async |address: &String| {
+        // this process may still know the address of a name that no longer resolves, but the one that merges will not
         let (name, there, back) = tokio::join!(
-            resolves(address),
+            names::lookup_anew(address, ANSWER_TIME),
             reader.fetch(address),
             path_back(node, address)
         );
-        name.and(there).and(back)
+        name.map_err(|why| format!("{address}: {why}"))?;
+        there.and(back)
     };
     let ask = async |member: &MemberState| (member.id.clone(), both_ways(&member.address).await);
     let (answers, of_peers) = tokio::join!(
@@ -86,16 +86,6 @@ async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Res
         ))),
         _ => Ok(()),
     }
-}
-
-/// This process may still know the address of a name that no longer resolves, but the one that merges will not.
-async fn resolves(address: &str) -> Result<(), String> {
-    let why = match timeout(ANSWER_TIME, lookup_host(address)).await {
-        Ok(Ok(_)) => return Ok(()),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "no answer in time".to_owned(),
-    };
-    Err(format!("{address}: cannot resolve the name: {why}"))
 }
 
 /// Fails only if the member at `address` reports that it does not reach this node. Nodes of 0.6.0 or earlier report nothing.
