@@ -235,13 +235,16 @@ impl Operator {
             ("drain", _) => all_named(&|_, is| is == Lifecycle::Draining),
             ("resume", _) => all_named(&|_, is| is != Lifecycle::Draining),
             ("standby", _) => all_named(&|_, is| is == Lifecycle::Standby),
-            ("start", [_, ..]) => all_named(&|_, is| is != Lifecycle::Standby),
+            ("start", [_, ..]) => {
+                all_named(&|_, is| ![Lifecycle::Standby, Lifecycle::Joining].contains(&is))
+            }
             ("start --seed", _) => {
                 all_named(&|n, _| after.of(n).is_some_and(|view| !cluster(view).is_empty()))
             }
             ("restart", _) => all_named(&|n, is| {
-                let still_waits = printed.contains(&format!("is still {}", is.as_str()));
-                has_restarted(n) && (is == Lifecycle::Serving || still_waits)
+                let still_recovers =
+                    is == Lifecycle::Recovering && printed.contains("is still recovering");
+                has_restarted(n) && (is == Lifecycle::Serving || still_recovers)
             }),
             ("restart --rolling --outdated", _) => {
                 first_wrong(&|_, view| is_member(view) && view.status.node.program_replaced)

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use futures_util::future::join_all;
-use ringmaster_shared::{api::health::WaitingCause, member::Lifecycle};
+use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
 
 use crate::{
@@ -153,6 +153,7 @@ impl Operator {
                 })?;
             }
             (_, 1) if why.contains("has stopped answering, as it does at the end") => {}
+            (_, 1) if has_only_tried_seeds(line, &ended, &after) => {}
             (Some(change), code) if is_at_rest => {
                 let rule = if ended.did_nothing() {
                     Rule::RefusalChangesNothing
@@ -389,6 +390,16 @@ pub fn older_node_that_moves(refusal: &Ended, views: &Views) -> Option<String> {
     })
 }
 
+/// A node without a cluster tries its seeds only after its start, which is no irreversible step.
+fn has_only_tried_seeds(line: &Line, ended: &Ended, after: &Views) -> bool {
+    let ["start" | "restart", id] = line.operands()[..] else {
+        return false;
+    };
+    let mut views = after.all().map(|(_, view)| view);
+    ended.out.contains("waiting for a seed to answer")
+        && views.any(|view| view.status.node.id.as_str() == id && cluster(view).is_empty())
+}
+
 /// The plan of a command for single nodes exits with 0 in any case.
 fn announces_refusal(plan: &Ended) -> bool {
     plan.err.contains("would be refused")
@@ -421,7 +432,6 @@ fn is_at_rest(views: &Views) -> bool {
         ring.transition.is_none()
             && !has_lost_newcomer
             && own.node.procedure.is_none()
-            && own.node.waiting_cause != Some(WaitingCause::Stopping)
             && !is_due
             && !has_moved
             && !is_behind

@@ -87,7 +87,7 @@ pub async fn wait_for_effect(
         {
             target.address.clone_from(new);
         }
-        let mut gate = gate(before, &now, node, began.elapsed());
+        let mut gate = idle_if_held_up(gate(before, &now, node, began.elapsed()), &now, node);
         let known = before.target(node).map(|target| &target.advertised);
         let has_moved = now
             .status_of(node)
@@ -154,21 +154,29 @@ impl NewAddress {
     }
 }
 
-/// Whether it waits for other nodes or for an operator, and has received no data so far.
-fn is_held_up(own: &StatusResponse) -> bool {
+fn has_copied(own: &StatusResponse) -> bool {
     let copying = own.replication.copying;
-    (own.node.lifecycle == Lifecycle::Recovering || needs_others_to_join(&own.node))
-        && copying.is_none_or(|progress| progress.copied == 0)
+    copying.is_some_and(|progress| progress.copied > 0)
 }
 
-/// A node that did not serve before is held up again, so it will not serve soon.
+/// A join that waits for other nodes makes progress only while data is copied, for this node or for an earlier ring change.
+fn idle_if_held_up(gate: Gate, now: &Snapshot, node: &NodeId) -> Gate {
+    let own = now.status_of(node);
+    let is_held_up = own.is_some_and(|own| needs_others_to_join(&own.node))
+        && !now.answering().any(|(_, view)| has_copied(&view.status));
+    match gate {
+        Gate::Working(why) if is_held_up => Gate::Waiting(why),
+        other => other,
+    }
+}
+
+/// A node that waited for an operator or for other replicas does so again, so it will not serve soon.
 fn still_waits(before: &Snapshot, now: &Snapshot, node: &NodeId, waited: Duration) -> Option<Gate> {
     let (old, new) = (before.status_of(node)?, now.status_of(node)?);
-    let did_wait = matches!(
-        old.node.lifecycle,
-        Lifecycle::Joining | Lifecycle::Recovering
-    );
-    let is_stuck = did_wait && new.node.generation > old.node.generation && is_held_up(new);
+    let is_recovering = [old, new]
+        .iter()
+        .all(|own| own.node.lifecycle == Lifecycle::Recovering);
+    let is_stuck = is_recovering && new.node.generation > old.node.generation && !has_copied(new);
     (is_stuck && waited >= SEEN_WITHIN)
         .then(|| Gate::Met(format!("restarted, and is still {}", describe_state(new))))
 }
@@ -235,16 +243,13 @@ fn has_joined(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
     }
 }
 
-/// A node that recovers its data or cannot join may need others that a script starts next, so it counts as started.
+/// A node that recovers its data may need others that a script starts next, so it counts as started.
 fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
-    match now.status_of(node) {
-        Some(own) if own.node.lifecycle == Lifecycle::Recovering => {
-            return Gate::Met("has started, and is recovering its data".to_owned());
-        }
-        Some(own) if is_held_up(own) && waited >= SEEN_WITHIN => {
-            return Gate::Met(format!("has started, and is {}", describe_state(own)));
-        }
-        _ => {}
+    if now
+        .status_of(node)
+        .is_some_and(|s| s.node.lifecycle == Lifecycle::Recovering)
+    {
+        return Gate::Met("has started, and is recovering its data".to_owned());
     }
     if let Some(gate) = not_back(now, node, 0) {
         return gate;
@@ -262,6 +267,9 @@ fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
 
 #[cfg(test)]
 mod tests {
+    use jiff::Timestamp;
+    use ringmaster_shared::api::health::CopyProgress;
+
     use super::*;
     use crate::fixture::procedure::{id, no_answer, snapshot};
 
@@ -281,27 +289,32 @@ mod tests {
     }
 
     #[test]
-    fn a_start_and_a_restart_return_if_other_nodes_hold_up_the_join() {
-        for (waiting_for, returns) in [
-            ("a seed to answer: b:8081", true),
-            ("the members of the ring to admit this node", true),
-            ("its partitions to be copied to it", true),
-            ("the store to open", false),
+    fn a_joining_node_has_not_started_and_makes_no_progress_while_others_hold_it_up() {
+        const ADMISSION: &str = "the members of the ring to admit this node";
+        for (waiting_for, copied_by_b, is_progress) in [
+            ("a seed to answer: b:8081", 0, false),
+            (ADMISSION, 0, false),
+            (ADMISSION, 1, true),
+            ("its partitions to be copied to it", 0, false),
+            ("the store to open", 0, true),
         ] {
-            let [before, now] = [0, 1].map(|restarts| {
-                let mut snapshot = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-                let view = snapshot.answers[0].view.as_mut().expect("it answers");
-                view.status.node.lifecycle = Lifecycle::Joining;
-                view.status.node.waiting_for = Some(waiting_for.to_owned());
-                view.status.node.generation += restarts;
-                snapshot
+            let mut now = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+            let own = &mut now.answers[0].view.as_mut().expect("it answers").status;
+            own.node.lifecycle = Lifecycle::Joining;
+            own.node.waiting_for = Some(waiting_for.to_owned());
+            let other = &mut now.answers[1].view.as_mut().expect("it answers").status;
+            other.replication.copying = Some(CopyProgress {
+                partitions: 9,
+                copied: copied_by_b,
+                since: Timestamp::UNIX_EPOCH,
             });
-            for (waited, returns) in [(Duration::ZERO, false), (SEEN_WITHIN, returns)] {
-                let start = has_started(&now, &id("a"), waited);
-                assert_eq!(start.why().is_none(), returns, "{waiting_for}");
-                let restart = still_waits(&before, &now, &id("a"), waited);
-                assert_eq!(restart.is_some(), returns, "{waiting_for}");
-            }
+            let gate = idle_if_held_up(has_started(&now, &id("a"), SEEN_WITHIN), &now, &id("a"));
+            assert!(gate.why().is_some(), "{waiting_for}");
+            assert_eq!(
+                matches!(gate, Gate::Working(_)),
+                is_progress,
+                "{waiting_for}"
+            );
         }
     }
 }
