@@ -16,6 +16,11 @@ impl Cluster {
         self.nodes.values().any(|node| node.stand_in().is_some())
     }
 
+    /// Whether the console would not reach `id` even if it ran. An endpoint that is silent may be its forwarded port.
+    pub fn lacks_endpoint(&self, id: &NodeId) -> bool {
+        self.uses_tunnel() && !self.has_silent_endpoint && self.last_status(id).is_none()
+    }
+
     /// The live members that do not answer, if no advertised address works from here. That says nothing about them.
     pub fn beyond_tunnel(&self) -> Vec<&NodeId> {
         if !self.uses_tunnel() {

@@ -49,6 +49,8 @@ pub enum Need {
     Ring,
     /// An endpoint leads to the nodes, if the console uses forwarded ports.
     Endpoint,
+    /// The same for each of the nodes, which may be between two processes.
+    EveryEndpoint,
     /// The nodes answer the console.
     Answers,
     /// The members that the operation leaves out neither answer the console nor the other members.
@@ -139,7 +141,7 @@ impl OperationKind {
                 SameAddress,
             ],
             // a node that is between two processes does not answer, and the takeover waits for it
-            Self::Finish => &[NextStart],
+            Self::Finish => &[EveryEndpoint, NextStart],
             // its nodes are between serving and standby, and the paths between them fail
             Self::TakeOver => &[
                 NoOtherRestart,

@@ -51,6 +51,7 @@ pub(super) fn unmet(need: Need, request: &Request, cluster: &Cluster) -> Option<
         Need::OpenPaths => Some(asked.fails(cluster.cut_path_message(asked.joining())?)),
         Need::Ring => asked.no_ring(),
         Need::Endpoint => asked.beyond_tunnel(),
+        Need::EveryEndpoint => asked.without_endpoint(),
         Need::Answers => asked.silent(),
         Need::OthersAreDown => asked.left_out_but_running(),
         Need::NotCutOff => asked.cut_off(),
@@ -216,12 +217,21 @@ impl<'a> Question<'a> {
 
     fn beyond_tunnel(&self) -> Option<Unmet> {
         let (nodes, beyond) = (&self.request.nodes, self.cluster.beyond_tunnel());
-        (!nodes.is_empty() && nodes.iter().all(|id| beyond.contains(&id))).then(|| {
-            let names = format::names(nodes);
-            self.fails(format!(
-                "this console uses a proxy or a forwarded port, and no endpoint leads to {names}"
-            ))
-        })
+        (!nodes.is_empty() && nodes.iter().all(|id| beyond.contains(&id)))
+            .then(|| self.no_endpoint(nodes))
+    }
+
+    fn without_endpoint(&self) -> Option<Unmet> {
+        let mut nodes = self.request.nodes.clone();
+        nodes.retain(|id| self.cluster.lacks_endpoint(id));
+        (!nodes.is_empty()).then(|| self.no_endpoint(&nodes))
+    }
+
+    fn no_endpoint(&self, nodes: &[NodeId]) -> Unmet {
+        let names = format::names(nodes);
+        self.fails(format!(
+            "this console uses a proxy or a forwarded port, and no endpoint leads to {names}"
+        ))
     }
 
     fn silent(&self) -> Option<Unmet> {

@@ -200,6 +200,27 @@ fn a_restart_is_not_continued_with_a_config_file_that_would_stop_it() {
     }
 }
 
+#[test]
+fn a_restart_is_not_continued_through_a_tunnel_that_leads_to_one_of_its_nodes() {
+    for (has_silent_endpoint, first) in [
+        (false, "ringmaster restart --abort"),
+        (true, "ringmaster restart --finish"),
+    ] {
+        let mut scene = fixture::clean_restart();
+        scene.cluster.has_silent_endpoint = has_silent_endpoint;
+        for (node, record) in &mut scene.cluster.nodes {
+            record.answers_at.clear();
+            if *node == id("node-1") {
+                record.answers_at.push("forwarded:9000".to_owned());
+            } else {
+                record.status = None;
+            }
+        }
+        let commands = commands_of(&scene, Code::RestartUnderWay);
+        assert!(commands[0].starts_with(first), "{commands:?}");
+    }
+}
+
 /// Otherwise its prerequisites would be a circle.
 #[test]
 fn no_operation_needs_what_it_achieves() {

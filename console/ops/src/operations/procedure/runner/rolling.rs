@@ -11,6 +11,7 @@ use super::{Meanwhile, POLL_MAX, Runner, Stop};
 use crate::{
     cluster::Target,
     collect::{Collector, Probes},
+    doctor::needs::nodes_left,
     format,
     operations::{
         procedure::{Gate, rolling},
@@ -29,7 +30,7 @@ impl Runner {
         let (order, done, detail) = if let Job::Finish(taken) = &self.job {
             let order = snapshot.in_order_of(&taken.nodes);
             let detail = format!("taken over from {}", taken.operator);
-            (order, taken.step.saturating_sub(1), detail)
+            (order, taken.nodes.len() - nodes_left(taken).len(), detail)
         } else {
             let plan = rolling::plan(&snapshot.cluster(), self.job == Job::Upgrade);
             let plan = plan.map_err(|r| Stop::Failed(r.0))?;
