@@ -26,6 +26,8 @@ pub struct Ended {
     pub code: i32,
     pub out: String,
     pub err: String,
+    /// The operator pressed Ctrl+C, because the console waited for a node that could not join.
+    pub left_joining: bool,
 }
 
 impl Ended {
@@ -47,6 +49,18 @@ fn is_held_up(line: &str) -> bool {
     ["held up by", "Ctrl+C stops waiting"]
         .iter()
         .any(|words| line.contains(words))
+}
+
+/// `start` and `restart NODE` wait longer than [`RUN_MAX`] for a join, because a script may start the seed in the meantime.
+fn waits_for_join(line: &str) -> bool {
+    line.starts_with("ringmaster: still waiting: ") && line.contains(" is joining, waiting for ")
+}
+
+fn interrupt(console: &tokio::process::Child) {
+    let pid = console
+        .id()
+        .and_then(|pid| Pid::from_raw(pid.cast_signed()));
+    kill_process(pid.expect("it runs"), Signal::INT).expect("interrupted");
 }
 
 impl Operator {
@@ -74,6 +88,7 @@ impl Operator {
             code: 0,
             out: String::new(),
             err: String::new(),
+            left_joining: false,
         };
         let (mut began, mut last) = (Instant::now(), String::new());
         // the ID and the host of the node that an accident hits
@@ -112,9 +127,12 @@ impl Operator {
                 }
                 // the subcommand names the node that holds it up, and only the operator can bring that back
                 Err(_) if is_held_up(&last) && victim.iter().any(|name| last.contains(name)) => {
-                    let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-                    kill_process(pid.expect("it runs"), Signal::INT).expect("interrupted");
+                    interrupt(&child);
                     (began, last, victim) = (Instant::now(), "Ctrl+C".to_owned(), Vec::new());
+                }
+                Err(_) if waits_for_join(&last) => {
+                    interrupt(&child);
+                    (began, last, ended.left_joining) = (Instant::now(), "Ctrl+C".to_owned(), true);
                 }
                 Err(_) => {
                     return Rule::ExplainsWaits.broken(format!("`{line}` does not end: {last}"));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use futures_util::future::join_all;
-use ringmaster_shared::member::Lifecycle;
+use ringmaster_shared::{api::ring::ClusterResponse, member::Lifecycle};
 use serde_json::json;
 
 use crate::{
@@ -153,7 +153,12 @@ impl Operator {
                 })?;
             }
             (_, 1) if why.contains("has stopped answering, as it does at the end") => {}
-            (_, 1) if has_only_tried_seeds(line, &ended, &after) => {}
+            (_, 1) if has_only_tried_seed(line, &before.views, &after, &ended) => {}
+            _ if ended.left_joining => Rule::ExplainsWaits.requires(
+                named_view(line, &after)
+                    .is_some_and(|view| view.status.node.lifecycle == Lifecycle::Joining),
+                format!("`{name}` waits for a node that is not joining"),
+            )?,
             (Some(change), code) if is_at_rest => {
                 let rule = if ended.did_nothing() {
                     Rule::RefusalChangesNothing
@@ -390,14 +395,22 @@ pub fn older_node_that_moves(refusal: &Ended, views: &Views) -> Option<String> {
     })
 }
 
-/// A node without a cluster tries its seeds only after its start, which is no irreversible step.
-fn has_only_tried_seeds(line: &Line, ended: &Ended, after: &Views) -> bool {
+/// The view of the one node that `start` or `restart` names.
+fn named_view<'a>(line: &Line, views: &'a Views) -> Option<&'a ClusterResponse> {
     let ["start" | "restart", id] = line.operands()[..] else {
-        return false;
+        return None;
     };
-    let mut views = after.all().map(|(_, view)| view);
-    ended.out.contains("waiting for a seed to answer")
-        && views.any(|view| view.status.node.id.as_str() == id && cluster(view).is_empty())
+    let mut views = views.all().map(|(_, view)| view);
+    views.find(|view| view.status.node.id.as_str() == id)
+}
+
+/// A node without a cluster can try a seed only after its standby, whose end is no irreversible step.
+fn has_only_tried_seed(line: &Line, before: &Views, after: &Views, ended: &Ended) -> bool {
+    let is_new = |views| named_view(line, views).is_some_and(|view| cluster(view).is_empty());
+    line.has("--seed")
+        && ended.out.contains("waiting for a seed to answer")
+        && is_new(before)
+        && is_new(after)
 }
 
 /// The plan of a command for single nodes exits with 0 in any case.

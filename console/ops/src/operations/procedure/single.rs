@@ -19,7 +19,7 @@ use super::{
     runner::poll_pause,
 };
 use crate::{
-    cluster::{messages::needs_others_to_join, paths::takes_part, state::describe_state},
+    cluster::{paths::takes_part, state::describe_state},
     collect::{Collector, Probes, Snapshot},
     operations::order::{NodeOrder, NodeResult},
 };
@@ -87,7 +87,7 @@ pub async fn wait_for_effect(
         {
             target.address.clone_from(new);
         }
-        let mut gate = idle_if_held_up(gate(before, &now, node, began.elapsed()), &now, node);
+        let mut gate = gate(before, &now, node, began.elapsed());
         let known = before.target(node).map(|target| &target.advertised);
         let has_moved = now
             .status_of(node)
@@ -154,29 +154,18 @@ impl NewAddress {
     }
 }
 
-fn has_copied(own: &StatusResponse) -> bool {
-    let copying = own.replication.copying;
-    copying.is_some_and(|progress| progress.copied > 0)
-}
-
-/// A join that waits for other nodes makes progress only while data is copied, for this node or for an earlier ring change.
-fn idle_if_held_up(gate: Gate, now: &Snapshot, node: &NodeId) -> Gate {
-    let own = now.status_of(node);
-    let is_held_up = own.is_some_and(|own| needs_others_to_join(&own.node))
-        && !now.answering().any(|(_, view)| has_copied(&view.status));
-    match gate {
-        Gate::Working(why) if is_held_up => Gate::Waiting(why),
-        other => other,
-    }
-}
-
 /// A node that waited for an operator or for other replicas does so again, so it will not serve soon.
 fn still_waits(before: &Snapshot, now: &Snapshot, node: &NodeId, waited: Duration) -> Option<Gate> {
     let (old, new) = (before.status_of(node)?, now.status_of(node)?);
     let is_recovering = [old, new]
         .iter()
         .all(|own| own.node.lifecycle == Lifecycle::Recovering);
-    let is_stuck = is_recovering && new.node.generation > old.node.generation && !has_copied(new);
+    let copied = |own: &StatusResponse| {
+        own.replication
+            .copying
+            .map_or(0, |progress| progress.copied)
+    };
+    let is_stuck = is_recovering && new.node.generation > old.node.generation && copied(new) == 0;
     (is_stuck && waited >= SEEN_WITHIN)
         .then(|| Gate::Met(format!("restarted, and is still {}", describe_state(new))))
 }
@@ -267,9 +256,6 @@ fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
 
 #[cfg(test)]
 mod tests {
-    use jiff::Timestamp;
-    use ringmaster_shared::api::health::CopyProgress;
-
     use super::*;
     use crate::fixture::procedure::{id, no_answer, snapshot};
 
@@ -289,32 +275,17 @@ mod tests {
     }
 
     #[test]
-    fn a_joining_node_has_not_started_and_makes_no_progress_while_others_hold_it_up() {
-        const ADMISSION: &str = "the members of the ring to admit this node";
-        for (waiting_for, copied_by_b, is_progress) in [
-            ("a seed to answer: b:8081", 0, false),
-            (ADMISSION, 0, false),
-            (ADMISSION, 1, true),
-            ("its partitions to be copied to it", 0, false),
-            ("the store to open", 0, true),
-        ] {
-            let mut now = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-            let own = &mut now.answers[0].view.as_mut().expect("it answers").status;
-            own.node.lifecycle = Lifecycle::Joining;
-            own.node.waiting_for = Some(waiting_for.to_owned());
-            let other = &mut now.answers[1].view.as_mut().expect("it answers").status;
-            other.replication.copying = Some(CopyProgress {
-                partitions: 9,
-                copied: copied_by_b,
-                since: Timestamp::UNIX_EPOCH,
-            });
-            let gate = idle_if_held_up(has_started(&now, &id("a"), SEEN_WITHIN), &now, &id("a"));
-            assert!(gate.why().is_some(), "{waiting_for}");
-            assert_eq!(
-                matches!(gate, Gate::Working(_)),
-                is_progress,
-                "{waiting_for}"
-            );
-        }
+    fn a_start_and_a_restart_wait_for_a_node_that_is_joining() {
+        let [before, now] = [0, 1].map(|restarts| {
+            let mut snapshot = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+            let view = snapshot.answers[0].view.as_mut().expect("it answers");
+            view.status.node.lifecycle = Lifecycle::Joining;
+            view.status.node.waiting_for = Some("a seed to answer: b:8081".to_owned());
+            view.status.node.generation += restarts;
+            snapshot
+        });
+        let (a, waited) = (id("a"), SEEN_WITHIN * 9);
+        assert!(matches!(has_started(&now, &a, waited), Gate::Working(_)));
+        assert!(still_waits(&before, &now, &a, waited).is_none());
     }
 }
