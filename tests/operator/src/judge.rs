@@ -232,11 +232,12 @@ impl Operator {
         self.site.root.join("bundle.json.gz").exists()
     }
 
-    /// A node without a cluster keeps trying its seeds, the only member of an empty cluster merges automatically, and a
-    /// node with an old copy restarts when a peer tells it so.
+    /// A node without a cluster keeps trying its seeds, and the only member of an empty cluster merges automatically.
+    /// A node with an old copy restarts when a peer notifies it.
     fn changed_unasked(&self, before: &Before) -> Vec<usize> {
-        const SIGNS: [&str; 4] = [
-            "data directory is outdated",
+        const SIGNS: [&str; 5] = [
+            "its data directory is outdated",
+            "is outdated: it misses writes",
             "code=CLUSTER_JOINED",
             "code=CLUSTER_ADOPTED",
             "which recognised it",
