@@ -44,20 +44,20 @@ pub async fn check_paths(
 
 async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Result<(), Declined> {
     let reader = ClusterReader::new(node);
-    let asked = seeds.iter().map(|seed| Box::pin(reader.fetch(seed)));
+    // this process may still know the address of a name that no longer resolves, but the one that merges will not
+    let fetch = async |address: &String| {
+        let name = names::lookup_anew(address, ANSWER_TIME);
+        let (name, seen) = tokio::join!(name, reader.fetch(address));
+        name.map_err(|why| format!("{address}: {why}")).and(seen)
+    };
+    let asked = seeds.iter().map(|seed| Box::pin(fetch(seed)));
     let (seen, _) = select_ok(asked).await.map_err(Declined::NotNow)?;
     let members = seen
         .members
         .iter()
         .filter(|member| member.status.is_reachable() && member.id != node.facts.id);
     let both_ways = async |address: &String| {
-        // this process may still know the address of a name that no longer resolves, but the one that merges will not
-        let (name, there, back) = tokio::join!(
-            names::lookup_anew(address, ANSWER_TIME),
-            reader.fetch(address),
-            path_back(node, address)
-        );
-        name.map_err(|why| format!("{address}: {why}"))?;
+        let (there, back) = tokio::join!(fetch(address), path_back(node, address));
         there.and(back)
     };
     let ask = async |member: &MemberState| (member.id.clone(), both_ways(&member.address).await);
