@@ -98,16 +98,10 @@ pub fn follows_quick_restarts(event: &Event) -> bool {
     seconds.is_some_and(|seconds: u64| seconds <= 60)
 }
 
-/// Whether it is joining, and depends on other nodes for that.
-pub fn needs_others_to_join(node: &NodeStatus) -> bool {
+/// Whether none of its seeds has answered yet.
+pub fn waits_for_seed(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
-    [
-        "a seed to answer",
-        "the members of the ring to admit",
-        "its partitions to be copied",
-    ]
-    .iter()
-    .any(|text| waiting_for.starts_with(text))
+    waiting_for.starts_with("a seed to answer")
 }
 
 /// Whether it is on its way into another cluster. It then takes no other seed.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Step;
 use crate::{
-    cluster::{Target, messages::needs_others_to_join, state::describe_state},
+    cluster::{Target, messages::waits_for_seed, split::has_records, state::describe_state},
     format::with_node_id,
 };
 
@@ -100,7 +100,9 @@ pub(super) async fn merge_one(
         if let Ok(own) = &status {
             answered = Instant::now();
             if own.cluster.cluster_id.is_empty() && admitted_by.is_some_and(|by| answered >= by) {
-                let text = format!("it keeps trying its new seeds: {why}");
+                let text = format!(
+                    "it keeps trying its new seeds: {why}; `ringmaster doctor` has the next steps"
+                );
                 return Err(Failure(text, Cause::Incomplete));
             }
         }
@@ -138,8 +140,10 @@ async fn takes_seeds(client: &Client, order: &MergeOrder, step: &Step) -> bool {
         seeds: Some(order.into.clone()),
     });
     let node = client.node(&step.endpoint);
-    let waits =
-        |own: StatusResponse| own.cluster.cluster_id.is_empty() && needs_others_to_join(&own.node);
+    // a join would set its keys aside instead of merging them
+    let waits = |own: StatusResponse| {
+        waits_for_seed(&own.node) && own.cluster.cluster_id.is_empty() && !has_records(&own)
+    };
     node.status().await.is_ok_and(waits) && node.order(&start).await.is_ok()
 }
 
