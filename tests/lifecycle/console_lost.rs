@@ -1,9 +1,12 @@
 //! Restarts whose console exits or hangs: the nodes recover by themselves, or a second operator
 //! takes over. Concurrent restarts.
 
-use std::time::{Duration, Instant};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use futures_util::future::select_all;
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
@@ -18,6 +21,8 @@ use test_support::{
     },
     wait::{GENEROUS, eventually},
 };
+
+use super::from_files;
 
 /// Time until all nodes serve again, according to the manual.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(15);
@@ -113,6 +118,27 @@ async fn a_second_operator_can_finish_the_restart() {
         );
     }
     same_cluster_with_data(&cluster, &before).await;
+}
+
+#[tokio::test]
+async fn a_restart_that_would_fail_is_not_taken_over() {
+    let cluster = from_files::start(3).await;
+    let all = endpoints(&cluster);
+    let _first = spawn(&all, &["restart", "--rolling", "--pause", "1h", "--yes"]);
+    let lease = async || cluster.api(2).status().await.map(|own| own.node.procedure);
+    let held = eventually("the pause after the first node", GENEROUS, async || {
+        let held = lease().await?.filter(|held| held.procedure.step == 2);
+        held.context("it is at another step")
+    })
+    .await;
+    from_files::install(&cluster, Path::new("/bin/false"));
+
+    let refused = ringmaster(&all, &["restart", "--finish", "--yes"]).await;
+    assert_eq!(refused.code, Some(4), "{refused:?}");
+    assert!(refused.err.contains("keeps running"), "{refused:?}");
+    assert!(!refused.out.contains("preflight"), "{refused:?}");
+    let kept = lease().await.expect("it answers");
+    assert_eq!(kept.map(|kept| kept.procedure.id), Some(held.procedure.id));
 }
 
 #[tokio::test]

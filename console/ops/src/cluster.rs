@@ -276,8 +276,8 @@ pub struct Cluster {
     pub outsiders: BTreeMap<String, Known<StatusResponse>>,
     /// The paths that have just failed the probes of a snapshot.
     pub failed_probes: Vec<CutPath>,
-    /// Whether a configured endpoint has not answered a snapshot.
-    pub has_silent_endpoint: bool,
+    /// How many configured endpoints have not answered a snapshot.
+    pub silent_endpoints: usize,
     /// Why nodes have refused the test of a restart, by their advertised addresses. Only subcommands ask for it.
     pub refused_restarts: BTreeMap<String, String>,
     /// From the same test: the new addresses of nodes behind a forwarded port, if the console does not reach them.

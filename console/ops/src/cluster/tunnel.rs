@@ -1,5 +1,7 @@
 //! A console that reaches its nodes only at forwarded ports, as through `ssh -L` or `kubectl port-forward`.
 
+use std::collections::BTreeSet;
+
 use ringmaster_shared::{id::NodeId, member::MemberStatus};
 
 use super::Cluster;
@@ -16,9 +18,19 @@ impl Cluster {
         self.nodes.values().any(|node| node.stand_in().is_some())
     }
 
-    /// Whether the console would not reach `id` even if it ran. An endpoint that is silent may be its forwarded port.
-    pub fn lacks_endpoint(&self, id: &NodeId) -> bool {
-        self.uses_tunnel() && !self.has_silent_endpoint && self.last_status(id).is_none()
+    /// The live members and those of `nodes` that have never answered through the tunnel. Empty if there are enough
+    /// silent endpoints, which may be their forwarded ports.
+    pub fn without_endpoint(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        let needed: BTreeSet<&NodeId> = nodes.iter().chain(self.beyond_tunnel()).collect();
+        let unseen = needed
+            .into_iter()
+            .filter(|id| self.last_status(id).is_none());
+        let unseen: Vec<NodeId> = unseen.cloned().collect();
+        if self.uses_tunnel() && unseen.len() > self.silent_endpoints {
+            unseen
+        } else {
+            Vec::new()
+        }
     }
 
     /// The live members that do not answer, if no advertised address works from here. That says nothing about them.

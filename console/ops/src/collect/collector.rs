@@ -24,6 +24,7 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     id::NodeId,
+    member::Lifecycle,
 };
 use tokio::{net::TcpStream, time::timeout};
 
@@ -161,16 +162,22 @@ impl Collector {
             ..RestartOrder::default()
         });
         let test = async |(at, own): (&str, &StatusResponse)| {
-            let answer = self.client.node(at).order(&order).await;
+            // a node with a lease accepts orders only from that procedure
+            let client = match &own.node.procedure {
+                Some(held) => self.client.in_procedure(&held.procedure.id),
+                None => self.client.clone(),
+            };
+            let answer = client.node(at).order(&order).await;
             (
                 own.node.address.clone(),
                 !same_address(at, &own.node.address),
                 answer,
             )
         };
-        // a node with a lease refuses every test, and one that is stopping has passed it
+        // a node that is stopping, or that a procedure holds in standby, has passed its test
         let is_due = |own: &StatusResponse| {
-            own.node.procedure.is_none() && DrainCause::of(own) != Some(DrainCause::Stopping)
+            let is_held = own.node.procedure.is_some() && own.node.lifecycle == Lifecycle::Standby;
+            !is_held && DrainCause::of(own) != Some(DrainCause::Stopping)
         };
         let due = cluster.all_answers().filter(|(at, own)| {
             is_wanted(at, own) && is_due(own) && cluster.lacks_operate().is_none()

@@ -204,10 +204,10 @@ impl Snapshot {
 
     /// The answers as the state that plans and the doctor judge. Its clock stands at zero.
     pub fn cluster(&self) -> Cluster {
-        let mut endpoints = self.answers.iter().filter(|answer| answer.is_endpoint);
+        let endpoints = self.answers.iter().filter(|answer| answer.is_endpoint);
         let mut cluster = Cluster {
             failed_probes: self.failed_paths.clone(),
-            has_silent_endpoint: endpoints.any(|answer| answer.view.is_err()),
+            silent_endpoints: endpoints.filter(|answer| answer.view.is_err()).count(),
             ..Cluster::default()
         };
         let of_members = newest_of(self.answering().map(|(_, view)| view));

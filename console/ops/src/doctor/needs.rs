@@ -49,7 +49,7 @@ pub enum Need {
     Ring,
     /// An endpoint leads to the nodes, if the console uses forwarded ports.
     Endpoint,
-    /// The same for each of the nodes, which may be between two processes.
+    /// If the console uses forwarded ports, there is one for each node and each live member. They need not answer yet.
     EveryEndpoint,
     /// The nodes answer the console.
     Answers,

@@ -80,7 +80,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     };
     let pause = args.pause.unwrap_or(PAUSE);
     // a procedure that begins has every node test its restart before the first one stops
-    if !args.yes || plan(&cluster, &what, pause).is_err() {
+    if !args.yes || args.finish || plan(&cluster, &what, pause).is_err() {
         Collector::new(client).test_restarts(&mut cluster).await;
     }
     let (title, plan) = plan(&cluster, &what, pause).map_err(|Refusal(why)| {

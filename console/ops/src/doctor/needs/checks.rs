@@ -222,8 +222,7 @@ impl<'a> Question<'a> {
     }
 
     fn without_endpoint(&self) -> Option<Unmet> {
-        let mut nodes = self.request.nodes.clone();
-        nodes.retain(|id| self.cluster.lacks_endpoint(id));
+        let nodes = self.cluster.without_endpoint(&self.request.nodes);
         (!nodes.is_empty()).then(|| self.no_endpoint(&nodes))
     }
 
@@ -546,9 +545,6 @@ impl<'a> Question<'a> {
     fn cannot_start(&self) -> Option<Unmet> {
         let mut own = self.statuses_of(&self.request.nodes).into_iter();
         own.find_map(|own| {
-            if self.request.kind == OperationKind::Finish {
-                return Some(self.fails_for(own, stopped_by_file(own)?));
-            }
             // the end of a standby needs a new process only for changed settings
             let restarts = self.request.kind != OperationKind::Start || has_changed_settings(own);
             let why = self
@@ -586,14 +582,6 @@ impl<'a> Question<'a> {
             )))
         })
     }
-}
-
-/// A node with a lease tests no restart, but reports a config file that would make it refuse one.
-fn stopped_by_file(own: &StatusResponse) -> Option<String> {
-    let error = own.node.config_file.as_ref()?.error.as_ref()?;
-    // another binary may accept the file, and a node in standby is not asked again
-    let is_refused = !own.node.program_replaced && own.node.lifecycle != Lifecycle::Standby;
-    is_refused.then(|| format!("{} would not be able to start: {error}", own.node.id))
 }
 
 fn has_new_port(status: &StatusResponse) -> bool {

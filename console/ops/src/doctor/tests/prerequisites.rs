@@ -181,33 +181,24 @@ fn a_member_that_runs_and_is_marked_dead_holds_up_a_restart() {
 }
 
 #[test]
-fn a_restart_is_not_continued_with_a_config_file_that_would_stop_it() {
-    for (lifecycle, first) in [
-        (Lifecycle::Serving, "ringmaster restart --abort"),
-        (Lifecycle::Standby, "ringmaster restart --finish"),
-    ] {
-        let mut scene = fixture::clean_restart();
-        change_status(&mut scene, "node-1", |own| {
-            own.node.lifecycle = lifecycle;
-            own.node.config_file = Some(Box::new(ConfigFileStatus {
-                path: "ringd.toml".to_owned(),
-                changed: Vec::new(),
-                overridden: Vec::new(),
-                error: Some("unknown key".to_owned()),
-            }));
-        });
-        assert_eq!(commands_of(&scene, Code::RestartUnderWay), [first]);
-    }
+fn a_restart_is_not_continued_if_a_node_fails_its_test() {
+    let mut scene = fixture::clean_restart();
+    let commands = |scene: &Scene| commands_of(scene, Code::RestartUnderWay);
+    assert_eq!(commands(&scene), ["ringmaster restart --finish"]);
+    let refused = &mut scene.cluster.refused_restarts;
+    refused.insert(fixture::address(0), "node-1 keeps running".to_owned());
+    assert_eq!(commands(&scene), ["ringmaster restart --abort"]);
 }
 
 #[test]
 fn a_restart_is_not_continued_through_a_tunnel_that_leads_to_one_of_its_nodes() {
-    for (has_silent_endpoint, first) in [
-        (false, "ringmaster restart --abort"),
-        (true, "ringmaster restart --finish"),
+    for (silent_endpoints, first) in [
+        (0, "ringmaster restart --abort"),
+        (1, "ringmaster restart --abort"),
+        (2, "ringmaster restart --finish"),
     ] {
         let mut scene = fixture::clean_restart();
-        scene.cluster.has_silent_endpoint = has_silent_endpoint;
+        scene.cluster.silent_endpoints = silent_endpoints;
         for (node, record) in &mut scene.cluster.nodes {
             record.answers_at.clear();
             if *node == id("node-1") {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::{Refusal, clean, lease::LEASE_SECONDS, rolling, takeover};
 use crate::{
     cluster::{Cluster, Target, link::EndpointView, same_address},
-    doctor::needs::{OperationKind, Request, nodes_left},
     format,
     operations::progress::{Job, Preview, ProcedureKind},
 };
@@ -68,8 +67,7 @@ fn plan_takeover(cluster: &Cluster, action: &RestartAction) -> Result<(String, P
     let taken = running.procedure;
     let ((steps, effects), job) = match action {
         RestartAction::Finish => {
-            let request = Request::new(OperationKind::Finish, nodes_left(&taken).to_vec());
-            request.check(cluster).map_err(Refusal)?;
+            takeover::may_finish(cluster, &taken).map_err(Refusal)?;
             (takeover::finishes(&taken), Job::Finish(taken))
         }
         _ => (takeover::aborts(&taken), Job::Abort(taken)),

@@ -4,9 +4,15 @@ use ringmaster_shared::id::NodeId;
 
 use super::lease::LEASE_SECONDS;
 use crate::{
-    doctor::needs::nodes_left,
+    cluster::Cluster,
+    doctor::needs::{OperationKind, Request, nodes_left},
     operations::progress::{Procedure, ProcedureKind},
 };
+
+/// The refusal, if this console could not complete it.
+pub fn may_finish(cluster: &Cluster, taken: &Procedure) -> Result<(), String> {
+    Request::new(OperationKind::Finish, nodes_left(taken).to_vec()).check(cluster)
+}
 
 /// Steps and effects of continuing it.
 pub fn finishes(taken: &Procedure) -> (Vec<String>, Vec<String>) {

@@ -19,6 +19,11 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
     let known = nodes.iter().filter_map(|id| ctx.cluster.target(id));
     let targets = known.collect();
     let job = job(running.procedure.clone());
+    if let Job::Finish(taken) = &job
+        && let Err(why) = takeover::may_finish(&ctx.cluster, taken)
+    {
+        return ctx.notify(Tone::Warn, why);
+    }
     let (verb, (steps, effects)) = match &job {
         Job::Abort(taken) => ("Abort", takeover::aborts(taken)),
         Job::Clean(_) | Job::Rolling | Job::Upgrade | Job::Finish(_) => {
