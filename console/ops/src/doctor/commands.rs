@@ -144,6 +144,9 @@ impl Case<'_> {
         for id in down.clone() {
             if let Some(new) = down.iter().find(|new| self.has_taken_address(new, id)) {
                 steps.extend(self.advice_if_renamed(id, new));
+                if how.is_empty() {
+                    steps.push(Fix::Advice(format!("To keep {new} at that address:")));
+                }
                 down.retain(|other| *other != id);
             }
         }

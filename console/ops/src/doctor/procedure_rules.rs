@@ -67,12 +67,19 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         Some(own) => case.run(Operation::At(own.node.address.clone(), Box::new(operation))),
         None => case.run(operation),
     };
+    let finish = run(Operation::FinishRestart);
+    let unmet = finish.operation().and_then(|own| own.unmet(case.cluster));
     let finding = if is_own {
         finding.advise("Wait until it is done. Procedures shows its steps, and can cancel it.")
+    } else if let Some(unmet) = unmet {
+        finding
+            .advise(format!("It cannot be taken over, because {}.", unmet.why))
+            .advise("Wait until it is done. Or abort it and return every node to service:")
+            .step(run(Operation::AbortRestart))
     } else {
         finding
             .advise("Wait until it is done. Or take it over and continue it:")
-            .step(run(Operation::FinishRestart))
+            .step(finish)
             .advise("or abort it and return every node to service:")
             .step(run(Operation::AbortRestart))
     };
