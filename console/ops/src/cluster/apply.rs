@@ -282,8 +282,15 @@ impl Cluster {
 
     fn node_failed(&mut self, address: &str, mut error: NodeError) {
         let answered = self.forget_answer_at(address);
-        let mut nodes = self.nodes.iter();
-        let advertiser = nodes.find(|(_, node)| same_address(&node.address, address));
+        let nodes = self.nodes.iter();
+        let advertisers = nodes.filter(|(_, node)| same_address(&node.address, address));
+        // a live node may have taken the address of a dead one
+        let is_gone = |id| {
+            !self
+                .gossip_status(id)
+                .is_some_and(MemberStatus::is_reachable)
+        };
+        let advertiser = advertisers.min_by_key(|(id, _)| is_gone(id));
         let id = advertiser.map(|(id, _)| id.clone()).or(answered);
         if let Some(node) = id.and_then(|id| self.nodes.get_mut(&id)) {
             node.fail(error);

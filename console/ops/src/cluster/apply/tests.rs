@@ -162,6 +162,29 @@ fn a_node_that_stops_answering_keeps_its_last_status() {
 }
 
 #[test]
+fn an_address_of_two_nodes_fails_for_the_live_one() {
+    for (dead, live) in [("node-2", "node-3"), ("node-3", "node-2")] {
+        let (dead, live) = (fixture::id(dead), fixture::id(live));
+        let mut picture = picture();
+        let members = &mut picture.members.cluster_members;
+        let address = members[&live].address.clone();
+        let old = members.get_mut(&dead).expect("a member");
+        (old.address, old.status) = (address.clone(), MemberStatus::Dead);
+        let mut cluster = Cluster::default();
+        cluster.apply(snapshot(0, picture), at(0));
+        let report = NodeReport {
+            address,
+            cause: None,
+            result: Err("no answer in time".into()),
+            rtt_ms: 2,
+            interval_ms: 2_000,
+        };
+        cluster.apply(Report::Node(Box::new(report)), at(1_000));
+        assert!(cluster.error_of(&live).is_some(), "{live}");
+    }
+}
+
+#[test]
 fn a_node_behind_a_forwarded_port_fails_only_with_that_port() {
     let mut cluster = Cluster::default();
     cluster.apply(snapshot(0, picture()), at(0));
