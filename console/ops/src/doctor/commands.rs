@@ -144,9 +144,6 @@ impl Case<'_> {
         for id in down.clone() {
             if let Some(new) = down.iter().find(|new| self.has_taken_address(new, id)) {
                 steps.extend(self.advice_if_renamed(id, new));
-                if how.is_empty() {
-                    steps.push(Fix::Advice(format!("To keep {new} at that address:")));
-                }
                 down.retain(|other| *other != id);
             }
         }
@@ -160,7 +157,9 @@ impl Case<'_> {
             if self.container_of(id).is_some() && steps.contains(&self.start_command(id)) {
                 continue;
             }
-            if down.len() > 1 || follows_other_node || self.host_of_machine(id).is_some() {
+            if follows_other_node {
+                steps.push(self.on_machine(id, ", start it again:"));
+            } else if down.len() > 1 || self.host_of_machine(id).is_some() {
                 steps.push(self.on_machine(id, ":"));
             }
             steps.push(self.start_command(id));

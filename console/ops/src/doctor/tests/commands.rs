@@ -71,6 +71,7 @@ fn only_the_later_of_two_members_with_one_address_is_started_there() {
         let found = findings(&scene);
         let fix = found[0].fix.join("\n");
         assert!(fix.contains("node-3 has the address of node-2"), "{fix}");
+        assert!(fix.contains("node-3, start it again:"), "{fix}");
         assert!(fix.contains("ringd --node-id=node-3"), "{fix}");
         assert!(!fix.contains("ringd --node-id=node-2"), "{fix}");
     }
