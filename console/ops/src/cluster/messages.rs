@@ -98,6 +98,12 @@ pub fn follows_quick_restarts(event: &Event) -> bool {
     seconds.is_some_and(|seconds: u64| seconds <= 60)
 }
 
+/// Whether its settings have changed, as a node of 0.6.0 reports it.
+pub fn restarts_for_settings(node: &NodeStatus) -> bool {
+    let own = node.clean_restart.as_ref();
+    own.and_then(|own| own.replaces_process.as_deref()) == Some("the settings have changed")
+}
+
 /// Whether none of its seeds has answered yet.
 pub fn waits_for_seed(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();

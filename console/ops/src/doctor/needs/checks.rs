@@ -14,6 +14,7 @@ use crate::{
     cluster::{
         Cluster,
         change::transition,
+        messages,
         paths::takes_part,
         restart::{DrainCause, is_progressing},
         same_address,
@@ -592,7 +593,10 @@ fn has_new_port(status: &StatusResponse) -> bool {
 /// Whether the config file of a node differs from its running settings, or cannot be read.
 pub fn has_changed_settings(status: &StatusResponse) -> bool {
     let file = status.node.config_file.as_ref();
-    file.is_some_and(|file| file.error.is_some() || !file.changed.is_empty())
+    match file {
+        Some(file) => file.error.is_some() || !file.changed.is_empty(),
+        None => messages::restarts_for_settings(&status.node),
+    }
 }
 
 /// The node that has hints, the node that they are for, and their number.
