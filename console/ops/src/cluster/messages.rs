@@ -104,6 +104,19 @@ pub fn restarts_for_settings(node: &NodeStatus) -> bool {
     own.and_then(|own| own.replaces_process.as_deref()) == Some("the settings have changed")
 }
 
+/// The end of a node's refusal to move during a procedure or a merge.
+pub const RESTART_ALONE: &str = ", with `ringmaster restart NODE`";
+
+/// Fills in [`RESTART_ALONE`] in `ENDPOINT: NODE keeps running: …`. The node may be in another cluster than the console.
+pub fn with_restart_command(error: String) -> String {
+    let head = error.split_once(" keeps running");
+    let Some((endpoint, node)) = head.and_then(|(head, _)| head.split_once(": ")) else {
+        return error;
+    };
+    let command = format!(", with `ringmaster restart {node} --endpoint {endpoint}`");
+    error.replace(RESTART_ALONE, &command)
+}
+
 /// Whether none of its seeds has answered yet.
 pub fn waits_for_seed(node: &NodeStatus) -> bool {
     let waiting_for = node.waiting_for.as_deref().unwrap_or_default();

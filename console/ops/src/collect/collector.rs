@@ -32,6 +32,7 @@ use super::snapshot::{Answer, Snapshot};
 use crate::{
     cluster::{
         Cluster, Target,
+        messages::RESTART_ALONE,
         paths::{CutPath, add_failed_paths, takes_part},
         restart::DrainCause,
         same_address,
@@ -188,9 +189,9 @@ impl Collector {
         for (address, is_forwarded, answer) in answers {
             match answer.map(|answer| answer.moves_to) {
                 Err(error) if error.is(ErrorCode::Conflict) => {
-                    cluster
-                        .refused_restarts
-                        .insert(address, error.why().to_owned());
+                    // only the test of a procedure proposes that command, and its lease would refuse it
+                    let why = error.why().replace(RESTART_ALONE, "");
+                    cluster.refused_restarts.insert(address, why);
                 }
                 Ok(Some(new)) if is_forwarded && !has_path(&new).await => {
                     cluster.unreached_moves.insert(address, new);

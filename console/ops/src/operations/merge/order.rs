@@ -18,7 +18,12 @@ use tokio::time::{Instant, sleep};
 
 use super::Step;
 use crate::{
-    cluster::{Target, messages::waits_for_seed, split::has_records, state::describe_state},
+    cluster::{
+        Target,
+        messages::{waits_for_seed, with_restart_command},
+        split::has_records,
+        state::describe_state,
+    },
     format::with_node_id,
 };
 
@@ -168,7 +173,7 @@ async fn send(client: &Client, order: &MergeOrder, step: &Step) -> Result<OrderR
         .order(&Order::Adopt(body))
         .await;
     answer.map_err(|error: ClientError| {
-        let why = error.to_string();
+        let why = with_restart_command(error.to_string());
         match error.outcome() {
             Outcome::NotStored => Failure(why, Cause::Request(error)),
             Outcome::Stored | Outcome::Unknown => Failure(why, Cause::Incomplete),

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Clients, Losing, Participants, Plan, Sides};
 use crate::{
+    cluster::messages::with_restart_command,
     collect::{Collector, Probes},
     doctor::needs::{Need, Request, checks::has_changed_settings},
     operations::procedure::Refusal,
@@ -131,7 +132,8 @@ async fn test_paths(
     let patient = clients.losing.with_timeout(PATIENT_TIMEOUT);
     match patient.node(&node.endpoint).order(&test).await {
         Err(error) if error.is(ErrorCode::Conflict) => {
-            Err(Refusal(format!("{}: {error}", node.status.node.id)))
+            let why = with_restart_command(error.to_string());
+            Err(Refusal(format!("{}: {why}", node.status.node.id)))
         }
         _ => Ok(()),
     }

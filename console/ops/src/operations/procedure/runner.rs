@@ -30,7 +30,7 @@ use super::{
     rolling::PAUSE,
 };
 use crate::{
-    cluster::Target,
+    cluster::{Target, messages::with_restart_command},
     collect::{Collector, Probes, Snapshot, connect::operator},
     format::with_node_id,
     operations::progress::{
@@ -80,7 +80,7 @@ impl Stop {
 
 impl From<ClientError> for Stop {
     fn from(error: ClientError) -> Self {
-        Self::Failed(error.to_string())
+        Self::Failed(with_restart_command(error.to_string()))
     }
 }
 

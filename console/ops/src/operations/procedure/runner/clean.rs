@@ -27,7 +27,7 @@ use super::{
     watchdog::{Processes, guarding},
 };
 use crate::{
-    cluster::Target,
+    cluster::{Target, messages::with_restart_command},
     collect::{Probes, Snapshot, collector::ask_each},
     format::with_node_id,
     operations::{
@@ -364,7 +364,7 @@ fn failure(target: &Target, error: &ClientError) -> Stop {
     match error.status() {
         _ if is_taken_over(error) => Stop::TakenOver(error.why().to_owned()),
         None if !error.is_wrong_node() => Stop::Lost(target.id.clone(), error.why().to_owned()),
-        _ => Stop::Failed(error.to_string()),
+        _ => Stop::Failed(with_restart_command(error.to_string())),
     }
 }
 
