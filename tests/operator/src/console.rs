@@ -10,6 +10,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
     accidents::cause_at_once,
+    commands::Line,
     operator::Operator,
     story::{Accident, At},
     verdict::{Rule, Verdict},
@@ -37,6 +38,13 @@ impl Ended {
 
     pub fn last_line(&self) -> String {
         self.text().lines().last().unwrap_or_default().to_owned()
+    }
+
+    /// The first command that its error proposes, and that changes something.
+    pub fn proposed(&self) -> Option<Line> {
+        let quoted = self.err.split('`').skip(1).step_by(2);
+        let mut lines = quoted.filter_map(|text| text.strip_prefix("ringmaster ").map(Line::parse));
+        lines.find(|line| !line.only_reads())
     }
 
     /// Whether the exit code means that nothing was done.

@@ -13,7 +13,7 @@ use test_support::process;
 
 use crate::{
     commands::Line,
-    judge::older_node_that_moves,
+    judge::has_older_node_that_moves,
     operator::Operator,
     site::{Machine, PORT, Views},
     story::{At, Subcommand},
@@ -230,9 +230,10 @@ impl Operator {
         if self.opens_path_of_merge(line, &ended) {
             return Ok(true);
         }
-        if let Some(id) = older_node_that_moves(&ended, &self.site.views().await) {
-            return Box::pin(self.run_advised(finding, &Line::parse(&format!("restart {id}"))))
-                .await;
+        if has_older_node_that_moves(&ended, &self.site.views().await)
+            && let Some(line) = ended.proposed()
+        {
+            return Box::pin(self.run_advised(finding, &line)).await;
         }
         // the cluster may have changed since the doctor saw it
         let what = format!(

@@ -67,10 +67,7 @@ impl Operator {
 
     /// Tries the first command that a refusal proposes. One with a plan only has to be accepted.
     async fn follow_refusal(&mut self, refusal: &Ended) -> Verdict<bool> {
-        let quoted = refusal.err.split('`').skip(1).step_by(2);
-        let mut proposed =
-            quoted.filter_map(|text| text.strip_prefix("ringmaster ").map(Line::parse));
-        let Some(line) = proposed.find(|line| !line.only_reads()) else {
+        let Some(line) = refusal.proposed() else {
             return Ok(false);
         };
         let (ended, has_changed) = if line.has_plan() {
@@ -190,7 +187,7 @@ impl Operator {
             let was_accepted = was_at_rest
                 && unasked.is_empty()
                 && !has_tried_paths
-                && older_node_that_moves(&ended, &before.views).is_none()
+                && !has_older_node_that_moves(&ended, &before.views)
                 && plan
                     .as_ref()
                     .is_some_and(|plan| plan.code == 0 && !announces_refusal(plan));
@@ -385,11 +382,11 @@ impl Operator {
 }
 
 /// A node of 0.6.0 reports its new port only in this refusal, so neither a plan nor the doctor can know it.
-pub fn older_node_that_moves(refusal: &Ended, views: &Views) -> Option<String> {
+pub fn has_older_node_that_moves(refusal: &Ended, views: &Views) -> bool {
     let nodes = views.all().map(|(_, view)| &view.status.node);
     let older = nodes.filter(|node| node.version == "0.6.0");
     let mut ids = older.map(|node| node.id.to_string());
-    ids.find(|id| {
+    ids.any(|id| {
         refusal
             .err
             .contains(&format!("{id} keeps running: its address would change"))
