@@ -55,7 +55,7 @@ fn a_recovering_node_is_not_to_be_started() {
         fix[0],
         "node-2 runs and is recovering: do not start it again."
     );
-    assert_eq!(fix[1], "On the machine of node-3:");
+    assert_eq!(fix[1], "On the machine of node-3, start it again:");
     assert!(fix[2].starts_with("$ ringd --node-id=node-3"), "{fix:?}");
 }
 
