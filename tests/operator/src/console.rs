@@ -99,7 +99,7 @@ impl Operator {
             left_joining: false,
         };
         let (mut began, mut last) = (Instant::now(), String::new());
-        // the ID and the host of the node that an accident hits
+        // the ID and the host of the node that an accident hits, or of both ends of a cut
         let mut victim: Vec<String> = Vec::new();
         loop {
             let left = RUN_MAX.saturating_sub(began.elapsed());
@@ -153,8 +153,11 @@ impl Operator {
                 tokio::time::sleep(ACCIDENT_DELAY).await;
                 self.note(&format!("== {accident}"));
                 cause_at_once(&mut self.site, accident);
-                let machine = &self.site.machines[accident.1 % self.site.machines.len()];
-                victim = vec![machine.id.clone(), machine.name.clone()];
+                let hit = if accident.0 == Accident::Cut { 2 } else { 1 };
+                let machines = self.site.machines.iter().cycle().skip(accident.1).take(hit);
+                victim = machines
+                    .flat_map(|m| [m.id.clone(), m.name.clone()])
+                    .collect();
             }
         }
         ended.code = child.wait().await.expect("it ends").code().unwrap_or(-1);
