@@ -107,6 +107,7 @@ impl Runner {
                 format::names(&left)
             ))
         })?;
+        self.record.waits_for(merge::COUNTING.to_owned());
         let siblings = tokio::select! {
             count = siblings::Count::take(&self.client) => count,
             _ = self.cancel.wait_for(|cancelled| *cancelled) => return Err(Stop::Cancelled),
