@@ -199,14 +199,9 @@ impl Operator {
                     .all()
                     .any(|(_, view)| view.ring.nodes.iter().any(|node| node.id.as_str() == id))
             };
-            let mut down = self
-                .site
-                .machines
-                .iter()
-                .enumerate()
-                .filter(|(n, _)| views.of(*n).is_none());
-            if let Some((_, intact)) =
-                down.find(|(_, machine)| !machine.lacks_data && is_member(&machine.id))
+            let machines = self.site.machines.iter_mut();
+            let mut down = machines.filter_map(|machine| (!machine.runs()).then_some(machine));
+            if let Some(intact) = down.find(|machine| !machine.lacks_data && is_member(&machine.id))
             {
                 return Rule::AdviceKeepsData.broken(format!(
                     "{} proposes `{name}`, although {} has its data",
