@@ -34,6 +34,8 @@ use crate::{
 
 /// Disagreements listed as evidence.
 const DISAGREEMENTS_MAX: usize = 4;
+/// While messages of another cluster arrive, a node reports them every minute, with the next attempt to reconnect.
+const FOREIGN_REPEATS_MS: u64 = 70_000;
 
 const MEMBERSHIP_CHANGES: [EventCode; 7] = [
     EventCode::MemberDead,
@@ -215,7 +217,16 @@ fn other_cluster(case: &Case) -> Option<Finding> {
         "{} found nodes of another cluster",
         format::names(&reporters)
     );
-    let finding = Finding::warning(Code::OtherCluster, title)
+    let silent_ms = met.iter().map(|event| case.ms_since(event.time)).min()?;
+    let finding = if silent_ms <= FOREIGN_REPEATS_MS {
+        Finding::warning(Code::OtherCluster, title)
+    } else {
+        Finding::info(
+            Code::OtherCluster,
+            format!("{title}, which have fallen silent"),
+        )
+    };
+    let finding = finding
         .explain(
             "Their messages are refused. Either a seed or an address is wrong, or the cluster has \
              split in two. Then a key may have different values in each.",

@@ -100,6 +100,19 @@ fn the_seed_of_a_node_is_in_its_own_cluster() {
     assert!(!start(&scene).contains("--seed-node"));
 }
 
+/// The sender may have been stopped or renamed, and then no step could end a warning.
+#[test]
+fn another_cluster_is_only_a_note_once_its_messages_have_ended() {
+    for (age_s, severity) in [(65, Severity::Warning), (75, Severity::Info)] {
+        let (mut scene, code) = (fixture::healthy(), EventCode::ForeignMessages);
+        let mut met = fixture::event(age_s, code, Severity::Warning, "node-2", "refused");
+        met.details = serde_json::json!({ "source": "node-9" });
+        scene.cluster.events.push_back(met);
+        let found = &findings(&scene)[0];
+        assert_eq!((found.code, found.severity), (Code::OtherCluster, severity));
+    }
+}
+
 #[test]
 fn another_cluster_is_reported_through_one_of_the_two() {
     let mut scene = fixture::healthy();
