@@ -83,6 +83,15 @@ impl NodeOrder {
         matches!(self, Self::Restart | Self::Standby { .. })
     }
 
+    /// Whether it ends the standby of one of `nodes`, which a seed does too.
+    pub fn starts(&self, cluster: &Cluster, nodes: &[NodeId]) -> bool {
+        let mut statuses = nodes.iter().filter_map(|id| cluster.own_status(id));
+        match self {
+            Self::Seed(_) => statuses.any(|own| own.node.lifecycle == Lifecycle::Standby),
+            order => *order == Self::Start,
+        }
+    }
+
     /// Returns the node's message, and its new address if it moves.
     async fn send(&self, node: Node<'_>) -> Result<(String, Option<String>), ClientError> {
         let order = match self.clone() {
@@ -120,8 +129,8 @@ impl NodeOrder {
             Self::Resume { .. } => OperationKind::Resume,
             Self::Restart => OperationKind::Restart,
             Self::Standby { .. } => OperationKind::Standby,
-            Self::Start => OperationKind::Start,
-            Self::Seed(_) | Self::Repair | Self::Dismiss => OperationKind::Order,
+            _ if self.starts(cluster, nodes) => OperationKind::Start,
+            _ => OperationKind::Order,
         };
         let request = Request::new(kind, nodes.iter().cloned());
         let unmet = request

@@ -128,14 +128,15 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         }
     }
     let mut cluster = snapshot.cluster();
-    let may_move = order.interrupts() || order == NodeOrder::Start;
+    let starts = order.starts(&cluster, &nodes);
+    let may_move = order.interrupts() || starts;
     let stops_several = order.interrupts() && nodes.len() > 1;
     if stops_several || (may_move && cluster.has_stand_in()) {
         Collector::new(client).test_restarts(&mut cluster).await;
     }
     // the nodes that answer still get the order, and each result has its reason
     let mut left_to_nodes = vec![Need::Answers];
-    left_to_nodes.extend((order == NodeOrder::Start).then_some(Need::NoOtherRestart));
+    left_to_nodes.extend(starts.then_some(Need::NoOtherRestart));
     // a node's own check knows the kind of order, and the test does not
     left_to_nodes.extend((!stops_several).then_some(Need::NextStart));
     order.check(&cluster, &nodes, &left_to_nodes)?;
