@@ -29,14 +29,14 @@ pub(crate) const SEEN_WITHIN: Duration = Duration::from_secs(10);
 const NEW_ADDRESS_PROBED_FOR: Duration = Duration::from_secs(2);
 
 /// Returns the state of the node once the next command can rely on it, or why it has not reached that. `None` for an
-/// order whose response already shows its effect. `before` was taken before the order. `report` gets the reason once, if
-/// the wait lasts some seconds.
+/// order whose response already shows its effect. `before` was taken before the order. `report` gets the reason if
+/// the wait lasts some seconds, and again when that changes.
 pub async fn wait_for_effect(
     client: &Client,
     before: &Snapshot,
     sent: &NodeResult,
     order: &NodeOrder,
-    report: impl FnOnce(&str),
+    report: impl Fn(&str),
 ) -> Option<Result<String, String>> {
     let node = &sent.node_id;
     let lifecycle = before.status_of(node).map(|status| status.node.lifecycle);
@@ -77,7 +77,7 @@ pub async fn wait_for_effect(
     }
     let collector = Collector::new(&client.with_endpoints(&addresses)).expecting(&members);
     let (began, mut timeout) = (Instant::now(), GateTimeout::new(Duration::ZERO));
-    let (mut new_address, mut report) = (NewAddress::default(), Some(report));
+    let (mut new_address, mut reported) = (NewAddress::default(), Reported::default());
     loop {
         let mut now = collector.endpoints().await;
         now.targets.clone_from(&members);
@@ -109,13 +109,27 @@ pub async fn wait_for_effect(
         if let Some(why) = timeout.ends(&gate, began.elapsed()) {
             return Some(Err(why));
         }
-        if began.elapsed() >= REPORT_SILENCE_AFTER
-            && let Some(why) = gate.why()
-            && let Some(report) = report.take()
+        if let Some(why) = gate.why()
+            && reported.is_due(why, began.elapsed())
         {
             report(why);
         }
         tokio::time::sleep(poll_pause(began)).await;
+    }
+}
+
+/// The last reason for a wait that the operator has read, and when.
+#[derive(Default)]
+struct Reported(String, Duration);
+
+impl Reported {
+    /// If so, the reason counts as reported.
+    fn is_due(&mut self, why: &str, waited: Duration) -> bool {
+        let is_due = why != self.0 && waited >= self.1 + REPORT_SILENCE_AFTER;
+        if is_due {
+            *self = Self(why.to_owned(), waited);
+        }
+        is_due
     }
 }
 
@@ -272,6 +286,17 @@ mod tests {
             member.generation = view.status.node.generation;
         }
         assert_eq!(is_back(&before, &now, &a).why(), None);
+    }
+
+    #[test]
+    fn a_wait_reports_each_new_reason_after_some_seconds() {
+        let reasons = [
+            "store", "store", "seed", "seed", "seed", "ring", "copies", "copies",
+        ];
+        let mut reported = Reported::default();
+        let mut lines = (0..).zip(reasons).collect::<Vec<_>>();
+        lines.retain(|(n, why)| reported.is_due(why, REPORT_SILENCE_AFTER / 2 * *n));
+        assert_eq!(lines, [(2, "seed"), (5, "ring"), (7, "copies")]);
     }
 
     #[test]
