@@ -8,7 +8,7 @@ use crate::{
     commands::Line,
     console::Ended,
     operator::Operator,
-    site::{Machine, Obstacles},
+    site::{Machine, Obstacles, PORT},
 };
 
 /// For a node to answer or to end.
@@ -163,6 +163,14 @@ impl Operator {
             if is_named && text.contains("Stop the node, and start it again") {
                 self.start_by_hand(n).await;
                 return Some("restart a node outside the ring");
+            }
+            if text.contains(&format!(
+                "old port back into the config file of {} ",
+                machine.id
+            )) {
+                machine.port = PORT;
+                machine.write_config();
+                return Some("undo the change of a port");
             }
             let seed = format!(" to the seeds of {},", machine.id);
             if let Some((_, address)) = text

@@ -6,6 +6,7 @@ use super::{
     fix::{Fix, Operation},
     needs::{Need, Unmet},
 };
+use crate::format;
 
 /// A prerequisite may have its own. No operation needs what it achieves, so only a longer circle could reach this.
 const DEPTH_MAX: usize = 4;
@@ -52,6 +53,14 @@ fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
                 unmet.why
             )));
             first.extend(with_prerequisites(case, steps_for(case, &unmet), depth - 1));
+            // the node's own restart may need a quorum that only this operation restores
+            if unmet.need == Need::SameAddress && first.iter().all(|step| step.command().is_none())
+            {
+                first.push(Fix::Advice(format!(
+                    "To do without that restart, put the old port back into the config file of {} for now.",
+                    format::names(&unmet.nodes)
+                )));
+            }
             all.push(Fix::Advice(format!("Afterwards: {command}")));
         } else {
             all.push(Fix::Advice(format!(
