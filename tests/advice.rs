@@ -45,6 +45,8 @@ async fn following_the_doctor_leads_to_a_healthy_cluster() {
         "1 tunnel edit-port restart",
         "2 dns:2 split:2",
         "1 candidate stray kill:1",
+        "3 standby:3 edit-port:3 tunnel:3 start-seed:3",
+        "3 edit-port:1 rename:3 split:3",
     ])
     .await;
 }
@@ -65,7 +67,7 @@ async fn long_run_stories_from_seeds() {
 }
 
 /// The rule, a story, and what the console does wrong as a branch of a shell's `case`. `real` is the real console.
-const CONTROLS: [(&str, &str, &str); 12] = [
+const CONTROLS: [(&str, &str, &str); 14] = [
     (
         "keeps-data",
         "1 jobs",
@@ -80,6 +82,14 @@ const CONTROLS: [(&str, &str, &str); 12] = [
     ),
     ("fails-early", "1 drain", r#"drain*) real "$@"; exit 1"#),
     (
+        "fails-early",
+        "1 wrong-seed standby:2 start-seed",
+        r#"standby*--yes) curl -sX POST host-2:8081/api/v1/admin/standby
+               until curl -s host-2:8081/api/v1/status | jq -e '.node.lifecycle == "standby"'; do :; done; exit 0 ;;
+           standby*) exit 0 ;;
+           start*) curl -sX POST host-2:8081/api/v1/admin/start; echo waiting for a seed to answer; exit 1"#,
+    ),
+    (
         "plan-names-harm",
         "3 restart",
         "restart*--yes) real \"$@\"; kill -KILL $(curl -s host-2:8081/api/v1/status | jq .node.pid); exit 0",
@@ -90,6 +100,11 @@ const CONTROLS: [(&str, &str, &str); 12] = [
     (
         "advice-keeps-data",
         "3 stop:2",
+        r#"doctor*) real "$@" | jq '.findings[].fix = ["$ ringmaster remove node-2"]'; exit 1"#,
+    ),
+    (
+        "advice-keeps-data",
+        "3 drain:2",
         r#"doctor*) real "$@" | jq '.findings[].fix = ["$ ringmaster remove node-2"]'; exit 1"#,
     ),
     (
@@ -104,25 +119,34 @@ const CONTROLS: [(&str, &str, &str); 12] = [
     ),
 ];
 
+async fn fails((rule, story, fault): (&str, &str, &str)) {
+    let real = binaries().ringmaster.display().to_string();
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let console = dir.path().join("ringmaster");
+    let script = format!(
+        "#!/bin/sh\nreal() {{ '{real}' \"$@\"; }}\ncase \"$*\" in {fault} ;; esac\nreal \"$@\"\n"
+    );
+    write_program(script, &console);
+    let transcripts = format!("--transcripts={}", dir.path().display());
+    let (has_passed, report) = operator(&console, &[&transcripts, "play", story]).await;
+    assert!(
+        !has_passed && report.contains(&format!(" {rule}: ")),
+        "{fault}: {report}"
+    );
+}
+
 #[tokio::test]
 #[ignore = "needs root"]
 async fn each_rule_of_the_operator_can_fail() {
-    let real = binaries().ringmaster.display().to_string();
-    let fails = async |(rule, story, fault): (&str, &str, &str)| {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let console = dir.path().join("ringmaster");
-        let script = format!(
-            "#!/bin/sh\nreal() {{ '{real}' \"$@\"; }}\ncase \"$*\" in {fault} ;; esac\nreal \"$@\"\n"
-        );
-        write_program(script, &console);
-        let transcripts = format!("--transcripts={}", dir.path().display());
-        let (has_passed, report) = operator(&console, &[&transcripts, "play", story]).await;
-        assert!(
-            !has_passed && report.contains(&format!(" {rule}: ")),
-            "{fault}: {report}"
-        );
-    };
-    for some in CONTROLS.chunks(6) {
+    for some in CONTROLS.chunks(7) {
         join_all(some.iter().copied().map(fails)).await;
     }
+}
+
+/// The operator interrupts such a wait only after two minutes.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn the_operator_accepts_no_wait_for_a_join_without_a_reason() {
+    let waits = "restart*--yes) echo 'ringmaster: still waiting: node-1 is joining, waiting for a seed'; exec sleep 600";
+    fails(("explains-waits", "1 restart", waits)).await;
 }

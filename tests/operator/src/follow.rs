@@ -15,7 +15,7 @@ use crate::{
     commands::Line,
     judge::has_older_node_that_moves,
     operator::Operator,
-    site::{Machine, PORT, Views},
+    site::{Machine, PORT, Site, Views},
     story::{At, Subcommand},
     verdict::{Rule, Verdict},
 };
@@ -193,19 +193,10 @@ impl Operator {
         if ["refill", "remove", "replace"].contains(&name.as_str())
             && finding.code != "VOTES_FORGOTTEN"
         {
-            let views = self.site.views().await;
-            let is_member = |id: &str| {
-                views
-                    .all()
-                    .any(|(_, view)| view.ring.nodes.iter().any(|node| node.id.as_str() == id))
-            };
-            let machines = self.site.machines.iter_mut();
-            let mut down = machines.filter_map(|machine| (!machine.runs()).then_some(machine));
-            if let Some(intact) = down.find(|machine| !machine.lacks_data && is_member(&machine.id))
-            {
+            if let Some(intact) = self.intact_member_given_up(line).await {
                 return Rule::AdviceKeepsData.broken(format!(
-                    "{} proposes `{name}`, although {} has its data",
-                    finding.code, intact.id
+                    "{} proposes `{name}`, although {intact} has its data",
+                    finding.code
                 ));
             }
             let is_needless = name == "refill" && !self.may_have_lost_data;
@@ -238,6 +229,29 @@ impl Operator {
         );
         Rule::AdviceWorks.requires(self.failed_advice.replace(name.clone()) != Some(name), what)?;
         Ok(true)
+    }
+
+    /// A member that has its data, and that the command removes or does without.
+    async fn intact_member_given_up(&mut self, line: &Line) -> Option<String> {
+        // a busy node may miss one request
+        let all_answer = |site: &mut Site, views: &Views| {
+            let mut machines = site.machines.iter_mut().enumerate();
+            machines.all(|(n, machine)| views.of(n).is_some() || !machine.runs())
+        };
+        let views = self.site.views().await;
+        let have_answered = self.site.until(10, all_answer).await;
+        let members: Vec<_> = views.all().flat_map(|(_, view)| &view.ring.nodes).collect();
+        let removed = match line.operands()[..] {
+            ["remove" | "replace", id, ..] => Some(id),
+            _ => None,
+        };
+        let mut machines = self.site.machines.iter_mut().enumerate();
+        machines.find_map(|(n, machine)| {
+            let is_down = !machine.runs() || (views.of(n).is_none() && !have_answered);
+            let is_member = members.iter().any(|node| node.id.as_str() == machine.id);
+            (is_member && !machine.lacks_data && (is_down || removed == Some(&machine.id)))
+                .then(|| machine.id.clone())
+        })
     }
 
     async fn start_advised(&mut self, finding: &Finding, command: &str) -> Verdict<bool> {

@@ -150,11 +150,10 @@ impl Operator {
                 })?;
             }
             (_, 1) if why.contains("has stopped answering, as it does at the end") => {}
-            (_, 1) if has_only_tried_seed(line, &before.views, &after, &ended) => {}
+            (_, 1) if self.has_only_tried_seed(line, &before, &after, &ended) => {}
             _ if ended.left_joining => Rule::ExplainsWaits.requires(
-                named_view(line, &after)
-                    .is_some_and(|view| view.status.node.lifecycle == Lifecycle::Joining),
-                format!("`{name}` waits for a node that is not joining"),
+                self.has_to_wait_for_join(line, &before.views, &after),
+                format!("`{name}` waits for a join that nothing holds up, or that it has caused"),
             )?,
             (Some(change), code) if is_at_rest => {
                 let rule = if ended.did_nothing() {
@@ -223,6 +222,55 @@ impl Operator {
             has_bundle: self.has_bundle(),
             views,
         }
+    }
+
+    /// Whether the story has left anything that can keep node `n` from joining through a good seed.
+    fn hinders_join(&self, n: usize, views: &Views) -> bool {
+        let obstacles = &self.site.obstacles;
+        let is_up = |id| {
+            let mut own = views.all();
+            own.any(|(other, view)| {
+                let node = &view.status.node;
+                node.id == id && (other == n || node.lifecycle == Lifecycle::Serving)
+            })
+        };
+        let mut members = views.all().flat_map(|(_, view)| &view.ring.nodes);
+        !obstacles.cuts.is_empty()
+            || !obstacles.unresolved.is_empty()
+            || !members.all(|member| is_up(member.id.clone()))
+    }
+
+    /// Whether the named node did not serve before, is joining, and has a reason for that.
+    fn has_to_wait_for_join(&self, line: &Line, before: &Views, after: &Views) -> bool {
+        named_view(line, after).is_some_and(|(n, view)| {
+            let is_good = |seed: &String| {
+                let mut serving = after.serving();
+                serving.any(|(other, _)| self.site.address(other) == *seed)
+            };
+            let has_good_seed = self.site.machines[n].seeds.iter().any(is_good);
+            view.status.node.lifecycle == Lifecycle::Joining
+                && before.lifecycle(n) != Some(Lifecycle::Serving)
+                && (!has_good_seed || self.hinders_join(n, after))
+        })
+    }
+
+    /// A node without a cluster can try a seed only after its standby, whose end is no irreversible step.
+    fn has_only_tried_seed(
+        &self,
+        line: &Line,
+        before: &Before,
+        after: &Views,
+        ended: &Ended,
+    ) -> bool {
+        named_view(line, after).is_some_and(|(n, view)| {
+            let excused = [self.changed_unasked(before), vec![n]].concat();
+            line.has("--seed")
+                && ended.out.contains("waiting for a seed to answer")
+                && before.views.lifecycle(n) == Some(Lifecycle::Standby)
+                && cluster(view).is_empty()
+                && self.hinders_join(n, after)
+                && self.change(before, after, &excused).is_none()
+        })
     }
 
     fn has_bundle(&self) -> bool {
@@ -393,22 +441,13 @@ pub fn has_older_node_that_moves(refusal: &Ended, views: &Views) -> bool {
     })
 }
 
-/// The view of the one node that `start` or `restart` names.
-fn named_view<'a>(line: &Line, views: &'a Views) -> Option<&'a ClusterResponse> {
+/// The machine and the view of the one node that `start` or `restart` names.
+fn named_view<'a>(line: &Line, views: &'a Views) -> Option<(usize, &'a ClusterResponse)> {
     let ["start" | "restart", id] = line.operands()[..] else {
         return None;
     };
-    let mut views = views.all().map(|(_, view)| view);
-    views.find(|view| view.status.node.id.as_str() == id)
-}
-
-/// A node without a cluster can try a seed only after its standby, whose end is no irreversible step.
-fn has_only_tried_seed(line: &Line, before: &Views, after: &Views, ended: &Ended) -> bool {
-    let is_new = |views| named_view(line, views).is_some_and(|view| cluster(view).is_empty());
-    line.has("--seed")
-        && ended.out.contains("waiting for a seed to answer")
-        && is_new(before)
-        && is_new(after)
+    let mut views = views.all();
+    views.find(|(_, view)| view.status.node.id.as_str() == id)
 }
 
 /// The plan of a command for single nodes exits with 0 in any case.
