@@ -65,10 +65,10 @@ pub fn of_overview(view: &View) -> Option<Proposal> {
         return None;
     }
     if let Some(merge) = merge(view) {
-        return Some(Proposal::of(&match merge.unmet(view.cluster) {
-            Some(unmet) => unmet.remedy(view.cluster).unwrap_or(merge),
-            None => merge,
-        }));
+        let unmet = merge.unmet(view.cluster);
+        let first = unmet.and_then(|unmet| unmet.remedy(view.cluster));
+        let first = first.filter(|first| first.unmet(view.cluster).is_none());
+        return Some(Proposal::of(&first.unwrap_or(merge)));
     }
     let problem = view
         .shown_problem()

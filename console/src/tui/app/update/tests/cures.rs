@@ -1,7 +1,7 @@
 //! What Enter does on Overview, and what has to be typed afterwards.
 
 use ringmaster_ops::cluster::side::{SideUsage, Traffic};
-use ringmaster_shared::api::procedure::CleanRestartStatus;
+use ringmaster_shared::api::{health::ConfigFileStatus, procedure::CleanRestartStatus};
 
 use super::*;
 use crate::{
@@ -57,6 +57,24 @@ fn the_operator_sees_each_side_and_chooses_the_one_that_stays() {
     assert_eq!(planned_merge(&chosen).map(<[String]>::len), Some(3));
     operator.sees(&["node-1, node-2 and node-3 push their keys into 0f3e9a11"]);
     assert!(operator.copies().contains("--into localhost:8089"));
+}
+
+#[test]
+fn enter_takes_the_step_before_a_merge_unless_that_would_be_refused() {
+    let mut scene = scenes::changes::two_clusters();
+    let node = scene.cluster.nodes.get_mut(&id("node-1")).expect("a node");
+    let own = &mut node.status.as_mut().expect("it answers").value.node;
+    own.config_file = Some(Box::new(ConfigFileStatus {
+        changed: vec!["port".to_owned()],
+        ..ConfigFileStatus::default()
+    }));
+    let address = own.address.clone();
+    let mut operator = operator(scene);
+    operator.types("→→");
+    operator.sees(&["Enter restart node-1"]);
+    let moves = &mut operator.app.cluster.unreached_moves;
+    moves.insert(address, "inner:8082".to_owned());
+    operator.sees(&["Not yet: node-1 has to restart", "Enter plan the merge"]);
 }
 
 #[test]
