@@ -247,7 +247,11 @@ impl Request {
             .needs()
             .iter()
             .filter(|need| {
-                self.at.is_none() || matches!(need, Need::NoOtherRestart | Need::NextStart)
+                self.at.is_none()
+                    || matches!(
+                        need,
+                        Need::NoOtherRestart | Need::NextStart | Need::KeepsQuorum
+                    )
             })
             .filter_map(move |need| checks::unmet(*need, self, cluster))
     }

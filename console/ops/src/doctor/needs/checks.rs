@@ -483,6 +483,17 @@ impl<'a> Question<'a> {
 
     fn loses_quorum(&self) -> Option<Unmet> {
         let (cluster, nodes) = (self.cluster, &self.request.nodes);
+        // the ring of another cluster is not known, only how many members its node misses
+        if self.request.at.is_some() {
+            let own = *self.statuses_of(nodes).first()?;
+            let (alive, all) = (own.replication.alive_nodes, own.replication.total_nodes);
+            return (alive < all && all > MEMBERS_WITHOUT_REDUNDANCY_MAX).then(|| {
+                let id = &own.node.id;
+                self.fails(format!(
+                    "the cluster of {id} lacks a member, so its restart may cost a quorum"
+                ))
+            });
+        }
         let reach = cluster
             .reach()
             .filter(|_| cluster.ring_members().count() > MEMBERS_WITHOUT_REDUNDANCY_MAX)?;

@@ -102,6 +102,18 @@ fn a_node_of_another_cluster_moves_to_its_new_port_before_it_merges() {
     });
     let restart = "ringmaster restart node-9 --endpoint localhost:8089";
     assert_eq!(commands_of(&scene, Code::SplitBrain), [restart]);
+
+    change_status(&mut scene, "node-9", |own| {
+        (own.replication.alive_nodes, own.replication.total_nodes) = (2, 3);
+    });
+    let split = &findings(&scene)[0];
+    assert_eq!(split.commands(), [""; 0]);
+    assert!(
+        split
+            .fix
+            .iter()
+            .any(|step| step.to_string().contains("old port back"))
+    );
 }
 
 #[test]
