@@ -108,12 +108,7 @@ fn a_node_of_another_cluster_moves_to_its_new_port_before_it_merges() {
     });
     let split = &findings(&scene)[0];
     assert_eq!(split.commands(), [""; 0]);
-    assert!(
-        split
-            .fix
-            .iter()
-            .any(|step| step.to_string().contains("old port back"))
-    );
+    assert!(split.fix.iter().any(|step| step.contains("old port back")));
 }
 
 #[test]
