@@ -78,12 +78,17 @@ impl Recording {
 
     /// Waits until `check` has this verdict, and the headline has the same one and `text`.
     async fn settles(&self, verdict: &str, text: &str) {
+        self.settles_as(verdict, &verdict.to_uppercase(), text)
+            .await;
+    }
+
+    /// The same, for a headline that has `word` in place of the verdict.
+    async fn settles_as(&self, verdict: &str, word: &str, text: &str) {
         let all = endpoints(&self.cluster);
-        let word = verdict.replace('_', " ").to_uppercase();
         eventually(&format!("{word}: {text}"), LONG, async || {
             let frame = self.console.text();
             let shown = headline(&frame);
-            holds(shown.contains(&word) && shown.contains(text), &frame)?;
+            holds(shown.contains(word) && shown.contains(text), &frame)?;
             let check = ringmaster(&all, &["check", "--output", "json"]).await;
             let found: serde_json::Value = serde_json::from_str(&check.out)?;
             let agrees = found["verdict"] == verdict && found["ok"] == (verdict == "healthy");
@@ -213,11 +218,8 @@ async fn no_frame_raises_a_false_alarm_or_disagrees_with_check() {
     let founder = cluster.add(&[]).await;
     cluster.nodes[founder].serves().await;
     let mut run = Recording::of(cluster);
-    run.settles(
-        "needs_attention",
-        "Split brain: the nodes belong to 2 clusters",
-    )
-    .await;
+    run.settles_as("needs_attention", "SPLIT BRAIN", "form 2 clusters")
+        .await;
     run.end_scene("split brain", &ALL);
     quits(&mut run.console);
 }
