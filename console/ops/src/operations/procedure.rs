@@ -1,6 +1,6 @@
 //! Restart procedures: a plan that can be previewed, gates between the steps, and a runner.
 //!
-//! [`clean`] and [`rolling`] are pure: they make the plan from a [`Cluster`], and evaluate the
+//! [`clean`] and [`rolling`] are pure: they make the plan from a `Cluster`, and evaluate the
 //! gates. [`runner`] gives the orders and waits, [`gate_timeout`] has the timeouts. After a cancelled or failed
 //! procedure the nodes resume automatically, because their standby expires.
 
