@@ -10,6 +10,7 @@ mod error;
 pub mod handshake;
 mod pool;
 mod probe;
+mod sizes;
 #[cfg(test)]
 mod tests;
 

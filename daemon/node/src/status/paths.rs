@@ -54,9 +54,7 @@ impl FailedPath {
 
     /// Whether even small requests fail, every time.
     pub fn stops_all_requests(&self) -> bool {
-        use PathFault::{Intermittent, LargeMessages};
-        self.failure.pooled == Pooled::None
-            && !matches!(self.failure.cause, Intermittent | LargeMessages)
+        self.failure.pooled == Pooled::None && self.failure.cause != PathFault::Intermittent
     }
 }
 

@@ -5,13 +5,15 @@
 use std::{collections::HashSet, time::Duration};
 
 use ringmaster_shared::{api::health::PathFault, id::NodeId};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
-use super::{Class, Connection, Fault, PeerError, Peers, Pending, fault, millis};
+use super::{
+    Class, Connection, Fault, PeerError, Peers, Pending, fault, millis,
+    sizes::{LARGE_BYTES, only_small_passes},
+};
 use crate::frames::Request;
 
-/// More than a jumbo frame, so that it needs full-sized packets at any MTU.
-const LARGE_BYTES: usize = 10 * 1024;
 /// A connection of the pool whose requests wait this long is a reason for a probe.
 const OVERDUE: Duration = Duration::from_secs(1);
 
@@ -22,7 +24,7 @@ pub struct ProbeFailure {
     pub pooled: Pooled,
 }
 
-/// The requests that open connections still carry while new ones fail.
+/// The requests that open connections still carry while the probe fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pooled {
     None,
@@ -40,18 +42,21 @@ impl From<PeerError> for ProbeFailure {
     }
 }
 
+impl ProbeFailure {
+    fn of_large_messages(address: &str, pooled: Pooled) -> Self {
+        let kib = LARGE_BYTES / 1024;
+        Self {
+            cause: PathFault::LargeMessages,
+            why: format!("{address}: small messages pass, but one of {kib} KiB gets no answer"),
+            pooled,
+        }
+    }
+}
+
 impl Peers {
     /// A handshake, and a large message in both directions. Nodes of earlier releases get a small one.
     pub async fn probe(&self, node: &NodeId) -> Result<(), ProbeFailure> {
-        let connection = match self.open_unpooled(node).await {
-            Ok(connection) => connection,
-            Err(error) => {
-                return Err(ProbeFailure {
-                    pooled: self.pooled(node).await,
-                    ..error.into()
-                });
-            }
-        };
+        let connection = self.open_for_probe(node).await?;
         let (address, patience) = (connection.address(), self.inner.limits.connect);
         let failure = |why| ProbeFailure::from(fault(why, address, patience));
         let mut echo = self.send_echo(&connection).map_err(failure)?;
@@ -66,11 +71,30 @@ impl Peers {
         if is_late || !connection.peer().echoes {
             return Err(failure(Fault::Timeout));
         }
-        let kib = LARGE_BYTES / 1024;
+        Err(ProbeFailure::of_large_messages(address, Pooled::Small))
+    }
+
+    async fn open_for_probe(&self, node: &NodeId) -> Result<Connection, ProbeFailure> {
+        let (address, half) = (self.address_of(node)?, self.inner.limits.connect / 2);
+        // in the second half of the handshake's timeout, so that a paused member is noticed no later
+        let loses_large = AbortOnDropHandle::new(tokio::spawn({
+            let address = address.clone();
+            async move {
+                sleep(half).await;
+                only_small_passes(&address, half).await
+            }
+        }));
+        let error = match self.open_unpooled(node).await {
+            Ok(connection) => return Ok(connection),
+            Err(error) => error,
+        };
+        let pooled = self.pooled(node).await;
+        if error.cause() == PathFault::Silent && loses_large.await.unwrap_or(false) {
+            return Err(ProbeFailure::of_large_messages(&address, pooled));
+        }
         Err(ProbeFailure {
-            cause: PathFault::LargeMessages,
-            why: format!("{address}: small messages pass, but one of {kib} KiB gets no answer"),
-            pooled: Pooled::None,
+            pooled,
+            ..error.into()
         })
     }
 

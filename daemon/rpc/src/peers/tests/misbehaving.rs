@@ -56,6 +56,37 @@ async fn the_error_message_of_a_refusing_node_is_reported() {
     assert_eq!(error.to_string(), format!("{address}: this is stopping"));
 }
 
+/// A server that answers no handshake, and of other requests only those below `limit` bytes.
+async fn server_answering_below(limit: usize) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("free");
+    let address = listener.local_addr().expect("bound").to_string();
+    let answer = move |request: HttpRequest| async move {
+        let bytes: usize = request.headers().values().map(|value| value.len()).sum();
+        if request.uri() == PEER_PATH || bytes >= limit {
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(answer)).await });
+    address
+}
+
+#[tokio::test]
+async fn a_probe_tells_whether_a_handshake_is_lost_for_its_size() {
+    let cases = [
+        (0, PathFault::Silent),
+        (1280, PathFault::LargeMessages),
+        (usize::MAX, PathFault::Silent),
+    ];
+    let probes = cases.map(async |(limit, cause)| {
+        let address = server_answering_below(limit).await;
+        let peers = peers(PeerLimits::default(), &[("b", address)]);
+        let failure = peers.probe(&id("b")).await.expect_err("no handshake");
+        let found = (failure.cause, failure.pooled);
+        assert_eq!(found, (cause, Pooled::None), "{limit}");
+    });
+    futures_util::future::join_all(probes).await;
+}
+
 #[tokio::test]
 async fn calls_to_a_silent_server_end_by_their_timeout() {
     let address = server_sending(b"").await;
