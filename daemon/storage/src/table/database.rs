@@ -1,4 +1,4 @@
-//! The sled database behind the table. A [compaction](super::compaction) can replace it while it serves.
+//! The sled database behind the table. A [compaction] can replace it while it serves.
 //!
 //! Every write to sled passes through a [`Tree`]. It counts the live bytes, and queues its key for a
 //! running compaction.
