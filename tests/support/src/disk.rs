@@ -3,11 +3,11 @@
 use std::{
     fs::{self, File},
     io::Write,
-    os::unix::fs::symlink,
+    os::unix::fs::{MetadataExt, symlink},
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs, syncfs};
+use rustix::fs::{FallocateFlags, fallocate, major, minor, statvfs, syncfs};
 
 use crate::{
     node::copy_dir,
@@ -134,8 +134,27 @@ impl ThinVolume {
             used_from = last + 1;
         }
         fs::create_dir_all(&path).expect("created");
-        run("mount", &["-o", "loop"], &[&image, &path]);
-        Self { path, image }
+        let volume = Self { path, image };
+        volume.mount();
+        volume
+    }
+
+    fn mount(&self) {
+        run("mount", &["-o", "loop"], &[&self.image, &self.path]);
+        // a loop device reports success for a request of which only the first blocks fit into the pool
+        self.limit_requests(Self::BLOCK).expect("a limit");
+    }
+
+    /// The limit stays with the loop device, also for its next user.
+    fn limit_requests(&self, bytes: u64) -> anyhow::Result<()> {
+        let device = fs::metadata(&self.path)?.dev();
+        let queue = format!("/sys/dev/block/{}:{}/queue", major(device), minor(device));
+        let highest = fs::read_to_string(format!("{queue}/max_hw_sectors_kb"))?;
+        let kib = (bytes / 1024).min(highest.trim().parse()?);
+        Ok(fs::write(
+            format!("{queue}/max_sectors_kb"),
+            kib.to_string(),
+        )?)
     }
 
     /// Has the kernel write all dirty pages back, as it would within a minute. That may fail.
@@ -145,13 +164,15 @@ impl ThinVolume {
 
     /// Empties its page cache, as a reboot does.
     pub fn remount(&self) {
+        self.limit_requests(u64::MAX).expect("no limit");
         run("umount", &[], &[&self.path]);
-        run("mount", &["-o", "loop"], &[&self.image, &self.path]);
+        self.mount();
     }
 }
 
 impl Drop for ThinVolume {
     fn drop(&mut self) {
+        let _ = self.limit_requests(u64::MAX);
         unmount_lazily(&self.path);
     }
 }
