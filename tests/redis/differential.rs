@@ -162,8 +162,15 @@ async fn random_commands_get_the_replies_of_redis() {
         "COUNT 100 TYPE hash",
         "MATCH *z TYPE zset",
     ];
+    // each scan finds a key, whatever the seeds were
+    let writes = [
+        "SET 1:star* v",
+        "SET 2x:a v",
+        "HSET 3:hash f v",
+        "ZADD 4:zz 1 m",
+    ];
     for (Pair { redis, node }, select) in pairs.iter_mut().zip(["SELECT 0", "SELECT 1"]) {
-        for command in [select, "DBSIZE"] {
+        for command in [select].into_iter().chain(writes).chain(["DBSIZE"]) {
             assert_eq!(node.call(command).await, redis.call(command).await);
         }
         for options in scans {
