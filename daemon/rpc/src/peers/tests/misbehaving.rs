@@ -1,5 +1,7 @@
 //! Servers and clients that are no nodes, stay silent, or send invalid frames.
 
+use axum::http::HeaderValue;
+
 use super::{super::pool::Slot, *};
 
 /// A server that answers the first bytes of every connection with `bytes`, then stays silent.
@@ -61,7 +63,7 @@ async fn server_answering_below(limit: usize) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("free");
     let address = listener.local_addr().expect("bound").to_string();
     let answer = move |request: HttpRequest| async move {
-        let bytes: usize = request.headers().values().map(|value| value.len()).sum();
+        let bytes: usize = request.headers().values().map(HeaderValue::len).sum();
         if request.uri() == PEER_PATH || bytes >= limit {
             std::future::pending::<()>().await;
         }
