@@ -21,7 +21,7 @@ jobs:
           fetch-depth: 0 # releases are built from their commits
       - uses: ./.github/actions/prepare
       # the group `packages` without `kubernetes`, which needs cgroup v1
-      - run: .ci/release packages-tools profile package install drill boot benchmarks
+      - run: .ci/release packages-tools profile package install drill boot
       - uses: actions/upload-artifact@v4
         with:
           name: packages
