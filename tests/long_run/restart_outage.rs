@@ -53,13 +53,13 @@ fn report(name: &str, runs: &[Calls], time: fn(&Calls) -> Duration) -> (usize, D
 #[tokio::test]
 #[ignore = "long run"]
 async fn no_request_fails_and_none_waits_as_long_as_the_outage_of_0_5_0() {
-    let packaged = std::env::var_os("RINGD_TEST_OPTIMISED").map(|dir| Binaries {
+    let optimised = std::env::var_os("RINGD_TEST_OPTIMISED").map(|dir| Binaries {
         ringd: Path::new(&dir).join("ringd"),
         ringmaster: Path::new(&dir).join("ringmaster"),
     });
     // 0.5.0 is optimised, so its times say nothing about a build that is not
-    let is_comparable = packaged.is_some() || !cfg!(debug_assertions);
-    let (released, ours) = (V0_5_0.programs(), packaged.as_ref().unwrap_or(binaries()));
+    let is_comparable = optimised.is_some() || !cfg!(debug_assertions);
+    let (released, ours) = (V0_5_0.programs(), optimised.as_ref().unwrap_or(binaries()));
     let (old_cluster, new_cluster) = (start(&released, 3).await, start(ours, 3).await);
     for (how, rounds, callers) in [
         ("node-2", 10, &CALLERS[..1]),
