@@ -88,14 +88,14 @@ async fn check_counter(api: &Api) {
     );
 }
 
-/// `session:long` was renewed until December 2035, and the deadline of `session:short` has passed.
+/// `session:long` was renewed for nine years when its archive was made, and the deadline of `session:short` has passed.
 async fn check_sessions(api: &Api) {
     let long: serde_json::Value = api
         .get("/api/v1/data/session:long")
         .await
         .expect("a quorum");
     let deadline = long["expires_at"].as_str().unwrap_or_default();
-    assert!(deadline.starts_with("2035-12-"), "{long}");
+    assert!(("2035-12-01".."2036-01-02").contains(&deadline), "{long}");
     assert_eq!(api.value("session:short").await.expect("a quorum"), None);
 }
 
@@ -132,11 +132,15 @@ async fn missed_writes_arrive(api: &Api) {
 
 /// Starts three nodes on the directories of an archive, and checks their data.
 async fn open(archive: &str) -> Cluster {
+    open_with(archive, &[]).await
+}
+
+async fn open_with(archive: &str, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::empty().with_redis();
     cluster.prepare(3);
     let archive = unpack(archive);
     let addresses: Vec<_> = cluster.nodes.iter().map(Node::address).collect();
-    let mut flags: Vec<_> = SMALL.map(str::to_owned).into();
+    let mut flags: Vec<_> = SMALL.iter().chain(flags).map(|&f| f.to_owned()).collect();
     // the ports are new, so the stored addresses are invalid
     flags.push(format!("--seed-nodes={}", addresses.join(",")));
     for node in &mut cluster.nodes {
@@ -185,20 +189,31 @@ async fn data_directories_of_format_5_are_complete() {
 
 #[tokio::test]
 async fn data_directories_of_format_6_are_complete() {
-    open_format_6("format-6.tar.xz").await;
+    open_format_6("format-6.tar.xz", &[]).await;
 }
 
 /// Its log frames have a trailer, which those of 0.5.0 lack.
 #[tokio::test]
 async fn data_directories_of_0_6_0_are_complete() {
-    open_format_6("format-6-by-0.6.0.tar.xz").await;
+    open_format_6("format-6-by-0.6.0.tar.xz", &[]).await;
 }
 
-async fn open_format_6(archive: &str) {
-    let cluster = open(archive).await;
+#[tokio::test]
+async fn data_directories_of_0_7_0_are_complete_with_their_key_history() {
+    let flags = ["--history-prefixes=user:", "--history-max-age=3650d"];
+    let cluster = open_format_6("format-6-by-0.7.0.tar.xz", &flags).await;
+    let ended = ringmaster(&endpoints(&cluster), &["history", "user:010"]).await;
+    for text in ["value 10", "delete", "Python-urllib"] {
+        assert!(ended.out.contains(text), "{text}: {ended:?}");
+    }
+}
+
+async fn open_format_6(archive: &str, flags: &[&str]) -> Cluster {
+    let cluster = open_with(archive, flags).await;
     check_counter(&cluster.api(2)).await;
     check_sessions(&cluster.api(2)).await;
     check_redis_keys(&cluster).await;
+    cluster
 }
 
 #[tokio::test]
@@ -232,6 +247,13 @@ async fn the_backup_of_0_6_0_restores() {
     check_redis_keys(&cluster).await;
 }
 
+#[tokio::test]
+async fn the_backup_of_0_7_0_restores() {
+    let cluster = restore("files-0.7.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+    check_redis_keys(&cluster).await;
+}
+
 async fn restore(archive: &str) -> Cluster {
     let files = unpack(archive);
     let backups = files.path().join("backups").display().to_string();
@@ -252,6 +274,7 @@ fn the_released_bundles_open() {
     open_bundle("files-0.4.0.tar.xz");
     open_bundle("files-0.5.0.tar.xz");
     open_bundle("files-0.6.0.tar.xz");
+    open_bundle("files-0.7.0.tar.xz");
 }
 
 fn open_bundle(archive: &str) {

@@ -428,16 +428,7 @@ async fn run_cell(row: Row, column: Column, count: usize) {
     let mut other = Cluster::empty();
     match column {
         Column::Upgrade => install(&cell.cluster, &binaries().ringd),
-        Column::Rollback => {
-            // as the manual says; the release would refuse these keys
-            let known = cell
-                .edit
-                .text
-                .lines()
-                .filter(|line| !line.starts_with("history."));
-            cell.edit.text = known.collect::<Vec<_>>().join("\n");
-            install(&cell.cluster, &LATEST.programs().ringd);
-        }
+        Column::Rollback => install(&cell.cluster, &LATEST.programs().ringd),
         Column::Merge => {
             // it would wait as a candidate there
             cell.edit.text = cell.edit.text.replace("manual", "auto");

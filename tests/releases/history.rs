@@ -6,14 +6,14 @@ use test_support::{
     binaries::binaries,
     cluster::{Cluster, id},
     command::{endpoints, ringmaster},
-    released::LATEST,
+    released::V0_6_0,
     wait::GENEROUS,
 };
 
 #[tokio::test]
-#[ignore = "needs the latest release"]
-async fn members_of_the_release_count_as_missing() {
-    let (mut cluster, old) = (Cluster::empty(), LATEST.programs().ringd);
+#[ignore = "needs the released binaries"]
+async fn earlier_release_members_of_0_6_0_count_as_missing() {
+    let (mut cluster, old) = (Cluster::empty(), V0_6_0.programs().ringd);
     cluster.set_program(&old);
     cluster.form(3).await;
     let refused = ringmaster(&endpoints(&cluster), &["history", "k"]).await;
