@@ -12,6 +12,7 @@ mod history;
 mod lock;
 mod redis;
 mod scripts;
+mod shrinking;
 mod upgrade;
 mod usage;
 mod watch;

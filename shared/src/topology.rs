@@ -80,6 +80,16 @@ pub struct Transition {
     pub target: Table,
 }
 
+impl Transition {
+    /// Whether the replicas that remain in a row bootstrap it again, because its length changes from `old` to `new`.
+    /// A write that is on a majority of a row need not be on a majority of a shorter one.
+    ///
+    /// The removal of one dead replica of three is exempt: it is urgent, and every later read asks both others.
+    pub fn bootstraps_remaining(&self, old: usize, new: usize) -> bool {
+        new < old && (self.kind, old) != (ChangeKind::Remove, 3)
+    }
+}
+
 /// The data directory that counts as the member of this name.
 pub type Directories = BTreeMap<NodeId, DirectoryId>;
 
@@ -291,6 +301,21 @@ impl Topology {
                     && !self.replicas(*p).contains(node)
             })
             .collect()
+    }
+
+    /// The partitions that `node` copies in the running change: those that it gains, and those that it keeps
+    /// [in a shorter row](Transition::bootstraps_remaining).
+    pub fn partitions_to_bootstrap(&self, node: &NodeId) -> Vec<PartitionId> {
+        let Some(change) = &self.transition else {
+            return Vec::new();
+        };
+        let is_in = |row: &[u16]| self.ids_in(row).any(|id| id == node);
+        let rows = (0..).zip(self.table.iter().zip(&change.target));
+        rows.filter(|(_, (old, new))| {
+            is_in(new) && (!is_in(old) || change.bootstraps_remaining(old.len(), new.len()))
+        })
+        .map(|(partition, _)| partition)
+        .collect()
     }
 
     /// The voters on epoch `self.epoch + 1`: at most [`VOTERS_MAX`] settled members, taken from the

@@ -1,5 +1,5 @@
-//! Copies data when ownership changes: bootstraps partitions that this node gains, recovers data that
-//! it lost, and drops partitions that moved away.
+//! Copies data when ownership changes: bootstraps partitions that this node gains or keeps in a shorter row,
+//! recovers data that it lost, and drops partitions that moved away.
 //!
 //! - A partition counts as bootstrapped only after complete scans of enough old replicas to include
 //!   every acknowledged write.
@@ -52,7 +52,7 @@ const DROP_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Task {
     Nothing,
-    /// Bootstrap the partitions gained in the ring change at this epoch.
+    /// Bootstrap these partitions for the ring change at this epoch.
     Bootstrap(Epoch, Vec<PartitionId>),
     /// Recover lost data.
     Recover(Vec<PartitionId>),
@@ -68,7 +68,7 @@ fn task(topology: &Topology, me: &NodeId, needs_refill: bool, filled: Epoch) -> 
     }
     match &topology.transition {
         Some(change) if change.step == Step::Filling && filled < topology.epoch => {
-            Task::Bootstrap(topology.epoch, topology.partitions_gained_by(me))
+            Task::Bootstrap(topology.epoch, topology.partitions_to_bootstrap(me))
         }
         None if topology.contains(me) => Task::Drop(all.filter(|p| !held(p)).collect()),
         // the ring change requires nothing of this node; or this node is outside the ring, and may
@@ -120,11 +120,12 @@ impl Sources {
 
     /// Whether these complete scans contain every acknowledged write.
     ///
-    /// A new replica needs a read quorum of the old ones. A replica that lost its data was itself
-    /// part of write quorums, so it must not form a quorum with the replicas that were not scanned.
+    /// A bootstrap needs a read quorum of the old replicas, which may include this one. A replica that lost its data was
+    /// itself part of write quorums, so it must not form a quorum with the replicas that were not scanned.
     fn suffice(&self, scanned: &BTreeSet<NodeId>) -> bool {
         if !self.recovery {
-            return self.group.is_met(scanned);
+            let seen = scanned.iter().chain([&self.me]).cloned();
+            return self.group.is_met(&seen.collect());
         }
         let unseen: BTreeSet<NodeId> = self
             .group
@@ -245,13 +246,15 @@ async fn bootstrap(
     (epoch, partitions): (Epoch, Vec<PartitionId>),
     scans: &Scans,
 ) -> Result<(), String> {
-    let gained = partitions.len();
+    // a `Commit` of an earlier epoch would take a copied proposal for a vote of this replica
+    ctx.replica.topology.until_settled(epoch).await;
+    let count = partitions.len();
     let keys = scan_all(ctx, topology, partitions, None, scans).await?;
     let identity = ctx.replica.identity.clone();
     set_off_thread(move || Ok(identity.set_filled_epoch(epoch)?)).await?;
-    if gained > 0 {
-        let (gained, keys) = (plural(gained, "partition"), plural(keys, "key"));
-        let what = format!("bootstrapped {gained} of epoch {epoch} ({keys})");
+    if count > 0 {
+        let (count, keys) = (plural(count, "partition"), plural(keys, "key"));
+        let what = format!("bootstrapped {count} of epoch {epoch} ({keys})");
         ctx.events.info(EventCode::PartitionsFilled, None, what);
     }
     Ok(())

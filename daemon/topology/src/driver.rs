@@ -470,13 +470,21 @@ impl<A: Environment> Driver<A> {
     }
 
     fn decide(&self, topology: &Topology, sightings: &[ObservedMember]) -> Decision {
-        decide(&Situation {
+        decide(&self.situation(topology, sightings))
+    }
+
+    fn situation<'a>(
+        &'a self,
+        topology: &'a Topology,
+        sightings: &'a [ObservedMember],
+    ) -> Situation<'a> {
+        Situation {
             me: &self.me,
             topology,
             sightings,
             progress: &self.progress,
             in_epoch: self.epoch_since.elapsed(),
-        })
+        }
     }
 
     /// The members as gossip sees them, and how long each has been in that state.

@@ -171,10 +171,15 @@ impl TopologyHandle {
         if !self.install(topology).await? {
             return Ok(false);
         }
+        self.until_settled(epoch).await;
+        Ok(true)
+    }
+
+    /// Waits until no request of an epoch before this one is in flight.
+    pub async fn until_settled(&self, epoch: Epoch) {
         let mut settled = self.inner.gate.watch_settled();
         // cannot fail: this handle keeps the sender alive
         let _ = settled.wait_for(|settled| *settled >= epoch).await;
-        Ok(true)
     }
 
     /// The highest epoch for which no request of an earlier epoch is in flight.
@@ -183,7 +188,7 @@ impl TopologyHandle {
     }
 
     /// The answer to `Request::TopologyProgress { epoch }`: the settled epoch, and whether this node
-    /// has all its data, including the partitions it gains in the first step of a change at `epoch`.
+    /// has all its data, including the partitions it copies in the first step of a change at `epoch`.
     /// A data directory that is not listed has no progress: the listed one may start again.
     pub fn progress(&self, epoch: Epoch) -> (Epoch, bool) {
         let identity = &self.inner.identity;
@@ -199,7 +204,8 @@ impl TopologyHandle {
         let ring = ring.filter(|ring| ring.epoch == epoch);
         let fills = ring.is_none_or(|ring| {
             let step = ring.transition.as_ref().map(|change| change.step);
-            step == Some(Step::Filling) && !ring.partitions_gained_by(identity.node_id()).is_empty()
+            step == Some(Step::Filling)
+                && !ring.partitions_to_bootstrap(identity.node_id()).is_empty()
         });
         let filled = !fills || identity.filled_epoch() >= epoch;
         (settled, filled && !identity.needs_refill())

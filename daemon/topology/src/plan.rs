@@ -145,7 +145,7 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
     obstacles.extend(overridable.clone());
     let copies = copies(shown);
     let total: usize = copies.values().sum();
-    let response = PlanResponse {
+    let mut response = PlanResponse {
         plan_id: PlanToken::of(topology, next.as_ref(), change).to_text(),
         base_epoch: topology.epoch,
         change: change.clone(),
@@ -162,6 +162,7 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
         table: shown.table.clone(),
         target: target(shown).clone(),
     };
+    response.add_risk_of_earlier_releases(input.members.iter().map(|m| (&m.id, &*m.version)));
     Plan { response, next }
 }
 
@@ -372,6 +373,9 @@ fn summary(
         _ => epoch_event::intent(transition),
     };
     let copying = match copied {
+        0 if transition::shrinking_rows(next).next().is_some() => {
+            "the remaining replicas copy what they lack".to_owned()
+        }
         0 => "nothing is copied".to_owned(),
         1 => format!("1 copy is made (about {})", risks::size(bytes(input, 1))),
         n => format!(

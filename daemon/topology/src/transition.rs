@@ -5,7 +5,7 @@
 //!
 //! - Filling to dual: a quorum of the old replicas has settled the filling epoch (no write to the old
 //!   ones alone can still succeed), and every replica that gains a partition has settled it and is
-//!   bootstrapped.
+//!   bootstrapped. Where a row shrinks, the same holds for a quorum of the replicas that remain.
 //! - Dual to done: a quorum of the old and of the new replicas has settled the dual epoch (no read of
 //!   the old ones alone can still succeed).
 //! - Reverting is safe at any time: until the change is done, every write also goes to a quorum of the
@@ -16,8 +16,8 @@
 //! the intact new replicas hold every acknowledged write. Otherwise it is reverted if the old replicas
 //! do, because leaving replicas delete their data. If neither do, it is finished.
 //!
-//! These rules apply to every kind of change. They assume that a partition loses at most one replica per
-//! change: any quorum of the old replicas then intersects any quorum of the remaining ones.
+//! So a write that is on a majority of the old row ends on a majority of the new one, and changes can follow each other
+//! without repair. [`Transition::bootstraps_remaining`] has the one exception.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +39,7 @@ pub const JOIN_QUIET: Duration = Duration::from_millis(400);
 pub const JOIN_WAIT_MAX: Duration = Duration::from_millis(1500);
 /// A member's new address or zone must have been seen for this long.
 pub const ADDRESS_QUIET: Duration = Duration::from_secs(1);
-/// A change is aborted when a node that gains partitions is down for this long. Its last step waits no
+/// A change is aborted when a node that it needs is down for this long. Its last step waits no
 /// longer than this for members to report whether they have their data.
 pub const GAINER_DOWN_MAX: Duration = Duration::from_secs(30);
 /// Time to poll all members about an epoch before the change may be aborted.
@@ -101,7 +101,7 @@ pub enum ChangePurpose {
     Join,
     ReadFromBoth,
     Finish,
-    /// A node that gains partitions is down for too long.
+    /// A node that the change needs is down for too long.
     Abort,
     /// The new replicas lost data that the old ones have.
     Revert,
@@ -260,7 +260,7 @@ fn continue_change(now: &Situation<'_>, transition: &Transition) -> Decision {
         Step::Dual => awaited_to_finish(now),
     };
     if !awaited.is_empty() {
-        if should_abort(now) {
+        if now.in_epoch > ABORT_GRACE && !needed_but_down(now).is_empty() {
             return revert(ChangePurpose::Abort);
         }
         return Decision::Await(awaited);
@@ -291,17 +291,25 @@ pub fn gainers(topology: &Topology) -> BTreeSet<NodeId> {
         .collect()
 }
 
-/// Adds the replicas that have not settled this epoch, unless a quorum of `replicas` has.
-fn missing_quorum(now: &Situation<'_>, replicas: Vec<NodeId>, missing: &mut BTreeSet<NodeId>) {
+/// The new rows whose remaining replicas are bootstrapped again.
+pub fn shrinking_rows(topology: &Topology) -> impl Iterator<Item = Vec<NodeId>> + '_ {
+    let moves = topology.distinct_moves().into_iter();
+    moves.filter_map(|(old, new)| {
+        let change = topology.transition.as_ref()?;
+        change
+            .bootstraps_remaining(old.len(), new.len())
+            .then_some(new)
+    })
+}
+
+/// The replicas that are not ready; none if a quorum of `replicas` is.
+fn missing_for_quorum(replicas: Vec<NodeId>, is_ready: impl Fn(&NodeId) -> bool) -> Vec<NodeId> {
     let group = ReplicaGroup::majority_of(replicas);
-    let settled = group
-        .members
-        .iter()
-        .filter(|id| has_settled(now, id))
-        .cloned()
-        .collect();
-    if !group.is_met(&settled) {
-        missing.extend(group.members.into_iter().filter(|id| !settled.contains(id)));
+    let (ready, missing): (Vec<_>, _) = group.members.iter().cloned().partition(is_ready);
+    if group.is_met_by(&ready) {
+        Vec::new()
+    } else {
+        missing
     }
 }
 
@@ -321,18 +329,19 @@ fn awaited_to_read_from_both(now: &Situation<'_>) -> BTreeSet<NodeId> {
         .filter(|id| !is_intact(now, id))
         .collect();
     for (old, _) in now.topology.distinct_moves() {
-        missing_quorum(now, old, &mut missing);
+        missing.extend(missing_for_quorum(old, |id| has_settled(now, id)));
+    }
+    for row in shrinking_rows(now.topology) {
+        missing.extend(missing_for_quorum(row, |id| is_intact(now, id)));
     }
     missing
 }
 
 fn awaited_to_finish(now: &Situation<'_>) -> BTreeSet<NodeId> {
-    let mut missing = BTreeSet::new();
-    for (old, target) in now.topology.distinct_moves() {
-        missing_quorum(now, old, &mut missing);
-        missing_quorum(now, target, &mut missing);
-    }
-    missing
+    let moves = now.topology.distinct_moves().into_iter();
+    let rows = moves.flat_map(<[_; 2]>::from);
+    rows.flat_map(|row| missing_for_quorum(row, |id| has_settled(now, id)))
+        .collect()
 }
 
 /// What to do once the dual step has settled.
@@ -394,15 +403,16 @@ pub fn needed(topology: &Topology) -> BTreeSet<NodeId> {
         .collect()
 }
 
-/// Whether a needed node has been down, or unknown to gossip, for too long.
-fn should_abort(now: &Situation<'_>) -> bool {
-    now.in_epoch > ABORT_GRACE
-        && needed(now.topology)
-            .iter()
-            .any(|id| match now.sighting(id) {
-                Some(s) => is_long_down(s),
-                None => now.in_epoch > GAINER_DOWN_MAX,
-            })
+/// The nodes that keep the change from finishing, and have been down or unknown to gossip for too long.
+pub fn needed_but_down(now: &Situation<'_>) -> BTreeSet<NodeId> {
+    let is_down = |id: &NodeId| {
+        let seen = now.sighting(id);
+        seen.map_or(now.in_epoch > GAINER_DOWN_MAX, is_long_down)
+    };
+    let remaining =
+        shrinking_rows(now.topology).flat_map(|row| missing_for_quorum(row, |id| !is_down(id)));
+    let gaining = needed(now.topology).into_iter().filter(is_down);
+    gaining.chain(remaining).collect()
 }
 
 fn is_long_down(member: &ObservedMember) -> bool {

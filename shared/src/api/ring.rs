@@ -244,6 +244,43 @@ pub struct PlanResponse {
     pub target: Table,
 }
 
+impl PlanResponse {
+    /// Names the risk of fewer replicas while a member runs a release that copies nothing for that. `versions`: those of
+    /// the members. The console calls this too, because such a member may have made the plan.
+    pub fn add_risk_of_earlier_releases<'a>(
+        &mut self,
+        versions: impl IntoIterator<Item = (&'a NodeId, &'a str)>,
+    ) {
+        const RISK: &str = "acknowledged writes can be lost if a remaining replica has missed them";
+        let mut rows = self.table.iter().zip(&self.target);
+        let shrinks = rows.any(|(old, new)| new.len() < old.len());
+        let takes_part = |id: &NodeId| {
+            self.members.contains(id) && self.change != Change::Remove { node: id.clone() }
+        };
+        let earlier: Vec<&str> = versions
+            .into_iter()
+            .filter(|(id, version)| takes_part(id) && is_before_0_8(version))
+            .map(|(id, _)| id.as_str())
+            .collect();
+        if shrinks && !earlier.is_empty() && !self.risks.iter().any(|r| r.starts_with(RISK)) {
+            let risk = format!(
+                "{RISK}, because releases before 0.8.0 copy nothing when a ring shrinks: first upgrade {}, or run \
+                 `ringmaster repair --wait`",
+                earlier.join(", ")
+            );
+            self.risks.insert(0, risk);
+        }
+    }
+}
+
+fn is_before_0_8(version: &str) -> bool {
+    let mut numbers = version.split('.').map(str::parse::<u32>);
+    matches!(
+        (numbers.next(), numbers.next()),
+        (Some(Ok(0)), Some(Ok(..8)))
+    )
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedShare {
     #[schema(value_type = String)]

@@ -128,7 +128,7 @@ pub(super) async fn scan(
         }
         let records = entries.len();
         if records > 0 {
-            if !has_room(ctx) {
+            if !has_room(ctx, topology, partition) {
                 let (why, scope) = (NO_ROOM.to_owned(), Scope::Receiver);
                 return Err(ScanError { why, scope });
             }
@@ -163,10 +163,10 @@ pub(super) async fn scan(
     Ok(keys)
 }
 
-/// A ring change leaves a margin. Lost data may take all the space for writes, because this disk may have held it.
-fn has_room(ctx: &ReplicationContext) -> bool {
+/// A gained partition leaves a margin. Lost or missed data may take all the space for writes, because it belongs here.
+fn has_room(ctx: &ReplicationContext, topology: &Topology, partition: PartitionId) -> bool {
     let store = &ctx.replica.store;
-    if ctx.replica.identity.needs_refill() {
+    if ctx.replica.identity.needs_refill() || topology.replicas(partition).contains(ctx.me()) {
         return !store.is_read_only();
     }
     store.stats().transfer_room_bytes != Some(0)

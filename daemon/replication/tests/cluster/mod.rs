@@ -15,6 +15,7 @@ mod mixed_writes;
 mod repairing;
 pub(super) mod ring_changes;
 mod serving;
+mod shrinking;
 mod tombstones;
 mod updates;
 mod watches;

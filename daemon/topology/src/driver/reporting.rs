@@ -16,15 +16,9 @@ impl<A: Environment> Driver<A> {
     }
 
     pub(super) fn report_abort(&mut self, topology: &Topology, sightings: &[ObservedMember]) {
-        let down: BTreeSet<NodeId> = transition::needed(topology)
-            .into_iter()
-            .filter(|id| {
-                let seen = sightings.iter().find(|s| s.id == *id);
-                seen.is_none_or(|s| !s.status.is_reachable())
-            })
-            .collect();
+        let down = transition::needed_but_down(&self.situation(topology, sightings));
         let message = format!(
-            "aborting the ring change of epoch {}: {} would gain partitions, but has been down for {} s",
+            "aborting the ring change of epoch {}: {} has to copy partitions, but has been down for {} s",
             topology.epoch,
             list::with_commas(&down),
             GAINER_DOWN_MAX.as_secs()

@@ -124,6 +124,15 @@ pub(super) fn risks(input: &PlanInput<'_>, change: &Change, next: &Topology) -> 
              failure stops reads and writes"
         ));
     }
+    let copies_before = usize::from(next.replication_factor).min(before);
+    if copies_after < copies_before && !transition.bootstraps_remaining(copies_before, copies_after)
+    {
+        found.push(
+            "a write that one remaining member has missed is on a single disk until it is repaired: run \
+             `ringmaster repair --wait` afterwards"
+                .to_owned(),
+        );
+    }
     let down: Vec<&NodeId> = input
         .topology
         .members

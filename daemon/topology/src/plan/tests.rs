@@ -439,3 +439,28 @@ fn missing_disk_space_is_an_obstacle_that_can_be_overridden() {
     assert_eq!(replace.obstacles, [""; 0]);
     assert!(replace.risks[0].contains("kB on e:"), "{:?}", replace.risks);
 }
+
+#[test]
+fn a_shrink_copies_or_names_its_risk() {
+    let names = |plan: &Plan, text: &str| plan.response.risks.iter().any(|r| r.contains(text));
+    let mut three = Case::new(&["a", "b", "c"]);
+    for (version, is_earlier) in [
+        ("0.8.0", false),
+        ("0.10.1", false),
+        ("1.0.0", false),
+        ("0.7.0", true),
+    ] {
+        three.members[2].version = version.into();
+        let plan = three.plan(&leave("a"));
+        assert!(plan.response.summary.contains("copy what they lack"));
+        assert!(!names(&plan, "single disk"));
+        assert_eq!(names(&plan, "first upgrade c,"), is_earlier, "{version}");
+    }
+    let removal = three.dead("c").plan(&Change::Remove { node: id("c") });
+    assert!(removal.response.summary.contains("nothing is copied"));
+    assert!(names(&removal, "single disk") && !names(&removal, "upgrade"));
+
+    let mut four = Case::new(&["a", "b", "c", "d"]);
+    four.members[2].version = "0.7.0".into();
+    assert!(!names(&four.plan(&leave("a")), "upgrade"), "no row shrinks");
+}

@@ -318,6 +318,35 @@ fn a_leaver_may_have_the_last_intact_copy() {
 }
 
 #[test]
+fn a_shrink_is_aborted_if_too_few_remaining_replicas_are_up() {
+    let begin = |t: &Topology| steps::without_member(t, ChangeKind::Leave, &id("a"), &[]);
+    let mut case = under_way(&["a", "b", "c"], None, begin);
+    case.all_answer(true);
+    case.answer("c", case.topology.epoch, false);
+    case.in_epoch = LONG;
+    assert_eq!(case.awaited(), ["c"]);
+    case.see("c").status = MemberStatus::Dead;
+    case.proposed(ChangePurpose::Abort);
+}
+
+#[test]
+fn a_shrink_from_five_does_not_wait_for_one_dead_replica() {
+    let mut case = Case::new(&["a", "b", "c", "d", "e"], None);
+    case.topology.replication_factor = 5;
+    case.topology.table.fill((0..5).collect());
+    case.topology = steps::without_member(&case.topology, ChangeKind::Remove, &id("e"), &[]);
+    case.in_epoch = LONG;
+    for dead in ["d", "e"] {
+        case.see(dead).status = MemberStatus::Dead;
+    }
+    for name in ["a", "b", "c"] {
+        assert!(case.awaited().contains(&name.to_owned()));
+        case.answer(name, case.topology.epoch, true);
+    }
+    case.proposed(ChangePurpose::ReadFromBoth);
+}
+
+#[test]
 fn a_join_is_aborted_if_the_joining_node_stays_down() {
     for step in [Step::Filling, Step::Dual] {
         let mut case = Case::in_step(&["a", "c"], "b", step);

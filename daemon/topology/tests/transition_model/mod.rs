@@ -1,16 +1,19 @@
 //! Model check of the three steps of a transition: a read that begins after a write was acknowledged sees it,
 //! even if nodes lag behind and epochs overlap.
 //!
-//! One partition moves from `a b c` to `b c d`. The model has replicas at different epochs, one write that is
-//! retried in later epochs until enough replicas have it, the conditions of each step, the bootstrap of `d`,
+//! One partition moves from an old row to a new one. The model has replicas at different epochs, one write that is
+//! retried in later epochs until enough replicas have it, the conditions of each step, the bootstraps,
 //! and aborts. The real [`Topology::requirement`] gives the quorums of each epoch. Reads are not modelled as
 //! actions. Instead the model keeps, for each epoch, the replicas that could have answered a read without the
 //! write since it was acknowledged. A read can miss the write exactly if these are enough for a read.
 //!
 //! One replica may lose its store at any time from the first step on. It then serves no reads until it has
 //! scanned the others, in an epoch later than that of the loss.
+//!
+//! [`sequences`] has longer rows and several changes, but no overlapping epochs.
 
 mod searches;
+mod sequences;
 
 use std::collections::BTreeSet;
 
@@ -22,17 +25,31 @@ use stateright::{Model, Property};
 
 use crate::fixture::{id, topology};
 
+const NAMES: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
 const REPLICAS: usize = 4;
-/// The replica that gains the partition.
+/// The replica that gains the partition in [`MOVE`].
 const GAINER: usize = 3;
 /// Epochs of one change at most: before, filling, dual, after.
 const EPOCHS: usize = 4;
 
+/// The property on which the next change, and the recovery of a lost store, rely.
+const ON_A_MAJORITY: &str = "the write is on a majority of the row";
+
 /// A set of replicas.
 type Set = u8;
 
-const OLD: Set = 0b0111;
-const NEW: Set = 0b1110;
+/// The replicas before and after the change. `b` and `c` must be in the same rows.
+#[derive(Debug, Clone, Copy)]
+struct Rows {
+    old: Set,
+    new: Set,
+}
+
+/// From `a b c` to `b c d`.
+const MOVE: Rows = Rows {
+    old: 0b0111,
+    new: 0b1110,
+};
 
 /// The quorum requirements of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,7 +103,8 @@ struct World {
     /// The epoch under which each replica is currently serving the write.
     serving: [Option<u8>; REPLICAS],
     has: Set,
-    scanned: Set,
+    /// By replica: the others that it has scanned for its bootstrap.
+    scanned: [Set; REPLICAS],
     lost: Option<Loss>,
     /// Whether the loss is still to come.
     may_lose: bool,
@@ -109,7 +127,10 @@ enum Act {
     Store(usize),
     /// The writer enters the next epoch and retries.
     Follow,
-    Scan(usize),
+    Scan {
+        by: usize,
+        from: usize,
+    },
     /// The replica loses its store and the requests it was serving.
     Lose,
     /// It scans another replica to recover its data.
@@ -130,6 +151,9 @@ fn majority_of(group: Set, of: Set) -> bool {
 }
 
 struct TransitionModel {
+    rows: Rows,
+    /// The replicas for which the real topology has a bootstrap.
+    bootstrapping: Set,
     fault: Fault,
     /// The replica that loses its store, if any. The search then starts in the first step.
     loses: Option<usize>,
@@ -140,16 +164,20 @@ struct TransitionModel {
 }
 
 impl TransitionModel {
-    fn new(fault: Fault) -> Self {
+    fn new(rows: Rows, fault: Fault) -> Self {
         let kinds = [Kind::Old, Kind::Filling, Kind::Dual, Kind::New];
         let enough = kinds.map(|kind| {
-            let ring = ring(kind);
+            let ring = ring(rows, kind);
             [Access::Read, Access::Write].map(|access| {
                 let need = ring.requirement(0, access);
                 std::array::from_fn(|set| need.is_met(&names_of(set as Set)))
             })
         });
+        let filling = ring(rows, Kind::Filling);
+        let bootstraps = |r: &usize| !filling.partitions_to_bootstrap(&id(NAMES[*r])).is_empty();
         Self {
+            rows,
+            bootstrapping: (0..REPLICAS).filter(bootstraps).map(bit).sum(),
             fault,
             loses: None,
             epochs: EPOCHS,
@@ -157,11 +185,11 @@ impl TransitionModel {
         }
     }
 
-    fn losing(fault: Fault, victim: usize, epochs: usize) -> Self {
+    fn losing(rows: Rows, fault: Fault, victim: usize, epochs: usize) -> Self {
         Self {
             loses: Some(victim),
             epochs,
-            ..Self::new(fault)
+            ..Self::new(rows, fault)
         }
     }
 
@@ -169,11 +197,11 @@ impl TransitionModel {
         self.enough[kind as usize][usize::from(access == Access::Write)][usize::from(set)]
     }
 
-    fn replicas(kind: Kind) -> Set {
+    fn replicas(&self, kind: Kind) -> Set {
         match kind {
-            Kind::Old => OLD,
-            Kind::Filling | Kind::Dual => OLD | NEW,
-            Kind::New => NEW,
+            Kind::Old => self.rows.old,
+            Kind::Filling | Kind::Dual => self.rows.old | self.rows.new,
+            Kind::New => self.rows.new,
         }
     }
 
@@ -190,11 +218,13 @@ impl TransitionModel {
         at.map(bit).sum()
     }
 
-    fn is_filled(&self, world: &World) -> bool {
+    fn is_filled(&self, world: &World, replica: usize) -> bool {
+        let seen = world.scanned[replica] | bit(replica);
         match self.fault {
+            _ if self.bootstrapping & bit(replica) == 0 => true,
             Fault::DoesNotFill => true,
-            Fault::FillsFromOne => world.scanned != 0,
-            _ => majority_of(OLD, world.scanned),
+            Fault::FillsFromOne => seen & self.rows.old != 0,
+            _ => majority_of(self.rows.old, seen),
         }
     }
 
@@ -205,10 +235,12 @@ impl TransitionModel {
         match world.path[usize::from(epoch)] {
             Kind::Old if epoch == 0 => vec![Kind::Filling],
             Kind::Filling => {
-                let intact = settled & !lost_in(world);
-                let gated = majority_of(OLD, settled) && intact & bit(GAINER) != 0;
-                let gated = gated || self.fault == Fault::DoesNotFill;
-                let on = gated && self.is_filled(world);
+                let Rows { old, new } = self.rows;
+                let filled = (0..REPLICAS).filter(|r| self.is_filled(world, *r));
+                let intact = settled & !lost_in(world) & filled.map(bit).sum::<Set>();
+                let on = majority_of(old, settled)
+                    && new & !old & !intact == 0
+                    && (self.bootstrapping & old == 0 || majority_of(new, intact));
                 let repeated = self.loses.map(|_| Kind::Filling);
                 on.then_some(Kind::Dual)
                     .into_iter()
@@ -217,7 +249,8 @@ impl TransitionModel {
                     .collect()
             }
             Kind::Dual => {
-                let gated = majority_of(OLD, settled) && majority_of(NEW, settled);
+                let gated =
+                    majority_of(self.rows.old, settled) && majority_of(self.rows.new, settled);
                 let on = gated || self.fault == Fault::FinishesEarly;
                 let repeated = self.loses.map(|_| Kind::Dual);
                 on.then_some(Kind::New)
@@ -238,21 +271,21 @@ impl TransitionModel {
         let kind = world.path[usize::from(epoch)];
         let current = world.views[replica] == epoch
             || (self.fault == Fault::ServesAnyEpoch && world.views[replica] > epoch);
-        current && Self::replicas(kind) & bit(replica) != 0
+        current && self.replicas(kind) & bit(replica) != 0
     }
 
-    fn may_scan(&self, world: &World, from: usize) -> bool {
+    fn may_scan(&self, world: &World, by: usize, from: usize) -> bool {
         let epoch = world.decided;
         let current = world.path[usize::from(epoch)] == Kind::Filling
-            && world.views[GAINER] == epoch
+            && world.views[by] == epoch
             && world.views[from] == epoch;
         let settled = Self::settled(world, from) >= epoch || self.fault == Fault::ScansUnsettled;
         current
             && settled
-            && OLD & bit(from) != 0
-            && (lost_in(world) & (bit(from) | bit(GAINER))) == 0
-            && world.scanned & bit(from) == 0
-            && !majority_of(OLD, world.scanned)
+            && self.rows.old & bit(from) != 0
+            && (lost_in(world) & (bit(from) | bit(by))) == 0
+            && (world.scanned[by] | bit(by)) & bit(from) == 0
+            && !self.is_filled(world, by)
     }
 
     fn may_rescan(&self, world: &World, from: usize) -> bool {
@@ -262,22 +295,22 @@ impl TransitionModel {
         let epoch = world.views[loss.replica];
         let later = epoch > loss.at || self.fault == Fault::RefillsAtOnce;
         let current = world.views[from] == epoch && Self::settled(world, from) >= epoch;
-        let group = Self::in_force(world.path[usize::from(epoch)]);
+        let group = self.in_force(world.path[usize::from(epoch)]);
         let fresh = bit(from) & (loss.scanned | bit(loss.replica)) == 0;
         later && current && fresh && group & bit(from) != 0
     }
 
     /// Whether the replicas that were not scanned, including this one, cannot form a quorum.
     fn is_refilled(&self, kind: Kind, loss: &Loss) -> bool {
-        let group = Self::in_force(kind);
+        let group = self.in_force(kind);
         let unseen = (group & !loss.scanned) | bit(loss.replica);
         !majority_of(group, unseen) || self.fault == Fault::RefillsFromOne
     }
 
-    fn in_force(kind: Kind) -> Set {
+    fn in_force(&self, kind: Kind) -> Set {
         match kind {
-            Kind::Old | Kind::Filling | Kind::Dual => OLD,
-            Kind::New => NEW,
+            Kind::Old | Kind::Filling | Kind::Dual => self.rows.old,
+            Kind::New => self.rows.new,
         }
     }
 
@@ -308,14 +341,14 @@ impl World {
     /// Resets state that no longer has an effect, to merge equivalent states.
     fn normalize(&mut self) {
         if self.path[usize::from(self.decided)] != Kind::Filling {
-            self.scanned = 0;
+            self.scanned = [0; REPLICAS];
         }
         if self.acknowledged {
             self.acks = 0;
         }
     }
 
-    /// `b` and `c` are old and new replicas, and therefore interchangeable.
+    /// `b` and `c` are in the same rows, and therefore interchangeable.
     fn swapped(mut self) -> Self {
         let swap = |set: Set| (set & 0b1001) | (set & 0b0010) << 1 | (set & 0b0100) >> 1;
         self.views.swap(1, 2);
@@ -325,7 +358,8 @@ impl World {
             loss.scanned = swap(loss.scanned);
             loss.replica = [0, 2, 1, 3][loss.replica];
         }
-        self.scanned = swap(self.scanned);
+        self.scanned.swap(1, 2);
+        self.scanned = self.scanned.map(swap);
         self.acks = swap(self.acks);
         self.blind = self.blind.map(swap);
         self
@@ -333,7 +367,7 @@ impl World {
 }
 
 fn names_of(set: Set) -> BTreeSet<NodeId> {
-    let names = ["a", "b", "c", "d"].into_iter().enumerate();
+    let names = NAMES.into_iter().enumerate();
     names
         .filter(|(at, _)| set & bit(*at) != 0)
         .map(|(_, name)| id(name))
@@ -341,13 +375,19 @@ fn names_of(set: Set) -> BTreeSet<NodeId> {
 }
 
 /// A real topology of one partition.
-fn ring(kind: Kind) -> Topology {
-    let mut ring = topology(5, &["a", "b", "c", "d"]);
-    let (old, new) = (vec![vec![0, 1, 2]], vec![vec![1, 2, 3]]);
+fn ring(rows: Rows, kind: Kind) -> Topology {
+    let mut ring = topology(5, &NAMES[..REPLICAS]);
+    ring.replication_factor = REPLICAS as u8;
+    let row = |set: Set| {
+        (0..REPLICAS as u16)
+            .filter(|r| set & (1 << r) != 0)
+            .collect()
+    };
+    let (old, new) = (vec![row(rows.old)], vec![row(rows.new)]);
     let under_way = |step| Transition {
-        kind: ChangeKind::Join,
+        kind: ChangeKind::Rebalance,
         step,
-        joining: vec![id("d")],
+        joining: Vec::new(),
         leaving: Vec::new(),
         target: new.clone(),
     };
@@ -378,7 +418,7 @@ impl Model for TransitionModel {
             views: [0; REPLICAS],
             serving: [None; REPLICAS],
             has: 0,
-            scanned: 0,
+            scanned: [0; REPLICAS],
             lost: None,
             may_lose: self.loses.is_some(),
             writer: 0,
@@ -395,7 +435,7 @@ impl Model for TransitionModel {
         if world.may_lose {
             acts.push(Act::Lose);
         }
-        for replica in 0..REPLICAS {
+        for replica in (0..REPLICAS).filter(|r| self.replicas(Kind::Dual) & bit(*r) != 0) {
             if world.views[replica] < world.decided {
                 acts.push(Act::Enter(replica));
             }
@@ -407,9 +447,8 @@ impl Model for TransitionModel {
             {
                 acts.push(Act::Serve(replica));
             }
-            if self.may_scan(world, replica) {
-                acts.push(Act::Scan(replica));
-            }
+            let sources = (0..REPLICAS).filter(|from| self.may_scan(world, replica, *from));
+            acts.extend(sources.map(|from| Act::Scan { by: replica, from }));
             if self.may_rescan(world, replica) {
                 acts.push(Act::Rescan(replica));
             }
@@ -446,10 +485,10 @@ impl Model for TransitionModel {
                 next.writer += 1;
                 next.acks = 0;
             }
-            Act::Scan(from) => {
-                next.scanned |= bit(from);
+            Act::Scan { by, from } => {
+                next.scanned[by] |= bit(from);
                 if next.has & bit(from) != 0 {
-                    next.has |= bit(GAINER);
+                    next.has |= bit(by);
                 }
             }
             Act::Lose => {
@@ -457,9 +496,7 @@ impl Model for TransitionModel {
                 next.may_lose = false;
                 next.has &= !bit(replica);
                 next.serving[replica] = None;
-                if replica == GAINER {
-                    next.scanned = 0;
-                }
+                next.scanned[replica] = 0;
                 next.lost = Some(Loss {
                     replica,
                     at: next.views[replica],
@@ -478,11 +515,7 @@ impl Model for TransitionModel {
         }
         self.remember_blind(&mut next);
         next.normalize();
-        if next.may_lose
-            && self
-                .loses
-                .is_some_and(|replica| bit(replica) & OLD & NEW != 0)
-        {
+        if next.may_lose && matches!(self.loses, Some(1 | 2)) {
             return Some(next); // not interchangeable before the loss
         }
         Some(next.min(next.swapped()))
@@ -497,11 +530,19 @@ impl Model for TransitionModel {
             Property::always("a read sees the write", |model: &Self, world| {
                 !model.misses(world)
             }),
-            Property::sometimes("written before, read after", |_, world: &World| {
-                let after = world.path[usize::from(world.decided)] == Kind::New;
-                let there = world.views.iter().all(|view| *view == world.decided);
-                world.acknowledged && world.writer == 0 && after && there
+            Property::always(ON_A_MAJORITY, |model: &Self, world: &World| {
+                let row = model.in_force(world.path[usize::from(world.decided)]);
+                !world.acknowledged || majority_of(row, world.has | lost_in(world))
             }),
+            Property::sometimes(
+                "written before, read after",
+                |model: &Self, world: &World| {
+                    let after = world.path[usize::from(world.decided)] == Kind::New;
+                    let there =
+                        Self::settled_at(world, world.decided) == model.replicas(Kind::Dual);
+                    world.acknowledged && world.writer == 0 && after && there
+                },
+            ),
             Property::sometimes("written during the change", |_, world: &World| {
                 let midway = world.path[usize::from(world.writer)];
                 world.acknowledged && midway == Kind::Filling && world.decided > world.writer
@@ -512,7 +553,7 @@ impl Model for TransitionModel {
             }),
             Property::sometimes("a replica lags behind", |_, world: &World| {
                 let after = world.path[usize::from(world.decided)] == Kind::New;
-                world.acknowledged && after && world.views[0] == 0
+                world.acknowledged && after && world.views.contains(&0)
             }),
         ];
         properties.extend(self.loses.map(|_| back));

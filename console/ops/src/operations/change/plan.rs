@@ -40,6 +40,10 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
                 "this console reaches only {node}, so it may not see the end of the change"
             ));
         }
+        if let Some((_, view)) = snapshot.answering().next() {
+            let members = view.members.cluster_members.iter();
+            plan.add_risk_of_earlier_releases(members.map(|(id, member)| (id, &*member.version)));
+        }
         // its own obstacles name the receivers that it knows to be down
         let receivers = plan
             .copies

@@ -446,7 +446,7 @@ impl SimulatedNode {
     /// Bootstraps the partitions that this node gains; `false` if the topology changes first.
     pub(super) async fn copy_gained(&self, topology: &Arc<Topology>) -> bool {
         let filling = self.cluster.lock().data.filling;
-        for partition in topology.partitions_gained_by(&self.me) {
+        for partition in topology.partitions_to_bootstrap(&self.me) {
             let mut needed = topology.requirement(partition, Access::Read);
             if filling == Filling::FromOne {
                 let old = topology.replicas(partition);

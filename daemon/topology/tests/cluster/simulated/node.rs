@@ -28,7 +28,7 @@ impl SimulatedNode {
                     .transition
                     .as_ref()
                     .is_some_and(|t| t.step == Step::Filling)
-                && !topology.partitions_gained_by(&self.me).is_empty()
+                && !topology.partitions_to_bootstrap(&self.me).is_empty()
             {
                 while self.cluster.lock().held.contains(&self.me) {
                     sleep(Duration::from_millis(20)).await;
