@@ -201,7 +201,7 @@ async fn missing_repair_is_detected() {
     let took = began.elapsed();
     recorder.must_hold(&end, &[Check::Convergence]);
     // the broken cluster gets twice the time that the correct one needed
-    let mut broken = cluster(Some("no-repair")).await;
+    let mut broken = cluster(Some("no-repair,write-back")).await;
     let (recorder, end) = miss_writes(&mut broken, took * 2).await;
     assert_detected(
         "no-repair",

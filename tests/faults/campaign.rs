@@ -207,8 +207,8 @@ impl Campaign {
         (prefix, self.seed.wrapping_add(self.rounds as u64))
     }
 
-    /// Like [`Self::round`], with mixed keys only: the checks of the others do not allow for tombstone GC.
-    async fn round_with_gc(&mut self, enough: impl Fn(&Nemesis) -> bool) {
+    /// Like [`Self::round`], with mixed keys only: the checks of the others need repair, and do not allow for tombstone GC.
+    async fn mixed_round(&mut self, has_gc: bool, enough: impl Fn(&Nemesis) -> bool) {
         let (recorder, (prefix, seed)) = (Arc::new(Recorder::new()), self.next_round());
         let clients = Clients::empty(&recorder, self.cluster.named_apis(), &prefix);
         let mut mixed = Mixed::start(&clients, &enabled_requests(), seed);
@@ -218,7 +218,7 @@ impl Campaign {
                 .await;
             clients.next_phase();
         }
-        mixed.wait_for_coverage(true).await;
+        mixed.wait_for_coverage(has_gc).await;
         clients.stop().await;
         eprintln!("{} round {}: {}", self.name, self.rounds, self.nemesis.done);
         self.outlived += check_mixed(mixed).await;
@@ -365,7 +365,21 @@ async fn a_campaign_of_mixed_writes_with_tombstone_gc() {
     // by default, it ends after one fault of each kind
     campaign
         .run(0, faults.len(), async |campaign, enough| {
-            campaign.round_with_gc(enough).await;
+            campaign.mixed_round(true, enough).await;
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_campaign_of_shrinking_rings_without_repair() {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_BREAK", "no-repair");
+    // each member is a replica of all keys, so each departure shortens the rows
+    cluster.set_env("RINGD_REPLICATION_FACTOR", "5");
+    let mut campaign = Campaign::new("shrink", cluster, &[Fault::Shrink]).await;
+    campaign
+        .run(0, 1, async |campaign, enough| {
+            campaign.mixed_round(false, enough).await;
         })
         .await;
 }

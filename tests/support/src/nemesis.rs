@@ -6,6 +6,7 @@
 mod clean_restart;
 mod clocks;
 mod merge;
+mod shrink;
 mod storage;
 mod strand;
 
@@ -77,6 +78,9 @@ pub enum Fault {
     Join,
     /// A ring change: leave, remove, replace or rebalance.
     Ring,
+    /// A minority misses writes, and the others leave or are removed in turn. Then new nodes join. It needs a cluster
+    /// without repair, so it is not in [`ALL`].
+    Shrink,
     /// Another cluster merges into this one, while its clients renew keys.
     Merge,
     /// Its plain writes stay on one replica, which returns after later elections.
@@ -260,6 +264,7 @@ impl Nemesis {
             Fault::Compaction => self.compaction(cluster, victim).await,
             Fault::Merge => self.merge(cluster, clients, mixed).await,
             Fault::Strand(way) => self.strand(cluster, victim, way, mixed).await,
+            Fault::Shrink => self.shrink(cluster, clients).await,
             Fault::Join => self.join(cluster, clients).await,
             Fault::Ring => self.ring(cluster, clients).await,
         };

@@ -294,7 +294,7 @@ impl ReadMachine {
         }
         // a key that was never written needs no write-back
         let nothing = self.merged.clock.is_empty();
-        let skip = nothing || self.consistency == Consistency::One || skips_write_back();
+        let skip = nothing || self.consistency == Consistency::One || broken("write-back");
         if skip || self.holding.is_met() {
             return self.settle();
         }
@@ -323,7 +323,7 @@ impl ReadMachine {
 
     /// Whether replicas that answer after the decision are repaired in the background.
     fn repairs_late(&self) -> bool {
-        self.consistency != Consistency::One && !skips_write_back() && !self.merged.clock.is_empty()
+        self.consistency != Consistency::One && !broken("write-back") && !self.merged.clock.is_empty()
     }
 
     fn judge_holding(&mut self) -> MachineStep<ReadDone> {
@@ -379,10 +379,6 @@ fn records(from: &[NodeId]) -> MachineStep<ReadDone> {
 /// Whether merging `wanted` into `record` would change nothing.
 fn holds(record: &Record, wanted: &Record) -> bool {
     record == wanted || record.merge(wanted) == *record
-}
-
-fn skips_write_back() -> bool {
-    broken("write-back") || broken("no-repair")
 }
 
 #[cfg(test)]
