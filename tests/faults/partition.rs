@@ -7,6 +7,7 @@ mod newcomers;
 mod recycled;
 mod reunion;
 mod without_udp;
+mod wrong_mtu;
 
 use std::{
     collections::BTreeSet,

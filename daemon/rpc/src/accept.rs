@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::handshake::{Handshake, HandshakeRefusal};
-use crate::{peers::handshake::HEADER_LINEAGE, tls::Admitted};
+use crate::{peers::handshake::HEADER_LINEAGE, small_packets::SmallPackets, tls::Admitted};
 
 pub use self::session::Handler;
 
@@ -77,6 +77,7 @@ pub fn accept<H: Handler>(
     };
     let handler = Arc::new(handler());
     let admitted = request.extensions().get::<Arc<Admitted>>().cloned();
+    let small_packets = request.extensions().get::<SmallPackets>().cloned();
     // a refused process may still connect without a lineage, to report its move
     let has_lineage = request.headers().contains_key(HEADER_LINEAGE);
     let forks = handshake.forks.clone().filter(|_| has_lineage);
@@ -85,6 +86,9 @@ pub fn accept<H: Handler>(
         let _slot = slot;
         match timeout(SWITCH, upgrade).await {
             Ok(Ok(stream)) => {
+                if let Some(small_packets) = small_packets {
+                    small_packets.set(false);
+                }
                 let (node, generation) = (caller.node_id.clone(), caller.generation);
                 let session = session::run(TokioIo::new(stream), caller, handler, stop);
                 // two connected nodes can later meet different copies of a third

@@ -7,6 +7,7 @@ pub mod lineage;
 pub mod names;
 mod outbox;
 pub mod peers;
+pub mod small_packets;
 pub mod tls;
 mod unexpected;
 pub mod written;

@@ -35,6 +35,8 @@ use tokio_rustls::{
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::small_packets::Socket;
+
 pub use certificates::{Certificates, NODE_PROTOCOL, TlsFileError, TlsFiles};
 pub use explain::{cause, refusal};
 
@@ -90,8 +92,9 @@ pub struct Admitted {
 /// A new connection, by what its client is.
 pub enum Accepted {
     Plain(TcpStream),
-    Client(Box<server::TlsStream<TcpStream>>),
-    Node(Box<server::TlsStream<TcpStream>>, Arc<Admitted>),
+    Client(Box<server::TlsStream<Socket>>),
+    /// Its socket still sends small packets.
+    Node(Box<server::TlsStream<Socket>>, Arc<Admitted>),
 }
 
 impl Admitted {
@@ -151,7 +154,9 @@ impl Tls {
             return Ok(Accepted::Plain(tcp));
         }
         let certificates = self.certificates();
-        let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+        let socket = Socket::new(tcp);
+        let small_packets = socket.small_packets.clone();
+        let hello = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
         let is_node = {
             let mut protocols = hello.client_hello().alpn().into_iter().flatten();
             protocols.any(|protocol| protocol == NODE_PROTOCOL)
@@ -160,6 +165,7 @@ impl Tls {
             let stream = hello.into_stream(Arc::clone(&certificates.for_clients));
             return Ok(Accepted::Client(Box::new(stream.await?)));
         }
+        small_packets.set(true);
         let stream = hello.into_stream(Arc::clone(&certificates.for_nodes));
         let stream = match stream.into_fallible().await {
             Ok(stream) => stream,
@@ -183,10 +189,13 @@ impl Tls {
         Ok(Accepted::Node(Box::new(stream), admitted))
     }
 
-    /// Connects to another node as a node.
-    pub async fn connect(&self, tcp: TcpStream) -> io::Result<client::TlsStream<TcpStream>> {
+    /// Connects to another node as a node. The caller turns small packets off when its handshake has ended.
+    pub async fn connect(&self, tcp: TcpStream) -> io::Result<client::TlsStream<Socket>> {
         let config = Arc::clone(&self.certificates().to_nodes);
-        TlsConnector::from(config).connect(node_name(), tcp).await
+        let socket = Socket::for_handshake(tcp);
+        TlsConnector::from(config)
+            .connect(node_name(), socket)
+            .await
     }
 
     /// Whether to connect to this address with TLS.
@@ -232,7 +241,7 @@ impl Tls {
 
 /// Lets the client read why it was refused: with unread data in the socket, closing it would discard the
 /// alert.
-async fn end_gently(mut tcp: TcpStream) {
+async fn end_gently(mut tcp: Socket) {
     let _ = tcp.shutdown().await;
     let mut rest = [0; 1024];
     let read = async { while let Ok(1..) = tcp.read(&mut rest).await {} };

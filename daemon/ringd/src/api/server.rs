@@ -39,7 +39,11 @@ use ringd_node::{
     status::metrics::{Metrics, connections::Holder},
 };
 use ringd_replication::coordinator::authors::AUTHOR;
-use ringd_rpc::{accept::PEER_PATH, tls::Accepted};
+use ringd_rpc::{
+    accept::PEER_PATH,
+    small_packets::{SmallPackets, Socket},
+    tls::Accepted,
+};
 use ringmaster_shared::{
     api::{
         HEADER_ENCODED_SLASH, HEADER_REQUEST_ID,
@@ -322,8 +326,7 @@ impl Server {
             return;
         };
         let Some(tls) = tls else {
-            let (reads, writes) = stream.into_split();
-            return self.exchange(Half::Tcp(reads), writes, None, arrival).await;
+            return self.exchange_plain(stream, None, arrival).await;
         };
         let accepted = tokio::select! {
             accepted = tokio::time::timeout(self.header_timeout, tls.accept(stream)) => accepted,
@@ -339,10 +342,7 @@ impl Server {
         drop(tls);
         let (stream, entrance) = match accepted {
             Ok(Ok(Accepted::Plain(stream))) => {
-                let (reads, writes) = stream.into_split();
-                return self
-                    .exchange(Half::Tcp(reads), writes, Some(plain), arrival)
-                    .await;
+                return self.exchange_plain(stream, Some(plain), arrival).await;
             }
             Ok(Ok(Accepted::Client(stream))) => (stream, Entrance::Clients),
             Ok(Ok(Accepted::Node(stream, admitted))) => (stream, Entrance::Nodes(admitted)),
@@ -352,14 +352,28 @@ impl Server {
             Ok(Err(error)) => return tracing::debug!("{from}: no TLS: {error}"),
             Err(_) => return tracing::debug!("{from}: sent no whole TLS handshake in time"),
         };
+        let small_packets = stream.get_ref().0.small_packets.clone();
         let stream = SharedTls::new(*stream);
         self.exchange(
             Half::Tls(stream.clone(), None),
             stream,
+            small_packets,
             Some(entrance),
             arrival,
         )
         .await;
+    }
+
+    fn exchange_plain(
+        self,
+        stream: TcpStream,
+        entrance: Option<Entrance>,
+        arrival: Arrival,
+    ) -> impl Future<Output = ()> {
+        let (reads, writes) = stream.into_split();
+        let writes = Socket::new(writes);
+        let small_packets = writes.small_packets.clone();
+        self.exchange(Half::Tcp(reads), writes, small_packets, entrance, arrival)
     }
 
     /// Answers the requests of one connection. A node without TLS has no `entrance`.
@@ -367,6 +381,7 @@ impl Server {
         self,
         reads: Half,
         writes: impl AsyncWrite + Send + Unpin + 'static,
+        small_packets: SmallPackets,
         entrance: Option<Entrance>,
         arrival: Arrival,
     ) {
@@ -394,7 +409,12 @@ impl Server {
         let (slot, has_tls, successor) = (&place, entrance.is_some(), &*self.successor);
         let entrance = &entrance.unwrap_or(Entrance::Open);
         let last_request = &Mutex::new(None);
-        let service = service_fn(move |request: hyper::Request<Incoming>| {
+        let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+            let is_handshake = request.uri().path() == PEER_PATH;
+            small_packets.set(is_handshake);
+            if is_handshake {
+                request.extensions_mut().insert(small_packets.clone());
+            }
             let now = Instant::now();
             *last_request.lock() = Some(now);
             dispatcher.client.begin_request(now);

@@ -39,7 +39,9 @@ use crate::{
     accept::PEER_PATH,
     frames::PROTOCOL,
     lineage::{ForkGuard, Lineage},
-    names, tls,
+    names,
+    small_packets::{SmallPackets, Socket},
+    tls,
     written::Written,
 };
 
@@ -184,7 +186,7 @@ async fn connect_one(
         .as_ref()
         .filter(|tls| tls.should_use_tls(address))
     else {
-        let connected = introduce(address, first, hello).await;
+        let connected = introduce_plain(address, first, hello).await;
         if let (Some(tls), Err(_)) = (&hello.local.tls, &connected) {
             // it may require TLS by now
             tls.forget_plain(address);
@@ -194,12 +196,13 @@ async fn connect_one(
     let encrypted = async {
         let stream = tls.connect(first).await;
         let stream = stream.map_err(|error| io_error(address, &error))?;
-        introduce(address, stream, hello).await
+        let small_packets = stream.get_ref().0.small_packets.clone();
+        introduce(address, stream, small_packets, hello).await
     };
     match encrypted.await {
         Err(PeerError::Tls { why, .. }) if !tls.is_enforced() => {
             let tcp = tcp(address, socket_address).await?;
-            let connected = introduce(address, tcp, hello).await?;
+            let connected = introduce_plain(address, tcp, hello).await?;
             tls.note_plain(address, why);
             Ok(connected)
         }
@@ -219,10 +222,21 @@ async fn tcp(address: &str, socket_address: SocketAddr) -> Result<TcpStream, Pee
     Ok(stream)
 }
 
+async fn introduce_plain(
+    address: &str,
+    tcp: TcpStream,
+    hello: &Hello,
+) -> Result<(Stream, RemotePeer), PeerError> {
+    let socket = Socket::for_handshake(tcp);
+    let small_packets = socket.small_packets.clone();
+    introduce(address, socket, small_packets, hello).await
+}
+
 /// Upgrades a connection to the protocol between nodes.
 async fn introduce(
     address: &str,
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    small_packets: SmallPackets,
     hello: &Hello,
 ) -> Result<(Stream, RemotePeer), PeerError> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
@@ -240,6 +254,7 @@ async fn introduce(
             let upgraded = hyper::upgrade::on(response)
                 .await
                 .map_err(|e| handshake_error(address, &e))?;
+            small_packets.set(false);
             Ok((TokioIo::new(upgraded), peer))
         }
         Err(mut error) => {

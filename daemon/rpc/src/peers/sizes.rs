@@ -1,6 +1,6 @@
 //! Tells a path that loses large packets from a member that stalls, without a handshake.
 //!
-//! Lineages and certificates make a handshake larger than a packet, so it fails on both. Any HTTP response counts here,
+//! 0.7.0 and earlier answer a handshake in full-sized packets, so it fails on both. Any HTTP response counts here,
 //! and `/healthz` needs neither TLS nor a token.
 
 use std::{io, net::SocketAddr, time::Duration};

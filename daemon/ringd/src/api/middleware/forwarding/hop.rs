@@ -162,7 +162,10 @@ async fn connect(target: &Target) -> Result<Connected, String> {
         return start(tcp(address).await?, false).await;
     };
     match tls.connect(tcp(address).await?).await {
-        Ok(stream) => start(stream, true).await,
+        Ok(stream) => {
+            stream.get_ref().0.small_packets.set(false);
+            start(stream, true).await
+        }
         Err(error) => {
             let why = tls::cause(&error).ok_or_else(|| error.to_string())?;
             if tls.is_enforced() {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use ringd_rpc::small_packets::Socket;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -15,15 +16,15 @@ use tokio::{
 use tokio_rustls::server::TlsStream;
 
 #[derive(Clone)]
-pub struct SharedTls(Arc<Mutex<TlsStream<TcpStream>>>);
+pub struct SharedTls(Arc<Mutex<TlsStream<Socket>>>);
 
 impl SharedTls {
-    pub fn new(stream: TlsStream<TcpStream>) -> Self {
+    pub fn new(stream: TlsStream<Socket>) -> Self {
         Self(Arc::new(Mutex::new(stream)))
     }
 
     pub fn with_socket<T>(&self, look: impl FnOnce(&TcpStream) -> T) -> T {
-        look(self.0.lock().get_ref().0)
+        look(self.0.lock().get_ref().0.tcp())
     }
 }
 
