@@ -59,7 +59,7 @@ pub struct Handshake {
     /// Unique on this node.
     id: i64,
     name: String,
-    library: String,
+    pub library: String,
 }
 
 impl Handshake {

@@ -92,6 +92,15 @@ impl Keyspace {
         })
     }
 
+    /// What the clients of its database call a stored key.
+    pub fn name_of<'a>(&self, key: &'a Key) -> &'a str {
+        let numbered = key.as_str().strip_prefix(RESERVED_PREFIX);
+        match numbered.and_then(|rest| rest.split_once(':')) {
+            Some((_, name)) if self.abilities.has_databases => name,
+            _ => key.as_str(),
+        }
+    }
+
     pub fn check_size(&self, bytes: usize) -> Result<()> {
         let most = self.value_bytes_max;
         if bytes > most {

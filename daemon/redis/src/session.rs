@@ -210,13 +210,20 @@ impl<'a> Session<'a> {
     ) -> (&'static str, Action) {
         self.port.counts.commands.fetch_add(1, Relaxed);
         self.keyspace.abilities = abilities;
-        let (name, result) = match table::look_up(words) {
+        let (name, mut result) = match table::look_up(words) {
             Ok((name, arguments)) => (name, self.dispatch(name, arguments, login)),
             Err(error) => ("OTHER", Err(error)),
         };
-        match &mut self.transaction {
-            Some(open) => open.is_discarded |= result.is_err(),
-            None => self.handshake.tracking.note_command(name),
+        if let Some(open) = &mut self.transaction {
+            open.is_discarded |= result.is_err();
+        } else {
+            let work = match &result {
+                Ok(Action::Work(work)) => Some(work),
+                _ => None,
+            };
+            let (tracking, library) = (&mut self.handshake.tracking, &self.handshake.library);
+            let noted = tracking.note_command(name, work, library, &self.keyspace);
+            result = noted.and(result);
         }
         let action = match result {
             Ok(Action::Work(Work::Job(job))) if job.keys.is_empty() => {

@@ -41,6 +41,7 @@ AGED_SECONDS = 300
 # Long enough for Spring Boot to start beside all other drivers.
 TIMEOUT = 120
 CACHE_SECONDS = 20
+CACHED_KEYS = 20
 
 DRIVERS = {
     "python": [INSTALLED / "python/bin/python", "-B", HERE / "driver.py"],
@@ -234,6 +235,12 @@ def cache(first, second, _store, name):
             becomes(second, "", f"the second host still has the value after `{removal}`")
 
 
+def client_side_cache(first, second, store, name):
+    """A reply races with its invalidation, so one key may pass by chance."""
+    for number in range(CACHED_KEYS):
+        cache(first, second, store, f"{name}-{number}")
+
+
 def sha256(session_id):
     return hashlib.sha256(session_id.encode()).hexdigest()
 
@@ -328,9 +335,12 @@ CONSUMERS = {
         Consumer("go-redis-watch-lock", lock, database=1),
         Consumer("redigo-script-lock", lock),
         Consumer("rueidis-script-lock", lock, database=1),
-        Consumer("rueidis-cache", cache),
+        Consumer("rueidis-cache", client_side_cache),
+        Consumer("rueidis-static-ttl", client_side_cache, database=1),
+        Consumer("rueidisaside", client_side_cache),
         Consumer("valkey-go-script-lock", lock),
-        Consumer("valkey-go-cache", cache, database=1),
+        Consumer("valkey-go-cache", client_side_cache, database=1),
+        Consumer("valkey-go-static-ttl", client_side_cache),
     ],
     "java": [
         Consumer("spring-session-lettuce", session),
@@ -338,6 +348,8 @@ CONSUMERS = {
         Consumer("spring-session-indexed", session, needs="CONFIG, pub/sub and sets"),
         Consumer("spring-cache-lettuce", cache),
         Consumer("spring-cache-jedis", cache, database=1),
+        Consumer("lettuce-frontend", client_side_cache, needs="notifications of changed keys"),
+        Consumer("lettuce-frontend-optin", client_side_cache, needs="notifications of changed keys"),
         Consumer("shedlock-lettuce", lock),
         Consumer("shedlock-jedis", lock, database=1),
         Consumer("spring-lock-lettuce", lock),

@@ -195,31 +195,43 @@ fn commands_reply_as_redis_does() {
 }
 
 #[test]
-fn each_reply_that_a_client_caches_is_invalidated_at_once() {
+fn a_cached_read_is_invalidated_at_once_by_its_key_or_is_refused() {
+    const REFUSED: &str = "-ERR ringd does not support client-side caching of a read outside MULTI";
     let port = port();
-    for (lines, reply, is_invalidated) in [
-        ("GET k", "_", false),
-        ("CLIENT CACHING YES", "+OK", false),
-        ("CLIENT CACHING YES; GET k", "_", true),
-        ("CLIENT CACHING YES; CLIENT SETNAME a; GET k", "_", true),
-        ("CLIENT CACHING YES; GET k; GET k", "_", false),
-        ("CLIENT CACHING YES; MULTI; GET k", "+QUEUED", false),
+    for (lines, reply, keys) in [
+        ("", "+OK", None),
+        ("; GET k", REFUSED, None),
+        ("; HGETALL k", REFUSED, None),
+        ("; CLIENT SETINFO LIB-NAME Lettuce; GET k", REFUSED, None),
         (
-            "CLIENT CACHING YES; MULTI; PTTL k; GET k; EXEC",
-            "*2 :-2 _",
-            true,
+            "; CLIENT SETINFO LIB-NAME rueidis; GET k",
+            "_",
+            Some("*1 $1 k"),
         ),
-        ("CLIENT TRACKING OFF; CLIENT CACHING YES; GET k", "_", false),
-        ("HELLO 2; CLIENT CACHING YES; GET k", "$-1", false),
+        ("; GET k; GET k", "_", None),
+        ("; PING", "+PONG", None),
+        ("; SET k v", "+OK", Some("*1 $1 k")),
+        ("; MULTI; GET k", "+QUEUED", None),
+        ("; MULTI; PTTL k; GET k; EXEC", "*2 :-2 _", Some("*1 $1 k")),
+        (
+            "; MULTI; SELECT 1; GET a:b; EXEC",
+            "*2 +OK _",
+            Some("*1 $3 a:b"),
+        ),
+        ("; MULTI; EXEC", "*0", None),
+        ("; MULTI; GET k; DISCARD", "+OK", None),
+        ("; CLIENT TRACKING OFF; GET k", "_", None),
+        (
+            "; HELLO 2; CLIENT CACHING YES; MULTI; GET k; EXEC",
+            "*1 $-1",
+            None,
+        ),
     ] {
         let mut client = Client::new(&port);
         assert_eq!(client.call("HELLO 3; CLIENT TRACKING on optin"), "+OK");
-        let push = if is_invalidated {
-            " >2 $10 invalidate _"
-        } else {
-            ""
-        };
-        assert_eq!(client.call(lines), format!("{reply}{push}"), "{lines}");
+        let push = keys.map_or(String::new(), |keys| format!(" >2 $10 invalidate {keys}"));
+        let lines = format!("CLIENT CACHING YES{lines}");
+        assert_eq!(client.call(&lines), format!("{reply}{push}"), "{lines}");
     }
     for lines in [
         "CLIENT TRACKING ON OPTIN",

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	redigo "github.com/gomodule/redigo/redis"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+	"github.com/redis/rueidis/rueidisaside"
 	"github.com/valkey-io/valkey-go"
 )
 
@@ -91,6 +93,47 @@ func rueidisCache(url string) operations {
 			return value
 		},
 	}
+}
+
+// ToStaticTTL reads without a transaction.
+func rueidisStaticTTL(url string) operations {
+	client, cache := must(rueidis.NewClient(rueidis.MustParseURL(url))), rueidisCache(url)
+	cache["get"] = func(name string) string {
+		value, err := client.DoCache(ctx, client.B().Get().Key(name).Cache().ToStaticTTL(), ttl).ToString()
+		if !rueidis.IsRedisNil(err) {
+			check(err)
+		}
+		return value
+	}
+	return cache
+}
+
+func rueidisAside(url string) operations {
+	cache := must(rueidisaside.NewClient(rueidisaside.ClientOption{ClientOption: rueidis.MustParseURL(url)}))
+	load := func(_ context.Context, name string) (string, error) { return name, nil }
+	return operations{
+		"put":   func(name string) string { return must(cache.Get(ctx, ttl, name, load)) },
+		"evict": func(name string) string { return must("", cache.Del(ctx, name)) },
+		"get": func(name string) string {
+			value, err := cache.Get(ctx, ttl, name, nil)
+			if !rueidis.IsRedisNil(err) {
+				check(err)
+			}
+			return value
+		},
+	}
+}
+
+func valkeyStaticTTL(url string) operations {
+	client, cache := must(valkey.NewClient(valkey.MustParseURL(url))), valkeyCache(url)
+	cache["get"] = func(name string) string {
+		value, err := client.DoCache(ctx, client.B().Get().Key(name).Cache().ToStaticTTL(), ttl).ToString()
+		if !valkey.IsValkeyNil(err) {
+			check(err)
+		}
+		return value
+	}
+	return cache
 }
 
 func valkeyCache(url string) operations {

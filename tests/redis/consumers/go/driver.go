@@ -39,8 +39,11 @@ var consumers = map[string]struct {
 	"redigo-script-lock":    {"gomodule/redigo", redigoLock},
 	"rueidis-script-lock":   {"redis/rueidis", rueidisLock},
 	"rueidis-cache":         {"redis/rueidis", rueidisCache},
+	"rueidis-static-ttl":    {"redis/rueidis", rueidisStaticTTL},
+	"rueidisaside":          {"redis/rueidis/rueidisaside", rueidisAside},
 	"valkey-go-script-lock": {"valkey-io/valkey-go", valkeyLock},
 	"valkey-go-cache":       {"valkey-io/valkey-go", valkeyCache},
+	"valkey-go-static-ttl":  {"valkey-io/valkey-go", valkeyStaticTTL},
 }
 
 var (

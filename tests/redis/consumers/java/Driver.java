@@ -47,6 +47,8 @@ public class Driver {
             entry("spring-cloud-gateway", spring("spring-cloud-gateway-server-webflux", "lettuce", Spring::gatewayLimiter)),
             entry("bucket4j-lettuce", new Consumer("bucket4j_jdk17-lettuce", Plain::bucket4jOnLettuce)),
             entry("bucket4j-jedis", new Consumer("bucket4j_jdk17-jedis", Plain::bucket4jOnJedis)),
+            entry("lettuce-frontend", new Consumer("lettuce-core", url -> Plain.cacheFrontend(url, false))),
+            entry("lettuce-frontend-optin", new Consumer("lettuce-core", url -> Plain.cacheFrontend(url, true))),
             entry("redisson-lock", new Consumer("redisson", Plain::redissonLock)),
             entry("redisson-limiter", new Consumer("redisson", Plain::redissonLimiter)),
             entry("jedis-script-lock", new Consumer("jedis", Plain::jedisScriptLock)),
@@ -61,7 +63,7 @@ public class Driver {
     }
 
     static String version(String jar) {
-        var name = Pattern.compile(File.separator + jar + "-([0-9.]+)\\.jar");
+        var name = Pattern.compile(File.separator + jar + "-([0-9.]+)(\\.RELEASE)?\\.jar");
         return name.matcher(System.getProperty("java.class.path")).results().findFirst().orElseThrow().group(1);
     }
 

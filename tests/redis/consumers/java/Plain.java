@@ -11,10 +11,15 @@ import io.github.bucket4j.distributed.ExpirationAfterWriteStrategy;
 import io.github.bucket4j.distributed.proxy.ProxyManager;
 import io.github.bucket4j.redis.jedis.Bucket4jJedis;
 import io.github.bucket4j.redis.lettuce.Bucket4jLettuce;
+import io.lettuce.core.TrackingArgs;
+import io.lettuce.core.support.caching.CacheAccessor;
+import io.lettuce.core.support.caching.ClientSideCaching;
 import java.net.URI;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.UUID;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiPredicate;
 import org.redisson.Redisson;
@@ -43,6 +48,22 @@ class Plain {
     static Map<String, Operation> bucket4j(ProxyManager<byte[]> buckets) {
         var limits = BucketConfiguration.builder().addLimit(limit -> limit.capacity(LIMIT).refillGreedy(LIMIT, TTL)).build();
         return Map.of("hit", name -> buckets.getProxy(name.getBytes(), () -> limits).tryConsume(1));
+    }
+
+    static Map<String, Operation> cacheFrontend(String url, boolean isOptIn) {
+        var connection = io.lettuce.core.RedisClient.create(url).connect();
+        var tracking = TrackingArgs.Builder.enabled();
+        var local = CacheAccessor.forMap(new ConcurrentHashMap<String, String>());
+        var frontend = ClientSideCaching.enable(local, connection, isOptIn ? tracking.optin() : tracking);
+        return Map.of(
+                "put", name -> connection.sync().set(name, name),
+                "evict", name -> connection.sync().del(name),
+                "get", name -> {
+                    if (isOptIn) {
+                        connection.sync().clientCaching(true);
+                    }
+                    return Objects.toString(frontend.get(name), "");
+                });
     }
 
     static RedissonClient redisson(String url) {
