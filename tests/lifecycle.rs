@@ -14,6 +14,7 @@ mod old_disk;
 mod old_machines;
 mod orders;
 mod restart_cures;
+mod restart_forms;
 mod restart_unnoticed;
 mod rolling;
 mod same_directory;

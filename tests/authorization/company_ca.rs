@@ -203,3 +203,21 @@ async fn an_expired_root_and_an_expired_token_in_use_are_named() {
     let line = "ringd_token_expiry_seconds{token=\"shop\"} 1609459200\n";
     assert!(metrics().await.contains(line));
 }
+
+#[tokio::test]
+#[ignore = "needs openssl"]
+async fn a_clean_restart_with_new_processes_changes_the_issuing_ca_of_all_nodes() {
+    let company = Company::new(2);
+    let mut cluster = company.start().await;
+    company.install("tls.crt", "of-new.crt new.crt");
+    company.install("tls.key", "of-new.key");
+    let ca = format!("--ca-file={}", company.files.path("certs/ca.crt").display());
+    let token = format!(
+        "--token-file={}",
+        company.files.path("admin.token").display()
+    );
+    let restart = ["restart", "--clean", "--processes", "--yes", &ca, &token];
+    let ended = ringmaster(&endpoints(&cluster), &restart).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    cluster.agree().await;
+}

@@ -104,6 +104,11 @@ pub fn restarts_for_settings(node: &NodeStatus) -> bool {
     own.and_then(|own| own.replaces_process.as_deref()) == Some("the settings have changed")
 }
 
+/// Whether a node refuses to restart only because the others do not trust its new certificate.
+pub fn refuses_for_new_ca(refusal: &str) -> bool {
+    refusal.contains("tls.crt is from a new issuing CA")
+}
+
 /// The end of a node's refusal to move during a procedure or a merge.
 pub const RESTART_ALONE: &str = ", with `ringmaster restart NODE`";
 

@@ -10,6 +10,7 @@ mod canary;
 mod clean;
 pub mod merge_first;
 mod outage;
+mod preflight;
 mod rolling;
 mod watchdog;
 
@@ -210,20 +211,24 @@ impl Runner {
         self.record.finish(outcome).await
     }
 
-    /// Makes this the only procedure that can give orders to `nodes`, which are in starting order.
-    async fn take_lease(&mut self, nodes: &[Target]) -> Result<(), Stop> {
-        let (taken, step) = match &self.job {
-            Job::Clean(_) | Job::Rolling | Job::Upgrade => (None, 0),
-            Job::Finish(taken) | Job::Abort(taken) => (Some(taken.id.clone()), taken.step),
-        };
-        let procedure = Procedure {
+    fn procedure(&self, nodes: &[Target], step: usize) -> Procedure {
+        Procedure {
             id: format!("{:032x}", rand::random::<u128>()),
             kind: self.job.kind(),
             operator: operator(),
             step,
             title: "preflight".to_owned(),
             nodes: nodes.iter().map(|t| t.id.clone()).collect(),
+        }
+    }
+
+    /// Makes this the only procedure that can give orders to `nodes`, which are in starting order.
+    async fn take_lease(&mut self, nodes: &[Target]) -> Result<(), Stop> {
+        let (taken, step) = match &self.job {
+            Job::Clean(_) | Job::Rolling | Job::Upgrade => (None, 0),
+            Job::Finish(taken) | Job::Abort(taken) => (Some(taken.id.clone()), taken.step),
         };
+        let procedure = self.procedure(nodes, step);
         self.record.set_procedure(procedure.id.clone());
         let lease = Lease::begin(&self.client, procedure, nodes.to_vec(), taken).await;
         let (lease, renewals) = lease.map_err(Stop::Failed)?;

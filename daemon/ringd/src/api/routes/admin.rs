@@ -11,7 +11,8 @@ use ringd_node::{
     Node, SharedNode,
     config::seeds,
     lifecycle::{
-        driver,
+        driver, inspect,
+        preflight::{self, RestartKind},
         state::{Command, Effect, Refusal},
         ticket::StandbyTicket,
     },
@@ -23,6 +24,7 @@ use ringmaster_shared::{
         ADOPT_PEERS_MAX, AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder,
         RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
     },
+    api::procedure::ProcedureKind,
     error::ErrorCode,
     event::AdminCommand,
 };
@@ -89,6 +91,13 @@ pub async fn restart(
     OptionalBody(order): OptionalBody<RestartOrder>,
 ) -> Accepted {
     let is_of_procedure = procedure::admit(&node, &headers)?;
+    let kind = node.leases.status().map(|held| held.procedure.kind);
+    if order.check_only && kind == Some(ProcedureKind::CleanRestart) {
+        let check = inspect::check(&node, &api.program).await;
+        preflight::restart(&check, RestartKind::Clean)
+            .map_err(|why| conflict(&node, Refusal::KeepsRunning(why)))?;
+        return Ok(done(&node, StatusCode::OK, "could restart"));
+    }
     if order.check_only {
         let tested = driver::command(
             &node,

@@ -237,6 +237,12 @@ impl Runner {
     /// No node stops before all have finished their requests, which need the other replicas.
     async fn stop_all(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
         let orders = self.orders()?;
+        // for the nodes that hold their requests, `quiesce` is the test
+        let mut others = plan.order.clone();
+        others.retain(|t| !plan.holding.contains(t));
+        let tested = self.test_restarts(&orders, &others).await;
+        tested.map_err(|(target, error)| failure(target, &error))?;
+
         let all = || plan.order.iter().map(|target| &target.id);
         self.record.advance(all(), Move::Begins(Stage::Standby));
         self.quiesced.clone_from(&plan.holding);
@@ -254,9 +260,8 @@ impl Runner {
             self.record.writes_are_refused(Instant::now());
         }
         // a node that has not quiesced may still refuse, and the others should then not have stopped
-        let others = plan.order.iter().filter(|t| !plan.holding.contains(t));
         let order = standby();
-        for group in others.map(std::slice::from_ref).chain([&plan.holding[..]]) {
+        for group in others.chunks(1).chain([&plan.holding[..]]) {
             self.check()?;
             // recorded first: a node may get the order although its answer is lost
             self.sent.extend(group.iter().map(|t| t.id.clone()));

@@ -1,9 +1,9 @@
-//! Merges the clusters of a split brain before their clean restart. No lease is held yet, because it forbids a merge.
+//! Merges the clusters of a split brain before their clean restart. No lease is held meanwhile, because it forbids a merge.
 
 use std::time::{Duration, Instant};
 
 use ringmaster_client::{Client, Error as ClientError};
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::health::StatusResponse, id::NodeId};
 
 use super::{Runner, Stop};
 use crate::{
@@ -27,11 +27,12 @@ use crate::{
 };
 
 /// Asks all members of all clusters. A merge cannot be undone, so it is refused if the restart could not follow.
+/// Also returns the address and status of each node.
 pub async fn plan(
     client: &Client,
     sides: &Sides,
     waits: impl FnMut(&str),
-) -> Result<merge::Plan, Refusal> {
+) -> Result<(merge::Plan, Vec<(String, StatusResponse)>), Refusal> {
     let refusal = |error: ClientError| Refusal(error.to_string());
     let clients = client.clone().into();
     let survey = merge::survey_whole(&clients, sides)
@@ -61,13 +62,23 @@ pub async fn plan(
     }
     readiness::check(&clients, &sides.into, &survey, &plan, waits).await?;
     readiness::check_all_paths(&clients, &sides.into, &survey, &plan).await?;
-    Ok(plan)
+    let kept = cluster
+        .all_answers()
+        .map(|(at, own)| (at.to_owned(), own.clone()));
+    let losing = survey
+        .losing
+        .into_iter()
+        .map(|node| (node.endpoint, node.status));
+    Ok((plan, kept.chain(losing).collect()))
 }
 
 impl Runner {
     /// Returns what was merged, when the remaining cluster is ready for its restart.
     pub(super) async fn merge_first(&mut self, sides: &Sides) -> Result<String, Stop> {
-        let mut plan = plan(&self.client, sides, |why| self.record.log(why)).await?;
+        let (mut plan, all) = plan(&self.client, sides, |why| self.record.log(why)).await?;
+        for (at, own) in &all {
+            self.test_before_merge(at, own).await?;
+        }
         let nodes: Vec<NodeId> = plan.pending().cloned().collect();
         self.record.lay_out(nodes.clone(), vec!["merge".to_owned()]);
         self.open(0).await?;

@@ -3,7 +3,6 @@
 
 use std::time::Instant;
 
-use futures_util::future::join_all;
 use ringmaster_client::{Client, admin::Order};
 use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
 
@@ -47,10 +46,11 @@ impl Runner {
         let nodes = order.iter().map(|t| t.id.clone()).collect();
         self.record.lay_out_lanes(self.job.kind(), nodes, titles);
         self.record.open(0);
-        let tested = self
-            .test_restarts(order.get(done..).unwrap_or_default())
-            .await;
-        tested.inspect_err(|_| self.record.mark_refused())?;
+        let remaining = order.get(done..).unwrap_or_default();
+        if let Err((_, error)) = self.test_restarts(&self.orders()?, remaining).await {
+            self.record.mark_refused();
+            return Err(error.into());
+        }
         self.record.close(StepState::Done, detail);
         let everyone = snapshot.targets.iter();
         let everyone: Vec<String> = everyone.map(|t| t.address.clone()).collect();
@@ -89,28 +89,6 @@ impl Runner {
             tokio::time::sleep(left.min(POLL_MAX)).await;
         }
         self.record.met();
-        Ok(())
-    }
-
-    /// Fails if a node could not start again, before any node restarts.
-    async fn test_restarts(&self, targets: &[Target]) -> Result<(), Stop> {
-        let orders = self.orders()?;
-        let test = Order::Restart(RestartOrder {
-            check_only: true,
-            ..RestartOrder::default()
-        });
-        let answers = join_all(
-            targets
-                .iter()
-                .map(|target| target.node(&orders).order(&test)),
-        );
-        for answer in answers.await {
-            match answer {
-                // if such a node does not return, the restart stops before the next one
-                Err(error) if error.is_unsupported() => {}
-                answer => drop(answer?),
-            }
-        }
         Ok(())
     }
 
