@@ -7,6 +7,7 @@ mod damaged_node;
 mod departed;
 mod from_files;
 mod held_requests;
+mod host_names;
 mod new_settings;
 mod next_start;
 mod no_request_lost;

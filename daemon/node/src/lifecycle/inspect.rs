@@ -100,14 +100,23 @@ async fn leads_to_node(node: &Node, next: &Start) -> bool {
     );
     let is_loopback = |all: &[SocketAddr]| all.iter().all(|at| at.ip().is_loopback());
     let others = other_members(node);
-    if others.contains(&next.advertise)
-        || (!others.is_empty() && is_loopback(&new) && !is_loopback(&old))
-    {
+    if others.contains(&next.advertise) {
         return false;
+    }
+    if !others.is_empty() && is_loopback(&new) && !is_loopback(&old) {
+        // Debian resolves the machine's own name to 127.0.1.1, but other machines get its public address
+        return is_machine_name(&next.advertise) && new.iter().any(|at| at.port() == next.port);
     }
     new.iter()
         .any(|at| seeds::leads_here(*at, next.bind, next.port))
         || TcpStream::connect(&new[..]).await.is_ok()
+}
+
+/// Whether the host of `HOST:PORT` is a name that other machines may resolve differently.
+fn is_machine_name(address: &str) -> bool {
+    let mut labels = address.split(['.', ':']);
+    address.parse::<SocketAddr>().is_err()
+        && !labels.any(|label| label.eq_ignore_ascii_case("localhost"))
 }
 
 /// See [`Check::has_replicas`]. The node asks again when it has stopped. So of several nodes that leave their directories
