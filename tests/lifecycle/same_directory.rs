@@ -16,7 +16,7 @@ use test_support::{
     node::copy_dir,
     port::free_port,
     process,
-    released::{LATEST, V0_5_0},
+    released::{V0_5_0, V0_6_0},
     restarts::same_cluster_with_data,
 };
 
@@ -36,10 +36,9 @@ impl Scripted {
         cluster.install(ringd);
         cluster.prepare(1);
         let dir = cluster.data_dir(0).with_file_name("site");
-        for name in ["first", "second", "conf", "new-conf"] {
+        fs::create_dir_all(dir.join("second")).expect("created");
+        for name in ["conf", "new-conf", "first/conf"] {
             fs::create_dir_all(dir.join(name)).expect("created");
-        }
-        for name in ["conf", "new-conf"] {
             fs::write(dir.join(name).join("ringd.toml"), "data_dir = 'state'").expect("written");
         }
         let script = format!(
@@ -99,8 +98,9 @@ async fn a_piped_config_file_lasts_across_restarts() {
 
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn an_upgrade_is_refused_if_the_old_version_cannot_pass_its_piped_settings_on() {
-    let mut node = Scripted::new(&LATEST.programs().ringd);
+async fn earlier_release_an_upgrade_is_refused_if_the_old_version_cannot_pass_its_piped_settings_on()
+ {
+    let mut node = Scripted::new(&V0_6_0.programs().ringd);
     node.start(r#"exec "$ringd" "$@" --config <(echo 'zone = "piped"')"#)
         .await;
     install(&binaries().ringd, node.cluster.nodes[0].program());
@@ -128,7 +128,7 @@ async fn a_file_without_its_data_dir_moves_no_node() {
 #[tokio::test]
 async fn a_new_relative_directory_is_left_behind_by_no_other_working_directory_or_file() {
     let mut node = Scripted::new(&binaries().ringd);
-    node.start_in("first", "conf").await;
+    node.start_in("first", "first/conf").await;
     write(&node.cluster.api(0), "kept").await;
     node.cluster.nodes[0].stop().await;
     let check = |working_dir: &str, config: &str| {
@@ -153,7 +153,7 @@ async fn a_new_relative_directory_is_left_behind_by_no_other_working_directory_o
     assert_eq!(check("first", "ringd.toml"), Some(2));
     assert_eq!(check("first", "../other.toml"), Some(0));
     assert_eq!(check("clone", "../new-conf/ringd.toml"), Some(0));
-    node.start_in("second", "conf").await;
+    node.start_in("second", "first/conf").await;
     node.has_key().await;
 }
 
@@ -165,9 +165,9 @@ async fn a_link_hides_neither_a_wipe_nor_the_directory_of_another_file() {
     for is_wiped in [false, true] {
         node.cluster.nodes[0].stop().await;
         if is_wiped {
-            fs::remove_dir_all(node.dir.join("conf/state")).expect("removed");
+            fs::remove_dir_all(node.dir.join("first/conf/state")).expect("removed");
         }
-        node.start_in("first", "conf").await;
+        node.start_in("first", "first/conf").await;
         assert_eq!(node.cluster.api(0).value("own").await.expect("read"), None);
         write(&node.cluster.api(0), "own").await;
     }
@@ -179,7 +179,7 @@ async fn a_link_hides_neither_a_wipe_nor_the_directory_of_another_file() {
 #[tokio::test]
 async fn a_link_leads_no_node_to_its_namesake_in_another_cluster() {
     let mut node = Scripted::new(&binaries().ringd);
-    node.start_in("first", "conf").await;
+    node.start_in("first", "first/conf").await;
     write(&node.cluster.api(0), "kept").await;
     let mut namesake = Scripted::new(&binaries().ringd);
     let script = format!(
@@ -191,6 +191,19 @@ async fn a_link_leads_no_node_to_its_namesake_in_another_cluster() {
     assert_eq!(found.expect("read"), None);
     // 0.6.0 and a script that copies it would take that for the data directory
     assert!(!node.dir.join("first/state").is_symlink());
+}
+
+#[tokio::test]
+async fn each_config_file_outside_the_working_directory_begins_a_new_node() {
+    let mut node = Scripted::new(&binaries().ringd);
+    for config_dir in ["conf", "new-conf"] {
+        node.start_in("second", config_dir).await;
+        assert_eq!(node.cluster.api(0).value("own").await.expect("read"), None);
+        write(&node.cluster.api(0), "own").await;
+        node.cluster.nodes[0].stop().await;
+    }
+    let left = fs::read_dir(node.dir.join("second")).expect("listed");
+    assert_eq!(left.count(), 0);
 }
 
 #[tokio::test]
@@ -220,7 +233,7 @@ async fn nodes_with_one_relative_path_share_a_file_or_a_working_directory() {
 #[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn earlier_release_a_rollback_that_would_look_elsewhere_is_refused() {
-    let mut node = Scripted::new(&LATEST.programs().ringd);
+    let mut node = Scripted::new(&V0_6_0.programs().ringd);
     node.start_in("first", "conf").await;
     write(&node.cluster.api(0), "kept").await;
     install(&binaries().ringd, node.cluster.nodes[0].program());

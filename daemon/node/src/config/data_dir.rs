@@ -4,8 +4,8 @@
 //! directory, so the node looks there first.
 //!
 //! A start script may write its config file to a new place each time, and then means the earlier directory. A test
-//! fixture does the same, and means a new one. So a new directory gets a link in the working directory, and a start that
-//! would leave it behind is refused. No node opens a directory through that link.
+//! fixture does the same outside its working directory, and means a new one. So a new directory below the working directory
+//! gets a link there, and a start that would leave it behind is refused. No node opens a directory through that link.
 
 use std::{
     fs, io,
@@ -42,11 +42,12 @@ pub struct Location {
 }
 
 impl Location {
-    /// Links a new directory into the working directory. Call it when `dir` exists.
+    /// Links a new directory into the working directory, if it is below that. Call it when `dir` exists.
     pub fn create_link(&self, dir: &Path) {
         let (link, working_dir) = (&self.link, std::env::current_dir().unwrap_or_default());
         // a supervisor has chosen `/`
-        if !self.is_new || working_dir.parent().is_none() || !is_writable(&working_dir) {
+        let is_below = dir.starts_with(&working_dir) && working_dir.parent().is_some();
+        if !self.is_new || !is_below || !is_writable(&working_dir) {
             return;
         }
         let create = || -> io::Result<()> {
