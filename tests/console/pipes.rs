@@ -269,11 +269,12 @@ async fn no_archive_is_cut_off_and_no_input_is_misread_in_silence() {
     }
     for verb in ["import - --yes", "put --batch -", "open /dev/stdin"] {
         for input in ["", "\\n", " \\r\\n"] {
-            cases.push((
-                format!("printf '{input}' | ringmaster {verb}"),
-                1,
-                "ringmaster: ",
-            ));
+            let (code, cause) = if verb.starts_with("import") && !input.is_empty() {
+                (0, "has no keys")
+            } else {
+                (1, "ringmaster: ")
+            };
+            cases.push((format!("printf '{input}' | ringmaster {verb}"), code, cause));
         }
     }
     for (script, code, cause) in cases {

@@ -46,6 +46,9 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
         off_thread(move || Input::read(&file, rules)).await?
     };
     let is_whole = report_skipped(&skipped);
+    if input.keys() == 0 {
+        report!("warning: the input has no keys to import");
+    }
     let cluster = Cluster::connect(client, notice).await?;
     let plan = Plan {
         overwrite: args.overwrite,

@@ -107,6 +107,8 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
     // a pipe may deliver any part of the beginning
     let mut head = Vec::new();
     (&mut *text).take(HEAD_BYTES).read_to_end(&mut head)?;
+    // what a failed export leaves in a pipe
+    ensure!(!head.is_empty(), "it is empty");
     let head = strip_bom(&head);
     check_format(head)?;
     let text = head.chain(text);
@@ -114,10 +116,7 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
         if let Some(source) = Source::of(head) {
             return foreign::convert(source, text, rules, add);
         }
-        let mut lines = Lines::new(text, name.to_owned()).peekable();
-        // what a failed export leaves in a pipe
-        ensure!(lines.peek().is_some(), "it is empty");
-        lines.try_for_each(|entry| add(entry?))?;
+        Lines::new(text, name.to_owned()).try_for_each(|entry| add(entry?))?;
         Ok(Skipped::default())
     })
 }
