@@ -133,6 +133,11 @@ async fn fails((rule, story, fault): (&str, &str, &str)) {
         !has_passed && report.contains(&format!(" {rule}: ")),
         "{fault}: {report}"
     );
+    for file in dir.path().read_dir().expect("listed") {
+        let name = file.expect("an entry").file_name();
+        let name = name.to_string_lossy();
+        assert!(!name.contains(':'), "a workflow could not upload {name}");
+    }
 }
 
 #[tokio::test]

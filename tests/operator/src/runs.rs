@@ -132,9 +132,10 @@ impl Runs {
             choices: story.choices.iter().take(1).copied().collect(),
             ..story.clone()
         };
-        let path = self
-            .transcripts
-            .join(name.to_string().replace(" | ", " from ").replace(' ', "_"));
+        let name = name.to_string().replace(" | ", " from ").replace(' ', "_");
+        // `upload-artifact` rejects these in a file name
+        let name = name.replace([':', '"', '<', '>', '|', '*', '?'], "-");
+        let path = self.transcripts.join(name);
         let root = tempfile::tempdir().expect("a temporary directory");
         let Programs {
             ringd,
