@@ -24,9 +24,14 @@ pub fn forbid_syncs() {
     RUNS_TASKS.set(true);
 }
 
+/// Whether this thread serves requests or gossip.
+pub fn runs_tasks() -> bool {
+    RUNS_TASKS.get()
+}
+
 /// Ends a debug build if this thread must not wait for a sync. A panic would end only one task, unseen by most tests.
 pub(crate) fn check_thread() {
-    if cfg!(debug_assertions) && RUNS_TASKS.get() {
+    if cfg!(debug_assertions) && runs_tasks() {
         eprintln!(
             "a thread that serves requests waits for a sync:\n{}",
             Backtrace::force_capture()

@@ -194,7 +194,11 @@ impl LocalReplica {
             Request::PromiseAll { round } => {
                 // only a merge sends it, from before its first record until its last
                 self.incoming_merge.note(self.grace_ms);
-                self.store.journals().note_merge();
+                self.off_thread(|store| {
+                    store.journals().note_merge();
+                    Ok(Response::Done)
+                })
+                .await?;
                 self.promise_all(epoch, round).await
             }
             Request::Merge { entries, issued } => self.merge(epoch, entries, issued).await,
@@ -437,8 +441,7 @@ impl LocalReplica {
     where
         F: FnOnce(&Store) -> Result<Response, StorageError> + Send + 'static,
     {
-        let store = self.store.clone();
-        match tokio::task::spawn_blocking(move || read(&store)).await {
+        match self.store.off_thread(read).await {
             Ok(answer) => Ok(answer?),
             Err(_) => Err(refusal(
                 RefusalCode::Storage,

@@ -1,6 +1,6 @@
 //! The result types of the engine.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use ringmaster_shared::{api::versions::JournalStatus, clock::Hlc, key::Key, version::Record};
 use thiserror::Error;
@@ -21,6 +21,8 @@ pub enum StorageError {
     /// Issued at or before the partition's tombstone GC watermark: it could resurrect deleted keys.
     #[error("issued before the tombstone GC watermark of its partition")]
     Stale { watermark: Hlc },
+    #[error("a read is waiting for a stalled write; check the disk")]
+    Stalled,
     #[error("cannot read {what}: {why}")]
     Read { what: String, why: String },
     #[error("cannot open the store in {path}: {why}")]
@@ -70,6 +72,8 @@ pub struct StoreStats {
     pub log_sync_us: u64,
     /// The mean of the latest ones; `None` if there were none in the last seconds.
     pub recent_sync_us: Option<u32>,
+    /// How long the current write has waited for the disk.
+    pub write_wait: Duration,
     /// Entries appended so far.
     pub log_records: u64,
     /// Why the store is read-only, if it is.

@@ -434,6 +434,11 @@ impl Committer {
     }
 
     fn append(&mut self, ops: &[LogOp]) -> Result<u64, CommitFailure> {
+        let core = Arc::clone(&self.parts.core);
+        core.stalls.log.during(|| self.write_and_sync(ops))
+    }
+
+    fn write_and_sync(&mut self, ops: &[LogOp]) -> Result<u64, CommitFailure> {
         self.replace_lost_segment()?;
         let before = self.parts.core.last_lsn.load(Ordering::Acquire);
         self.parts

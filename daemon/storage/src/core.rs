@@ -18,6 +18,7 @@ use std::{
     },
 };
 
+use ringd_base::durable::runs_tasks;
 use ringmaster_shared::{
     clock::Hlc,
     id::PartitionId,
@@ -41,6 +42,7 @@ use super::{
     proposals::Proposals,
     rare_keys::RareKeys,
     record::{Brief, Meta},
+    stalls::Stalls,
     summary::{self, Summary},
     table::{Table, TableError},
 };
@@ -71,6 +73,7 @@ pub(super) struct Core {
     pub hint_bytes_max: u64,
     pub log_syncs: AtomicU64,
     pub sync_times: SyncTimes,
+    pub stalls: Stalls,
     /// The last synced entry of the log.
     pub last_lsn: AtomicU64,
     pub log_records: AtomicU64,
@@ -138,6 +141,7 @@ impl Core {
             hint_bytes_max: config.hint_bytes_max,
             log_syncs: AtomicU64::new(0),
             sync_times: SyncTimes::default(),
+            stalls: Stalls::new(),
             last_lsn: AtomicU64::new(0),
             log_records: AtomicU64::new(0),
             log_bytes: AtomicU64::new(0),
@@ -163,7 +167,13 @@ impl Core {
     pub fn note_unreadable(&self) {
         if !self.unreadable.swap(true, Ordering::AcqRel) {
             // without a sync, because a request may have found the damage; the next checkpoint makes it durable
-            drop(std::fs::remove_file(summary::path(&self.dir)));
+            let path = summary::path(&self.dir);
+            let remove = move || drop(std::fs::remove_file(path));
+            if runs_tasks() {
+                tokio::task::spawn_blocking(remove);
+            } else {
+                remove();
+            }
         }
     }
 
@@ -441,9 +451,15 @@ impl Core {
         StorageError::Poisoned(why.to_owned())
     }
 
+    /// Updates the sizes in [`Self::stats`]. Blocking.
+    pub fn measure_size(&self) {
+        self.size.measure(&self.dir, &self.table);
+    }
+
+    /// It does no I/O.
     pub fn stats(&self) -> StoreStats {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let size = self.size.get(&self.dir, &self.table);
+        let size = self.size.get();
         StoreStats {
             keys: self.keys_in().fold(0, u64::wrapping_add),
             expiring_keys: self.expiring_in.iter().map(get).fold(0, u64::wrapping_add),
@@ -456,6 +472,7 @@ impl Core {
             log_syncs: get(&self.log_syncs),
             log_sync_us: self.sync_times.total_us(),
             recent_sync_us: self.sync_times.recent_us(),
+            write_wait: self.stalls.write_wait(),
             log_records: get(&self.log_records),
             // the disk fields come from the guard
             ..StoreStats::default()

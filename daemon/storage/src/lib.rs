@@ -39,6 +39,7 @@ pub mod salvage;
 mod scan;
 mod sizes;
 mod space;
+mod stalls;
 mod summary;
 mod table;
 #[cfg(any(test, feature = "test-hooks"))]

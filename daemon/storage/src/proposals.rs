@@ -267,7 +267,7 @@ impl Store {
 
     /// The open proposal of a key. To learn whether it is decided, read the record **afterwards**.
     pub fn proposal(&self, key: &Key) -> Result<Option<Proposal>, StorageError> {
-        self.read(self.core()?.proposal(key))
+        self.unless_stalled(key, |store, key| store.read(store.core()?.proposal(key)))
     }
 
     pub fn has_proposal(&self, key: &Key) -> bool {

@@ -1,5 +1,5 @@
 //! Reads of records, pages and digests. They run on the caller's thread, straight on the table, and see
-//! only synced data.
+//! only synced data. Request threads may call only those that handle [stalls](crate::stalls).
 
 use ringmaster_shared::{
     id::PartitionId,
@@ -71,11 +71,15 @@ impl Store {
     }
 
     pub fn get(&self, key: &Key) -> Result<Option<Record>, StorageError> {
-        self.read_of(key, self.core()?.record(key))
+        self.unless_stalled(key, |store, key| {
+            store.read_of(key, store.core()?.record(key))
+        })
     }
 
     pub fn version(&self, key: &Key) -> Result<Option<RecordVersion>, StorageError> {
-        self.read_of(key, self.core()?.version(key))
+        self.unless_stalled(key, |store, key| {
+            store.read_of(key, store.core()?.version(key))
+        })
     }
 
     fn read_of<T>(&self, key: &Key, found: Result<T, TableError>) -> Result<T, StorageError> {

@@ -263,6 +263,18 @@ impl Store {
         after: Option<&Key>,
         limit: usize,
     ) -> Result<PendingHintPage, StorageError> {
+        let start = (target.clone(), after.cloned());
+        self.unless_stalled(&start, move |store, (target, after)| {
+            store.read_hints(target, after.as_ref(), limit)
+        })
+    }
+
+    fn read_hints(
+        &self,
+        target: &NodeId,
+        after: Option<&Key>,
+        limit: usize,
+    ) -> Result<PendingHintPage, StorageError> {
         let core = self.core()?;
         let prefix = hints::item_prefix(target);
         let mut page = PendingHintPage::default();

@@ -48,6 +48,7 @@ pub(super) fn start(
         checkpointer.ask();
     }
     core.log_bytes.store(log.files().bytes(), Ordering::Relaxed);
+    core.measure_size();
     let compactor = Arc::new(Compactor::new(
         Arc::clone(core),
         Arc::clone(guard),
@@ -88,11 +89,20 @@ pub(super) fn start(
     };
     let watching = {
         let (guard, tidy) = (Arc::clone(guard), Arc::clone(&checkpointer));
+        let shared = Arc::clone(core);
         let work = move || {
             guard.watch(|change| {
-                if change == Change::BecameReadOnly {
+                if change == Some(Change::BecameReadOnly) {
                     tidy.ask();
                 }
+                // sled does not survive a write that finds the disk full
+                if guard.is_roomy() {
+                    shared
+                        .stalls
+                        .table
+                        .during(|| shared.table.db.write_buffer());
+                }
+                shared.measure_size();
             });
         };
         spawn("storage-space", core, work, || {})?

@@ -32,11 +32,16 @@ pub(super) struct Size {
 pub(super) struct SizeCache(Mutex<Option<(Instant, Size)>>);
 
 impl SizeCache {
-    /// The size of the store in `dir`. What cannot be measured keeps its last value.
-    pub fn get(&self, dir: &Path, table: &Table) -> Size {
-        let mut cached = self.0.lock();
-        let last = match cached.clone() {
-            Some((at, size)) if at.elapsed() < TTL => return size,
+    pub fn get(&self) -> Size {
+        let cached = self.0.lock().clone();
+        cached.map(|(_, size)| size).unwrap_or_default()
+    }
+
+    /// Measures the store in `dir`. What cannot be measured keeps its last value. A stalled rename blocks this,
+    /// because it holds the kernel's lock of its directory.
+    pub fn measure(&self, dir: &Path, table: &Table) {
+        let last = match self.0.lock().clone() {
+            Some((at, _)) if at.elapsed() < TTL => return,
             stale => stale.map(|(_, size)| size).unwrap_or_default(),
         };
         let size = Size {
@@ -44,8 +49,7 @@ impl SizeCache {
             taken: taken(dir, table).unwrap_or(last.taken),
             only_copy: only_copy(dir),
         };
-        *cached = Some((Instant::now(), size.clone()));
-        size
+        *self.0.lock() = Some((Instant::now(), size));
     }
 }
 

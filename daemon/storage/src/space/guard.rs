@@ -55,6 +55,7 @@ pub fn is_full(e: &io::Error) -> bool {
 pub(crate) struct Guard {
     dir: PathBuf,
     limits: SpaceLimits,
+    /// Held while the ballast is written.
     state: Mutex<SpaceState>,
     /// Copies of the state, for reads without a lock.
     read_only: AtomicBool,
@@ -63,6 +64,7 @@ pub(crate) struct Guard {
     times_read_only: AtomicU64,
     free: AtomicU64,
     spare: AtomicU64,
+    ballast: AtomicU64,
     /// Whether the last check found plenty of space.
     roomy: AtomicBool,
     /// Bytes that the committer has written since then.
@@ -122,6 +124,7 @@ impl Guard {
             times_read_only: AtomicU64::new(0),
             free: AtomicU64::new(u64::MAX),
             spare: AtomicU64::new(0),
+            ballast: AtomicU64::new(0),
             roomy: AtomicBool::new(false),
             written: AtomicU64::new(0),
             taken: AtomicU64::new(0),
@@ -235,6 +238,7 @@ impl Guard {
             state.noise = 0;
         }
         state.ballast = allocated(&path).max(state.noise);
+        self.ballast.store(state.ballast, Ordering::Relaxed);
     }
 
     fn make(&self, state: &mut SpaceState, bytes: u64) {
@@ -294,6 +298,11 @@ impl Guard {
         self.taken.load(Ordering::Acquire) > self.durable.load(Ordering::Acquire)
     }
 
+    /// Whether the last check found plenty of space.
+    pub fn is_roomy(&self) -> bool {
+        self.roomy.load(Ordering::Relaxed)
+    }
+
     pub fn is_read_only(&self) -> bool {
         self.read_only.load(Ordering::Acquire)
     }
@@ -323,17 +332,14 @@ impl Guard {
         Some(if self.is_read_only() { 0 } else { room })
     }
 
-    /// Why the store is read-only, if it is.
+    /// Why the store is read-only, if it is. Lock-free.
     pub fn reason(&self) -> Option<String> {
         if !self.is_read_only() {
             return None;
         }
-        let state = self.state.lock();
-        if state.mode == Mode::Writable {
-            return None;
-        }
+        let ballast = self.ballast.load(Ordering::Relaxed);
         let free = self.free.load(Ordering::Relaxed);
-        let needed = self.limits.resume_at() + self.limits.reserve.saturating_sub(state.ballast);
+        let needed = self.limits.resume_at() + self.limits.reserve.saturating_sub(ballast);
         let remedy = if self.takes_deletes() {
             "free some space, or delete keys"
         } else {
@@ -355,13 +361,11 @@ impl Guard {
     }
 
     /// Checks repeatedly until [`Self::stop`], several times a second unless there is plenty of space,
-    /// and passes changes to `each`.
-    pub fn watch(&self, each: impl Fn(Change)) {
+    /// and passes the result of each check to `each`.
+    pub fn watch(&self, each: impl Fn(Option<Change>)) {
         loop {
-            if let Some(change) = self.look() {
-                each(change);
-            }
-            let pause = if self.roomy.load(Ordering::Relaxed) {
+            each(self.look());
+            let pause = if self.is_roomy() {
                 CHECK_INTERVAL_ROOMY
             } else {
                 CHECK_INTERVAL

@@ -195,7 +195,7 @@ impl<'a> Compaction<'a> {
         Ok(next)
     }
 
-    /// Lets the copy serve. Readers and writers wait only for the last changed keys, not for a sync.
+    /// Lets the copy serve. Writers wait only for the last changed keys, not for a sync.
     /// After an error the old sled goes on.
     pub fn switch(mut self) -> Result<Switched<'a>, TableError> {
         let database = self.cleanup.database;
@@ -204,12 +204,12 @@ impl<'a> Compaction<'a> {
         let old_blobs = self.share_blobs()?;
         let old = database.current();
         while !self.catch_up(&old)? {}
-        let mut current = database.current.write();
+        let _writing = database.writing.write();
         while !self.catch_up(&old)? {}
         *database.changed.lock() = None;
         *in_place = false;
         self.cleanup.unused = None;
-        *current = Arc::new(self.copy);
+        *database.current.write() = Arc::new(self.copy);
         Ok(Switched {
             old,
             old_blobs,

@@ -55,6 +55,8 @@ pub(crate) struct Database {
     /// sled's writes reach the disk in their order.
     pub is_written_through: bool,
     /// A write holds the read lock until its key is in `changed`.
+    pub(super) writing: RwLock<()>,
+    /// Never held across I/O.
     pub(super) current: RwLock<Arc<Instance>>,
     /// `Some` while a compaction runs.
     pub(super) changed: Mutex<Option<Changed>>,
@@ -151,6 +153,7 @@ impl Database {
             dir: dir.to_owned(),
             cache_bytes,
             is_written_through: written_through.is_ok(),
+            writing: RwLock::default(),
             current: RwLock::new(Arc::new(instance)),
             changed: Mutex::new(None),
             in_place: Mutex::new(true),
@@ -175,6 +178,12 @@ impl Database {
         KeptTable {
             _instance: self.current(),
         }
+    }
+
+    /// Writes what sled has buffered, if anything, so that no read has to wait for that.
+    pub fn write_buffer(&self) {
+        // sled keeps the error, and returns it to the next write or checkpoint
+        drop(self.current().db.flush());
     }
 
     /// Makes all earlier writes durable, for the checkpoint at `lsn`.
@@ -253,7 +262,7 @@ pub(super) struct Tree {
 
 impl Tree {
     pub fn get(&self, key: impl AsRef<[u8]>) -> sled::Result<Option<IVec>> {
-        self.database.current.read().trees[self.index].get(key)
+        self.database.current().trees[self.index].get(key)
     }
 
     pub fn insert(
@@ -269,8 +278,8 @@ impl Tree {
     }
 
     fn set(&self, key: &[u8], value: Option<IVec>) -> sled::Result<Option<IVec>> {
-        let current = self.database.current.read();
-        let old = current.set(self.index, key, value);
+        let _writing = self.database.writing.read();
+        let old = self.database.current().set(self.index, key, value);
         // after the write, so that the compaction reads its result
         if let Some(changed) = self.database.changed.lock().as_mut() {
             changed.keys.push_back((self.index, key.into()));

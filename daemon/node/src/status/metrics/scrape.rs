@@ -163,6 +163,8 @@ impl Scrape {
         let enforced = access.is_some_and(|access| access.enforced).into();
         let build = [("version", &node.version), ("commit", &node.commit)];
         rows.metric("build_info", "The program that this node runs; always 1", None, &Gauges(vec![(build, 1)]))?;
+        let wait = ConstGauge::new(store.write_wait.as_secs_f64());
+        rows.metric("storage_write_wait", "How long the current write of the store has waited for the disk", Some(&Unit::Seconds), &wait)?;
         rows.gauges(&[
             ("storage_keys", "Keys with a value on this node", store.keys),
             ("storage_tombstones", "Tombstones on this node", store.tombstones),
