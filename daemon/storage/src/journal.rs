@@ -5,8 +5,8 @@
 //! - No failure here reaches a write or a start.
 //! - Appends are not synced. After a power failure, [`position`] reveals that.
 //!
-//! [`entry`] defines what is kept, [`segment`] has the files, and [`state`] what is known about them. [`reading`] and
-//! [`purge`] use them.
+//! [`entry`] defines what is kept, [`segment`] has the files, and [`state`] what is known about them. [`writer`],
+//! [`reading`] and [`purge`] use them.
 
 pub mod entry;
 mod position;
@@ -16,9 +16,10 @@ mod segment;
 mod state;
 #[cfg(test)]
 mod tests;
+mod writer;
 
 use std::{
-    fs, io,
+    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -33,6 +34,7 @@ use self::{
     purge::Purges,
     reading::Indexes,
     state::State,
+    writer::Writer,
 };
 pub use self::{reading::Reader, state::Ring};
 
@@ -53,9 +55,12 @@ pub struct JournalConfig {
 pub struct Journals {
     dir: PathBuf,
     config: JournalConfig,
+    /// Held across writes, so neither the runtime nor a reader takes it.
+    writer: Mutex<Writer>,
+    // these three are never held across I/O
     state: Mutex<State>,
     purges: Mutex<Purges>,
-    /// Encoded entries, by the index of their prefix.
+    /// Encoded entries that no segment has yet, by the index of their prefix.
     authors: Mutex<Vec<Vec<u8>>>,
     /// Held by a reader or a purge.
     indexes: Mutex<Indexes>,
@@ -92,15 +97,14 @@ impl Journals {
             purges: Mutex::new(Purges::load(&dir)),
             authors: Mutex::new(vec![Vec::new(); config.prefixes.len()]),
             state: Mutex::new(state),
+            writer: Mutex::default(),
             indexes: Mutex::default(),
             saving: Mutex::default(),
             dir,
             config,
         };
         if journals.is_on() {
-            let mut state = journals.state.lock();
-            state.position = Position::open(&journals.dir, lsn);
-            drop(state);
+            journals.writer.lock().position = Position::open(&journals.dir, lsn);
             journals.save();
         } else {
             position::forget(&journals.dir);
@@ -127,7 +131,7 @@ impl Journals {
     /// Called before the log grows from the entry `before` to the entry `after`.
     pub fn expect(&self, before: u64, after: u64) {
         if self.is_on() {
-            self.state.lock().position.expect(before, after);
+            self.writer.lock().position.expect(before, after);
         }
     }
 
@@ -137,33 +141,27 @@ impl Journals {
             return;
         }
         let mut frames = vec![Vec::new(); self.config.prefixes.len()];
+        // before the purges, so that one that begins later finds these frames
+        let mut writer = self.writer.lock();
         let purges = self.purges.lock();
         for mut change in changes {
             purges.apply(&change.key, &mut change.versions);
             let entry = Entry::Versions(change.versions);
             segment::push_frame(&mut frames[change.journal], &change.key, &entry);
         }
-        // still with the purges, so that one that begins now finds these frames
-        let (mut state, now) = (self.state.lock(), unix_ms());
+        drop(purges);
+        let now = unix_ms();
         for (journal, frames) in frames.iter().enumerate().filter(|(_, f)| !f.is_empty()) {
-            if !has_space || !self.write(&mut state, journal, frames, now) {
-                state.note_gap(journal, now);
+            if !has_space
+                || self
+                    .write(&mut writer, journal, frames, now)
+                    .failure
+                    .is_some()
+            {
+                self.note_gap(&mut writer, journal, now);
             }
         }
-    }
-
-    fn write(&self, state: &mut State, journal: usize, frames: &[u8], now: u64) -> bool {
-        let written = state.append(&self.dir, journal, frames, self.config.bytes_max, now);
-        if let Err(error) = &written
-            && state.failure.is_none()
-        {
-            tracing::warn!(
-                "cannot write key history in {}: {error}",
-                self.dir.display()
-            );
-        }
-        state.failure = written.as_ref().err().map(io::Error::to_string);
-        written.is_ok()
+        self.release_files(&mut writer);
     }
 
     /// Keeps the clients of a write that this node has coordinated. It does no I/O.
@@ -177,18 +175,22 @@ impl Journals {
     }
 
     fn append_authors(&self) {
-        let empty = vec![Vec::new(); self.config.prefixes.len()];
-        let all = std::mem::replace(&mut *self.authors.lock(), empty);
+        let mut writer = self.writer.lock();
+        let all = self.authors.lock().clone();
         for (journal, frames) in all.iter().enumerate().filter(|(_, f)| !f.is_empty()) {
-            self.write(&mut self.state.lock(), journal, frames, unix_ms());
+            // with the state, so that a reader finds each entry once
+            let _state = self.write(&mut writer, journal, frames, unix_ms());
+            let waiting = &mut self.authors.lock()[journal];
+            *waiting = waiting.split_off(frames.len());
         }
+        self.release_files(&mut writer);
     }
 
-    /// Records arrive from another cluster, with earlier timestamps but without their history.
+    /// Records arrive from another cluster, with earlier timestamps but without their history. Blocking.
     pub fn note_merge(&self) {
-        let (mut state, now) = (self.state.lock(), unix_ms());
+        let (mut writer, now) = (self.writer.lock(), unix_ms());
         for journal in 0..self.config.prefixes.len() {
-            state.note_gap(journal, now);
+            self.note_gap(&mut writer, journal, now);
         }
     }
 
@@ -219,7 +221,9 @@ impl Journals {
     /// Deletes what is older than the age limit. `now` is a time that other clocks have confirmed. Blocking.
     pub fn remove_old(&self, now: u64) {
         let max_age = u64::try_from(self.config.max_age.as_millis()).unwrap_or(u64::MAX);
-        self.state.lock().remove_old(&self.dir, max_age, now);
+        let mut writer = self.writer.lock();
+        self.state.lock().remove_old(max_age, now);
+        self.release_files(&mut writer);
     }
 
     /// Writes the state file if it is out of date. The committer does not wait for that.
@@ -231,7 +235,10 @@ impl Journals {
         let temp = self.dir.join(format!("{}.new", state::NAME));
         let saved =
             fs::write(&temp, bytes).and_then(|()| fs::rename(temp, self.dir.join(state::NAME)));
-        self.state.lock().saved(saved.is_ok(), gaps);
+        let mut writer = self.writer.lock();
+        if self.state.lock().saved(saved.is_ok(), gaps) {
+            writer.position.set_withdrawn(false);
+        }
     }
 
     /// Syncs everything, so that the journals stay complete through a reboot. The log ends at `lsn`.
@@ -240,12 +247,12 @@ impl Journals {
             return;
         }
         self.maintain(has_space);
-        let mut state = self.state.lock();
-        let mut names = state.segment_names().chain([state::NAME.to_owned()]);
+        let mut writer = self.writer.lock();
+        let segments: Vec<_> = self.state.lock().segment_names().collect();
+        let mut names = segments.into_iter().chain([state::NAME.to_owned()]);
         let synced = names.try_for_each(|name| fs::File::open(self.dir.join(name))?.sync_data());
-        drop(names);
         if synced.and_then(|()| sync_dir(&self.dir)).is_ok() {
-            state.position.close(lsn);
+            writer.position.close(lsn);
         }
     }
 }

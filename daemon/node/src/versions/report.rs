@@ -78,16 +78,14 @@ pub fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
 
 /// Blocking.
 pub fn answer(store: &Store, question: &Question) -> Option<String> {
-    let (journals, has_space) = (store.journals(), !store.is_read_only());
+    let journals = store.journals();
     match question {
-        Question::Changed(prefix, page) => {
-            encode(&changed(&journals.reader(prefix, has_space), page))
-        }
+        Question::Changed(prefix, page) => encode(&changed(&journals.reader(prefix), page)),
         Question::Versions(prefix, keys, window) => {
             let stored = |key: &Key| store.get(key).ok().flatten();
             encode(&versions(
                 journals,
-                &journals.reader(prefix, has_space),
+                &journals.reader(prefix),
                 keys,
                 stored,
                 window,

@@ -277,7 +277,7 @@ impl World {
                 journals.insert(node.id.clone(), Err(Gap::Unreachable));
                 continue;
             }
-            let reader = node.journals.reader("", true);
+            let reader = node.journals.reader("");
             let report = report::versions(
                 &node.journals,
                 &reader,

@@ -93,7 +93,7 @@ impl Journals {
     /// entries that had one. Blocking.
     pub fn purge(&self, keys: &Keys, through: Hlc) -> io::Result<u64> {
         // a clock that was ahead has given these keys later timestamps, which their current values may still have
-        let reader = self.reader(keys.prefix(), false);
+        let reader = self.reader(keys.prefix());
         let ahead = reader
             .keys(None)
             .flatten()
@@ -125,12 +125,15 @@ impl Journals {
         let remembered = postcard::to_allocvec(&self.purges()).map_err(io::Error::other)?;
         drop(fs::create_dir(&self.dir));
         durable::replace_secret(&self.dir, NAME, TEMP, &remembered)?;
+        let mut writer = self.writer.lock();
         let mut state = self.state.lock();
         let segments = state.segments_for(prefix);
         for (id, _) in &segments {
             state.close(*id);
         }
         drop(state);
+        self.release_files(&mut writer);
+        drop(writer);
         let each = segments
             .into_iter()
             .map(|(id, len)| self.rewrite(id, len, purges));
@@ -168,10 +171,12 @@ impl Journals {
             return Ok(0);
         }
         durable::replace(&self.dir, &id.name(), TEMP, &new)?;
+        let _writer = self.writer.lock();
         let mut state = self.state.lock();
         if state.contains(id) {
             state.set_len(id, Some(new.len() as u64));
         } else {
+            drop(state);
             // the byte limit has removed it during the rewrite
             fs::remove_file(path)?;
         }

@@ -79,7 +79,14 @@ impl Index {
         let present = file.metadata()?.len().min(len);
         let mut bytes = vec![0; present.saturating_sub(self.len) as usize];
         file.read_exact_at(&mut bytes, self.len)?;
-        let is_intact = segment::visit(&bytes, |at, frame| {
+        let is_intact = self.add(&bytes, prefix);
+        self.len = len;
+        Ok(is_intact && present == len)
+    }
+
+    /// Adds the frames that follow those that it covers. Returns whether they are intact.
+    fn add(&mut self, bytes: &[u8], prefix: &str) -> bool {
+        segment::visit(bytes, |at, frame| {
             if !frame.key.starts_with(prefix) {
                 return;
             }
@@ -90,9 +97,7 @@ impl Index {
                 .places
                 .reserve_exact(usize::from(frames.places.is_empty()));
             frames.places.push(place);
-        });
-        self.len = len;
-        Ok(is_intact && present == len)
+        })
     }
 }
 
@@ -101,22 +106,24 @@ pub struct Reader<'a> {
     journals: &'a Journals,
     prefix: &'a str,
     segments: Vec<(SegmentId, File)>,
+    /// The authors that no segment has yet.
+    unwritten: (Vec<u8>, Index),
     indexes: MutexGuard<'a, Indexes>,
 }
 
 impl Journals {
-    /// Blocking, and so are its methods.
-    pub fn reader<'a>(&'a self, prefix: &'a str, has_space: bool) -> Reader<'a> {
-        if has_space {
-            self.append_authors();
-        }
+    /// Blocking, and so are its methods. It writes nothing.
+    pub fn reader<'a>(&'a self, prefix: &'a str) -> Reader<'a> {
         let mut indexes = self.indexes.lock();
         indexes.cover(prefix);
         let covered = indexes.prefix.clone();
         let state = self.state.lock();
         indexes.of_segment.retain(|id, _| state.contains(*id));
         let segments = state.segments_for(prefix);
+        let authors = self.authors.lock().concat();
         drop(state);
+        let mut of_authors = Index::default();
+        of_authors.add(&authors, prefix);
         let open = |(id, len): (SegmentId, u64)| {
             let index = indexes.of_segment.entry(id).or_default();
             let opened = File::open(self.dir.join(id.name())).and_then(|file| {
@@ -133,6 +140,7 @@ impl Journals {
             journals: self,
             prefix,
             segments: segments.into_iter().filter_map(open).collect(),
+            unwritten: (authors, of_authors),
             indexes,
         }
     }
@@ -161,7 +169,8 @@ impl Reader<'_> {
             Some(after) => Bound::Excluded(after),
             None => Bound::Included(self.prefix),
         };
-        self.indexes().map(move |(.., index)| {
+        let written = self.indexes().map(|(.., index)| index);
+        written.chain([&self.unwritten.1]).map(move |index| {
             let keys = index.keys.range::<str, _>((start, Bound::Unbounded));
             let keys = keys.take_while(|(key, _)| key.starts_with(self.prefix));
             keys.map(|(key, frames)| (&**key, frames.latest))
@@ -195,5 +204,11 @@ impl Reader<'_> {
                 }
             }
         }
+        let (authors, index) = &self.unwritten;
+        let places = index.keys.get(key.as_str()).into_iter();
+        places
+            .flat_map(|frames| &frames.places)
+            .filter_map(|&(at, _)| segment::frame(&authors[at as usize..])?.entry())
+            .for_each(each);
     }
 }

@@ -3,13 +3,7 @@
 //! The directory lists which segments exist. The file only reveals those that were deleted or truncated, so its loss
 //! costs no entry, but counts as a gap.
 
-use std::{
-    collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use ringd_base::{failpoints::broken, time::timestamp_of_ms};
 use ringmaster_shared::{
@@ -18,10 +12,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    position::Position,
-    segment::{SegmentId, journal_id},
-};
+use super::segment::{SegmentId, journal_id};
 use crate::commit_log::frame::u32_at;
 
 pub const NAME: &str = "state";
@@ -63,12 +54,13 @@ struct Journal {
     is_full: bool,
     /// Its last segment, while entries are appended to it.
     #[serde(skip)]
-    open: Option<(SegmentId, File)>,
+    open: Option<SegmentId>,
 }
 
 pub struct State {
     known: Saved,
-    pub position: Position,
+    /// Segments whose files are still to be deleted.
+    pub removed: Vec<SegmentId>,
     /// Why the last append has failed, if it has.
     pub failure: Option<String>,
     is_saved: bool,
@@ -120,7 +112,7 @@ impl State {
                 segments: segments_in(dir),
                 rings: saved.rings,
             },
-            position: Position::default(),
+            removed: Vec::new(),
             failure: None,
             is_saved: false,
             gaps: 0,
@@ -187,13 +179,9 @@ impl State {
         self.known.journals.iter().map(stats).collect()
     }
 
-    /// The journal lacks a write that is about to be acknowledged.
     pub fn note_gap(&mut self, journal: usize, now: u64) {
-        if !broken("history-gap") {
-            self.advance(self.known.journals[journal].id, now + 1, false);
-            self.gaps += 1;
-            self.position.set_withdrawn(true);
-        }
+        self.advance(self.known.journals[journal].id, now + 1, false);
+        self.gaps += 1;
     }
 
     /// Entries of this segment are lost.
@@ -215,7 +203,7 @@ impl State {
     /// Further entries go to a new segment.
     pub fn close(&mut self, id: SegmentId) {
         for journal in &mut self.known.journals {
-            journal.open.take_if(|(open, _)| *open == id);
+            journal.open.take_if(|open| *open == id);
         }
     }
 
@@ -232,73 +220,52 @@ impl State {
         self.is_saved = false;
     }
 
-    /// Appends to a journal, and deletes its oldest segments beyond `bytes_max`.
-    pub fn append(
-        &mut self,
-        dir: &Path,
-        journal: usize,
-        frames: &[u8],
-        bytes_max: u64,
-        now: u64,
-    ) -> io::Result<()> {
-        let (id, mut file) = match self.known.journals[journal].open.take() {
-            Some(open) => open,
-            None => self.create(dir, self.known.journals[journal].id, now)?,
-        };
-        let before = self.known.segments.get(&id).copied().unwrap_or(0);
-        let written = file.write_all(frames);
-        if written.is_ok() {
-            let len = before + frames.len() as u64;
-            self.set_len(id, Some(len));
-            if len < bytes_max / SEGMENTS {
-                self.known.journals[journal].open = Some((id, file));
-            }
-        } else if before == 0 {
-            self.remove(dir, id, now, false);
-        } else {
-            drop(file.set_len(before));
+    pub fn is_open(&self, id: SegmentId) -> bool {
+        self.known.journals.iter().any(|j| j.open == Some(id))
+    }
+
+    /// The segment for the next entries of a journal, and its length. One of length 0 has no file yet.
+    pub fn open_segment(&mut self, journal: usize, now: u64) -> (SegmentId, u64) {
+        let of = self.known.journals[journal].id;
+        let last = self.of_journal(of).next_back();
+        let id = *self.known.journals[journal].open.get_or_insert(SegmentId {
+            journal: of,
+            number: last.map_or(0, |(last, _)| last.number + 1),
+            created_ms: now,
+        });
+        (id, self.known.segments.get(&id).copied().unwrap_or(0))
+    }
+
+    /// Records an append, and removes the oldest segments of its journal beyond `bytes_max`.
+    pub fn grow(&mut self, id: SegmentId, len: u64, bytes_max: u64, now: u64) {
+        self.set_len(id, Some(len));
+        if len >= bytes_max / SEGMENTS {
+            self.close(id);
         }
         while self.bytes_of(id.journal) > bytes_max
             && let Some((oldest, _)) = { self.of_journal(id.journal).next() }
         {
-            self.remove(dir, oldest, now, true);
+            if !broken("history-trim") {
+                self.advance(id.journal, self.end_of(oldest).unwrap_or(now) + 1, true);
+            }
+            self.remove(oldest);
         }
-        written
     }
 
-    fn create(&mut self, dir: &Path, journal: u64, now: u64) -> io::Result<(SegmentId, File)> {
-        let last = self.of_journal(journal).next_back();
-        let id = SegmentId {
-            journal,
-            number: last.map_or(0, |(last, _)| last.number + 1),
-            created_ms: now,
-        };
-        // the operator may have deleted it
-        drop(fs::create_dir(dir));
-        let mut options = File::options();
-        options.append(true).create_new(true).mode(0o600);
-        Ok((id, options.open(dir.join(id.name()))?))
-    }
-
-    fn remove(&mut self, dir: &Path, id: SegmentId, now: u64, is_full: bool) {
+    fn remove(&mut self, id: SegmentId) {
         self.close(id);
-        drop(fs::remove_file(dir.join(id.name())));
-        if !broken("history-trim") {
-            self.advance(id.journal, self.end_of(id).unwrap_or(now) + 1, is_full);
-        }
         self.set_len(id, None);
+        self.removed.push(id);
     }
 
     /// A segment takes entries for a part of `max_age`, so it is deleted at most that much too late.
-    pub fn remove_old(&mut self, dir: &Path, max_age: u64, now: u64) {
+    pub fn remove_old(&mut self, max_age: u64, now: u64) {
         let span = max_age / SEGMENTS;
         for id in self.known.segments.keys().copied().collect::<Vec<_>>() {
             let age = now.saturating_sub(id.created_ms);
             if age >= max_age.saturating_add(span) {
-                self.close(id);
-                drop(fs::remove_file(dir.join(id.name())));
                 self.advance(id.journal, now - max_age, false);
-                self.set_len(id, None);
+                self.remove(id);
             } else if age >= span / 2 {
                 self.close(id);
             }
@@ -333,10 +300,9 @@ impl State {
         Some(([&crc[..], &content].concat(), self.gaps))
     }
 
-    pub fn saved(&mut self, is_saved: bool, gaps: u64) {
+    /// Returns whether the file has all gaps.
+    pub fn saved(&mut self, is_saved: bool, gaps: u64) -> bool {
         self.is_saved &= is_saved;
-        if is_saved && gaps == self.gaps {
-            self.position.set_withdrawn(false);
-        }
+        is_saved && gaps == self.gaps
     }
 }

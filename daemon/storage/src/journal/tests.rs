@@ -32,28 +32,23 @@ async fn write(store: &Store, name: &str, record: Record) {
 /// For each entry of the key, the counters of its versions; negative without a value.
 fn entries(store: &Store, name: &str) -> Vec<Vec<i64>> {
     let mut all = Vec::new();
-    store
-        .journals()
-        .reader(name, true)
-        .visit(&key(name), |entry| {
-            if let Entry::Versions(versions) = entry {
-                let siblings = versions.iter().map(|version| &version.sibling);
-                all.push(
-                    siblings
-                        .map(|s| {
-                            s.dot.counter.cast_signed() * if s.value.is_some() { 1 } else { -1 }
-                        })
-                        .collect(),
-                );
-            }
-        });
+    store.journals().reader(name).visit(&key(name), |entry| {
+        if let Entry::Versions(versions) = entry {
+            let siblings = versions.iter().map(|version| &version.sibling);
+            all.push(
+                siblings
+                    .map(|s| s.dot.counter.cast_signed() * if s.value.is_some() { 1 } else { -1 })
+                    .collect(),
+            );
+        }
+    });
     all
 }
 
 fn complete_since(store: &Store, prefix: &str) -> u64 {
     store
         .journals()
-        .reader(prefix, true)
+        .reader(prefix)
         .complete_since()
         .expect("covered")
 }
