@@ -408,7 +408,12 @@ impl Inner {
     pub fn reach_of(&self, replicas: Vec<NodeId>) -> Reach {
         let me = (self.ctx.me(), self.ctx.replica.lifecycle.get());
         let members = self.ctx.client.network.members();
-        self.selector.reach(&members, me, replicas)
+        let mut reach = self.selector.reach(&members, me, replicas);
+        if self.ctx.replica.store.is_stalled() {
+            // each promise and read repair here would wait for the hedge timer
+            reach.order.sort_by_key(|id| id == me.0);
+        }
+        reach
     }
 
     /// Reserves memory for these records after the client was answered; `None` at the limit.
