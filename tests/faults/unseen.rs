@@ -95,13 +95,8 @@ async fn a_node_takes_a_new_actor_only_after_a_crash_and_only_when_it_needs_one(
         cluster.agree().await;
         cluster.api(0)
     };
-    restart(false).await;
-    let api = restart(true).await;
-    assert_eq!(
-        actors_after_a_write(&api, "k").await,
-        1,
-        "the killed process wrote nothing"
-    );
+    let api = restart(false).await;
+    assert_eq!(actors_after_a_write(&api, "k").await, 1);
     let api = restart(true).await;
     // neither a plain write nor a clean stop resolves what the killed process left
     put(&api, "k", 1, None).await;

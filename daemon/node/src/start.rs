@@ -300,6 +300,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         repair_settings(node),
         node.stop.clone(),
     );
+    coordinator.lease_dots_ahead();
     let running = Arc::new(Running {
         opened,
         gossip,

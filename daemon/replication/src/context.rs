@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use ringd_base::{
     events::Events,
-    identity::IdentityError,
+    identity::{IdentityError, IdentityStore},
     jobs::{Job, Jobs},
 };
 use ringmaster_shared::{clock::Hlc, event::EventCode, id::NodeId, version::Dot};
@@ -88,6 +88,9 @@ impl ReplicationContext {
             Some(dot) => dot,
             None => self.lease_dots(dots).await?,
         };
+        if IdentityStore::is_lease_due(&dot, dots) {
+            self.lease_dots_ahead();
+        }
         // still unchecked only if the write found no other member, and needs none
         clock.trust_if_unchecked();
         let (issued, now_ms) = (self.stamp_above(seen), clock.now_ms());
@@ -100,6 +103,13 @@ impl ReplicationContext {
             }
         }
         Ok((dot, issued))
+    }
+
+    /// So that writes continue on the other replicas if this node's disk stalls later.
+    pub fn lease_dots_ahead(&self) {
+        let identity = self.replica.identity.clone();
+        // if it fails, the write that needs the lease reports that
+        tokio::task::spawn_blocking(move || drop(identity.lease_dots_ahead()));
     }
 
     async fn lease_dots(&self, count: u64) -> Result<Dot, IdentityError> {

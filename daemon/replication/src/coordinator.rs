@@ -347,6 +347,11 @@ impl Coordinator {
         all.expect("no tail is under way")
     }
 
+    /// Spares the first write a sync of the identity file.
+    pub fn lease_dots_ahead(&self) {
+        self.inner.ctx.lease_dots_ahead();
+    }
+
     /// Admits no further operation; fails while one is running. Unless a write is unresolved, the next process
     /// then keeps the actor. Blocks while that is saved.
     pub fn close(&self) -> anyhow::Result<()> {

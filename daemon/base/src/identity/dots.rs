@@ -49,7 +49,7 @@ impl IdentityStore {
         Ok(())
     }
 
-    /// The actor, if it has issued a dot since [`Self::mark_writes_resolved`], in this process or an earlier one.
+    /// The actor, if it may have issued a dot since [`Self::mark_writes_resolved`], in this process or an earlier one.
     pub fn unresolved_actor(&self) -> Option<Actor> {
         let dots = self.dots();
         (!dots.resolved).then(|| dots.actor.clone())
@@ -70,14 +70,31 @@ impl IdentityStore {
             if let Some(dot) = self.leased_dots(count) {
                 return Ok(dot);
             }
-            let to = self.dots().next.saturating_add(count.max(DOT_LEASE) - 1);
-            self.update(|state| {
-                state.writes_resolved = false;
-                state.dots_leased_to = state.dots_leased_to.max(to);
-            })?;
-            let mut dots = self.dots();
-            (dots.resolved, dots.leased_to) = (false, to);
+            self.lease(count.max(DOT_LEASE))?;
         }
+    }
+
+    /// Renews the lease before a write has to wait for that. From then on the actor counts as unresolved.
+    pub fn lease_dots_ahead(&self) -> Result<(), IdentityError> {
+        let _leasing = self.inner.leasing.lock();
+        self.lease(DOT_LEASE)
+    }
+
+    /// Whether to [renew the lease](Self::lease_dots_ahead) after `count` dots up to `last`: twice in each lease.
+    pub fn is_lease_due(last: &Dot, count: u64) -> bool {
+        last.counter % (DOT_LEASE / 2) < count
+    }
+
+    /// The caller holds `leasing`.
+    fn lease(&self, count: u64) -> Result<(), IdentityError> {
+        let to = self.dots().next.saturating_add(count - 1);
+        self.update(|state| {
+            state.writes_resolved = false;
+            state.dots_leased_to = state.dots_leased_to.max(to);
+        })?;
+        let mut dots = self.dots();
+        (dots.resolved, dots.leased_to) = (false, to);
+        Ok(())
     }
 
     /// [`Self::next_dots`], unless that has to write the file.

@@ -240,6 +240,24 @@ fn dots_never_repeat() {
 }
 
 #[test]
+fn a_lease_that_is_renewed_when_due_never_runs_out() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let (identity, count, mut last) = (open(&dir), DOT_LEASE / 7, 0);
+    identity.lease_dots_ahead().expect("written");
+    for _ in 0..30 {
+        let dot = identity.leased_dots(count).expect("needs no write");
+        if IdentityStore::is_lease_due(&dot, count) {
+            identity.lease_dots_ahead().expect("written");
+        }
+        last = dot.counter;
+    }
+    drop(identity);
+    let identity = open(&dir);
+    assert!(identity.unresolved_actor().is_some());
+    assert!(identity.next_dots(1).expect("a dot").counter > last);
+}
+
+#[test]
 fn an_older_copy_of_the_directory_repeats_no_dot() {
     let dir = TempDir::new().expect("temp dir");
     let at = |ms| IdentityStore::open_at(dir.path(), &id("node-1"), ms).expect("opens");
