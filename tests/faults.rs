@@ -13,6 +13,7 @@ mod durability;
 mod emptied;
 mod failed_writes;
 mod fairness;
+mod frozen_disk;
 mod idle_clients;
 mod killed;
 mod linearizable;
