@@ -202,7 +202,7 @@ async fn data_directories_of_0_6_0_are_complete() {
 async fn data_directories_of_0_7_0_are_complete_with_their_key_history() {
     let flags = ["--history-prefixes=user:", "--history-max-age=3650d"];
     let cluster = open_format_6("format-6-by-0.7.0.tar.xz", &flags).await;
-    let ended = ringmaster(&endpoints(&cluster), &["history", "user:010"]).await;
+    let ended = ringmaster(&endpoints(&cluster), &["history", "user:010", "--diff"]).await;
     for text in ["value 10", "delete", "Python-urllib"] {
         assert!(ended.out.contains(text), "{text}: {ended:?}");
     }

@@ -323,7 +323,9 @@ impl ReadMachine {
 
     /// Whether replicas that answer after the decision are repaired in the background.
     fn repairs_late(&self) -> bool {
-        self.consistency != Consistency::One && !broken("write-back") && !self.merged.clock.is_empty()
+        self.consistency != Consistency::One
+            && !broken("write-back")
+            && !self.merged.clock.is_empty()
     }
 
     fn judge_holding(&mut self) -> MachineStep<ReadDone> {
