@@ -7,6 +7,7 @@ pub(crate) mod auto_merge;
 pub mod departure;
 pub mod duplicates;
 pub mod entry;
+pub mod exit_reasons;
 pub(crate) mod forks;
 pub mod formation;
 pub(crate) mod former_address;

@@ -49,6 +49,16 @@ impl Deref for Running {
     }
 }
 
+/// How a start ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Started {
+    Runs,
+    /// A step is done; the next one needs a new process.
+    Again {
+        why: String,
+    },
+}
+
 impl Stage {
     pub fn store(&self) -> Option<&Store> {
         match self {

@@ -26,7 +26,7 @@ use ringmaster_shared::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use self::store::{open_store, repair_settings};
+use self::store::{isolated_store, repair_settings};
 use crate::{
     SharedNode,
     lifecycle::{inspect, preflight},
@@ -41,7 +41,7 @@ use crate::{
         seed_refresh,
     },
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
-    stage::{Opened, Running, Stage},
+    stage::{Opened, Running, Stage, Started},
     status::{
         announce, figures, formed, load_log,
         paths::{prober, unlisted},
@@ -50,16 +50,6 @@ use crate::{
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
-
-/// How a start ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Started {
-    Runs,
-    /// A step is done; the next one needs a new process.
-    Again {
-        why: String,
-    },
-}
 
 /// Starts the tasks that run in every stage, in standby too. `reloads`: requests to read certificates and tokens again.
 pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
@@ -143,19 +133,6 @@ pub async fn start(
         node.spawn_worker("seed_contact", contact_seeds(node.clone(), running, seeds));
     }
     Ok(Started::Runs)
-}
-
-/// Opens the store, unless the previous generation or the check before a merge has done so.
-pub(crate) async fn isolated_store(node: &SharedNode) -> Result<Store, Failure> {
-    if let Stage::Isolated(store) = &*node.stage() {
-        return Ok(store.clone());
-    }
-    let starting = "the store to open".to_owned();
-    node.control
-        .update(|facts| facts.waiting_for = Some(starting));
-    let store = open_store(node).await?;
-    node.enter(Stage::Isolated(store.clone()));
-    Ok(store)
 }
 
 enum Prepared {

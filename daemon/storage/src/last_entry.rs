@@ -24,12 +24,12 @@ use std::{
 use crate::{
     checkpoint,
     commit_log::frame::{u32_at, u64_at},
+    own_files::LAST_ENTRY,
     recovery::marked_id,
     summary::boot,
     table::TableStamp,
 };
 
-pub(crate) const NAME: &str = "last-entry";
 const LEN: usize = 8 + 4 + 4 + 8 + 4 + 4;
 
 /// What the last process has recorded.
@@ -61,7 +61,7 @@ fn store_tag(dir: &Path) -> u32 {
 
 /// `None` unless the note is intact, and describes the store in `dir` as it is.
 pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
-    let bytes = fs::read(dir.join(NAME)).ok()?;
+    let bytes = fs::read(dir.join(LAST_ENTRY)).ok()?;
     let is_intact = u32_at(&bytes, LEN - 4)? == crc32fast::hash(&bytes[..LEN - 4]);
     if !is_intact || u32_at(&bytes, 8)? != store_tag(dir) {
         return None;
@@ -92,7 +92,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Durably withdraws the note of a clean close, because the log is about to grow beyond `lsn`.
     pub fn open(dir: &Path, lsn: u64) -> Self {
-        let path = dir.join(NAME);
+        let path = dir.join(LAST_ENTRY);
         let recorder = Self {
             file: open(&path).ok(),
             path,
@@ -184,7 +184,7 @@ mod tests {
         recorder.record(9);
         assert_eq!(note(), open(9, false));
 
-        let path = dir.path().join(NAME);
+        let path = dir.path().join(LAST_ENTRY);
         let good = fs::read(&path).expect("readable");
         for i in 0..good.len() {
             let mut bad = good.clone();

@@ -15,9 +15,12 @@ use ringd_base::{
 
 use crate::{
     commit_log::files::is_log_file,
-    journal, last_entry,
+    journal,
     table::{compaction, page_cache},
 };
+
+/// The file of [`crate::last_entry`].
+pub(crate) const LAST_ENTRY: &str = "last-entry";
 
 /// A directory that the store writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,11 +68,7 @@ impl Directory {
             (Self::Store, "in-use" | "checkpoint") | (Self::Table, "conf") => Own::File(Need::Read),
             (
                 Self::Store,
-                "summary"
-                | "ballast"
-                | last_entry::NAME
-                | "in-use.new"
-                | "checkpoint.new"
+                "summary" | "ballast" | LAST_ENTRY | "in-use.new" | "checkpoint.new"
                 | "summary.new",
             )
             | (Self::Table, page_cache::UNVERIFIED) => Own::Disposable,

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Node, SharedNode,
     membership::{entry, merge},
-    start::Started,
+    stage::Started,
 };
 
 /// Between two attempts to end a standby whose data directory is gone.

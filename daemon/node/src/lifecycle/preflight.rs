@@ -28,7 +28,7 @@ use super::start_report::{Inode, Start};
 use crate::{
     config::Config,
     membership::{
-        departure, duplicates,
+        exit_reasons,
         next_step::{Known, Step, next_step},
     },
 };
@@ -91,9 +91,9 @@ pub fn founding(was_member: bool, existing_cluster: bool) -> Result<(), Founding
 impl StartRefusal {
     pub fn failure(&self, config: &Config) -> Failure {
         let why = match self {
-            Self::Copy(original) => return duplicates::copied(config, original),
-            Self::Outdated(successor) => return duplicates::outdated(&config.node_id, successor),
-            Self::Departed(departure) => return departure::refusal(&config.node_id, departure),
+            Self::Copy(original) => return exit_reasons::copied(config, original),
+            Self::Outdated(successor) => return exit_reasons::outdated(&config.node_id, successor),
+            Self::Departed(departure) => return exit_reasons::departed(&config.node_id, departure),
             Self::AdoptWithoutSeed => {
                 "--adopt needs a node of the cluster to join: name it with --seed-node HOST:PORT"
             }

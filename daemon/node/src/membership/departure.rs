@@ -9,8 +9,9 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
-use ringmaster_shared::{event::EventCode, id::NodeId, member::HAS_LEFT, topology::Topology};
+use ringmaster_shared::{event::EventCode, topology::Topology};
 
+use super::exit_reasons::{REJOIN, REJOIN_AFTER_LEAVE, sentence};
 use crate::{Node, SharedNode, lifecycle::state::Order, stage::Running};
 
 /// For sending the new ring to each member; gossip reaches those that miss it.
@@ -19,43 +20,11 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// A readiness probe needs about this long to take a pod out of its service.
 const LINGER: Duration = Duration::from_secs(15);
 
-/// How a removed node joins again; neither way deletes anything.
-const REJOIN: &str = "to join again with its data, start it with --adopt and a seed; to join as a \
-                      new node, start it with a seed and an empty --data-dir, and keep the old \
-                      directory: writes that reached only this node are nowhere else";
-/// The same for one that left and handed over its data.
-const REJOIN_AFTER_LEAVE: &str = "to join again, start it with a seed and an empty --data-dir";
 /// For a removed node that waits: in Kubernetes one pod cannot get a flag of its own.
 const REJOIN_BY_ORDER: &str = "to join again with its data, send it POST /api/v1/admin/adopt with a seed; keep its \
                                data directory: writes that reached only this node are nowhere else";
 
-/// The cluster that the node is out of, and since which epoch; without a full stop.
-fn sentence(id: &NodeId, departure: &Departure) -> String {
-    let Departure {
-        cluster_id, epoch, ..
-    } = departure;
-    if departure.as_asked {
-        format!(
-            "{id} has left cluster {cluster_id} at epoch {epoch}; {}, so its data directory may be deleted",
-            HAS_LEFT[1]
-        )
-    } else {
-        format!("{id} was removed from cluster {cluster_id} at epoch {epoch}")
-    }
-}
-
-/// For the data directory of a node that is out of its cluster.
-pub fn refusal(id: &NodeId, departure: &Departure) -> Failure {
-    let reason = sentence(id, departure);
-    let rejoin = if departure.as_asked {
-        REJOIN_AFTER_LEAVE
-    } else {
-        REJOIN
-    };
-    Failure::Usage(format!("{reason}; {rejoin}"))
-}
-
-/// Instead of the [`refusal`], for a supervisor that restarts after every exit. Only an order or a signal ends it.
+/// Instead of the [refusal](super::exit_reasons::departed), for a supervisor that restarts after every exit. Only an order or a signal ends it.
 pub(crate) async fn wait<T>(node: &Node, departure: &Departure) -> T {
     let id = &node.facts.id;
     let rejoin = if departure.as_asked {

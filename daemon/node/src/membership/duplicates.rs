@@ -24,14 +24,12 @@ use ringmaster_shared::{
 
 use tokio::time::timeout;
 
-use super::forks;
+use super::{exit_reasons::outdated, forks};
 use crate::{
     Node, SharedNode,
-    config::Config,
     data_dir::{on_disk, set_store_aside},
     lifecycle::state::Order,
-    stage::Running,
-    start::Started,
+    stage::{Running, Started},
 };
 
 /// For an answer at the address where the cluster last knew this node.
@@ -59,16 +57,6 @@ pub async fn node_at(node: &Node, address: &str) -> Option<NodeId> {
     Some(visit.peer().node_id.clone())
 }
 
-/// `original`: the address at which the node runs.
-pub fn copied(config: &Config, original: &str) -> Failure {
-    Failure::Usage(format!(
-        "{} runs at {original}, so {} is a copy or outdated. To try a backup, start all copies with \
-         --copy=NAME; to move the node, stop that process first",
-        config.node_id,
-        config.data_dir.display()
-    ))
-}
-
 /// For a copy that lacks writes of the directory which a restart has left. The other members would notice that too, unless
 /// they have just taken such copies themselves.
 pub async fn mark_outdated(node: &SharedNode) -> Result<Started, Failure> {
@@ -94,15 +82,6 @@ pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
     );
     node.warn(EventCode::StorageRecovered, why.clone());
     Ok(Started::Again { why })
-}
-
-pub fn outdated(id: &NodeId, successor: &Successor) -> Failure {
-    Failure::Usage(format!(
-        "{id} was moved to or rebuilt at {}, so this data directory is outdated. To use this machine, start it with an \
-         empty --data-dir, another --node-id and a seed. To save what only this directory has, merge it into \
-         another cluster with --adopt",
-        successor.address
-    ))
 }
 
 /// Reports to the voters from time to time how far this node's log is on disk. They refuse it when it returns

@@ -17,7 +17,7 @@ use ringd_storage::Store;
 use ringmaster_shared::{event::EventCode, id::Epoch};
 use tokio::time::{Instant, sleep};
 
-use super::duplicates;
+use super::{duplicates, exit_reasons};
 use crate::{SharedNode, data_dir::on_disk, lifecycle::state::Order};
 
 const VISIT_EVERY: Duration = Duration::from_secs(1);
@@ -115,7 +115,7 @@ pub(crate) async fn respond(
         let reason = "this data directory may be the later one".to_owned();
         return Response::NotReady { reason };
     }
-    let failure = duplicates::copied(&node.config, &address);
+    let failure = exit_reasons::copied(&node.config, &address);
     node.error(EventCode::DuplicateNodeId, failure.to_string());
     if let Err(why) = on_disk(&node, move |identity| identity.set_moved_to(address)).await {
         tracing::warn!("cannot record where this node has moved: {why}");

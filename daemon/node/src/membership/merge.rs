@@ -40,7 +40,8 @@ use crate::{
     data_dir::{STORE_DIR, blocking, on_disk},
     lifecycle::state::Order,
     membership::seeds::{BACKOFF, WaitReporter},
-    start::{self, Started},
+    stage::Started,
+    start::store::isolated_store,
 };
 
 /// How long an operator's request waits for the seeds.
@@ -68,7 +69,7 @@ pub async fn ask_about_merge(
     let mut outcome = ask_seeds(node, seeds, patience, trigger).await;
     if matches!(outcome, Outcome::Go { lacking, .. } if !lacking.is_nothing()) {
         // only the store knows whether that matters
-        start::isolated_store(node).await?;
+        isolated_store(node).await?;
         outcome = ask_seeds(node, seeds, patience, trigger).await;
     }
     match (outcome, trigger) {

@@ -13,6 +13,7 @@ use crate::{
     SharedNode,
     config::cache_size,
     data_dir::{STORE_DIR, blocking, mark_data_lost, on_disk, set_store_aside},
+    stage::Stage,
 };
 
 /// Of the current ring or, during a merge, of the old cluster whose records are still stored.
@@ -47,6 +48,19 @@ async fn set_outdated_store_aside(node: &SharedNode) -> Result<(), Failure> {
     );
     node.warn(EventCode::StorageRecovered, message);
     Ok(())
+}
+
+/// Opens the store, unless the previous generation or the check before a merge has done so.
+pub(crate) async fn isolated_store(node: &SharedNode) -> Result<Store, Failure> {
+    if let Stage::Isolated(store) = &*node.stage() {
+        return Ok(store.clone());
+    }
+    let starting = "the store to open".to_owned();
+    node.control
+        .update(|facts| facts.waiting_for = Some(starting));
+    let store = open_store(node).await?;
+    node.enter(Stage::Isolated(store.clone()));
+    Ok(store)
 }
 
 pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {

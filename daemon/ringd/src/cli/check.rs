@@ -22,7 +22,7 @@ use ringd_node::{
     data_dir::STORE_DIR,
     discovery::Discovery,
     lifecycle::{inspect, start_report::Start},
-    membership::{departure, next_step::Step},
+    membership::{exit_reasons, next_step::Step},
 };
 use ringd_storage::{Store, free_bytes};
 
@@ -137,7 +137,7 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
             .cloned(),
     );
     let waits = match step {
-        Step::Wait(departure) => Some(departure::refusal(&config.node_id, &departure)),
+        Step::Wait(departure) => Some(exit_reasons::departed(&config.node_id, &departure)),
         _ => None,
     };
     let warnings = warnings.chain(waits.map(|why| format!("the node would only wait: {why}")));

@@ -10,8 +10,8 @@ use ringd_base::durable::sync_dir;
 
 use super::{Layout, MARKER, take_lock};
 use crate::{
-    StorageError, last_entry,
-    own_files::{Directory, Own},
+    StorageError,
+    own_files::{Directory, LAST_ENTRY, Own},
 };
 
 /// In a store that was set aside: no replica could restore its data.
@@ -21,14 +21,7 @@ const UNFINISHED: &str = "unfinished";
 /// Damaged stores kept before the operator has to delete some.
 const SET_ASIDE_MAX: u32 = 100;
 /// Everything that belongs to the data.
-const DATA: [&str; 6] = [
-    "table",
-    "log",
-    "checkpoint",
-    "summary",
-    last_entry::NAME,
-    MARKER,
-];
+const DATA: [&str; 6] = ["table", "log", "checkpoint", "summary", LAST_ENTRY, MARKER];
 
 /// Sets the whole store aside, so that it starts empty. No process may have it open.
 pub(crate) fn set_all_aside(dir: &Path) -> Result<PathBuf, StorageError> {
