@@ -265,7 +265,7 @@ impl PlanResponse {
         if shrinks && !earlier.is_empty() && !self.risks.iter().any(|r| r.starts_with(RISK)) {
             let risk = format!(
                 "{RISK}, because releases before 0.8.0 copy nothing when a ring shrinks: first upgrade {}, or run \
-                 `ringmaster repair --wait`",
+                 `ringmaster repair --wait` until it succeeds",
                 earlier.join(", ")
             );
             self.risks.insert(0, risk);

@@ -12,7 +12,9 @@ use ringd_storage::StorageError;
 use ringmaster_shared::{
     clock::Hlc,
     id::{Epoch, NodeId, PartitionId},
+    key::Key,
     topology::Topology,
+    version::Record,
 };
 use tokio::time::Instant;
 
@@ -127,11 +129,12 @@ pub(super) async fn scan(
             return Err("holds versions stamped more than a year in the future".into());
         }
         let records = entries.len();
-        if records > 0 {
-            if !has_room(ctx, topology, partition) {
+        if records > 0 && !has_room(ctx, topology, partition) {
+            if !has_all(ctx, entries).await {
                 let (why, scope) = (NO_ROOM.to_owned(), Scope::Receiver);
                 return Err(ScanError { why, scope });
             }
+        } else if records > 0 {
             let merged = ctx.replica.store.merge_many_issued(entries, issued).await;
             let merged = merged.map_err(|error| {
                 let is_partition_only = matches!(error, StorageError::Read { .. });
@@ -170,6 +173,15 @@ fn has_room(ctx: &ReplicationContext, topology: &Topology, partition: PartitionI
         return !store.is_read_only();
     }
     store.stats().transfer_room_bytes != Some(0)
+}
+
+/// Whether merging these records would change nothing.
+async fn has_all(ctx: &ReplicationContext, entries: Vec<(Key, Record)>) -> bool {
+    let compared = ctx.replica.store.off_thread(move |store| {
+        let is_stored = |(key, record): &(Key, Record)| matches!(store.get(key), Ok(Some(own)) if own.merge(record) == own);
+        entries.iter().all(is_stored)
+    });
+    compared.await.unwrap_or(false)
 }
 
 /// Copies the conditional writes that may have won without being stored. Before the records, because a
