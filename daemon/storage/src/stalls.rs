@@ -119,8 +119,8 @@ impl Store {
         let this_read = Arc::downgrade(&running);
         let (done, result) = mpsc::sync_channel(1);
         spawn_blocking(move || {
-            let _running = running;
             drop(done.send(read(&store, &argument)));
+            drop(running);
         });
         result.recv_timeout(READ_TIME).unwrap_or_else(|_| {
             *stalls.stuck_read.lock() = this_read;

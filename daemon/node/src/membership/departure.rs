@@ -108,7 +108,7 @@ mod tests {
     use tempfile::TempDir;
     use test_base::ids::id;
 
-    use super::*;
+    use super::{super::exit_reasons::departed, *};
 
     /// A ring that `b` is leaving by a change of this `kind`, and the ring after the change.
     fn departing(kind: ChangeKind) -> (Topology, Topology) {
@@ -153,7 +153,7 @@ mod tests {
                 (departure.epoch, departure.as_asked),
                 (done.epoch, as_asked)
             );
-            let why = refusal(&id("b"), &departure).to_string();
+            let why = departed(&id("b"), &departure).to_string();
             assert!(
                 why.contains("b ") && why.contains("empty --data-dir"),
                 "{why}"

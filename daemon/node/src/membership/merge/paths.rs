@@ -60,7 +60,12 @@ async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Res
         let (there, back) = tokio::join!(fetch(address), path_back(node, address));
         there.and(back)
     };
-    let ask = async |member: &MemberState| (member.id.clone(), both_ways(&member.address).await);
+    let ask = async |member: &MemberState| {
+        (
+            member.id.clone(),
+            Box::pin(both_ways(&member.address)).await,
+        )
+    };
     let (answers, of_peers) = tokio::join!(
         join_all(members.map(ask)),
         join_all(peers.iter().map(both_ways))
