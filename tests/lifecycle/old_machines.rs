@@ -186,6 +186,18 @@ async fn the_old_machine_of_one_node_stops_although_the_moved_node_is_down() {
     cluster.agree_among(&OLD).await;
 }
 
+#[tokio::test]
+async fn a_node_that_gets_the_directory_of_its_old_machine_again_re_replicates() {
+    let mut cluster = moved().await;
+    stop(&mut cluster, &NEW[..1]).await;
+    cluster.nodes[NEW[0]].delete_data("");
+    copy_dir(&cluster.data_dir(OLD[0]), &cluster.data_dir(NEW[0]));
+    cluster.run(NEW[0], &cluster.seeds(&NEW)).await;
+    cluster.agree_among(&NEW).await;
+    cluster.replicas_converge(NEW[0], &["price".into()]).await;
+    cluster.reads(NEW[0], "price", &json!(12)).await;
+}
+
 /// The original ran again between the copy and the move, and stored nothing.
 #[tokio::test]
 async fn a_copy_from_before_the_last_start_still_moves_its_node() {

@@ -1,24 +1,34 @@
 //! Stores this node's [`Lineage`], and acts on the forks that handshakes find.
 //!
 //! Guarantees: a process is in the history on disk before its first handshake. A refusal stops only a process that has met
-//! no other node, on a data directory that a move has left behind and that has stored nothing since.
+//! no other node, on a data directory that a move has left behind and that has stored nothing since. If the members list
+//! the node at the address of that process, it re-replicates instead.
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use ringd_base::failure::Failure;
 use ringd_rpc::{
-    lineage::{ForkGuard, Lineage, Start},
+    frames::{Request, Response},
+    lineage::{ForkGuard, Forked, Lineage, Start},
     peers::Peers,
 };
 use ringd_storage::Store;
 use ringmaster_shared::event::EventCode;
 use tokio::time::timeout;
 
-use super::duplicates::introduce;
-use crate::{Node, SharedNode, data_dir::on_disk, lifecycle::state::Order, stage::Running};
+use super::duplicates::{introduce, is_at_home, mark_outdated};
+use crate::{
+    Node, SharedNode,
+    data_dir::on_disk,
+    lifecycle::state::Order,
+    stage::{Running, Started},
+};
 
 /// For a handshake that another step waits for. Well below the time after which a copy's address is committed.
 const ANSWER_TIME: Duration = Duration::from_millis(300);
+/// For the ring of a node that has just refused this one.
+const RING_TIME: Duration = Duration::from_secs(2);
 
 fn stored(node: &Node) -> Option<Lineage> {
     serde_json::from_value(node.identity.lineage()).ok()
@@ -86,6 +96,11 @@ pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
     loop {
         let now = standing.borrow_and_update().clone();
         if now.is_left_behind() {
+            if is_listed_by(&node, now.refused.values()).await
+                && let Ok(Started::Again { why }) = mark_outdated(&node).await
+            {
+                return node.order(Order::Restart { why, adopt: None });
+            }
             let failure = left_behind(&node);
             node.error(EventCode::DuplicateNodeId, failure.to_string());
             return node.order(Order::Fail(failure));
@@ -104,6 +119,31 @@ pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
             return;
         }
     }
+}
+
+/// Whether one of these nodes has a later ring that lists this one at its address, and has other replicas of its keys.
+async fn is_listed_by(node: &Node, others: impl Iterator<Item = &Forked>) -> bool {
+    // without a lineage, so the ring is only read
+    let peers = Peers::new(node.local_peer());
+    if let Some(cluster) = node.identity.cluster_id() {
+        peers.set_cluster(cluster);
+    }
+    let asked =
+        others.map(|other| peers.call_address(&other.address, Request::FetchTopology, RING_TIME));
+    join_all(asked).await.into_iter().any(|answer| {
+        let Ok((
+            _,
+            Response::Topology {
+                topology: Some(ring),
+            },
+        )) = answer
+        else {
+            return false;
+        };
+        ring.epoch > node.epoch()
+            && ring.replication_factor > 1
+            && is_at_home(Some(&ring), &node.facts.id, &node.facts.address)
+    })
 }
 
 fn left_behind(node: &Node) -> Failure {
