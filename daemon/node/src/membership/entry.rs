@@ -44,8 +44,11 @@ pub enum Entered {
 pub fn seeds_to_use(node: &SharedNode, ordered: Option<Vec<String>>) -> Vec<String> {
     let config = &node.config;
     let mut configured = config.other_seeds();
-    if configured.is_empty() && node.identity.cluster_id().is_none() {
-        configured = node.restarted.members.clone().unwrap_or_default();
+    if node.identity.cluster_id().is_none() {
+        // the configured seeds may have left the ring
+        let mut members = node.restarted.members.clone().unwrap_or_default();
+        members.retain(|member| !configured.contains(member));
+        configured.extend(members);
     }
     let Some(ordered) = ordered else {
         return configured;
