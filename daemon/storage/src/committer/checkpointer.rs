@@ -262,6 +262,14 @@ impl Checkpointer {
             TableError::Full(_) => CheckpointFailure::TableFull(self.table_failed(&e)),
             _ => CheckpointFailure::Broken(self.table_failed(&e)),
         })?;
+        // a restored copy may be at the path, and its table would not fit this checkpoint
+        if self.core.has_lost_directory() {
+            let why = format!(
+                "{} was deleted, moved or replaced while the node ran",
+                self.dir.display()
+            );
+            return Err(CheckpointFailure::Broken(why));
+        }
         checkpoint::write(&self.dir, lsn).map_err(|e| {
             let dir = self.dir.display();
             let why = format!("cannot write the checkpoint in {dir}: {e}; check the disk");
