@@ -2,15 +2,20 @@
 //! and on a lone node.
 //!
 //! In each cell, clients get every acknowledged value, or a message names the loss and the way out.
-//! [`Cell::may_lose_data`] lists where the second is allowed.
+//! [`Cell::may_lose_data`] lists where the second is allowed. [`copies`] has the accidents to a whole directory.
 
+mod copies;
 mod files;
 mod site;
 mod write_back;
 
 use std::path::Path;
 
-use test_support::{binaries::binaries, node::Node, released::V0_5_0};
+use test_support::{
+    binaries::binaries,
+    node::Node,
+    released::{V0_5_0, V0_6_0, V0_7_0},
+};
 
 use files::{Accident, Files};
 use site::{Outcome, Scope, Site};
@@ -91,8 +96,8 @@ impl Cell {
     }
 }
 
-/// Returns the cells in which data was lost.
-async fn check(scope: Scope, cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
+/// Returns the cells in which data was lost, with the number of keys.
+async fn check(scope: Scope, cells: impl IntoIterator<Item = Cell>) -> Vec<(Cell, usize)> {
     let mut site = Site::new(scope, &binaries().ringd).await;
     let (mut lossy, mut failed) = (Vec::new(), Vec::new());
     for cell in cells {
@@ -100,7 +105,9 @@ async fn check(scope: Scope, cells: impl IntoIterator<Item = Cell>) -> Vec<Cell>
         println!("{scope:?} {cell:?}: {outcome:?}");
         match outcome {
             Outcome::Whole => {}
-            Outcome::Reported if cell.may_lose_data(scope) => lossy.push(cell),
+            Outcome::Reported if cell.may_lose_data(scope) => {
+                lossy.push((cell, site.wrong_keys().await.len()));
+            }
             _ => failed.push(format!("{cell:?}: {outcome:?}\n{}", site.complaints())),
         }
     }
@@ -108,24 +115,32 @@ async fn check(scope: Scope, cells: impl IntoIterator<Item = Cell>) -> Vec<Cell>
     lossy
 }
 
-/// The cells in which this `ringd` keeps all data.
-async fn whole_with(ringd: &Path, scope: Scope, cells: Vec<Cell>) -> Vec<Cell> {
+/// The number of keys that this `ringd` loses in each cell.
+async fn losses_with(ringd: &Path, scope: Scope, cells: &[(Cell, usize)]) -> Vec<usize> {
     let mut site = Site::new(scope, ringd).await;
-    let mut whole = Vec::new();
-    for cell in cells {
-        let outcome = cell.run(&mut site).await;
-        println!("{scope:?} {cell:?} with {}: {outcome:?}", ringd.display());
-        whole.extend((outcome == Outcome::Whole).then_some(cell));
+    let mut losses = Vec::new();
+    for (cell, _) in cells {
+        cell.run(&mut site).await;
+        losses.push(site.wrong_keys().await.len());
     }
-    whole
+    losses
 }
 
 async fn check_whole_table(scope: Scope) {
     let mut lossy = check(scope, Cell::all()).await;
     // every version rewrites this file periodically, so the outcome depends on the moment of the kill
-    lossy.retain(|cell| (cell.0, cell.2) != (Files::Identity, Moment::RunningThenKilled));
-    let worse = whole_with(&V0_5_0.programs().ringd, scope, lossy).await;
-    assert!(worse.is_empty(), "0.5.0 loses nothing in {worse:?}");
+    lossy.retain(|(cell, _)| (cell.0, cell.2) != (Files::Identity, Moment::RunningThenKilled));
+    let mut releases = Vec::new();
+    for release in [V0_5_0, V0_6_0, V0_7_0] {
+        releases.push(losses_with(&release.programs().ringd, scope, &lossy).await);
+    }
+    let mut worse = Vec::new();
+    for (at, (cell, lost)) in lossy.into_iter().enumerate() {
+        let [v5, v6, v7] = [0, 1, 2].map(|release| releases[release][at]);
+        println!("{scope:?} {cell:?} loses {lost} keys; 0.5.0 {v5}, 0.6.0 {v6}, 0.7.0 {v7}");
+        worse.extend(((lost > 0 && v5 == 0) || lost > v6.max(v7)).then_some(cell));
+    }
+    assert!(worse.is_empty(), "releases lose less in {worse:?}");
 }
 
 #[tokio::test]

@@ -91,15 +91,7 @@ async fn no_node_stops_for_settings_that_would_lose_it() {
         refuses(&cluster, ALL, why).await;
     }
     edit(&cluster, other_directory);
-    refuses(&cluster, ALL, "data_dir would be empty").await;
-    // node-2 has a seed now, but would have none
-    edit(&cluster, |node| other_directory(node) + "\nseed_node = []");
-    refuses(
-        &cluster,
-        &[&["restart", "node-2", "--yes"]],
-        "data_dir would be empty",
-    )
-    .await;
+    refuses(&cluster, &[CLEAN], "data_dir would be empty").await;
 }
 
 #[tokio::test]
@@ -190,6 +182,7 @@ async fn a_lone_node_takes_a_copy_of_its_directory_only_in_standby() {
     edit(&cluster, other_directory);
     succeeds(&cluster, SINGLE).await;
     same_cluster_with_data(&cluster, &before).await;
+    write(&cluster.api(0), "late").await;
 
     edit(&cluster, |_| String::new());
     refuses(

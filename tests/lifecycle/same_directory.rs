@@ -339,7 +339,7 @@ async fn a_standby_waits_for_the_large_values_of_a_copy_whose_original_has_left(
     copy_dir(&old, &own);
     let bodies = Path::new("store/table/bodies");
     fs::remove_dir_all(own.join(bodies)).expect("removed");
-    fails(&cluster, &["start"], "lacks the latest writes").await;
+    fails(&cluster, &["start"], "lacks 1 large value").await;
     copy_dir(&old.join(bodies), &own.join(bodies));
     succeeds(&cluster, &["start"]).await;
     assert_eq!(api.value("large").await.expect("read"), Some(large));
@@ -434,6 +434,17 @@ async fn a_member_without_seeds_recovers_from_a_wipe_in_its_standby() {
     succeeds(&cluster, &["start", "node-1"]).await;
     cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;
+}
+
+#[tokio::test]
+async fn a_member_recovers_into_an_empty_directory_although_its_seed_has_left() {
+    let mut cluster = start(3).await;
+    succeeds(&cluster, &["leave", "node-1", "--yes"]).await;
+    cluster.nodes[0].exits_with(0).await;
+    edit(&cluster, other_directory);
+    succeeds(&cluster, &["restart", "node-3", "--yes"]).await;
+    cluster.agree().await;
+    cluster.reads_seeded_keys(2).await;
 }
 
 #[tokio::test]

@@ -399,7 +399,7 @@ pub enum BatchVerb {
     Repair(RepairArgs),
     /// Show the background jobs of all members, or set their share of the time
     Jobs(JobsArgs),
-    /// Accept the loss when several replicas lost their data, so that they can recover
+    /// Accept the loss of data that no replica can supply, so that a node can continue
     Refill(RefillArgs),
     EnableDatabases(EnableDatabasesArgs),
     /// Manage the keys that encrypt gossip

@@ -181,7 +181,7 @@ impl<'a> View<'a> {
         let of_finding = |finding: &Finding| match finding.code {
             Code::SplitBrain => Some("Each side has its own values."),
             Code::ConnectionsFull => Some("A node without free connections refuses new clients."),
-            Code::DataSetAside => Some("Keys may be missing."),
+            Code::DataIncomplete | Code::DataSetAside => Some("Keys may be missing."),
             Code::NodeDrained if self.cluster.is_all_drained() => Some("No node answers clients."),
             Code::LargeMessagesLost
             | Code::NodeUnstable

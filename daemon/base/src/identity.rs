@@ -440,9 +440,26 @@ impl IdentityStore {
         Ok(id.to_string())
     }
 
-    /// Whether the last process that has opened the store has kept its file `last-entry` current.
-    pub fn keeps_last_entry(&self) -> bool {
-        self.state().keeps_last_entry
+    /// What the store lacks although the node serves it.
+    pub fn loss(&self) -> Option<String> {
+        self.state().loss.clone()
+    }
+
+    /// Records that the node serves without some acknowledged writes. This file may be older than they are, so the node
+    /// takes a new actor, and votes only for rounds after `last_round`.
+    pub fn record_loss(&self, what: String, last_round: u64) -> Result<(), IdentityError> {
+        self.update_as_new_actor(|state| {
+            state.loss = Some(match state.loss.take() {
+                Some(earlier) if earlier.contains(&what) => earlier,
+                Some(earlier) => format!("{earlier}; {what}"),
+                None => what,
+            });
+            state.ballot_bound = state.ballot_bound.max(last_round);
+        })
+    }
+
+    pub fn dismiss_loss(&self) -> Result<(), IdentityError> {
+        self.update(|state| state.loss = None)
     }
 
     /// The acceptor abstains on top of epochs up to this one: it may have voted there before its data

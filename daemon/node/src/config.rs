@@ -36,7 +36,7 @@ use tracing::Level;
 use service::Service;
 use spelling::{boolean, bytes, whole};
 
-pub use data_dir::Location;
+pub use data_dir::{IntendedDirectory, Location};
 pub use environment::{CONFIG as CONFIG_VARIABLE, Environment, STANDBY_VARIABLE};
 pub use file::ConfigFile;
 pub use layers::Layers;
@@ -216,7 +216,12 @@ impl Config {
             other => Ok(other),
         })?;
         let bind = layers.required("bind", bind)?;
-        let (data_dir, location) = data_dir::resolve(layers, &node_id, (bind, port).into())?;
+        let (data_dir, mut location) = data_dir::resolve(layers, &node_id, (bind, port).into())?;
+        if layers.is_in_image
+            && let Some(volume) = image::unused_volume(layers, image::DATA_DIR.as_ref())
+        {
+            location.intended = Some(IntendedDirectory::Volume(volume));
+        }
         let advertise = advertise(layers, bind, port)?;
         let zone = layers.required("zone", zone)?;
         let seeds = seeds::collect(&layers.all(&["seed_node", "seed_nodes"]))?;

@@ -18,6 +18,11 @@ pub(crate) async fn mark_data_lost(node: &Node, why: &str) -> Result<(), Failure
     on_disk(node, IdentityStore::mark_data_lost).await
 }
 
+/// What the store lacked is repaired, or the operator has accepted its loss.
+pub async fn dismiss_loss(node: &Node) -> Result<(), Failure> {
+    on_disk(node, IdentityStore::dismiss_loss).await
+}
+
 /// Before a node stops: it has its identity in memory, but the next start has only the file.
 pub async fn restore_identity_file(node: &Node) {
     // a directory that was deleted or replaced as a whole stays as the operator left it

@@ -43,7 +43,6 @@ use crate::{
     container,
     lifecycle::{
         binary::{self, BinaryFile},
-        copies::StoreFiles,
         driver::{self, Driver},
         hold::Hold,
         inspect,
@@ -97,8 +96,6 @@ pub struct Node {
     pub driver: Driver,
     /// How this generation has started, for a comparison with the next start.
     pub start: Start,
-    /// The store's files when an operator's standby began. A copy is compared with them.
-    pub(crate) closed_store: Option<Arc<StoreFiles>>,
     /// Of data requests.
     pub admission: Arc<Admission>,
     /// The seeds in use, without this node.
@@ -186,10 +183,7 @@ impl Node {
         let mut history = HealthHistory::default();
         let first = view::build(&facts, &look, &mut history);
         let has_seeds = !config.other_seeds().is_empty() || config.discovery.is_some();
-        let may_move =
-            matches!(&state, State::Standby { ticket, has_store: false } if ticket.lease.is_none());
         Ok(Arc::new(Self {
-            closed_store: may_move.then(|| Arc::new(StoreFiles::of(&config.data_dir))),
             is_forming: AtomicBool::new(has_seeds && topology.current().is_none()),
             reached: Mutex::new(Reached::at_start(&facts.address)),
             driver: Driver::new(state, process.restarted.seeds.clone()),
@@ -280,6 +274,7 @@ impl Node {
                 stats: s.stats(),
                 pending_hints: s.pending_hints(),
                 poisoned: s.poisoned(),
+                loss: self.identity.loss(),
                 dirty: repair.dirty,
                 tombstones_wait_for: repair.tombstones_wait_for,
                 stalled: self.backlogs.lock().stalled(),

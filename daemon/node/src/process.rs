@@ -8,7 +8,7 @@ use ringd_redis::Scripts;
 use crate::{
     Build,
     config::Config,
-    lifecycle::{binary::BinaryFile, hold::Hold, start_report::Inode},
+    lifecycle::{binary::BinaryFile, hold::Hold, judge::Expected},
     status::metrics::Metrics,
     usage::Recorder,
 };
@@ -20,10 +20,10 @@ pub struct Restarted {
     pub members: Option<Vec<String>>,
     /// The seeds of the command that has ended a standby.
     pub seeds: Option<Vec<String>>,
-    /// The last entry in the log of the data directory that the restart has left; 0 if it has kept that.
-    pub left_lsn: u64,
-    /// The data directory that the restart has found to be an unfinished copy.
-    pub partial_copy: Option<Inode>,
+    /// Of the store that the previous process has used.
+    pub expected: Expected,
+    /// The restart was approved because the other replicas can replace this store.
+    pub re_replicates: bool,
     /// What the restart could not apply, and why.
     pub failure: Option<String>,
 }
@@ -62,10 +62,5 @@ impl ProcessParts {
             jobs: Jobs::default(),
             program: Arc::new(BinaryFile::at(binary)),
         }
-    }
-
-    /// For later generations. The first has judged it, and a re-replicated log may be shorter than the one that was left.
-    pub fn accept_data_directory(&mut self) {
-        (self.restarted.left_lsn, self.restarted.partial_copy) = (0, None);
     }
 }

@@ -29,7 +29,7 @@ use tokio::{runtime::Handle, sync::watch};
 use self::store::{isolated_store, repair_settings};
 use crate::{
     SharedNode,
-    lifecycle::{inspect, preflight},
+    lifecycle::preflight,
     membership::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
@@ -73,14 +73,11 @@ pub async fn start(
         Prepared::Enters(known, step) => (known, step),
         Prepared::Ends(started) => return Ok(started),
     };
-    let store = isolated_store(node).await?;
-    let has_replicas = !inspect::other_members(node).is_empty();
-    let partial_copy = node.restarted.partial_copy;
-    let is_outdated = store.last_lsn() < node.restarted.left_lsn
-        || (partial_copy.is_some() && partial_copy == node.start.directory);
-    if step == Step::Return && has_replicas && is_outdated {
+    // a later generation of this process has the new store
+    if step == Step::Return && node.restarted.re_replicates && node.stage().store().is_none() {
         return duplicates::mark_outdated(node).await;
     }
+    let store = isolated_store(node).await?;
     // before other nodes can connect: they must not read data of the old cluster
     if let Step::Push(route) = step {
         return merge::push(node, &store, route).await;

@@ -12,6 +12,7 @@
 mod copying;
 pub mod data_recovery;
 pub mod dropping;
+pub mod loss;
 mod scans;
 
 pub use scans::Scans;
@@ -25,6 +26,7 @@ use std::{
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use ringd_base::{backoff::Backoff, jobs::Job, list, plural::plural};
+use ringd_storage::salvage::Fallback;
 use ringmaster_shared::{
     event::EventCode,
     id::{Epoch, NodeId, PartitionId},
@@ -287,8 +289,21 @@ async fn recover(
     scans: &Scans,
 ) -> Result<(), String> {
     let mut lost = decision.others_without_data(ctx);
-    let stuck = data_recovery::stuck(topology, ctx.me(), &partitions, &lost);
-    let accepted = decision.observe(stuck.clone());
+    let store = ctx.replica.store.clone();
+    let fallback = tokio::task::spawn_blocking(move || store.fallback())
+        .await
+        .ok()
+        .flatten();
+    let mut stuck = data_recovery::stuck(topology, ctx.me(), &partitions, &lost);
+    if let Some(stuck) = &mut stuck {
+        stuck.has_fallback = fallback.is_some();
+    }
+    let accepted = if stuck.is_none() && fallback.is_some() {
+        lost.extend(data_recovery::unreachable_members(ctx, topology));
+        decision.offer(data_recovery::stuck(topology, ctx.me(), &partitions, &lost))
+    } else {
+        decision.observe(stuck.clone())
+    };
     if !accepted {
         lost.clear();
         if let Some(stuck) = stuck {
@@ -300,18 +315,28 @@ async fn recover(
         require_later_epoch(topology, identity.lost_through(), is_listed)?;
     }
     let sources = |p: &PartitionId| Sources::of(topology, *p, ctx.me(), true).without(&lost);
-    let incomplete = partitions.iter().filter(|p| !sources(p).possible()).count();
+    let incomplete: BTreeSet<_> = partitions
+        .iter()
+        .copied()
+        .filter(|p| !sources(p).possible())
+        .collect();
     let lacks_any_copy = partitions
         .iter()
         .any(|p| sources(p).candidates().is_empty());
     let wanted = partitions.len();
     let keys = scan_all(ctx, topology, partitions, Some(&lost), scans).await?;
-    if incomplete > 0 {
+    let has_used_fallback = !incomplete.is_empty() && fallback.is_some() && {
+        let used = loss::use_fallback(ctx, topology, incomplete.clone()).await;
+        used.inspect_err(|why| tracing::error!("cannot use the store that was set aside: {why:#}"))
+            .is_ok()
+    };
+    if !incomplete.is_empty() && !has_used_fallback {
+        let incomplete = incomplete.len();
         let mut message = format!(
             "{incomplete} of {wanted} partitions have too few other replicas to recover all data of \
              this node: writes that existed only here are lost"
         );
-        if lacks_any_copy {
+        if lacks_any_copy || fallback.is_some() {
             let store = ctx.replica.store.clone();
             let marked = tokio::task::spawn_blocking(move || store.mark_only_copy()).await;
             message += &data_recovery::way_out(marked.ok().flatten().as_deref());
@@ -329,7 +354,7 @@ async fn recover(
         if votes {
             identity.vote_again()?;
         }
-        Ok(())
+        Ok(fallback.map_or(Ok(()), Fallback::unmark)?)
     })
     .await?;
     decision.observe(None);

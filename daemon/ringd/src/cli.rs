@@ -165,7 +165,11 @@ fn keep_running(
         let mut effect = state.on(Input::Checked(Box::new(check)));
         if let (Ok(Effect::Exec), Ok(checked)) = (&effect, &checked) {
             let (ticket, listeners) = (left.ticket.as_ref(), &left.listeners);
-            let why = program.replace(checked, ticket, &left.handover, &signals, listeners);
+            let handover = Handover {
+                re_replicates: state.re_replicates(),
+                ..left.handover.clone()
+            };
+            let why = program.replace(checked, ticket, &handover, &signals, listeners);
             effect = state.on(Input::ExecFailed(why));
         }
         let Ok(Effect::StartAgain { why, data_dir }) = effect else {

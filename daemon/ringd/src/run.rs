@@ -10,15 +10,17 @@ use ringd_base::{failpoints, failure::Failure};
 use ringd_node::{
     Build, Node, ProcessParts, Restarted,
     config::{Config, warnings},
+    data_dir::STORE_DIR,
     lifecycle::{
         inspect,
+        judge::Expected,
         start_report::Start,
         state::{Order, Restart, State},
         ticket::{Handover, StandbyTicket},
     },
 };
 use ringd_rpc::accept::limit_connections;
-use ringd_storage::{KeptTable, Store};
+use ringd_storage::{Closed, KeptTable, Store};
 use sd_notify::NotifyState;
 use tokio::{net::TcpListener, runtime::Handle};
 
@@ -50,7 +52,7 @@ pub enum End {
         state: State,
         /// How its last generation had started.
         start: Box<Start>,
-        /// Asked only if it leaves its data directory.
+        /// Asked only if it would re-replicate.
         has_replicas: bool,
     },
 }
@@ -94,7 +96,7 @@ async fn run_node(
         tracing::warn!("{warning}");
     }
     let ticket = left.ticket.take();
-    let mut restarted = restarted(left, ticket.as_ref());
+    let mut restarted = restarted(config, left, ticket.as_ref());
     // before anything is bound or created; a standby gets its seeds later
     if ticket.is_none() {
         let known = restarted
@@ -113,7 +115,7 @@ async fn run_node(
     let mut config = config.clone();
     let redis = open_redis_port(&mut config, &mut restarted).await?;
     let config = &config;
-    let mut process = ProcessParts::new(config, BUILD, program.path().to_owned(), restarted);
+    let process = ProcessParts::new(config, BUILD, program.path().to_owned(), restarted);
     let mut generation = Generation::open(config, &process, signals, ticket, false)?;
     let connections = descriptors::connections(config.limits.connections);
     limit_connections(connections.nodes);
@@ -172,12 +174,10 @@ async fn run_node(
             return Ok(End::Stopped);
         };
         left.handover = handover(&node, restart, std::mem::take(&mut left.handover));
-        let has_replicas =
-            restart.leaves_directory_of(&node.start) && inspect::has_replicas(&node).await;
+        let has_replicas = restart.re_replicates && inspect::has_replicas(&node).await;
         let start = Box::new(node.start.clone());
         if let Some(store) = kept_store {
             drop(node);
-            process.accept_data_directory();
             let open = || Generation::open(config, &process, signals, ticket.clone(), true);
             match generation.hand_over(&store, &server, open).await {
                 Ok(next) => {
@@ -200,16 +200,22 @@ async fn run_node(
     }
 }
 
-fn restarted(left: &mut Leftovers, ticket: Option<&StandbyTicket>) -> Restarted {
+fn restarted(config: &Config, left: &mut Leftovers, ticket: Option<&StandbyTicket>) -> Restarted {
     // an earlier version hands nothing over, but a procedure restarts only members
     if ticket.is_some_and(|ticket| ticket.lease.is_some()) {
         left.handover.members.get_or_insert_default();
     }
+    let closed = ticket.and_then(|_| Closed::of(&config.data_dir.join(STORE_DIR)));
     Restarted {
         members: left.handover.members.clone(),
         seeds: left.handover.seeds.take(),
-        left_lsn: left.handover.lsn * u64::from(left.handover.changes_directory),
-        partial_copy: left.handover.partial_copy,
+        expected: Expected {
+            cluster: None,
+            store: left.handover.store.clone(),
+            lsn: left.handover.lsn,
+            closed_table_bytes: closed.map(|closed| closed.table_bytes),
+        },
+        re_replicates: left.handover.re_replicates,
         failure: left.failure.take(),
     }
 }
@@ -219,15 +225,14 @@ fn handover(node: &Node, restart: &Restart, earlier: Handover) -> Handover {
     let mut others = inspect::other_members(node);
     others.retain(|address| !address.is_empty());
     others.truncate(HANDED_MEMBERS_MAX);
+    let Expected { store, lsn, .. } = inspect::expected(node);
     Handover {
         members: node.topology.current().map(|_| others).or(earlier.members),
         seeds: restart.seeds.clone(),
-        lsn: node.stage().store().map_or(earlier.lsn, Store::last_lsn),
-        changes_directory: restart.leaves_directory_of(&node.start)
-            || (earlier.changes_directory && node.stage().store().is_none()),
-        partial_copy: restart.partial_copy().or(earlier
-            .partial_copy
-            .filter(|_| node.stage().store().is_none())),
+        store,
+        lsn,
+        // the last check decides that
+        re_replicates: false,
     }
 }
 

@@ -40,6 +40,8 @@ pub struct RecoveryReport {
     pub torn_bytes: u64,
     /// Unfinished snapshots and damaged files that were set aside.
     pub set_aside: Vec<String>,
+    /// The table had later entries than the log, so the log has lost its end.
+    pub was_table_ahead: bool,
     /// The old data was unusable: the store is empty, needs a new actor and must be re-replicated.
     pub lost_data: bool,
     /// Nothing was ever written here and [`Store::mark_in_use`] was never called: a first start,

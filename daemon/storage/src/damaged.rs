@@ -14,7 +14,7 @@ use ringmaster_shared::key::Key;
 use tokio::sync::Notify;
 
 /// Maximum number of records; further damage is recorded once some of these are repaired.
-pub(super) const MAX: usize = 10_000;
+pub const MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct Damaged {

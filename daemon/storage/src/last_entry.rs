@@ -11,7 +11,7 @@
 //! note = lsn u64 | store u32 | boot u32 | table modified u64 | table snapshots u32 | crc u32
 //! ```
 //!
-//! The fields of the table are 0 while the store is open.
+//! The fields of the table are 0 while the store is open. A clean close appends an [`Inventory`].
 
 use std::{
     fs::{self, File},
@@ -24,6 +24,7 @@ use std::{
 use crate::{
     checkpoint,
     commit_log::frame::{u32_at, u64_at},
+    inventory::Inventory,
     own_files::LAST_ENTRY,
     recovery::marked_id,
     summary::boot,
@@ -38,13 +39,13 @@ pub(crate) enum LastEntry {
     /// The log ends here, and a checkpoint covers it. `is_synced`: sled has not written since.
     Closed { lsn: u64, is_synced: bool },
     /// The log reaches at least this far.
-    Open { lsn: u64, is_same_boot: bool },
+    Open { lsn: u64 },
 }
 
 impl LastEntry {
     pub fn lsn(self) -> u64 {
         match self {
-            Self::Closed { lsn, .. } | Self::Open { lsn, .. } => lsn,
+            Self::Closed { lsn, .. } | Self::Open { lsn } => lsn,
         }
     }
 }
@@ -68,8 +69,7 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     }
     let (lsn, modified) = (u64_at(&bytes, 0)?, u64_at(&bytes, 16)?);
     if modified == 0 {
-        let is_same_boot = !boot().is_empty() && u32_at(&bytes, 12)? == tag(&boot());
-        return Some(LastEntry::Open { lsn, is_same_boot });
+        return Some(LastEntry::Open { lsn });
     }
     // with another checkpoint or other snapshots, a release has run since, or the operator has restored a copy
     if matches!(checkpoint::read(dir), Ok(Some(at)) if at != lsn) {
@@ -80,12 +80,20 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     (table.snapshots == u32_at(&bytes, 24)?).then_some(LastEntry::Closed { lsn, is_synced })
 }
 
+/// What a clean close has recorded of the table: when sled's file was written, and the inventory.
+pub(crate) fn table_at_close(dir: &Path) -> Option<(u64, Option<Inventory>)> {
+    let bytes = fs::read(dir.join(LAST_ENTRY)).ok()?;
+    let (note, rest) = bytes.split_at_checked(LEN)?;
+    Some((u64_at(note, 16)?, Inventory::after(note, rest)))
+}
+
 /// Keeps the note current while the store is open.
 pub(crate) struct Recorder {
     path: PathBuf,
     /// `None` if it could not be created, as on a full disk.
     file: Option<File>,
     store: AtomicU32,
+    /// Only 0.7.0 reads it.
     boot: u32,
 }
 
@@ -101,6 +109,7 @@ impl Recorder {
         };
         let write = |file: &File| {
             file.write_all_at(&recorder.encode(lsn, TableStamp::default()), 0)?;
+            file.set_len(LEN as u64)?;
             file.sync_data()
         };
         if recorder
@@ -127,8 +136,11 @@ impl Recorder {
 
     /// A checkpoint covers the whole log, which ends at `lsn`.
     pub fn close(&self, lsn: u64, table: TableStamp) {
+        let mut note = self.encode(lsn, table).to_vec();
+        if let Ok(inventory) = Inventory::of(&self.path.with_file_name("table")) {
+            inventory.append_to(&mut note);
+        }
         // by its name, in case it was deleted
-        let note = self.encode(lsn, table);
         drop(open(&self.path).and_then(|file| file.write_all_at(&note, 0)));
     }
 
@@ -162,13 +174,13 @@ mod tests {
         fs::create_dir(&table).expect("made");
         let db = File::create(table.join("db")).expect("created");
         let note = || read(dir.path());
-        let open = |lsn, is_same_boot| Some(LastEntry::Open { lsn, is_same_boot });
+        let open = |lsn| Some(LastEntry::Open { lsn });
         let closed = |lsn, is_synced| Some(LastEntry::Closed { lsn, is_synced });
         let mut recorder = Recorder::open(dir.path(), 3);
-        assert_eq!(note(), open(3, true));
+        assert_eq!(note(), open(3));
         recorder.boot = tag("an earlier boot");
         recorder.record(6);
-        assert_eq!(note(), open(6, false));
+        assert_eq!(note(), open(6));
 
         recorder.close(7, TableStamp::of(&table).expect("a table"));
         assert_eq!(note(), closed(7, true));
@@ -182,11 +194,11 @@ mod tests {
         assert_eq!(note(), None, "of another store");
         recorder.set_store("00000000000000aa");
         recorder.record(9);
-        assert_eq!(note(), open(9, false));
+        assert_eq!(note(), open(9));
 
         let path = dir.path().join(LAST_ENTRY);
         let good = fs::read(&path).expect("readable");
-        for i in 0..good.len() {
+        for i in 0..LEN {
             let mut bad = good.clone();
             bad[i] ^= 1;
             for bytes in [&bad[..], &good[..i]] {

@@ -25,8 +25,10 @@ mod gc_watermarks;
 mod handover;
 mod hinting;
 mod hints;
+mod inventory;
 pub mod journal;
 mod last_entry;
+mod lost_values;
 mod own_files;
 mod pinned;
 mod proposals;
@@ -98,9 +100,11 @@ pub use self::answers::{
     StoreStats,
 };
 pub use self::change_buffer::{ChangeCursor, Changes};
+pub use self::damaged::MAX as DAMAGED_RECORDS_MAX;
 pub use self::deadlines::Deadline;
 pub use self::digest::BRANCHES;
 pub use self::proposals::ProposalPage;
+pub use self::recovery::contents::{Closed, Contents, LogEnd};
 pub use self::sizes::{SizedKey, Visit};
 pub use self::space::guard::{free_bytes, is_full};
 pub use self::table::KeptTable;
@@ -125,9 +129,9 @@ pub struct StoreConfig {
     /// Paces the compaction.
     pub jobs: Jobs,
     pub history: JournalConfig,
-    /// False if an earlier release has run since the last start, or its copy was restored over the store. The file
-    /// `last-entry` may then be left over from a longer log.
-    pub trusts_last_entry: bool,
+    /// The log has lost its end, as [`Contents`] shows, and the caller has recorded that. The store then continues with
+    /// whatever its table and its log hold.
+    pub accepts_lost_end: bool,
 }
 
 impl StoreConfig {
@@ -527,6 +531,11 @@ impl Store {
     /// aside last, if any. The statistics name that until the operator removes it. Blocking.
     pub fn mark_only_copy(&self) -> Option<PathBuf> {
         recovery::set_aside::mark_only_copy(&self.inner.core.dir)
+    }
+
+    /// The store that was set aside last, if it is [a fallback](salvage::Fallback). Blocking.
+    pub fn fallback(&self) -> Option<salvage::Fallback> {
+        salvage::Fallback::of(&self.inner.core.dir)
     }
 
     /// Deletes the data of a store that is not open. Foreign files and what was set aside stay. Blocking.

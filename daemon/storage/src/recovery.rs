@@ -14,8 +14,9 @@
 //! The log is the source of truth for the entries after the last checkpoint, and the table for the others. Damage
 //! that costs none of these is ignored. An unusable table is rebuilt if the log has all entries from 1 on. Otherwise
 //! everything is set aside, the store starts empty, and the report says so. Nothing is deleted here that holds
-//! acknowledged data.
+//! acknowledged data. Whether the log has lost its end is for the caller to judge, from [`contents`].
 
+pub(super) mod contents;
 mod replay;
 pub(super) mod set_aside;
 
@@ -171,14 +172,13 @@ pub(super) fn recover(
     // at most three attempts: as it is, with a rebuilt table, empty
     let mut rebuilt = false;
     loop {
-        let last_entry = last_entry::read(&layout.dir)
-            .filter(|note| config.trusts_last_entry || matches!(note, LastEntry::Closed { .. }));
         fs::create_dir_all(&layout.log).map_err(|e| layout.error(e.to_string()))?;
         sync_dir(&layout.dir).map_err(|e| layout.error(e.to_string()))?;
-        let trouble = match attempt(config, &layout, last_entry, disk) {
+        let trouble = match attempt(config, &layout, disk) {
             Ok(attempt) => {
                 report.replayed = attempt.replayed;
                 report.counted = attempt.counted;
+                report.was_table_ahead = attempt.was_table_ahead;
                 report.torn_bytes = attempt.torn_bytes;
                 report.empty = attempt.log.next_lsn == 1 && !layout.marker.exists();
                 let (core, log) = (attempt.core, attempt.log);
@@ -198,7 +198,7 @@ pub(super) fn recover(
             Err(trouble) => trouble,
         };
         let moved = match trouble {
-            OpenFailure::Table(why) if !rebuilt && has_whole_log(&layout, last_entry) => {
+            OpenFailure::Table(why) if !rebuilt && has_whole_log(config, &layout) => {
                 rebuilt = true;
                 tracing::warn!("{why}; it is set aside and rebuilt from the commit log");
                 set_table_aside(&layout)
@@ -255,12 +255,26 @@ fn take_lock(layout: &Layout) -> Result<File, StorageError> {
     }
 }
 
-/// Whether the log still has every entry ever written.
-fn has_whole_log(layout: &Layout, last_entry: Option<LastEntry>) -> bool {
+/// Whether the log still has every entry ever written, apart from an end whose loss is accepted.
+fn has_whole_log(config: &StoreConfig, layout: &Layout) -> bool {
     let begins_at_1 = list_segments(&layout.log).is_ok_and(|all| begin_of(&all) == Some(0));
     let checkpoint = checkpoint::read(&layout.dir).ok().flatten();
-    let reaches_checkpoint = |survey: Survey| Some(survey.last_lsn()) >= checkpoint;
-    begins_at_1 && checked_survey(layout, 0, last_entry).is_ok_and(reaches_checkpoint)
+    let reaches_checkpoint = |survey: Survey| {
+        survey.has_end() && (Some(survey.last_lsn()) >= checkpoint || config.accepts_lost_end)
+    };
+    begins_at_1 && checked_survey(layout, 0).is_ok_and(reaches_checkpoint)
+}
+
+/// The checkpoint file, and the last entry that the table must have.
+fn durable_through(layout: &Layout) -> io::Result<(Option<u64>, u64)> {
+    let checkpoint = match checkpoint::read(&layout.dir) {
+        Ok(checkpoint) => checkpoint,
+        Err(CheckpointError::Io(e)) => return Err(e),
+        Err(CheckpointError::Damaged) => None,
+    };
+    // only a checkpoint removes segments, so their names make up for a lost or outdated checkpoint file
+    let from = checkpoint.max(begin_of(&list_segments(&layout.log)?));
+    Ok((checkpoint, from.unwrap_or(0)))
 }
 
 /// The last entry before the log.
@@ -273,6 +287,7 @@ struct Attempt {
     log: LogState,
     replayed: u64,
     counted: bool,
+    was_table_ahead: bool,
     torn_bytes: u64,
 }
 
@@ -280,33 +295,22 @@ struct Attempt {
 fn attempt(
     config: &StoreConfig,
     layout: &Layout,
-    last_entry: Option<LastEntry>,
     disk: &mut dyn LogDisk,
 ) -> Result<Attempt, OpenFailure> {
-    catch_unwind(AssertUnwindSafe(|| {
-        try_open(config, layout, last_entry, disk)
-    }))
-    .unwrap_or_else(|_| Err(OpenFailure::Table("sled panicked on the table".to_owned())))
+    catch_unwind(AssertUnwindSafe(|| try_open(config, layout, disk)))
+        .unwrap_or_else(|_| Err(OpenFailure::Table("sled panicked on the table".to_owned())))
 }
 
 fn try_open(
     config: &StoreConfig,
     layout: &Layout,
-    last_entry: Option<LastEntry>,
     disk: &mut dyn LogDisk,
 ) -> Result<Attempt, OpenFailure> {
-    let checkpoint = match checkpoint::read(&layout.dir) {
-        Ok(checkpoint) => checkpoint,
-        Err(CheckpointError::Io(e)) => return Err(e.into()),
-        Err(CheckpointError::Damaged) => None,
-    };
-    // only a checkpoint removes segments, so their names make up for a lost or outdated checkpoint file
-    let from = checkpoint.max(begin_of(&list_segments(&layout.log)?));
-    let from = from.unwrap_or(0);
-    let survey = checked_survey(layout, from, last_entry)?;
+    let (checkpoint, from) = durable_through(layout)?;
+    let survey = checked_survey(layout, from)?;
     // a clean close has synced the table without an error, so its cached pages can be trusted
     if !matches!(
-        last_entry,
+        last_entry::read(&layout.dir),
         Some(LastEntry::Closed {
             is_synced: true,
             ..
@@ -328,11 +332,20 @@ fn try_open(
     }
     let core = Core::new(table, config)?;
     core.load_proposals_before_replay()?;
-    let replay = replay(&core, survey, from, layout, disk)?;
+    let mut replay = replay(&core, survey, from, layout, disk)?;
     core.load_proposals()?;
     let end = replay.log.next_lsn - 1;
-    let summary =
-        summary::read(&layout.dir).filter(|summary| checkpoint.is_some() && summary.lsn == from);
+    // as in a copy of a running store, whose log was taken first
+    let may_be_ahead = config.accepts_lost_end
+        || marker > end
+        || core
+            .table
+            .records
+            .file_lsns()?
+            .into_iter()
+            .any(|lsn| lsn > end);
+    let summary = summary::read(&layout.dir)
+        .filter(|summary| checkpoint.is_some() && summary.lsn == from && !may_be_ahead);
     let unverified = layout.table.join(page_cache::UNVERIFIED);
     let counted = match summary {
         Some(summary) if unverified.exists() => {
@@ -347,20 +360,46 @@ fn try_open(
     };
     if counted {
         summary::remove(&layout.dir)?;
-        core.recount()?;
+        let in_table = core.recount()?.max(marker);
+        if in_table > end {
+            continue_after(in_table, &core, &mut replay.log, layout)?;
+        }
         drop(fs::remove_file(unverified));
     }
     let any = core.stats();
-    if replay.log.next_lsn == 1 && any.keys + any.tombstones > 0 {
-        return Err(OpenFailure::Log("the commit log is missing".to_owned()));
+    if end == 0 && any.keys + any.tombstones > 0 {
+        if !config.accepts_lost_end {
+            return Err(OpenFailure::Log("the commit log is missing".to_owned()));
+        }
+        continue_after(replay.log.next_lsn, &core, &mut replay.log, layout)?;
     }
     Ok(Attempt {
+        was_table_ahead: replay.log.next_lsn > end + 1,
         core,
         log: replay.log,
         replayed: replay.replayed,
         counted,
         torn_bytes: replay.torn_bytes,
     })
+}
+
+/// Moves the end of the log to an entry that only the table has. A new entry must not get an LSN that names a body.
+fn continue_after(
+    lsn: u64,
+    core: &Core,
+    log: &mut LogState,
+    layout: &Layout,
+) -> Result<(), OpenFailure> {
+    tracing::warn!(
+        "the commit log ends at entry {}, before its table; it continues after entry {lsn}",
+        log.next_lsn - 1
+    );
+    core.table.checkpoint(lsn)?;
+    checkpoint::write(&layout.dir, lsn)?;
+    log.closed
+        .extend(log.current.take().map(|(segment, _)| segment));
+    log.next_lsn = lsn + 1;
+    Ok(())
 }
 
 /// Continues from the summary of the last checkpoint, in a log that ends at `end`. `false`: the table must be scanned.

@@ -21,7 +21,7 @@ impl super::StoreConfig {
             quiet: Duration::from_secs(3600),
             jobs: Jobs::default(),
             history: super::JournalConfig::default(),
-            trusts_last_entry: true,
+            accepts_lost_end: false,
         }
     }
 }

@@ -429,6 +429,10 @@ pub struct StorageStatus {
     /// Absent once the operator has removed that directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
+    /// What the store lacks although the node serves it, because no replica could supply that.
+    /// Absent once the operator has accepted the loss with `POST /api/v1/admin/refill`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<String>,
     /// The journals of key history, one for each of `history.prefixes`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub journals: Vec<super::versions::JournalStatus>,

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::future::join_all;
 use reqwest::Method;
 use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::{Value, json};
@@ -158,7 +159,7 @@ impl Site {
     }
 
     /// Writes or deletes a key on all running nodes. After a failure, the key may have either value.
-    async fn try_write(&mut self, key: &str, value: Option<Value>) -> bool {
+    pub async fn try_write(&mut self, key: &str, value: Option<Value>) -> bool {
         self.acknowledged.remove(key);
         let Some(api) = self.api() else { return false };
         let all_run = self.cluster.running().len() == self.cluster.nodes.len();
@@ -262,8 +263,7 @@ impl Site {
         let rebooted = self.judge().await;
         // the other two would hide what the victim lacks
         if self.scope == Scope::OneOfThree && self.cluster.nodes[0].is_running() {
-            let keys: Vec<String> = self.acknowledged.keys().cloned().collect();
-            self.cluster.replicas_converge(0, &keys).await;
+            self.cluster.replicas_converge(0, &self.keys()).await;
         }
         rebooted
     }
@@ -287,9 +287,28 @@ impl Site {
         .await
     }
 
+    /// The keys that a read does not return as they were acknowledged.
+    pub async fn wrong_keys(&mut self) -> Vec<String> {
+        let Some(api) = self.api() else {
+            return self.keys();
+        };
+        let check = async |(key, wanted): (&String, &Option<Value>)| {
+            (api.value(key).await.ok().as_ref() != Some(wanted)).then(|| key.clone())
+        };
+        join_all(self.acknowledged.iter().map(check))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    pub fn keys(&self) -> Vec<String> {
+        self.acknowledged.keys().cloned().collect()
+    }
+
     async fn first_wrong_key(&mut self) -> anyhow::Result<Option<String>> {
         let api = self.api().ok_or_else(|| anyhow::anyhow!("no node runs"))?;
-        let keys: Vec<String> = self.acknowledged.keys().cloned().collect();
+        let keys = self.keys();
         let mut pairs = self.acknowledged.iter().zip(api.values(&keys).await?);
         let wrong = pairs.find(|((_, wanted), found)| *wanted != found);
         Ok(wrong.map(|((key, _), _)| key.clone()))

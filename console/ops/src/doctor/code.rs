@@ -18,6 +18,7 @@ pub enum Code {
     ConsoleFallback,
     ConsoleSeesOne,
     ConsoleTunnelled,
+    DataIncomplete,
     DataSetAside,
     DiskFilling,
     DiskNearlyFull,
@@ -152,9 +153,11 @@ impl Code {
                 Check::AccessEnforced
             }
             Self::AccessDiffers | Self::SettingsDiffer => Check::SettingsAgree,
-            Self::ClockSkew | Self::DataSetAside | Self::DiskNearlyFull | Self::SiblingsMany => {
-                Check::NoOtherProblem
-            }
+            Self::ClockSkew
+            | Self::DataIncomplete
+            | Self::DataSetAside
+            | Self::DiskNearlyFull
+            | Self::SiblingsMany => Check::NoOtherProblem,
             Self::AccessNotEnforced
             | Self::CandidateWaiting
             | Self::ConsoleDisconnected

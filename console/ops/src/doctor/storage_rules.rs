@@ -41,6 +41,10 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         case.answering()
             .filter_map(|(id, s)| set_aside(case, id, &s.storage)),
     );
+    found.extend(
+        case.answering()
+            .filter_map(|(id, s)| incomplete(case, id, &s.storage)),
+    );
     blocked_recovery(case, found);
     found.extend(siblings(case));
     found.extend(no_room_to_remove(case));
@@ -242,6 +246,20 @@ fn set_aside(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Findin
     Some(finding)
 }
 
+fn incomplete(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
+    let loss = storage.loss.as_ref()?;
+    let title = format!("{id} serves an older or incomplete store");
+    let finding = Finding::warning(Code::DataIncomplete, title)
+        .explain(
+            "No replica has supplied what it lacks, so some keys may be absent, outdated or unreadable. \
+             The usual cause is a restored copy of a running node.",
+        )
+        .evidence([loss.clone()])
+        .advise("Write or delete each key whose large value is lost, if any, because backups and restores stop at it.")
+        .advise("If you have a later backup, `ringmaster restore DIR` adds the missing keys. Then dismiss this finding:");
+    Some(finding.step(case.run(Operation::AcceptLoss(id.clone()))))
+}
+
 /// One decision for all of them: once one has recovered, the others copy its data.
 fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let blocked = case.blocked_recoveries();
@@ -268,7 +286,16 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let down = case.unavailable(case.ring_members().filter(|id| !ids.contains(id)));
     let how = "Start all other members first, because they may have the data:";
     let lacks_any_copy = report.details["on_no_replica"].as_u64() > Some(0);
-    let salvage = lacks_any_copy.then(|| {
+    let has_fallback = report.details["has_fallback"] == true;
+    let left = if has_fallback {
+        format!(
+            "{first} has set aside a store that lacks only its latest writes, and can continue with that. Those writes"
+        )
+    } else {
+        "Only the data on the remaining replicas is left. Writes that existed only on these nodes"
+            .to_owned()
+    };
+    let salvage = (lacks_any_copy && !has_fallback).then(|| {
         Fix::advice(format!(
             "Some keys are on no replica. Afterwards, copy the stores that these nodes have set aside to one machine, \
              and import the output of `ringd --salvage DIR --salvage DIR…`. {SALVAGE_WARNING}"
@@ -277,8 +304,7 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     let title = format!("{nodes} lost their data; recovery needs your decision");
     let finding = Finding::error(Code::RefillBlocked, title)
         .explain(format!(
-            "Each needs the data of the other, so none can recover automatically{outage}. Only the \
-             data on the remaining replicas is left. Writes that existed only on these nodes are \
+            "Each needs the data of the other, so none can recover automatically{outage}. {left} are \
              lost, and only you can accept that."
         ))
         .evidence([report.message.clone()])

@@ -243,7 +243,7 @@ fn a_console_without_a_feed() {
 #[test]
 fn each_problem_has_one_finding() {
     type Change = fn(&mut Scene);
-    let cases: [(Code, Change); 36] = [
+    let cases: [(Code, Change); 37] = [
         (Code::MemberSuspected, |scene| {
             status_of(scene, "node-2", MemberStatus::Suspected);
         }),
@@ -266,6 +266,11 @@ fn each_problem_has_one_finding() {
             m.ring_epoch = 4;
             m.ring_digest = "old".to_owned();
             change_status(scene, "node-2", |own| own.cluster.ring_epoch = 4);
+        }),
+        (Code::DataIncomplete, |scene| {
+            change_status(scene, "node-2", |s| {
+                s.storage.loss = Some("its store lacks the end of its commit log".into());
+            });
         }),
         (Code::DataSetAside, |scene| {
             let store = "/var/lib/ringd/store/set-aside/1".to_owned();

@@ -45,10 +45,10 @@ pub struct KeyArgs {
 
 #[derive(Debug, Clone, Args)]
 pub struct RefillArgs {
-    /// The node that reports `REFILL_BLOCKED` or `VOTES_FORGOTTEN` in its `status`
+    /// The node that has the finding `REFILL_BLOCKED`, `VOTES_FORGOTTEN` or `DATA_INCOMPLETE`
     #[arg(value_name = "NODE")]
     pub node: NodeId,
-    /// Accept losing writes that existed only on the wiped replicas
+    /// Accept losing the writes that no reachable replica has
     #[arg(long, required = true)]
     pub accept_loss: bool,
     /// Do it; without this only the problem is shown

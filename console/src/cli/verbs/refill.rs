@@ -2,11 +2,14 @@
 //! the remaining replicas. Only an operator can decide that, because acknowledged writes may be lost.
 //!
 //! The same order lets a node that lost its acceptor state vote and take writes again. It is needed if
-//! too few other voters are left to commit an epoch.
+//! too few other voters are left to commit an epoch. On a node that serves an incomplete store, it dismisses that finding.
 
 use ringmaster_client::{Client, admin::Order};
 use ringmaster_ops::collect::Collector;
-use ringmaster_shared::api::{admin::RefillOrder, health::ProblemCode};
+use ringmaster_shared::{
+    api::{admin::RefillOrder, health::ProblemCode},
+    member::Lifecycle,
+};
 
 use crate::{
     cli::{
@@ -36,16 +39,30 @@ pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
     }
     let problems = &status.cluster.problems;
     let reported = |code: &ProblemCode| problems.iter().find(|p| p.known_code() == Some(*code));
-    let Some(problem) = CODES.iter().find_map(reported) else {
+    let blocked = CODES
+        .iter()
+        .find_map(reported)
+        .map(|problem| problem.message.clone());
+    let otherwise = if status.node.lifecycle == Lifecycle::Recovering {
+        Some(format!(
+            "{node} is recovering. If it waits for members that are down, and has set an incomplete store aside, \
+             it can continue with that store. Reads may then miss acknowledged writes, and deleted keys can return"
+        ))
+    } else {
+        status
+            .storage
+            .loss
+            .map(|what| format!("{node} serves although {what}"))
+    };
+    let Some(waits) = blocked.or(otherwise) else {
         return Err(CliError::failed(format!(
             "{node} reports no loss that has to be accepted"
         )));
     };
     if !args.yes {
-        let waits = &problem.message;
         let document = serde_json::json!({"node_id": node, "waits": waits, "ordered": false});
         let advice = "Nothing was changed; --yes accepts the loss.".to_owned();
-        output.print(&document, [waits.clone(), advice])?;
+        output.print(&document, [waits, advice])?;
         return Ok(exit::OK);
     }
     let order = RefillOrder {

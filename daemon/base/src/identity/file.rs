@@ -92,6 +92,9 @@ pub(super) struct Persisted {
     /// 0.6.0 and earlier drop the field, and do not update the store's file `last-entry`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_last_entry: bool,
+    /// What the store lacks although the node serves it, until the operator accepts that. 0.7.0 and earlier drop the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<String>,
     /// The store has belonged to a cluster that accepts deadlines. A merge drops the topology before the store.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_hold_deadlines: bool,
@@ -158,6 +161,7 @@ impl Persisted {
             had_store: false,
             store: None,
             keeps_last_entry: false,
+            loss: None,
             may_hold_deadlines: false,
             may_hold_anchors: false,
             may_hold_format_6: false,

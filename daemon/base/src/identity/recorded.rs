@@ -30,6 +30,14 @@ pub struct Recorded {
     pub access_enforced: bool,
     /// Every start raises it.
     pub leased_generation: Generation,
+    /// A store was opened in this data directory before.
+    pub had_store: bool,
+    /// The ID of that store; 0.1.0 gave it none.
+    pub store: Option<String>,
+    /// The last process has kept the store's file `last-entry` current; 0.6.0 and earlier do not.
+    pub keeps_last_entry: bool,
+    /// The node is in a ring in which other members store its keys too.
+    pub is_replicated: bool,
 }
 
 impl Recorded {
@@ -51,6 +59,12 @@ impl Recorded {
             founder: claim.map(|claim| claim.address.clone()),
             access_enforced: state.access_enforced,
             leased_generation: state.leased_generation,
+            had_store: state.had_store,
+            store: state.store.map(|id| id.to_string()),
+            keeps_last_entry: state.keeps_last_entry,
+            is_replicated: listed
+                .and(ring)
+                .is_some_and(|ring| ring.table.iter().all(|row| row.len() > 1)),
         }
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! A start script may write its config file to a new place each time, and then means the earlier directory. A test
 //! fixture does the same outside its working directory, and means a new one. So a new directory below the working directory
-//! gets a link there, and a start that would leave it behind is refused. No node opens a directory through that link.
+//! gets a link there, and the preflight refuses a start that would leave it behind. No node opens a directory through that link.
 
 use std::{
     fs, io,
@@ -38,7 +38,17 @@ pub struct Location {
     /// It does not exist yet, and will be beside the file.
     pub is_new: bool,
     /// The name of its link in the working directory.
-    link: PathBuf,
+    pub link: PathBuf,
+    pub intended: Option<IntendedDirectory>,
+}
+
+/// The data directory that the operator probably means, although the settings lead to a new one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum IntendedDirectory {
+    /// The node has used it with a config file in another place.
+    Linked(PathBuf),
+    /// The config file names it, but the variable of the container image overrides that.
+    Volume(PathBuf),
 }
 
 impl Location {
@@ -75,18 +85,11 @@ pub(super) fn resolve(
     let place = std::path::absolute(&location.as_given).unwrap_or_default();
     let tag = crc32fast::hash(format!("{address} {}", place.display()).as_bytes());
     location.link = format!(".ringd-{id}-{tag:08x}").into();
-    match fs::read_link(&location.link) {
-        Ok(earlier) if !dir.exists() && layers.file.is_some() && format_of(&earlier).is_some() => {
-            Err(Failure::Usage(format!(
-                "the data directory {} does not exist, but {id} has used {} with a config file in another place; \
-                 set data_dir to that, or delete {} to begin a new one",
-                dir.display(),
-                earlier.display(),
-                location.link.display()
-            )))
-        }
-        _ => Ok((dir, location)),
-    }
+    let linked = fs::read_link(&location.link).ok();
+    let linked = linked
+        .filter(|earlier| !dir.exists() && layers.file.is_some() && format_of(earlier).is_some());
+    location.intended = linked.map(IntendedDirectory::Linked);
+    Ok((dir, location))
 }
 
 fn choose(layers: &Layers, id: &NodeId) -> Result<(PathBuf, Location), Failure> {

@@ -13,7 +13,7 @@ use super::{Config, Environment, Layers, data_dir::is_for_settings, listens_at, 
 /// Not `node-1`: the volume of a cluster's member then refuses a start without its settings.
 const NODE_ID: &str = "single";
 /// What the image sets `RINGD_DATA_DIR` to.
-const DATA_DIR: &str = "/var/lib/ringd";
+pub(super) const DATA_DIR: &str = "/var/lib/ringd";
 const CLUSTER_SETTINGS: [&str; 7] = [
     "seed_node",
     "seed_nodes",
@@ -31,7 +31,6 @@ pub fn add_defaults(
     has_file: bool,
     host_name: &str,
 ) -> Result<(), Failure> {
-    check_volume_of_file(layers, Path::new(DATA_DIR))?;
     let has_name = !layers.all(&["node_id"]).is_empty();
     let file = has_file.then(|| "a config file".to_owned());
     match sign_of_cluster(layers, environment).or(file) {
@@ -55,9 +54,9 @@ pub fn add_defaults(
     Ok(())
 }
 
-/// The image's variable overrides the config file. A new node must not leave the volume of that file unused, and keep
-/// its data in the container.
-fn check_volume_of_file(layers: &Layers, usual: &Path) -> Result<(), Failure> {
+/// The volume of the config file, if a new node would keep its data in the container instead, because the image's variable
+/// overrides that file.
+pub(super) fn unused_volume(layers: &Layers, usual: &Path) -> Option<PathBuf> {
     // volumes from one disk have the same device
     let mount = |path: &Path| {
         let found = path
@@ -74,14 +73,7 @@ fn check_volume_of_file(layers: &Layers, usual: &Path) -> Result<(), Failure> {
     let is_volume = |dir: &Path| dir.is_absolute() && mount(dir) != mount(Path::new("/"));
     let is_chosen = flag.is_none() && variable.as_deref() == Some(usual);
     let is_unused = is_chosen && format_of(usual).is_none() && !is_volume(usual);
-    match file.filter(|dir| is_unused && is_volume(dir)) {
-        Some(dir) => Err(Failure::Usage(format!(
-            "the image's RINGD_DATA_DIR overrides data_dir of the config file, and {} is no volume; set RINGD_DATA_DIR={}",
-            usual.display(),
-            dir.display()
-        ))),
-        None => Ok(()),
-    }
+    file.filter(|dir| is_unused && is_volume(dir))
 }
 
 /// A misspelt or empty variable may have been meant as a seed, a name or a narrower bind address.
@@ -167,11 +159,11 @@ mod tests {
             writeln!(file, "data_dir = '{in_file}'").expect("written");
             let environment = environment(&[("RINGD_DATA_DIR", variable)]);
             let layers = Layers::load([].into(), &environment, file.path().to_str()).expect("read");
-            let checked = check_volume_of_file(&layers, Path::new(usual));
-            assert_eq!(checked.is_ok(), starts, "{usual} {variable} {in_file}");
+            let unused = unused_volume(&layers, Path::new(usual));
+            assert_eq!(unused.is_none(), starts, "{usual} {variable} {in_file}");
             let flags = [("data_dir".to_owned(), vec![in_file.to_owned()])].into();
             let layers = Layers::load(flags, &environment, file.path().to_str()).expect("read");
-            assert!(check_volume_of_file(&layers, Path::new(usual)).is_ok());
+            assert!(unused_volume(&layers, Path::new(usual)).is_none());
         }
     }
 

@@ -22,7 +22,7 @@ use crate::{
     stage::Started,
 };
 
-/// Between two attempts to end a standby whose data directory is gone.
+/// Between two attempts to end a standby whose data directory is gone or incomplete.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 pub struct Driver {
@@ -80,9 +80,14 @@ pub async fn command(
 ) -> Result<Effect, Refusal> {
     let mut check = None;
     loop {
+        let mut changes = inspect::changes(node);
+        // the clients of a procedure are waiting, and the store is judged again when it opens
+        if !is_of_procedure && matches!(node.driver.state(), State::Standby { .. }) {
+            changes.directory |= !inspect::has_current_store(node).await;
+        }
         let situation = Situation {
             is_of_procedure,
-            changes: inspect::changes(node),
+            changes,
             check,
         };
         let input = Input::Command(command.clone(), Box::new(situation));

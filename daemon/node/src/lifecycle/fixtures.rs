@@ -1,8 +1,15 @@
 //! Values for the tests of the life cycle.
 
+use ringd_base::identity::Recorded;
+use ringd_storage::{Closed, Contents};
 use ringmaster_shared::id::ClusterId;
 
-use super::{preflight::Check, start_report::Start, ticket::StandbyTicket};
+use super::{
+    judge::{Expected, Verdict},
+    preflight::Check,
+    start_report::Start,
+    ticket::StandbyTicket,
+};
 
 pub fn cluster(number: u8) -> ClusterId {
     ClusterId::new(format!("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a1{number:02}").as_str())
@@ -30,11 +37,11 @@ pub fn start() -> Start {
 pub fn check() -> Check {
     Check {
         own: start(),
-        cluster: Some(cluster(1)),
         at_own_path: start().directory,
         named: None,
         next: Ok(start()),
-        is_partial_copy: false,
+        verdict: Verdict::Current,
+        is_replicated: false,
         is_misadvertised: false,
         has_replicas: false,
         untrusted: None,
@@ -46,5 +53,43 @@ pub fn ticket(hold_until: u64) -> StandbyTicket {
         hold_until,
         reason: String::new(),
         lease: None,
+    }
+}
+
+pub const TABLE_BYTES: u64 = 1000;
+
+pub fn identity() -> Recorded {
+    Recorded {
+        cluster: Some(cluster(1)),
+        had_store: true,
+        store: contents().id,
+        keeps_last_entry: true,
+        ..Recorded::default()
+    }
+}
+
+/// The store of [`identity`], after a clean close.
+pub fn contents() -> Contents {
+    let closed = Closed {
+        table_bytes: TABLE_BYTES,
+        missing_values: Some(0),
+        ..Closed::default()
+    };
+    Contents {
+        id: Some("own".into()),
+        last_lsn: 2,
+        has_note: true,
+        closed: Some(closed),
+        ..Contents::default()
+    }
+}
+
+/// What a standby expects that began with [`contents`].
+pub fn expected() -> Expected {
+    Expected {
+        cluster: Some(cluster(1)),
+        store: contents().id,
+        lsn: 2,
+        closed_table_bytes: Some(TABLE_BYTES),
     }
 }

@@ -1,12 +1,17 @@
 //! Collects what [`preflight`] decides from: the files, the binary on disk and the other members.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use futures_util::future::{BoxFuture, join_all};
 use ringd_base::{
     failure::Failure,
     identity::{IdentityStore, Recorded},
 };
+use ringd_storage::Contents;
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 use tokio::{
     net::{TcpStream, lookup_host},
@@ -14,6 +19,7 @@ use tokio::{
 };
 
 use super::{
+    judge::{Expected, Verdict, judge},
     preflight::{self, Changes, Check},
     start_report::{Start, data_directory_at, inode_at},
 };
@@ -66,7 +72,7 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
     restore_identity_file(node).await;
     let next = binary.check(&node.config).await;
     let mut check = check_of_files(&node.start, &node.config, next, false);
-    check.cluster = node.identity.cluster_id();
+    check.is_replicated = node.identity.recorded().is_replicated;
     check.untrusted = node.access.restart_would_cut_off();
     if let Ok(next) = &check.next
         && next.advertise != check.own.advertise
@@ -75,18 +81,60 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
         let probe = timeout(CONNECT_TIME, leads_to_node(node, next));
         check.is_misadvertised = probe.await != Ok(true);
     }
-    // these take time, and matter only for another data directory
-    if let Ok(next) = &check.next
-        && next.directory != check.own.directory
-    {
-        let (closed, copy) = (node.closed_store.clone(), next.data_dir.clone());
-        let compare = move || closed.is_some_and(|files| files.are_copied_to(copy.as_ref()));
-        check.is_partial_copy = !blocking("comparing the stores", compare)
-            .await
-            .is_ok_and(|is_complete| is_complete);
-        check.has_replicas = has_replicas(node).await;
+    if let Ok(next) = &check.next {
+        let (dir, id, expected) = (
+            PathBuf::from(&next.data_dir),
+            node.facts.id.clone(),
+            expected(node),
+        );
+        let judging = blocking("judging the store", move || {
+            let identity = IdentityStore::check(&dir, &id, None).unwrap_or_default();
+            verdict_at(&dir, &identity, &expected)
+        });
+        check.verdict = judging.await.unwrap_or_default();
+        // it takes time, and does not matter otherwise
+        if check.verdict != Verdict::Current || next.directory != check.own.directory {
+            check.has_replicas = has_replicas(node).await;
+        }
     }
     check
+}
+
+/// Of a store that is open, or cannot be read, only the identity counts. Blocking.
+pub fn verdict_at(data_dir: &Path, identity: &Recorded, expected: &Expected) -> Verdict {
+    let dir = data_dir.join(STORE_DIR);
+    let contents = (!Contents::are_in_use(&dir)).then(|| Contents::of(&dir).ok());
+    judge(identity, contents.flatten().as_ref(), expected)
+}
+
+/// Whether the node could continue with the store at its path.
+pub async fn has_current_store(node: &Node) -> bool {
+    let (dir, identity, expected) = (
+        node.config.data_dir.clone(),
+        node.identity.recorded(),
+        expected(node),
+    );
+    let judging = blocking("judging the store", move || {
+        verdict_at(&dir, &identity, &expected)
+    });
+    judging.await.unwrap_or_default() == Verdict::Current
+}
+
+/// What the next store of this node should have.
+pub fn expected(node: &Node) -> Expected {
+    let cluster = node.identity.cluster_id();
+    match node.stage().store() {
+        Some(store) => Expected {
+            cluster,
+            store: node.identity.store_id(),
+            lsn: store.last_lsn(),
+            closed_table_bytes: None,
+        },
+        None => Expected {
+            cluster,
+            ..node.restarted.expected.clone()
+        },
+    }
 }
 
 /// Whether the members would reach this node at the new address of `next`, as far as this machine can tell.
@@ -126,10 +174,7 @@ pub async fn has_replicas(node: &Node) -> bool {
         // it has no data to leave behind
         return true;
     }
-    let is_replicated = node
-        .topology
-        .current()
-        .is_some_and(|ring| ring.replication_factor > 1);
+    let is_replicated = node.identity.recorded().is_replicated;
     let others = other_members(node);
     let answers = join_all(others.iter().map(|at| duplicates::node_at(node, at))).await;
     // in standby, there is no gossip
@@ -141,10 +186,10 @@ pub async fn has_replicas(node: &Node) -> bool {
             .map(|member| &member.state);
         !states.any(|state| state.id == *id && state.lifecycle != Lifecycle::Serving)
     };
-    is_replicated && !answers.is_empty() && answers.iter().all(|id| id.as_ref().is_some_and(serves))
+    is_replicated && answers.iter().all(|id| id.as_ref().is_some_and(serves))
 }
 
-/// For a node that has stopped.
+/// For a node that has stopped. It keeps the verdict from before.
 pub fn check_of_files(
     own: &Start,
     config: &Config,
@@ -153,14 +198,14 @@ pub fn check_of_files(
 ) -> Check {
     Check {
         own: own.clone(),
-        cluster: own.cluster.clone(),
         at_own_path: data_directory_at(&config.data_dir),
         named: config
             .reloaded()
             .ok()
             .and_then(|next| data_directory_at(&next.data_dir)),
         next,
-        is_partial_copy: false,
+        verdict: Verdict::Current,
+        is_replicated: has_replicas,
         is_misadvertised: false,
         has_replicas,
         untrusted: None,

@@ -6,6 +6,8 @@
 //! | [`restart`] | the running node, before it stops and again afterwards | the `--check` of the binary on disk |
 //! | [`new_process`] | a node in a clean restart | what has changed since its start |
 //!
+//! [`judge`](super::judge) decides about the store.
+//!
 //! Guarantees:
 //!
 //! - An outdated data directory, a copy, or one of a removed node never serves.
@@ -18,15 +20,15 @@ use ringd_base::{
     failure::Failure,
     identity::{Departure, Recorded, Successor},
 };
-use ringmaster_shared::{
-    id::ClusterId,
-    settings::{SETTINGS, TakesEffect},
-};
+use ringmaster_shared::settings::{SETTINGS, TakesEffect};
 
-use self::RestartKind::{FromStandby, IntoStandby, Rolling, Single};
-use super::start_report::{Inode, Start};
+use self::RestartKind::{FromStandby, IntoStandby, Rolling, Single, StartCommand};
+use super::{
+    judge::{Occasion, Outcome, Verdict, outcome},
+    start_report::{Inode, Start},
+};
 use crate::{
-    config::Config,
+    config::{Config, IntendedDirectory},
     membership::{
         exit_reasons,
         next_step::{Known, Step, next_step},
@@ -36,6 +38,8 @@ use crate::{
 /// Why a process does not start with its settings and its data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StartRefusal {
+    /// The node would begin a new data directory, although the operator probably means another.
+    Misplaced(IntendedDirectory),
     AdoptWithoutSeed,
     /// The original runs at this address.
     Copy(String),
@@ -53,6 +57,9 @@ pub enum FoundingRefusal {
 
 /// The next step of a start. `--check` asks no other node, so it sees only the first.
 pub fn start(known: &Known) -> Result<Step, StartRefusal> {
+    if let Some(intended) = &known.intended_directory {
+        return Err(StartRefusal::Misplaced(intended.clone()));
+    }
     // a merge that is under way has its own seeds
     if known.adopt && !known.has_configured_seed && known.merge.is_none() {
         return Err(StartRefusal::AdoptWithoutSeed);
@@ -91,6 +98,7 @@ pub fn founding(was_member: bool, existing_cluster: bool) -> Result<(), Founding
 impl StartRefusal {
     pub fn failure(&self, config: &Config) -> Failure {
         let why = match self {
+            Self::Misplaced(intended) => return exit_reasons::misplaced(config, intended),
             Self::Copy(original) => return exit_reasons::copied(config, original),
             Self::Outdated(successor) => return exit_reasons::outdated(&config.node_id, successor),
             Self::Departed(departure) => return exit_reasons::departed(&config.node_id, departure),
@@ -132,6 +140,8 @@ pub enum RestartKind {
     IntoStandby,
     /// A restart in a standby, or the end of one. The store is closed, so a copy of it can be complete.
     FromStandby,
+    /// The same, by an operator's `start`.
+    StartCommand,
     Rolling,
     Clean,
     Merge,
@@ -144,19 +154,19 @@ pub enum RestartKind {
 pub struct Check {
     /// How the current generation has started.
     pub own: Start,
-    /// The cluster of the node by now.
-    pub cluster: Option<ClusterId>,
     /// The data directory to which the path of `own` leads by now.
     pub at_own_path: Option<Inode>,
     /// The data directory that the settings on disk name for this binary. An earlier one may resolve them to another.
     pub named: Option<Inode>,
     /// How the binary on disk would start, or why it would not.
     pub next: Result<Start, String>,
-    /// The store of `next` is in another directory, and does not have the files with which a standby began.
-    pub is_partial_copy: bool,
+    /// About the data directory of `next`.
+    pub verdict: Verdict,
     /// From this machine, the new `advertise` of `next` does not lead to this node. From others it may, through NAT.
     pub is_misadvertised: bool,
-    /// Other nodes store the keys of this one too, and all of them serve.
+    /// Other nodes store the keys of this one too.
+    pub is_replicated: bool,
+    /// And all of them serve.
     pub has_replicas: bool,
     /// Why the other members would refuse the certificates on disk.
     pub untrusted: Option<String>,
@@ -186,7 +196,7 @@ pub fn restart(check: &Check, kind: RestartKind) -> Result<&Start, String> {
             next.advertise
         ));
     }
-    let is_alone = matches!(kind, Single | IntoStandby | FromStandby);
+    let is_alone = matches!(kind, Single | IntoStandby | FromStandby | StartCommand);
     if check.own.moves_to(next).is_some() && !is_alone {
         let why =
             "its address would change; restart it alone first, with `ringmaster restart NODE`";
@@ -205,63 +215,55 @@ pub fn restart(check: &Check, kind: RestartKind) -> Result<&Start, String> {
     }
 }
 
-fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<(), String> {
+/// What the next process would do with its data directory, or why it must not get that one.
+pub fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<Outcome, String> {
     let own = &check.own;
-    if next.directory == own.directory {
-        return Ok(());
-    }
+    let leaves = next.directory != own.directory;
     let is_named = next.has_new_value("data_dir", own) && check.named != own.directory;
-    if !is_named && next.directory != check.at_own_path && !broken("unnamed-directory") {
+    if leaves && !is_named && next.directory != check.at_own_path && !broken("unnamed-directory") {
         return Err(format!(
             "it would leave its data directory for {}, although data_dir names no other; set data_dir to {}",
             next.data_dir, own.data_dir
         ));
     }
-    // in the other kinds, the other replicas stop too, or belong to another cluster afterwards
-    let can_recover =
-        check.has_replicas && matches!(kind, Single | IntoStandby | FromStandby | Rolling);
-    if next.cluster.is_none() {
-        let finds_members = next.has_seeds || (next.takes_handover && !is_named);
-        return match (can_recover && finds_members, is_named) {
-            (true, _) => Ok(()),
-            (false, true) => {
-                Err("its data_dir would be empty; stop it and move its data there".into())
-            }
-            (false, false) => {
-                let alone = ", or restart this node alone to re-replicate its data";
-                let may_recover_alone = check.has_replicas && finds_members;
-                Err(format!(
-                    "its data_dir would be empty, because {} was moved or deleted; set data_dir to its new place{}",
-                    own.data_dir,
-                    if may_recover_alone { alone } else { "" }
-                ))
-            }
-        };
-    }
-    if check.cluster.is_some() && next.cluster != check.cluster {
-        let why = "its new data_dir belongs to another cluster; stop it first if you want that";
-        return Err(why.to_owned());
-    }
-    let is_closed = kind == FromStandby || (kind == Single && broken("copy-after-standby"));
-    let is_current_copy = is_closed && next.generation == own.generation && !check.is_partial_copy;
-    if can_recover || is_current_copy {
-        return Ok(());
-    }
-    let why = match (is_named, is_closed) {
-        (false, true) if next.generation == own.generation => {
-            "its data directory was replaced with a copy that lacks the latest writes or large values; wait until the copy has ended, or put the original back"
-        }
-        (false, _) => {
-            "its data directory was replaced with one that lacks the latest writes; to restore a backup, stop the node and start it"
-        }
-        (true, true) => {
-            "its new data_dir lacks the latest writes or differs from the old one; wait until the copy or move has ended, or copy the whole data directory to a new place"
-        }
-        (true, false) => {
-            "its new data_dir lacks the latest writes; stop it and move its data there"
-        }
+    let is_closed = matches!(kind, FromStandby | StartCommand)
+        || (kind == Single && broken("copy-after-standby"));
+    let verdict = match check.verdict {
+        // an open store takes writes after the check
+        Verdict::Current if leaves && !is_closed => Verdict::Behind,
+        verdict => verdict,
     };
-    Err(why.to_owned())
+    let finds_members = next.cluster.is_some() || next.has_seeds || next.takes_handover;
+    let can_recover = check.has_replicas && finds_members;
+    let occasion = match kind {
+        // in the other kinds, the other replicas stop too, or belong to another cluster afterwards
+        Single | IntoStandby | FromStandby | StartCommand | Rolling if can_recover => {
+            Occasion::RestartWithReplicas
+        }
+        StartCommand if !is_named => Occasion::StartInPlace,
+        _ => Occasion::Restart,
+    };
+    let cure = match (outcome(verdict, occasion, check.is_replicated), verdict) {
+        (Outcome::Refuse, Verdict::Empty) if !is_named => {
+            "it was moved or deleted, so set data_dir to its new place"
+        }
+        (Outcome::Refuse, _) if is_closed => {
+            "finish copying it, or copy the whole data directory again"
+        }
+        (Outcome::Refuse, _) => "move its data only while the node is stopped or in standby",
+        (allowed, _) => return Ok(allowed),
+    };
+    let otherwise = if can_recover && verdict != Verdict::OtherCluster {
+        "To re-replicate its data, restart this node alone"
+    } else if check.is_replicated && !check.has_replicas && verdict != Verdict::OtherCluster {
+        "To re-replicate its data, start all other members first; to use the directory as it is, stop the node and start it"
+    } else {
+        "To use the directory as it is, stop the node and start it"
+    };
+    Err(format!(
+        "its data_dir {verdict} ({}); {cure}. {otherwise}",
+        next.data_dir
+    ))
 }
 
 /// What has changed since the process started.
@@ -271,7 +273,7 @@ pub struct Changes {
     pub has_failed_restart: bool,
     pub binary: bool,
     pub settings: bool,
-    /// Its path leads to another directory, or to none.
+    /// Its path leads to another directory, to none, or to a store that is not current.
     pub directory: bool,
     /// Why the open store cannot pass to another generation.
     pub store: Option<&'static str>,

@@ -17,7 +17,7 @@ pub type Inode = (u64, u64);
 pub struct Start {
     /// `None` if the data directory has no identity.
     pub directory: Option<Inode>,
-    /// The generation in `identity.json`; an older copy has a lower one.
+    /// The generation in `identity.json`, by which 0.6.0 and 0.7.0 recognise an older copy.
     pub generation: Generation,
     pub has_seeds: bool,
     /// Only for 0.6.0, which does not read `settings`.
@@ -76,6 +76,16 @@ impl Start {
             takes_handover: false,
             ..reported.unwrap_or(read)
         })
+    }
+
+    /// Apart from the generation, which changes if the running node writes its identity into a restored copy.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        let generation = self.generation;
+        *self
+            == Self {
+                generation,
+                ..other.clone()
+            }
     }
 
     /// Whether this start gives a setting a value that `before` did not have.

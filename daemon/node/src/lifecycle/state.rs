@@ -10,8 +10,9 @@
 use ringd_base::{failpoints::broken, failure::Failure, lifecycle::facts::ProcessPhase};
 
 use super::{
+    judge::{Outcome, Verdict},
     preflight::{self, Changes, Check, RestartKind},
-    start_report::{Inode, Start},
+    start_report::Start,
     ticket::StandbyTicket,
 };
 
@@ -56,8 +57,10 @@ pub struct Restart {
     approval: Option<(Start, RestartKind)>,
     /// The path of the approved data directory, if the current one has left its path.
     new_path: Option<String>,
-    /// Of the approved start. The check after the shutdown does not measure again.
-    is_partial_copy: bool,
+    /// Of the approved start. The check after the shutdown does not judge again.
+    verdict: Verdict,
+    /// The approved start replaces its store with the data of the other replicas.
+    pub re_replicates: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -199,6 +202,11 @@ impl State {
         }
     }
 
+    /// Whether the next process [re-replicates](Restart::re_replicates) at once. The end of a standby decides again.
+    pub fn re_replicates(&self) -> bool {
+        matches!(self, Self::Stopping(Cause::Restart(restart)) if restart.re_replicates && restart.standby.is_none())
+    }
+
     /// For a request that changes no state, but needs a running node. `verb`: what it would do to the node.
     pub fn require_running(&self, verb: &'static str) -> Result<(), Refusal> {
         let is_running = self.phase() == ProcessPhase::Running;
@@ -265,7 +273,9 @@ impl State {
                 self.time_out(now)
             }
             (_, Command::Timeout(_)) => Ok(Effect::None),
-            (Self::Standby { .. }, Command::Start { seeds }) => self.end_standby(seeds, now),
+            (Self::Standby { .. }, Command::Start { seeds }) => {
+                self.end_standby(RestartKind::StartCommand, seeds, now)
+            }
             (_, Command::Start { .. }) => Err(Refusal::NotInStandby("told to start")),
             (Self::Stopping(_), _) => Err(Refusal::Stopping),
 
@@ -385,6 +395,7 @@ impl State {
     /// Only a new process can apply what was changed during the standby.
     fn end_standby(
         &mut self,
+        kind: RestartKind,
         seeds: Option<Vec<String>>,
         now: &Situation,
     ) -> Result<Effect, Refusal> {
@@ -418,7 +429,7 @@ impl State {
             seeds,
             ..Restart::default()
         };
-        self.restart(RestartKind::FromStandby, now, restart)
+        self.restart(kind, now, restart)
     }
 
     /// No operator can correct a mistake now. So the node starts with its old settings, if their data directory is there.
@@ -428,7 +439,7 @@ impl State {
             is_of_procedure: now.is_of_procedure && !now.changes.directory,
             ..now.clone()
         };
-        match self.end_standby(None, &now) {
+        match self.end_standby(RestartKind::FromStandby, None, &now) {
             Err(Refusal::StaysInStandby(why)) if !now.changes.directory => {
                 *self = Self::Starting;
                 Ok(Effect::Start {
@@ -474,18 +485,6 @@ impl State {
 }
 
 impl Restart {
-    /// Whether the approved start has another data directory than `own`.
-    pub fn leaves_directory_of(&self, own: &Start) -> bool {
-        let next = self.approval.as_ref();
-        next.is_some_and(|(next, _)| next.directory != own.directory)
-    }
-
-    /// The approved data directory, if it is an unfinished copy.
-    pub fn partial_copy(&self) -> Option<Inode> {
-        let (next, _) = self.approval.as_ref()?;
-        next.directory.filter(|_| self.is_partial_copy)
-    }
-
     /// Both were accepted, so the next process does both.
     fn add(&mut self, later: Self) {
         self.why = later.why;
@@ -497,18 +496,22 @@ impl Restart {
 
     fn approve(&mut self, check: &Check, next: &Start, kind: RestartKind) {
         self.new_path = new_path(check, next);
-        self.is_partial_copy = check.is_partial_copy;
+        self.verdict = check.verdict;
+        self.re_replicates =
+            preflight::data_directory(check, next, kind) == Ok(Outcome::ReReplicate);
         self.approval = Some((next.clone(), kind));
     }
 
     /// A start that differs from the approved one gets the strictest rules.
     fn checked(&mut self, check: &Check) -> Effect {
-        let kind = match (&self.approval, &check.next) {
-            (Some((approved, kind)), Ok(next)) if approved == next => *kind,
-            _ => RestartKind::Unapproved,
+        let (kind, verdict) = match (&self.approval, &check.next) {
+            (Some((approved, kind)), Ok(next)) if approved.is_same_as(next) => {
+                (*kind, self.verdict)
+            }
+            _ => (RestartKind::Unapproved, check.verdict),
         };
         let check = &Check {
-            is_partial_copy: self.is_partial_copy,
+            verdict,
             ..check.clone()
         };
         match preflight::restart(check, kind) {

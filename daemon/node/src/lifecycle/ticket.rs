@@ -3,7 +3,7 @@
 use ringmaster_shared::api::admin::{STANDBY_SECONDS_DEFAULT, STANDBY_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
-use super::{lease::CarriedLease, start_report::Inode};
+use super::lease::CarriedLease;
 use crate::config::STANDBY_VARIABLE;
 
 /// Carries a [`Handover`] across one `exec`. Earlier versions would report an unknown `RINGD_` variable.
@@ -17,12 +17,12 @@ pub struct Handover {
     pub members: Option<Vec<String>>,
     /// The seeds of the command that has ended a standby.
     pub seeds: Option<Vec<String>>,
-    /// The last entry in the log of the data directory that the node has used last; 0 if unknown.
+    /// The ID of the store that the node has used last.
+    pub store: Option<String>,
+    /// The last entry of its log; 0 if unknown.
     pub lsn: u64,
-    /// The next process has another data directory, which is outdated unless it has that entry.
-    pub changes_directory: bool,
-    /// That directory, if it is an unfinished copy. It may have the entry, and still lack large values.
-    pub partial_copy: Option<Inode>,
+    /// See [`Restart::re_replicates`](super::state::Restart::re_replicates).
+    pub re_replicates: bool,
 }
 
 impl Handover {

@@ -57,8 +57,7 @@ pub async fn node_at(node: &Node, address: &str) -> Option<NodeId> {
     Some(visit.peer().node_id.clone())
 }
 
-/// For a copy that lacks writes of the directory which a restart has left. The other members would notice that too, unless
-/// they have just taken such copies themselves.
+/// Has the next process set the store aside, and take a new data directory ID.
 pub async fn mark_outdated(node: &SharedNode) -> Result<Started, Failure> {
     let successor = Successor {
         directory: node.identity.directory(),

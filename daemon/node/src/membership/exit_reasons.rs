@@ -6,7 +6,7 @@ use ringd_base::{
 };
 use ringmaster_shared::{id::NodeId, member::HAS_LEFT};
 
-use crate::config::Config;
+use crate::config::{Config, IntendedDirectory};
 
 /// How a removed node joins again; neither way deletes anything.
 pub(super) const REJOIN: &str = "to join again with its data, start it with --adopt and a seed; to join as a \
@@ -59,4 +59,20 @@ pub fn outdated(id: &NodeId, successor: &Successor) -> Failure {
          another cluster with --adopt",
         successor.address
     ))
+}
+
+pub fn misplaced(config: &Config, intended: &IntendedDirectory) -> Failure {
+    let (id, dir) = (&config.node_id, config.data_dir.display());
+    Failure::Usage(match intended {
+        IntendedDirectory::Linked(earlier) => format!(
+            "the data directory {dir} does not exist, but {id} has used {} with a config file in another place; \
+             set data_dir to that, or delete {} to begin a new one",
+            earlier.display(),
+            config.location.link.display()
+        ),
+        IntendedDirectory::Volume(volume) => format!(
+            "the image's RINGD_DATA_DIR overrides data_dir of the config file, and {dir} is no volume; set RINGD_DATA_DIR={}",
+            volume.display()
+        ),
+    })
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ringd_base::identity::{ClusterMerge, Departure, MergeRoute, Recorded, Successor};
 
-use crate::config::Config;
+use crate::config::{Config, IntendedDirectory};
 
 /// How long a node that could serve asks the seeds before it serves.
 const ADOPT_FLAG_SEED_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,6 +32,7 @@ pub struct Known {
     /// The settings name a seed. An order to start may have replaced it in `seeds`.
     pub has_configured_seed: bool,
     pub existing_cluster: bool,
+    pub intended_directory: Option<IntendedDirectory>,
     pub wait_after_leave: bool,
     /// The node had a cluster before the restart that led to this start.
     pub was_member: bool,
@@ -93,6 +94,7 @@ impl Known {
             discovers: config.discovery.is_some(),
             has_configured_seed: !config.other_seeds().is_empty(),
             existing_cluster: config.existing_cluster,
+            intended_directory: config.location.intended.clone(),
             wait_after_leave: config.wait_after_leave,
             was_member,
             successor: recorded.successor,

@@ -1,18 +1,24 @@
-//! Opens the store. A loss of its data is recorded in the identity file before the store is used.
+//! Opens the store as its [`judge`] decides. A loss of its data is recorded in the identity file before the store is used.
 
 use std::time::Duration;
 
-use ringd_base::{failure::Failure, identity::ClusterMerge, plural::plural, time::unix_ms};
+use ringd_base::{failure::Failure, identity::ClusterMerge, list, plural::plural, time::unix_ms};
 use ringd_replication::{
-    clock::HybridClock, settings::RepairSettings, transfer::dropping::drop_old_copies,
+    clock::HybridClock,
+    settings::RepairSettings,
+    transfer::{dropping::drop_old_copies, loss},
 };
-use ringd_storage::{Store, StoreConfig};
-use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
+use ringd_storage::{Contents, Store, StoreConfig, salvage::Fallback};
+use ringmaster_shared::{
+    event::EventCode,
+    key::{Key, PARTITION_COUNT_DEFAULT},
+};
 
 use crate::{
     SharedNode,
     config::cache_size,
-    data_dir::{STORE_DIR, blocking, mark_data_lost, on_disk, set_store_aside},
+    data_dir::{STORE_DIR, blocking, dismiss_loss, mark_data_lost, on_disk, set_store_aside},
+    lifecycle::judge::{Lack, Occasion, Outcome, Verdict, judge, outcome},
     stage::Stage,
 };
 
@@ -29,26 +35,9 @@ fn partition_count(node: &SharedNode) -> u16 {
 /// After so long without writes, the store prepares for a quick start after a crash.
 const STORE_QUIET: Duration = Duration::from_secs(10);
 
-/// A store whose disk was missing at an earlier start, while the node copied its data to another one.
-async fn set_outdated_store_aside(node: &SharedNode) -> Result<(), Failure> {
-    let found = Store::marked_id(&node.config.data_dir.join(STORE_DIR));
-    if found.is_none()
-        || node
-            .identity
-            .store_id()
-            .is_none_or(|own| found == Some(own))
-    {
-        return Ok(());
-    }
-    let moved = set_store_aside(node).await?;
-    let message = format!(
-        "this store is older than the one that {} used last; set it aside in {}",
-        node.facts.id,
-        moved.display()
-    );
-    node.warn(EventCode::StorageRecovered, message);
-    Ok(())
-}
+/// The status names so many keys of lost values. The log has all.
+const NAMED_KEYS_MAX: usize = 10;
+const REPAIR_POLL: Duration = Duration::from_millis(200);
 
 /// Opens the store, unless the previous generation or the check before a merge has done so.
 pub(crate) async fn isolated_store(node: &SharedNode) -> Result<Store, Failure> {
@@ -64,7 +53,22 @@ pub(crate) async fn isolated_store(node: &SharedNode) -> Result<Store, Failure> 
 }
 
 pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
-    set_outdated_store_aside(node).await?;
+    let dir = node.config.data_dir.join(STORE_DIR);
+    let contents = blocking("examining the store", move || Contents::of(&dir)).await?;
+    let contents = contents.map_err(|e| Failure::Failed(e.to_string()))?;
+    let identity = node.identity.recorded();
+    let verdict = judge(&identity, Some(&contents), &node.restarted.expected);
+    let re_replicates =
+        outcome(verdict, Occasion::Opening, identity.is_replicated) == Outcome::ReReplicate;
+    // before the store opens, which overwrites the evidence
+    match verdict {
+        Verdict::Current | Verdict::Empty | Verdict::Damaged => {}
+        _ if re_replicates => set_aside(node, verdict).await?,
+        // the open table knows these exactly
+        Verdict::Incomplete(Lack::LargeValues(_) | Lack::Files) => {}
+        _ => record_loss(node, format!("its store {verdict}")).await?,
+    }
+    let has_lost_end = verdict == Verdict::Incomplete(Lack::EndOfLog);
     let cache_bytes = node.config.storage.cache_bytes;
     let config = StoreConfig {
         dir: node.config.data_dir.join(STORE_DIR),
@@ -77,7 +81,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         quiet: STORE_QUIET,
         jobs: node.jobs.clone(),
         history: node.config.history.clone(),
-        trusts_last_entry: node.identity.keeps_last_entry(),
+        accepts_lost_end: has_lost_end && !re_replicates,
     };
     let opened = blocking("opening the store", move || Store::open(config)).await?;
     let (store, report) = opened.map_err(|e| Failure::Failed(e.to_string()))?;
@@ -96,7 +100,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     attach(node, &store, HybridClock::default());
     if report.lost_data {
         mark_data_lost(node, "its stored data could not be used").await?;
-    } else if report.empty && node.identity.had_store() {
+    } else if verdict == Verdict::Empty && identity.had_store {
         mark_data_lost(node, "its store was wiped").await?;
     }
     if report.lost_data || report.empty {
@@ -116,7 +120,103 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         anyhow::Ok(opened.mark_in_use(&id)?)
     })
     .await?;
+    if report.was_table_ahead && !has_lost_end {
+        record_loss(
+            node,
+            format!("its store {}", Verdict::Incomplete(Lack::EndOfLog)),
+        )
+        .await?;
+    }
+    let missing = contents.closed.and_then(|closed| closed.missing_values);
+    if missing != Some(0) {
+        report_lost_values(node, &store, missing.is_some()).await?;
+    }
     Ok(store)
+}
+
+async fn set_aside(node: &SharedNode, verdict: Verdict) -> Result<(), Failure> {
+    mark_data_lost(node, &format!("its store {verdict}")).await?;
+    let moved = set_store_aside(node).await?;
+    node.warn(
+        EventCode::StorageRecovered,
+        format!("set the store aside in {}", moved.display()),
+    );
+    if verdict != Verdict::Foreign {
+        let marked = blocking("marking the store", move || Fallback::mark(&moved)).await?;
+        marked.map_err(|e| {
+            Failure::Failed(format!("cannot mark the store that was set aside: {e}"))
+        })?;
+    }
+    Ok(())
+}
+
+/// For a store that is served.
+async fn record_loss(node: &SharedNode, what: String) -> Result<(), Failure> {
+    node.error(
+        EventCode::StorageRecovered,
+        loss::message(&node.facts.id, &what),
+    );
+    on_disk(node, move |identity| loss::record(identity, what)).await
+}
+
+/// After a crash, only the open table can tell which large values are missing.
+async fn report_lost_values(
+    node: &SharedNode,
+    store: &Store,
+    may_scan: bool,
+) -> Result<(), Failure> {
+    let searched = store.clone();
+    // the store itself reports a table that it cannot read
+    let find = move || searched.keys_of_lost_values(may_scan).unwrap_or_default();
+    let keys = blocking("checking the large values", find).await?;
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let names = keys.iter().map(|key| format!("{:?}", key.as_str()));
+    for name in names.clone() {
+        tracing::warn!("the file with the value of {name} is missing or incomplete");
+    }
+    let first = list::with_commas(names.take(NAMED_KEYS_MAX));
+    let more = if keys.len() > NAMED_KEYS_MAX {
+        ", and more in its log"
+    } else {
+        ""
+    };
+    let verdict = Verdict::Incomplete(Lack::LargeValues(keys.len()));
+    let what = format!("its store {verdict} ({first}{more})");
+    record_loss(node, what.clone()).await?;
+    if outcome(
+        verdict,
+        Occasion::Opening,
+        node.identity.recorded().is_replicated,
+    ) == Outcome::ServeAndRepair
+    {
+        node.spawn_worker(
+            "lost_values",
+            repair(node.clone(), store.clone(), keys, what),
+        );
+    }
+    Ok(())
+}
+
+/// Dismisses the loss of these values once the other replicas have supplied them.
+async fn repair(node: SharedNode, store: Store, keys: Vec<Key>, what: String) {
+    // a failed read starts the repair of its record
+    let read = store.off_thread(move |store| {
+        for key in &keys {
+            drop(store.get(key));
+        }
+    });
+    drop(read.await);
+    while store.damaged() > 0 {
+        tokio::time::sleep(REPAIR_POLL).await;
+    }
+    if node.identity.loss() == Some(what) && dismiss_loss(&node).await.is_ok() {
+        node.info(
+            EventCode::StorageRecovered,
+            "the store has all its large values again".to_owned(),
+        );
+    }
 }
 
 /// Has the node drop its old copy of a partition before it gains that again. `clock` dates the GC watermark.

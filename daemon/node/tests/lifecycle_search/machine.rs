@@ -1,8 +1,13 @@
 //! What a node finds on its machine, and the events that change it.
 
-use ringmaster_shared::id::Generation;
+use ringd_base::identity::Recorded;
+use ringd_storage::{Closed, Contents};
 
-use crate::lifecycle::{fixtures, start_report::Start};
+use crate::lifecycle::{
+    fixtures,
+    judge::{Expected, Verdict, judge},
+    start_report::Start,
+};
 
 /// An index into [`Machine::paths`].
 pub type Path = usize;
@@ -10,13 +15,10 @@ const FIRST_PATH: Path = 0;
 const SECOND_PATH: Path = 1;
 /// Where a node looks without `data_dir`, and where an earlier release resolves it to.
 const OTHER_PATH: Path = 2;
-/// Of the running node. All older ones count as one.
-const CURRENT: Generation = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Directory {
     pub inode: u64,
-    pub generation: Generation,
     pub has_cluster: bool,
     /// It has every write that the node has acknowledged.
     pub has_writes: bool,
@@ -53,11 +55,15 @@ pub enum Event {
     BeginCopy,
     Move,
     Delete,
+    /// The directory is emptied, and filled with an older copy.
+    Restore,
+    /// The same with a current copy that lacks a large value.
+    RestorePartly,
     StopReplicas,
 }
 
 impl Event {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::NameSecondPath,
         Self::RemoveDataDir,
         Self::EditPort,
@@ -70,6 +76,8 @@ impl Event {
         Self::BeginCopy,
         Self::Move,
         Self::Delete,
+        Self::Restore,
+        Self::RestorePartly,
         Self::StopReplicas,
     ];
 }
@@ -88,7 +96,6 @@ impl Machine {
     pub fn new(has_replicas: bool, has_seeds: bool) -> Self {
         let own = Directory {
             inode: 0,
-            generation: CURRENT,
             has_cluster: true,
             has_writes: true,
             is_partial: false,
@@ -109,12 +116,14 @@ impl Machine {
         }
     }
 
-    pub fn allows(&self, event: Event) -> bool {
+    pub fn allows(&self, event: Event, is_open: bool) -> bool {
         let [first, second, _] = self.paths;
         match event {
             Event::Copy | Event::BeginCopy | Event::Move => first.is_some() && second.is_none(),
-            // without its original, no check can tell that a copy is partial
-            Event::Delete => first.is_some() && second.is_none_or(|copy| !copy.is_partial),
+            Event::Delete => first.is_some(),
+            Event::Restore | Event::RestorePartly => {
+                !is_open && first.is_some_and(|dir| dir.has_writes)
+            }
             _ => true,
         }
     }
@@ -141,6 +150,10 @@ impl Machine {
             }
             Event::Move => self.paths.swap(FIRST_PATH, SECOND_PATH),
             Event::Delete => self.paths[FIRST_PATH] = None,
+            Event::Restore | Event::RestorePartly => {
+                let dir = self.paths[FIRST_PATH].as_mut().expect("it exists");
+                (dir.has_writes, dir.is_partial) = (false, event == Event::RestorePartly);
+            }
             Event::StopReplicas => self.replicas_answer = false,
         }
     }
@@ -173,6 +186,29 @@ impl Machine {
         }
     }
 
+    /// What the real judge says about the directory at this path.
+    pub fn verdict(&self, path: Path, has_cluster: bool) -> Verdict {
+        let usual = fixtures::expected();
+        let expected = Expected {
+            cluster: usual.cluster.filter(|_| has_cluster),
+            ..usual
+        };
+        let Some(dir) = self.paths[path].filter(|dir| dir.has_cluster) else {
+            let empty = Contents {
+                is_empty: true,
+                ..Contents::default()
+            };
+            return judge(&Recorded::default(), Some(&empty), &expected);
+        };
+        let mut store = fixtures::contents();
+        store.last_lsn -= u64::from(!dir.has_writes && !dir.is_partial);
+        store.closed = store.closed.map(|closed| Closed {
+            missing_values: Some(dir.is_partial.into()),
+            ..closed
+        });
+        judge(&fixtures::identity(), Some(&store), &expected)
+    }
+
     /// The `--check` of the binary on disk.
     pub fn check(&self) -> Result<Start, String> {
         if self.binary == Binary::Damaged || !self.file.is_valid {
@@ -194,7 +230,6 @@ impl Machine {
         let zone = ("zone".to_owned(), settings.zone.to_string());
         Start {
             directory: dir.map(|dir| (0, dir.inode)),
-            generation: dir.map_or(0, |dir| dir.generation),
             cluster: usual
                 .cluster
                 .filter(|_| dir.is_some_and(|dir| dir.has_cluster)),
@@ -206,22 +241,16 @@ impl Machine {
         }
     }
 
-    /// Opens or creates the identity at this path, which raises its generation. Returns its inode.
+    /// Opens or creates the identity at this path. Returns its inode.
     pub fn open_identity(&mut self, path: Path) -> u64 {
         let inode = self.new_inode();
-        for dir in self.paths.iter_mut().flatten() {
-            dir.generation = CURRENT - 1;
-        }
         let empty = Directory {
             inode,
-            generation: 0,
             has_cluster: false,
             has_writes: false,
             is_partial: false,
         };
-        let dir = self.paths[path].get_or_insert(empty);
-        dir.generation = CURRENT;
-        dir.inode
+        self.paths[path].get_or_insert(empty).inode
     }
 
     /// The node has all its data at this path, and acknowledges further writes.

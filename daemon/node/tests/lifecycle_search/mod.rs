@@ -1,5 +1,5 @@
-//! Tries every sequence of commands, orders, signals and timeouts on the real state machine and preflight. Between any two
-//! of them, and during a check, the operator may edit settings, copy or move the data directory, or change the binary.
+//! Tries every sequence of commands, orders, signals and timeouts on the real state machine, preflight and judge. Between any two
+//! of them, and during a check, the operator may edit settings, copy, move or restore the data directory, or change the binary.
 //! Every `exec` may fail. Only the number of those events is bounded.
 //!
 //! [`world`] has the rules that are checked.

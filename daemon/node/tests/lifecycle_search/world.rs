@@ -7,6 +7,7 @@ use super::machine::{Binary, Event, Machine, Path, Settings};
 use crate::{
     lifecycle::{
         fixtures::ticket,
+        judge::{Occasion, Outcome, Verdict, outcome},
         preflight::{self, Changes, Check},
         start_report::Start,
         state::{Cause, Command, Effect, Input, Order, Situation, State},
@@ -18,8 +19,10 @@ use crate::{
 pub enum Rule {
     /// The data directory changes only if the operator has named another, or it is gone.
     KeepsDirectory,
-    /// The node serves no directory that lacks writes, unless replicas can supply them.
+    /// The node serves no directory that lacks writes, unless replicas can supply them, or the operator has restored it.
     KeepsWrites,
+    /// It opens a store in silence exactly if that has all writes, and sets none aside that no replica has.
+    NoticesLoss,
     /// It serves again, unless it was told to stop or has lost its directory since the check.
     ServesAgain,
     /// After an operator's restart or start, it has the settings of the file, or reports a failed restart.
@@ -84,6 +87,8 @@ pub struct World {
     was_stopped: bool,
     /// The directory has left its path, and no check has approved a start since.
     has_new_fault: bool,
+    /// The operator has replaced the files of the store since it was last open.
+    was_restored: bool,
     /// The other replicas do not stop or part with this node.
     can_recover: bool,
     /// An operator has asked for the settings that the file has now.
@@ -117,6 +122,7 @@ impl World {
                 events_left: events,
                 was_stopped: false,
                 has_new_fault: false,
+                was_restored: false,
                 can_recover: has_replicas,
                 expects_file: false,
             }
@@ -131,7 +137,7 @@ impl World {
         let mut steps = vec![Step::Signal, Step::Fatal, Step::Started, Step::LeaseEnded];
         let events = Event::ALL
             .into_iter()
-            .filter(|event| self.events_left > 0 && self.machine.allows(*event));
+            .filter(|event| self.events_left > 0 && self.machine.allows(*event, node.is_open));
         steps.extend(events.map(Step::Event));
         for verb in [
             Restart,
@@ -214,6 +220,7 @@ impl World {
         self.events_left -= 1;
         self.expects_file = false;
         self.has_new_fault |= matches!(event, Event::Move | Event::Delete);
+        self.was_restored |= matches!(event, Event::Restore | Event::RestorePartly);
         if let Some((.., is_stale)) = &mut self.node().checking {
             *is_stale = true;
         }
@@ -231,19 +238,21 @@ impl World {
             .is_some_and(|node| node.start.cluster.is_some() || node.is_open)
     }
 
-    /// What `inspect` would find. A node that has stopped does not measure a copy.
+    /// What `inspect` would find. A node that has stopped does not judge again.
     fn check(&self, runs: bool) -> Check {
         let (machine, node) = (&self.machine, self.node.as_ref().expect("it runs"));
-        let is_partial = machine.paths[machine.next_path()].is_some_and(|dir| dir.is_partial);
+        let verdict = runs.then(|| machine.verdict(machine.next_path(), self.has_cluster()));
+        // a copy of an open store falls behind only after the check
+        let verdict = verdict.filter(|verdict| !(node.is_open && *verdict == Verdict::Behind));
         Check {
             own: node.start.clone(),
-            cluster: node.start.cluster.clone(),
             at_own_path: machine.inode_at(node.path).map(|inode| (0, inode)),
             named: machine
                 .inode_at(machine.named_path())
                 .map(|inode| (0, inode)),
             next: machine.check(),
-            is_partial_copy: runs && is_partial,
+            verdict: verdict.unwrap_or_default(),
+            is_replicated: machine.has_replicas,
             is_misadvertised: false,
             has_replicas: machine.replicas_answer || !self.has_cluster(),
             untrusted: None,
@@ -275,6 +284,17 @@ impl World {
             (self.is_in_place(), self.machine.file, self.machine.binary);
         let had_cluster = self.has_cluster();
         let is_approved = check.is_some() && !is_stale && had_cluster;
+        let path = self.node().path;
+        let is_judged = !is_of_procedure
+            && matches!(
+                self.node().state,
+                State::Standby {
+                    has_store: false,
+                    ..
+                }
+            );
+        let is_in_place = is_in_place
+            && !(is_judged && self.machine.verdict(path, had_cluster) != Verdict::Current);
         let node = self.node();
         let changes = Changes {
             has_failed_restart: node.has_failed_restart,
@@ -405,12 +425,28 @@ impl World {
             return require(self.has_new_fault, Rule::ServesAgain);
         };
         let is_recoverable = self.can_recover && step != next_step::Step::Found;
-        require(dir.has_writes || is_recoverable, Rule::KeepsWrites)?;
+        require(
+            dir.has_writes || is_recoverable || self.was_restored,
+            Rule::KeepsWrites,
+        )?;
+        if !node.is_open {
+            let opened = outcome(
+                machine.verdict(node.path, false),
+                Occasion::Opening,
+                machine.has_replicas,
+            );
+            let is_wasted =
+                opened == Outcome::ReReplicate && dir.has_cluster && !machine.has_replicas;
+            require(
+                (opened == Outcome::Serve) == dir.has_writes && !is_wasted,
+                Rule::NoticesLoss,
+            )?;
+        }
         let is_applied = node.settings == machine.file || node.has_failed_restart;
         require(is_applied || !self.expects_file, Rule::AppliesSettings)?;
         self.machine.serve(node.inode);
         self.node().is_open = true;
-        (self.expects_file, self.can_recover) = (false, false);
+        (self.expects_file, self.can_recover, self.was_restored) = (false, false, false);
         Ok(())
     }
 }

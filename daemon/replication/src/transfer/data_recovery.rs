@@ -29,12 +29,14 @@ use crate::context::ReplicationContext;
 /// Replicas that lost their data and block each other's recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlockedRecovery {
-    /// The other members that lost their data.
+    /// The other members that cannot supply data.
     pub with: BTreeSet<NodeId>,
     /// Partitions with too few intact replicas.
     pub partitions: usize,
     /// Of those, partitions without any intact replica.
     pub empty: usize,
+    /// This node would continue with the incomplete store that it has set aside.
+    pub has_fallback: bool,
 }
 
 impl BlockedRecovery {
@@ -45,6 +47,7 @@ impl BlockedRecovery {
             n => format!("; {n} of them have no intact replica"),
         };
         let salvage = match self.empty {
+            _ if self.has_fallback => "; it then also uses the store that it has set aside, which lacks only the latest writes".to_owned(),
             0 => String::new(),
             _ => format!(
                 "; then copy the stores that they have set aside to one machine, and import the output of \
@@ -84,6 +87,8 @@ pub struct DataRecovery {
 #[derive(Default)]
 struct RecoveryState {
     stuck: Option<BlockedRecovery>,
+    /// The node waits for members that may return, so the operator need not decide.
+    is_optional: bool,
     accepted: bool,
     unfilled: RecoveringMembers,
 }
@@ -92,7 +97,10 @@ impl DataRecovery {
     /// The blocked recovery, if there is one that waits for the operator.
     pub fn stuck(&self) -> Option<BlockedRecovery> {
         let state = self.state.lock();
-        state.stuck.clone().filter(|_| !state.accepted)
+        state
+            .stuck
+            .clone()
+            .filter(|_| !state.accepted && !state.is_optional)
     }
 
     /// Accepts the loss of writes that the other replicas do not have. `None` if no recovery is blocked.
@@ -111,7 +119,17 @@ impl DataRecovery {
 
     /// Updates the blocked recovery and returns whether its loss is accepted.
     pub(super) fn observe(&self, stuck: Option<BlockedRecovery>) -> bool {
+        self.update(stuck, false)
+    }
+
+    /// As [`Self::observe`], for a recovery that continues automatically if the members return.
+    pub(super) fn offer(&self, stuck: Option<BlockedRecovery>) -> bool {
+        self.update(stuck, true)
+    }
+
+    fn update(&self, stuck: Option<BlockedRecovery>, is_optional: bool) -> bool {
         let mut state = self.state.lock();
+        state.is_optional = is_optional;
         // the operator accepted only the loss that was shown
         if stuck.is_none() || (state.stuck.is_some() && state.stuck != stuck) {
             state.accepted = false;
@@ -134,6 +152,14 @@ impl DataRecovery {
     }
 }
 
+pub(super) fn unreachable_members(ctx: &ReplicationContext, topology: &Topology) -> Vec<NodeId> {
+    let members = topology.members.iter().map(|member| &member.id);
+    members
+        .filter(|id| *id != ctx.me() && !ctx.client.is_reachable(id))
+        .cloned()
+        .collect()
+}
+
 /// Finds the partitions in which replicas that lost their data block each other.
 pub(super) fn stuck(
     topology: &Topology,
@@ -145,6 +171,7 @@ pub(super) fn stuck(
         with: BTreeSet::new(),
         partitions: 0,
         empty: 0,
+        has_fallback: false,
     };
     for partition in partitions {
         let whole = Sources::of(topology, *partition, me, true);
@@ -177,6 +204,7 @@ pub(super) fn tell(ctx: &ReplicationContext, stuck: &BlockedRecovery) {
     }
     let details = json!({
         "with": stuck.with, "partitions": stuck.partitions, "on_no_replica": stuck.empty,
+        "has_fallback": stuck.has_fallback,
     });
     let subject = Some(ctx.me());
     let message = stuck.sentence(ctx.me());

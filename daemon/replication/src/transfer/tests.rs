@@ -183,6 +183,7 @@ fn replicas_that_lost_data_together_wait_for_a_decision() {
     };
     let found = |with: &[&str], empty| {
         Some(BlockedRecovery {
+            has_fallback: false,
             with: set(with),
             partitions: 1,
             empty,
@@ -212,6 +213,7 @@ fn loss_is_accepted_only_for_what_was_shown() {
     let recovery = data_recovery::DataRecovery::default();
     let stuck = |with: &[&str]| {
         Some(BlockedRecovery {
+            has_fallback: false,
             with: set(with),
             partitions: 1,
             empty: 0,

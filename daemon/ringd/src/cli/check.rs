@@ -12,7 +12,7 @@ use std::{
 
 use ringd_base::{
     failure::Failure,
-    identity::Owner,
+    identity::{Owner, Recorded},
     permissions::{self, Need},
 };
 use ringd_gossip::encryption;
@@ -21,7 +21,11 @@ use ringd_node::{
     config::{Config, warnings},
     data_dir::STORE_DIR,
     discovery::Discovery,
-    lifecycle::{inspect, start_report::Start},
+    lifecycle::{
+        inspect,
+        judge::{Expected, Occasion, Outcome, Verdict, outcome},
+        start_report::Start,
+    },
     membership::{exit_reasons, next_step::Step},
 };
 use ringd_storage::{Store, free_bytes};
@@ -136,6 +140,7 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
             .chain(&config.location.warning)
             .cloned(),
     );
+    let warnings = warnings.chain(store_warning(config, &recorded));
     let waits = match step {
         Step::Wait(departure) => Some(exit_reasons::departed(&config.node_id, &departure)),
         _ => None,
@@ -143,6 +148,24 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
     let warnings = warnings.chain(waits.map(|why| format!("the node would only wait: {why}")));
     text.extend(warnings.map(|warning| format!("warning: {warning}\n")));
     Ok(text)
+}
+
+/// What the store lacks, and what a start would do about that.
+fn store_warning(config: &Config, identity: &Recorded) -> Option<String> {
+    // a node that restarts judges the store itself
+    if std::env::var_os(HANDOVER).is_some() {
+        return None;
+    }
+    let verdict = inspect::verdict_at(&config.data_dir, identity, &Expected::default());
+    let result = match outcome(verdict, Occasion::Opening, identity.is_replicated) {
+        _ if verdict == Verdict::Current => return None,
+        Outcome::Serve => "set it aside if its table is unusable",
+        Outcome::ServeAndRepair => "repair it from the other replicas",
+        Outcome::ServeWithLoss => "serve the rest, and report the loss",
+        _ if identity.is_replicated => "re-replicate its data",
+        _ => "start without its data",
+    };
+    Some(format!("the store {verdict}; the node would {result}"))
 }
 
 /// Why the node would take no writes.

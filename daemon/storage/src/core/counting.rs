@@ -121,11 +121,13 @@ impl Core {
         })
     }
 
-    /// Rebuilds digests and counters, and removes bodies that a kill left orphaned.
-    pub fn recount(&self) -> Result<(), TableError> {
+    /// Rebuilds digests and counters, and removes bodies that a kill left orphaned. Returns the highest LSN of a body.
+    pub fn recount(&self) -> Result<u64, TableError> {
         let bodies = self.scan()?;
         self.table.records.remove_orphans(|s| bodies.contains(&s))?;
-        self.remove_other_orphans()
+        Ok(bodies
+            .into_iter()
+            .fold(self.remove_other_orphans()?, u64::max))
     }
 
     /// Whether the table has the records that the restored digests describe. Removes nothing.
@@ -165,14 +167,14 @@ impl Core {
         Ok(files.is_empty())
     }
 
-    /// Removes the orphaned bodies of hints and proposals.
-    pub fn remove_other_orphans(&self) -> Result<(), TableError> {
-        let bodies = self.count_hints()?;
-        self.table.hints.remove_orphans(|s| bodies.contains(&s))?;
+    /// Removes the orphaned bodies of hints and proposals. Returns the highest LSN of the others.
+    pub fn remove_other_orphans(&self) -> Result<u64, TableError> {
+        let of_hints = self.count_hints()?;
+        self.table.hints.remove_orphans(|s| of_hints.contains(&s))?;
         let bodies = self.load_proposals()?;
         let proposals = &self.table.proposals;
         proposals.remove_orphans(|s| bodies.contains(&s))?;
-        Ok(())
+        Ok(of_hints.into_iter().chain(bodies).max().unwrap_or(0))
     }
 
     /// Counts the pending hints. Returns the LSNs of their bodies.

@@ -1,4 +1,4 @@
-//! Checks that the log has every entry that the table may lack, and applies those.
+//! Checks that the log has no hole among the entries that the table may lack, and applies those.
 
 use std::{
     fs::{self, OpenOptions},
@@ -18,7 +18,6 @@ use crate::{
         survey::Survey,
     },
     core::{Core, counting::Changes},
-    last_entry::LastEntry,
 };
 
 pub(super) struct Replay {
@@ -28,30 +27,13 @@ pub(super) struct Replay {
     pub torn_bytes: u64,
 }
 
-/// Fails unless the log has all entries after `from`. Damage that costs none of them does not count.
-pub(super) fn checked_survey(
-    layout: &Layout,
-    from: u64,
-    last_entry: Option<LastEntry>,
-) -> Result<Survey, OpenFailure> {
+/// Fails if the log has a hole after `from`. Damage that costs none of those entries does not count.
+pub(super) fn checked_survey(layout: &Layout, from: u64) -> Result<Survey, OpenFailure> {
     let survey = Survey::of(&layout.log, from)?;
-    let noted = match last_entry {
-        // a disk that ignores syncs would fail this check after most power failures
-        None
-        | Some(LastEntry::Open {
-            is_same_boot: false,
-            ..
-        }) => 0,
-        Some(note) => note.lsn(),
-    };
-    let last = survey.last_lsn().max(from);
-    let was_closed = matches!(last_entry, Some(LastEntry::Closed { lsn, .. }) if lsn == last);
-    let is_new = from == 0 && survey.scanned.is_empty() && !layout.marker.exists();
-    let what = match survey.missing(noted).first() {
+    let what = match survey.missing(0).first() {
         Some(gap) if gap.start() == gap.end() => format!("has lost entry {}", gap.start()),
         Some(gap) => format!("has lost entries {} to {}", gap.start(), gap.end()),
-        None if survey.has_end() || was_closed || is_new => return Ok(survey),
-        None => format!("is missing or damaged from entry {} on", last + 1),
+        None => return Ok(survey),
     };
     let log = layout.log.display();
     Err(OpenFailure::Log(format!("the commit log in {log} {what}")))

@@ -27,9 +27,10 @@ const DATA: [&str; 6] = ["table", "log", "checkpoint", "summary", LAST_ENTRY, MA
 pub(crate) fn set_all_aside(dir: &Path) -> Result<PathBuf, StorageError> {
     let layout = Layout::new(dir);
     let _lock = take_lock(&layout)?;
-    let moved = set_store_aside(&layout).map_err(|e| layout.error(e.to_string()))?;
-    let to = moved.first().and_then(|path| path.parent());
-    Ok(to.map_or(layout.aside, Path::to_owned))
+    // `stores` recognises a store by its log directory, which may be what was lost
+    let moved = fs::create_dir_all(&layout.log).and_then(|()| set_store_aside(&layout));
+    moved.map_err(|e| layout.error(e.to_string()))?;
+    Ok(stores(dir).next().unwrap_or(layout.aside))
 }
 
 /// The names of the directories in `aside`, the oldest first.

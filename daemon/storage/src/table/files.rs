@@ -82,6 +82,11 @@ impl Files {
         unless_missing(fs::read(self.path(lsn)))
     }
 
+    /// Whether the file exists with this length.
+    pub fn has(&self, lsn: u64, len: u32) -> bool {
+        fs::metadata(self.path(lsn)).is_ok_and(|file| file.len() == u64::from(len))
+    }
+
     /// Writes the file, and replaces one that an interrupted write left.
     pub fn write(&self, lsn: u64, body: &[u8]) -> io::Result<()> {
         self.remove(lsn)?;

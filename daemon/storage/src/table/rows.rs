@@ -161,6 +161,12 @@ impl RecordTree {
         }
     }
 
+    /// Whether this record has a large body, whose file is missing or incomplete.
+    pub fn lacks_file(&self, meta: &Meta) -> bool {
+        meta.body
+            .is_some_and(|body| is_file(body.len as usize) && !self.files.has(body.lsn, body.len))
+    }
+
     /// Whether the body of the key's record is a file.
     pub fn is_in_file(&self, key: &[u8]) -> Result<bool, TableError> {
         let body = self.row(key)?.and_then(|row| row.meta.body);

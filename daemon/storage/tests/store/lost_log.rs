@@ -14,7 +14,7 @@ use super::{
     only_segment, open, reopen, used,
 };
 use crate::{
-    StorageError, Store, StoreConfig, checkpoint,
+    Contents, LogEnd, StorageError, Store, StoreConfig, checkpoint,
     commit_log::files::list_segments,
     last_entry,
     testing::{key, record},
@@ -31,6 +31,22 @@ fn flip(file: &Path, at: usize) {
     let mut bytes = fs::read(file).expect("readable");
     bytes[at] ^= 1;
     fs::write(file, bytes).expect("written");
+}
+
+fn contents(dir: &Path) -> Contents {
+    Contents::of(&dir.join("store")).expect("readable")
+}
+
+/// As a node without replicas does it. Returns whether the log had lost its end.
+fn open_as_it_is(dir: &Path) -> (Store, bool) {
+    let accepts_lost_end = contents(dir).log_end != LogEnd::Intact;
+    let (store, report) = Store::open(StoreConfig {
+        accepts_lost_end,
+        ..config(dir)
+    })
+    .expect("opens");
+    assert!(!report.lost_data, "{report:?}");
+    (store, accepts_lost_end || report.was_table_ahead)
 }
 
 type Accident = fn(&Path);
@@ -80,9 +96,9 @@ async fn a_start_reports_a_lost_segment_unless_the_table_has_all_its_entries() {
         }
         drop(store);
         accident(&only_segment(dir.path()));
-        let (store, report) = open(dir.path());
+        let (store, has_lost_end) = open_as_it_is(dir.path());
         assert_eq!(
-            (report.lost_data, holds(&store, 20)),
+            (has_lost_end, holds(&store, 20)),
             (!is_closed, is_closed),
             "case {n}"
         );
@@ -103,7 +119,11 @@ async fn without_the_note_a_log_with_no_visible_end_is_a_loss() {
         drop(store);
         accident(&only_segment(dir.path()));
         fs::remove_file(dir.path().join("store/last-entry")).expect("removed");
-        assert!(open(dir.path()).1.lost_data, "accident {n}");
+        assert_eq!(
+            contents(dir.path()).log_end,
+            LogEnd::Unknown,
+            "accident {n}"
+        );
     }
 }
 
@@ -120,7 +140,7 @@ async fn the_note_of_an_earlier_close_proves_nothing() {
     fill(&reopen(dir.path()).0, 10).await;
     fs::write(&note, earlier).expect("written");
     fs::remove_file(only_segment(dir.path())).expect("removed");
-    assert!(open(dir.path()).1.lost_data);
+    assert_eq!(contents(dir.path()).log_end, LogEnd::Unknown);
 }
 
 /// A copy from such a release has no note, so that of the later store remains.
@@ -145,27 +165,106 @@ async fn a_copy_that_is_restored_over_a_later_store_opens() {
     assert_eq!(reopen(dir.path()).0.stats().keys, 5);
 }
 
+/// The table has bodies whose LSNs the log would use again.
 #[tokio::test]
-async fn the_note_of_a_killed_store_does_not_count_for_a_copy_from_an_earlier_release() {
-    for trusts_last_entry in [true, false] {
+async fn a_store_whose_table_is_ahead_of_its_log_keeps_every_value() {
+    let value = |n: u64| {
+        (
+            key(&format!("sized-{n}")),
+            record("a", n, n, [20_000, 70_000][n as usize % 2]),
+        )
+    };
+    for has_note in [true, false] {
         let (dir, copy) = (
             tempfile::tempdir().expect("temp dir"),
             tempfile::tempdir().expect("temp dir"),
         );
-        fill(&open(dir.path()).0, 5).await;
-        copy_dir(dir.path(), copy.path());
-        let (store, _) = reopen(dir.path());
-        fill(&store, 10).await;
-        drop(store);
-        let note = |dir: &tempfile::TempDir| dir.path().join("store/last-entry");
-        fs::copy(note(&dir), note(&copy)).expect("copied");
-        let config = StoreConfig {
-            trusts_last_entry,
-            ..config(copy.path())
+        let write = async |store: &Store, numbers: std::ops::Range<u64>| {
+            for (key, record) in numbers.map(value) {
+                store.merge(key, record).await.expect("stored");
+            }
         };
-        let (_, report) = Store::open(config).expect("opens");
-        assert_eq!(report.lost_data, trusts_last_entry);
+        let (store, _) = open(dir.path());
+        write(&store, 1..3).await;
+        copy_dir(&dir.path().join("store/log"), copy.path());
+        write(&store, 3..7).await;
+        store.inner.core.table.checkpoint(6).expect("synced");
+        drop(store);
+        copy_dir(copy.path(), &dir.path().join("store/log"));
+        if !has_note {
+            fs::remove_file(dir.path().join("store/last-entry")).expect("removed");
+        }
+
+        let (store, has_lost_end) = open_as_it_is(dir.path());
+        assert_eq!((has_lost_end, store.stats().keys), (true, 6));
+        write(&store, 7..11).await;
+        drop(store);
+        let (store, has_lost_end) = open_as_it_is(dir.path());
+        assert!(!has_lost_end);
+        for (key, record) in (1..11).map(value) {
+            assert!(store.get(&key) == Ok(Some(record)), "{key}");
+        }
     }
+}
+
+#[tokio::test]
+async fn a_copy_without_a_checkpoint_opens_under_that_of_a_later_store() {
+    let (dir, copy) = (
+        tempfile::tempdir().expect("temp dir"),
+        tempfile::tempdir().expect("temp dir"),
+    );
+    fill(&open(dir.path()).0, 5).await;
+    copy_dir(dir.path(), copy.path());
+    let (store, _) = reopen(dir.path());
+    fill(&store, 10).await;
+    store.close().await.expect("closed");
+    drop(store);
+    copy_dir(copy.path(), dir.path());
+    let (store, has_lost_end) = open_as_it_is(dir.path());
+    assert!(has_lost_end && holds(&store, 5));
+}
+
+#[tokio::test]
+async fn the_inventory_of_a_close_shows_what_a_copy_lacks() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let path = |name: &str| dir.path().join("store").join(name);
+    let write_and_close = async |n: u64| {
+        let (store, _) = reopen(dir.path());
+        store
+            .merge(key(&format!("large-{n}")), record("a", n, n, 70_000))
+            .await
+            .expect("stored");
+        assert!(Contents::are_in_use(&path("")));
+        store.close().await.expect("closed");
+    };
+    let closed = || contents(dir.path()).closed.expect("closed");
+    write_and_close(1).await;
+    let earlier = fs::read(path("last-entry")).expect("readable");
+    assert_eq!(
+        (closed().missing_values, closed().is_table_older),
+        (Some(0), false)
+    );
+    fs::write(path("table/bodies/records/0000000000000001"), "half").expect("truncated");
+    assert_eq!(closed().missing_values, Some(1));
+    assert_eq!(
+        reopen(dir.path()).0.keys_of_lost_values(false),
+        Ok(vec![key("large-1")])
+    );
+
+    write_and_close(2).await;
+    let db = fs::File::options()
+        .write(true)
+        .open(path("table/db"))
+        .expect("opens");
+    db.set_len(1)
+        .and(db.set_modified(std::time::UNIX_EPOCH))
+        .expect("changed");
+    assert!(closed().is_table_smaller && closed().is_table_older);
+
+    // 0.7.0 overwrites only the note
+    let note = fs::read(path("last-entry")).expect("readable");
+    fs::write(path("last-entry"), [&note[..32], &earlier[32..]].concat()).expect("written");
+    assert_eq!(closed().missing_values, None);
 }
 
 /// sled keeps the name of its snapshot as long as little is written.
@@ -274,4 +373,21 @@ async fn a_store_without_its_directory_acknowledges_no_write_and_creates_no_file
         );
         assert!(!dir.path().join("store").exists());
     }
+}
+
+#[tokio::test]
+async fn a_store_writes_no_checkpoint_into_a_copy_that_has_replaced_it() {
+    let (dir, copy) = (
+        tempfile::tempdir().expect("temp dir"),
+        tempfile::tempdir().expect("temp dir"),
+    );
+    fill(&open(dir.path()).0, 5).await;
+    copy_dir(dir.path(), copy.path());
+    let (store, _) = reopen(dir.path());
+    fill(&store, 10).await;
+    fs::rename(dir.path().join("store"), dir.path().join("old")).expect("moved");
+    fs::rename(copy.path().join("store"), dir.path().join("store")).expect("moved");
+    assert!(store.close().await.is_err());
+    drop(store);
+    assert_eq!(reopen(dir.path()).0.stats().keys, 5);
 }

@@ -29,7 +29,7 @@ pub(super) const PARTITIONS: u16 = 8;
 
 pub(super) fn config(dir: &Path) -> StoreConfig {
     StoreConfig {
-        trusts_last_entry: true,
+        accepts_lost_end: false,
         dir: dir.join("store"),
         partition_count: PARTITIONS,
         segment_bytes: 1 << 20,

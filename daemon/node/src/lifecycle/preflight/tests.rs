@@ -2,9 +2,13 @@ use ringd_base::identity::ClusterMerge;
 use ringmaster_shared::id::DirectoryId;
 
 use super::{RestartKind::*, *};
-use crate::lifecycle::fixtures::{self, cluster};
+use crate::lifecycle::{
+    fixtures::{self, cluster},
+    judge::Lack,
+};
 
-const KINDS: [RestartKind; 7] = [
+const KINDS: [RestartKind; 8] = [
+    StartCommand,
     Single,
     IntoStandby,
     FromStandby,
@@ -13,8 +17,8 @@ const KINDS: [RestartKind; 7] = [
     Merge,
     Unapproved,
 ];
-const ALONE: &[RestartKind] = &[Single, IntoStandby, FromStandby];
-const WITH_REPLICAS: &[RestartKind] = &[Single, IntoStandby, FromStandby, Rolling];
+const ALONE: &[RestartKind] = &[Single, IntoStandby, FromStandby, StartCommand];
+const WITH_REPLICAS: &[RestartKind] = &[Single, IntoStandby, FromStandby, StartCommand, Rolling];
 
 fn member() -> Known {
     Known {
@@ -44,7 +48,11 @@ fn each_start_that_could_do_harm_is_refused() {
             epoch: 3,
         }
     }
-    let cases: [Case; 11] = [
+    let cases: [Case; 12] = [
+        (
+            |k| k.intended_directory = Some(IntendedDirectory::Volume("/data".into())),
+            Err(Misplaced(IntendedDirectory::Volume("/data".into()))),
+        ),
         (|_| {}, Ok(Step::Return)),
         (|k| k.adopt = true, Err(AdoptWithoutSeed)),
         (
@@ -116,6 +124,7 @@ fn copy(check: &mut Check) {
 
 fn empty(check: &mut Check) {
     (next(check).directory, next(check).cluster) = (None, None);
+    check.verdict = Verdict::Empty;
 }
 
 fn named_empty(check: &mut Check) {
@@ -124,7 +133,7 @@ fn named_empty(check: &mut Check) {
 }
 
 fn replicas(check: &mut Check) {
-    check.has_replicas = true;
+    (check.is_replicated, check.has_replicas) = (true, true);
 }
 
 fn seeds(check: &mut Check) {
@@ -136,7 +145,7 @@ fn gone(check: &mut Check) {
 }
 
 fn older(check: &mut Check) {
-    next(check).generation -= 1;
+    check.verdict = Verdict::Behind;
 }
 
 #[test]
@@ -147,14 +156,21 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
         &'static [RestartKind],
         &'static str,
     );
-    let cases: [Case; 21] = [
+    let cases: [Case; 23] = [
         (&[], &KINDS, ""),
         (&[|c| c.next = Err("no".into())], &[], "able to start: no"),
         (&[|c| next(c).port += 1], ALONE, "address would change"),
         (&[|c| c.is_misadvertised = true], ALONE, "correct advertise"),
         (
             &[|c| c.untrusted = Some("new CA".into())],
-            &[IntoStandby, FromStandby, Clean, Merge, Unapproved],
+            &[
+                IntoStandby,
+                FromStandby,
+                StartCommand,
+                Clean,
+                Merge,
+                Unapproved,
+            ],
             "new CA",
         ),
         (
@@ -169,8 +185,14 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
             &[older, |c| {
                 (c.at_own_path, next(c).directory) = (Some((1, 2)), Some((1, 2)));
             }],
+            &[StartCommand],
+            "stop the node and start it",
+        ),
+        (&[older], &[StartCommand], "lacks the latest writes"),
+        (
+            &[older, |c| c.is_replicated = true],
             &[],
-            "to restore a backup",
+            "lacks the latest writes",
         ),
         // renamed, and named in the settings
         (
@@ -178,12 +200,18 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
             &KINDS,
             "",
         ),
-        (&[copy], &[FromStandby], "lacks the latest writes"),
+        (
+            &[copy],
+            &[FromStandby, StartCommand],
+            "lacks the latest writes",
+        ),
         (&[copy, older], &[], "lacks the latest writes"),
         (
-            &[copy, |c| c.is_partial_copy = true],
+            &[copy, |c| {
+                c.verdict = Verdict::Incomplete(Lack::LargeValues(1));
+            }],
             &[],
-            "lacks the latest writes",
+            "lacks 1 large value",
         ),
         (
             &[copy, older, replicas],
@@ -191,12 +219,12 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
             "lacks the latest writes",
         ),
         (
-            &[copy, replicas, |c| next(c).cluster = Some(cluster(2))],
+            &[copy, replicas, |c| c.verdict = Verdict::OtherCluster],
             &[],
             "another cluster",
         ),
         (&[named_empty, seeds], &[], "would be empty"),
-        (&[named_empty, replicas], &[], "would be empty"),
+        (&[named_empty, replicas], WITH_REPLICAS, "would be empty"),
         (
             &[named_empty, replicas, seeds],
             WITH_REPLICAS,

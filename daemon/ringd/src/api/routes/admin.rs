@@ -347,6 +347,7 @@ pub async fn clear_gossip(
 
 /// Accepts the loss that blocks a node: two replicas lost their data and wait for each other, or so many
 /// voters lost their data directories that the ring cannot be changed without their votes.
+/// On a node that serves, it dismisses `storage.loss` of the status.
 #[utoipa::path(post, path = "/api/v1/admin/refill", tag = "operating", security(("token" = ["operate"])), request_body = RefillOrder,
     responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state")))]
 pub async fn refill(
@@ -363,6 +364,25 @@ pub async fn refill(
     let why = reason(order.reason.as_deref());
     let Some(stuck) = coordinator.accept_loss() else {
         if node.topology.acceptor_state_lost().is_none() {
+            if let Some(what) = node
+                .identity
+                .loss()
+                .filter(|_| !node.identity.needs_refill())
+            {
+                log_request(
+                    &node,
+                    AdminCommand::Refill,
+                    &format!("accept that {what} ({why})"),
+                );
+                let dismissed = ringd_node::data_dir::dismiss_loss(&node).await;
+                dismissed
+                    .map_err(|e| ApiError::new(ErrorCode::StorageUnavailable, e.to_string()))?;
+                return Ok(done(
+                    &node,
+                    StatusCode::ACCEPTED,
+                    "has stopped reporting its loss",
+                ));
+            }
             let why = if node.identity.needs_refill() {
                 "is recovering its data from the other replicas and waits for no decision"
             } else {
@@ -381,9 +401,9 @@ pub async fn refill(
         return Ok(done(&node, StatusCode::ACCEPTED, what));
     };
     let what = format!(
-        "recovers its data without that of {}, which lost theirs in {} as well",
-        list::with_commas(&stuck.with),
-        plural(stuck.partitions, "partition")
+        "recovers {} without the data of {}",
+        plural(stuck.partitions, "partition"),
+        list::with_commas(&stuck.with)
     );
     log_request(
         &node,
