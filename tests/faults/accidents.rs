@@ -106,7 +106,7 @@ async fn check(scope: Scope, cells: impl IntoIterator<Item = Cell>) -> Vec<(Cell
         match outcome {
             Outcome::Whole => {}
             Outcome::Reported if cell.may_lose_data(scope) => {
-                lossy.push((cell, site.wrong_keys().await.len()));
+                lossy.push((cell, site.count_losses().await));
             }
             _ => failed.push(format!("{cell:?}: {outcome:?}\n{}", site.complaints())),
         }
@@ -121,7 +121,7 @@ async fn losses_with(ringd: &Path, scope: Scope, cells: &[(Cell, usize)]) -> Vec
     let mut losses = Vec::new();
     for (cell, _) in cells {
         cell.run(&mut site).await;
-        losses.push(site.wrong_keys().await.len());
+        losses.push(site.count_losses().await);
     }
     losses
 }

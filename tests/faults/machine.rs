@@ -112,7 +112,14 @@ async fn a_wiped_node_names_a_full_disk_and_recovers_without_a_margin() {
 #[tokio::test]
 async fn a_sync_on_a_request_thread_ends_a_debug_build() {
     let cluster = Cluster::start_with(1, &[("RINGD_BREAK", "sync-off-thread")]).await;
-    assert!(cluster.api(0).put("first", &json!(1)).await.is_err());
+    // the first election saves a bound on the rounds
+    let create = cluster
+        .api(0)
+        .request(reqwest::Method::PUT, "/api/v1/data/first");
+    let create = create
+        .header("if-none-match", "*")
+        .json(&json!({"value": 1}));
+    assert!(create.send().await.is_err());
     cluster.nodes[0]
         .prints("a thread that serves requests waits for a sync")
         .await;

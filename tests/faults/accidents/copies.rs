@@ -13,7 +13,6 @@ use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::{Value, json};
 use test_support::{
     binaries::binaries,
-    cluster::agreement,
     command::{endpoints, ringmaster, succeeds},
     node::{Node, copy_dir},
     process,
@@ -173,25 +172,6 @@ fn has_warned(node: &Node) -> bool {
     logged.iter().any(|line| !line.contains(" INFO "))
 }
 
-/// Accepts each loss that blocks a recovery, until all nodes serve.
-async fn recover(site: &Site) {
-    eventually("all nodes serve", GENEROUS, async || {
-        for api in site.cluster.apis() {
-            let problems = api.status().await?.cluster.problems;
-            if problems
-                .iter()
-                .any(|problem| problem.code == "REFILL_BLOCKED")
-            {
-                let order = json!({"accept_loss": true});
-                api.send(Method::POST, "/api/v1/admin/refill", Some(&order))
-                    .await?;
-            }
-        }
-        agreement(&site.cluster.apis()).await
-    })
-    .await;
-}
-
 impl Cell {
     fn all() -> Vec<Self> {
         use {Flaw::*, Place::*, Route::*};
@@ -254,7 +234,7 @@ impl Cell {
             let is_logged = async || holds(has_warned(&site.cluster.nodes[0]), "no warning");
             eventually("the flaw is logged", GENEROUS, is_logged).await;
         }
-        recover(site).await;
+        site.recover().await;
         seen.is_logged = has_warned(&site.cluster.nodes[0]);
         seen.wrong_keys = site.wrong_keys().await;
         seen
@@ -412,4 +392,32 @@ async fn a_lost_large_value_is_reported_until_a_replica_supplies_it() {
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn fencing_tokens_grow_although_their_writes_are_lost() {
+    let take_lock = async |site: &Site| {
+        let (api, path) = (site.cluster.api(0), "/api/v1/data/lock");
+        api.send(Method::DELETE, path, None)
+            .await
+            .expect("a response");
+        let (headers, body) = ([("if-none-match", "*")], json!({"value": 1}));
+        let reply = api
+            .send_with(Method::PUT, path, &headers, Some(&body))
+            .await;
+        let reply: Value = reply.expect("a response").json().expect("JSON");
+        reply["fence"].as_u64().expect("a token")
+    };
+    let mut site = Site::new(Scope::Lone, &binaries().ringd).await;
+    site.start().await;
+    Flaw::LogFirst.make_copies(&mut site).await;
+    take_lock(&site).await;
+    // after a start, the rounds are ahead of the clock
+    site.kill_victims();
+    site.start().await;
+    let lost = take_lock(&site).await;
+    site.kill_victims();
+    Place::Replaced.restore(&mut site.cluster.nodes[0]);
+    site.start().await;
+    assert!(take_lock(&site).await > lost);
 }

@@ -14,7 +14,7 @@ use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::{Value, json};
 use test_support::{
     client::Api,
-    cluster::Cluster,
+    cluster::{Cluster, agreement},
     node::{Node, copy_dir},
     process,
     wait::{GENEROUS, eventually, holds},
@@ -23,7 +23,11 @@ use test_support::{
 /// The limit for a release to return all values or report their loss. A shorter one only makes it look worse.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
 /// A message about a loss names at least one of these.
-const WAYS_OUT: [&str; 2] = ["ringd --salvage ", "ringmaster restore "];
+const WAYS_OUT: [&str; 3] = [
+    "ringd --salvage ",
+    "ringmaster restore ",
+    "--accept-loss --yes; it then also uses the store",
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
@@ -285,6 +289,36 @@ impl Site {
             }
         })
         .await
+    }
+
+    /// Accepts each loss that blocks a recovery, until all nodes serve.
+    pub async fn recover(&self) {
+        eventually("all nodes serve", GENEROUS, async || {
+            for api in self.cluster.apis() {
+                let problems = api.status().await?.cluster.problems;
+                if problems
+                    .iter()
+                    .any(|problem| problem.code == "REFILL_BLOCKED")
+                {
+                    let order = json!({"accept_loss": true});
+                    api.send(Method::POST, "/api/v1/admin/refill", Some(&order))
+                        .await?;
+                }
+            }
+            agreement(&self.cluster.apis()).await
+        })
+        .await;
+    }
+
+    /// The number of keys that are wrong after the operator has accepted the loss.
+    pub async fn count_losses(&mut self) -> usize {
+        if !self.cluster.nodes[0]
+            .logged(EventCode::RefillBlocked)
+            .is_empty()
+        {
+            self.recover().await;
+        }
+        self.wrong_keys().await.len()
     }
 
     /// The keys that a read does not return as they were acknowledged.

@@ -1,4 +1,4 @@
-//! Merges the clusters of a split brain before their clean restart. No lease is held meanwhile, because it forbids a merge.
+//! Merges the clusters of a split brain before their clean restart. The runner holds no lease for that, because a lease forbids a merge.
 
 use std::time::{Duration, Instant};
 
