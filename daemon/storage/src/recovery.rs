@@ -260,7 +260,7 @@ fn has_whole_log(config: &StoreConfig, layout: &Layout) -> bool {
     let begins_at_1 = list_segments(&layout.log).is_ok_and(|all| begin_of(&all) == Some(0));
     let checkpoint = checkpoint::read(&layout.dir).ok().flatten();
     let reaches_checkpoint = |survey: Survey| {
-        survey.has_end() && (Some(survey.last_lsn()) >= checkpoint || config.accepts_lost_end)
+        survey.is_whole() && (Some(survey.last_lsn()) >= checkpoint || config.accepts_lost_end)
     };
     begins_at_1 && checked_survey(layout, 0).is_ok_and(reaches_checkpoint)
 }
@@ -363,6 +363,10 @@ fn try_open(
         let in_table = core.recount()?.max(marker);
         if in_table > end {
             continue_after(in_table, &core, &mut replay.log, layout)?;
+        } else if config.accepts_lost_end {
+            // or the next entry would turn unreadable segments into a hole
+            core.table.checkpoint(end)?;
+            checkpoint::write(&layout.dir, end)?;
         }
         drop(fs::remove_file(unverified));
     }

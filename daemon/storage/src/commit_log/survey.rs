@@ -78,6 +78,18 @@ impl Survey {
         missing
     }
 
+    /// The first missing entries that a readable one follows.
+    pub fn first_hole(&self) -> Option<RangeInclusive<u64>> {
+        self.missing(0)
+            .into_iter()
+            .find(|gap| *gap.end() < self.last_lsn())
+    }
+
+    /// Whether the files have every entry of interest, and show where the log ends.
+    pub fn is_whole(&self) -> bool {
+        self.has_end() && self.missing(0).is_empty()
+    }
+
     /// Passes each entry of interest to `each`, in order. In place of a frame that does not decode, it passes `None`.
     pub fn each_entry<E: From<io::Error>>(
         &self,

@@ -21,9 +21,9 @@ pub struct Contents {
     pub id: Option<String>,
     /// Nothing was ever written here, and the store was never marked.
     pub is_empty: bool,
-    /// The last entry that the log or the checkpoint has.
+    /// The last entry that the log or the checkpoint knows of.
     pub last_lsn: u64,
-    /// An earlier entry is in neither.
+    /// An entry is in neither, although the log has a later one.
     pub has_hole: bool,
     pub log_end: LogEnd,
     /// The file `last-entry` is intact, and fits the other files.
@@ -38,7 +38,7 @@ pub enum LogEnd {
     /// No file suggests that.
     #[default]
     Intact,
-    /// Its last segment is missing, or unreadable from the beginning.
+    /// Its last segments are missing or unreadable.
     Unknown,
     /// `last-entry` names a later one.
     BeforeNote,
@@ -78,10 +78,11 @@ impl Contents {
         let last_lsn = survey.last_lsn().max(from);
         let is_empty =
             last_lsn == 0 && !layout.marker.exists() && note.is_none_or(|note| note.lsn() == 0);
-        let is_closed = matches!(note, Some(LastEntry::Closed { lsn, .. }) if lsn == last_lsn);
+        let is_closed = matches!(note, Some(LastEntry::Closed { lsn, .. }) if lsn == last_lsn)
+            && survey.missing(0).is_empty();
         let log_end = match note {
             _ if is_closed || is_empty => LogEnd::Intact,
-            _ if !survey.has_end() => LogEnd::Unknown,
+            _ if !survey.is_whole() => LogEnd::Unknown,
             Some(note) if note.lsn() > last_lsn => LogEnd::BeforeNote,
             _ => LogEnd::Intact,
         };
@@ -89,7 +90,7 @@ impl Contents {
             id: marked_id(&layout.dir),
             is_empty,
             last_lsn,
-            has_hole: !survey.missing(0).is_empty() || set_aside::unfinished(layout).is_some(),
+            has_hole: survey.first_hole().is_some() || set_aside::unfinished(layout).is_some(),
             log_end,
             has_note: note.is_some(),
             closed: is_closed.then(|| Closed::of(&layout.dir)).flatten(),

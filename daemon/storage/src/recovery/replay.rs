@@ -30,7 +30,7 @@ pub(super) struct Replay {
 /// Fails if the log has a hole after `from`. Damage that costs none of those entries does not count.
 pub(super) fn checked_survey(layout: &Layout, from: u64) -> Result<Survey, OpenFailure> {
     let survey = Survey::of(&layout.log, from)?;
-    let what = match survey.missing(0).first() {
+    let what = match survey.first_hole() {
         Some(gap) if gap.start() == gap.end() => format!("has lost entry {}", gap.start()),
         Some(gap) => format!("has lost entries {} to {}", gap.start(), gap.end()),
         None => return Ok(survey),

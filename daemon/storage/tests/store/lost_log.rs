@@ -391,3 +391,24 @@ async fn a_store_writes_no_checkpoint_into_a_copy_that_has_replaced_it() {
     drop(store);
     assert_eq!(reopen(dir.path()).0.stats().keys, 5);
 }
+
+/// As a job that truncates old logs does.
+#[tokio::test]
+async fn unreadable_segments_at_the_end_of_the_log_are_no_hole() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = open(dir.path());
+    fill(&store, 5).await;
+    store.close().await.expect("closed");
+    drop(store);
+    fill(&reopen(dir.path()).0, 8).await;
+    let first = only_segment(dir.path());
+    for segment in [first.with_file_name("00000000000000000009.log"), first] {
+        fs::write(segment, "").expect("truncated");
+    }
+    assert!(!contents(dir.path()).has_hole);
+    let (store, has_lost_end) = open_as_it_is(dir.path());
+    assert!(has_lost_end && holds(&store, 5));
+    fill(&store, 10).await;
+    drop(store);
+    assert!(holds(&reopen(dir.path()).0, 10));
+}
