@@ -299,6 +299,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     workers.spawn("formation", formed::wait);
     workers.spawn("limits", crate::usage::limits::exchange::run);
     workers.spawn("history", crate::versions::upkeep::run);
+    workers.spawn("authors", crate::versions::authors::share);
     workers.spawn("scripts", crate::redis::scripts::fetch_all);
     node.spawn_worker("past_load", crate::usage::past::run(node.clone()));
     workers.spawn("reachability", reached::wait);

@@ -1,20 +1,27 @@
 //! Key history: collects the journals of all members, and joins them.
 //!
-//! 1. For a prefix, each member names its keys that have changed.
-//! 2. A quorum read of these keys gives their contexts. It also repairs stale replicas, which journal what they had.
-//! 3. Each member reports its versions and authors of the keys ([`report`]), and [`found`] joins them by their dots.
+//! 1. Each member indexes its journals, unless it has done so for an earlier query.
+//! 2. For a prefix, each member names its keys that have changed.
+//! 3. A quorum read of these keys gives their contexts. It also repairs stale replicas, which journal what they had.
+//! 4. Each member reports its versions and authors of the keys ([`report`]), and [`found`] joins them by their dots.
 //!
 //! [`completeness`] decides since when the result lacks no acknowledged write.
 
+pub(crate) mod authors;
 pub mod completeness;
 pub mod found;
 pub(crate) mod report;
+mod search;
 #[cfg(test)]
 #[path = "../tests/history_simulation/mod.rs"]
 mod simulation;
 pub(crate) mod upkeep;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures_util::{StreamExt, stream};
 use ringd_base::time::unix_ms;
@@ -23,7 +30,7 @@ use ringmaster_shared::{
     api::{
         data::{BATCH_MAX, Consistency::Quorum},
         top::Absence,
-        versions::{Coverage, Gap, Keys, PurgeResponse},
+        versions::{Coverage, Gap, Keys, PurgeResponse, WAIT_MAX},
     },
     clock::Hlc,
     id::NodeId,
@@ -39,9 +46,10 @@ use self::{
 };
 use crate::{SharedNode, stage::Running, usage::members};
 
-/// For a member's report, which may have to index its journal first.
+/// For a member's report. A page also ends when its quorum reads have taken so long.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
-const PURGE_TIME: Duration = Duration::from_secs(50);
+/// For the members to index their journals. The other steps, and the end of this one, take six answers at most.
+const INDEX_TIME: Duration = WAIT_MAX.saturating_sub(ANSWER_TIME.saturating_mul(6));
 /// A page ends after the key whose values exceed this.
 const PAGE_BYTES: usize = 4 << 20;
 
@@ -59,14 +67,19 @@ pub struct KeyFound {
     pub found: Found,
 }
 
-/// The reports of the members, and why the others have sent none.
+/// The reports of the members that are not `silent`, and why the others have sent none.
 async fn ask<T: DeserializeOwned>(
     (node, running): (&SharedNode, &Running),
+    silent: &BTreeMap<NodeId, Gap>,
     question: Question,
     time: Duration,
 ) -> BTreeMap<NodeId, Result<T, Gap>> {
     let question = members::Question::History(question);
-    let answers = members::ask_all::<String>(node, running, &question, time).await;
+    let asked = members::all(node, running)
+        .into_iter()
+        .filter(|id| !silent.contains_key(id));
+    let questions = asked.map(|id| (id, question.clone())).collect();
+    let answers = members::ask::<String>(node, running, questions, time).await;
     let reports = answers.reports.into_iter();
     let reports = reports.map(|(id, text)| (id, report::decode(&text).ok_or(Gap::Unreachable)));
     let gap = |absence| match absence {
@@ -76,7 +89,27 @@ async fn ask<T: DeserializeOwned>(
     let missing = answers.missing.into_iter();
     reports
         .chain(missing.map(|(id, absence)| (id, Err(gap(absence)))))
+        .chain(silent.iter().map(|(id, gap)| (id.clone(), Err(*gap))))
         .collect()
+}
+
+/// Waits until the members have indexed their journals, and returns those that do not answer. Each answers after a
+/// part of that work, so that one with a large journal is not taken for one that hangs.
+async fn prepare(asking: (&SharedNode, &Running), prefix: &str) -> BTreeMap<NodeId, Gap> {
+    let (began, mut silent) = (Instant::now(), BTreeMap::new());
+    loop {
+        let question = Question::Prepare(prefix.to_owned());
+        let reports = ask::<bool>(asking, &silent, question, ANSWER_TIME).await;
+        let are_ready = reports.values().all(|report| *report != Ok(false));
+        // 0.7.0 does not know this question, but the next ones
+        let unreachable = reports
+            .into_iter()
+            .filter(|(_, report)| *report == Err(Gap::Unreachable));
+        silent.extend(unreachable.map(|(id, _)| (id, Gap::Unreachable)));
+        if are_ready || began.elapsed() > INDEX_TIME {
+            return silent;
+        }
+    }
 }
 
 pub async fn of_cluster(
@@ -88,12 +121,12 @@ pub async fn of_cluster(
 ) -> History {
     let began_ms = unix_ms();
     let (asking, prefix) = ((node, running), keys.prefix().to_owned());
-    let mut silent = BTreeMap::new();
+    let mut silent = prepare(asking, &prefix).await;
     let mut wanted = Vec::from_iter(Key::new(&prefix));
     if let Keys::Prefix(_) = keys {
         let question = Question::Changed(prefix.clone(), page.clone());
         let mut changed = Vec::new();
-        for (id, report) in ask::<Changed>(asking, question, ANSWER_TIME).await {
+        for (id, report) in ask::<Changed>(asking, &silent, question, ANSWER_TIME).await {
             match report {
                 Ok(keys) => changed.extend(keys),
                 Err(gap) => drop(silent.insert(id, gap)),
@@ -110,8 +143,7 @@ pub async fn of_cluster(
     let mut current = read(node, running, &wanted).await;
     wanted.truncate(current.len());
     let question = Question::Versions(prefix, wanted.clone(), window);
-    let mut reports = ask::<Versions>(asking, question, ANSWER_TIME).await;
-    reports.extend(silent.into_iter().map(|(id, gap)| (id, Err(gap))));
+    let reports = ask::<Versions>(asking, &silent, question, ANSWER_TIME).await;
     let journals = reports.iter().map(|(id, report)| {
         let report = report.as_ref().map_err(|gap| *gap);
         (
@@ -163,8 +195,9 @@ pub async fn of_cluster(
 /// The records of the first keys, as many as fit into a page.
 async fn read(node: &SharedNode, running: &Running, keys: &[Key]) -> Vec<Option<Arc<Record>>> {
     let (coordinator, time) = (&running.coordinator, node.config.limits.request_timeout);
-    let (mut records, mut bytes) = (Vec::new(), 0);
-    for batch in keys.chunks(BATCH_MAX) {
+    let (mut records, mut bytes, began) = (Vec::new(), 0, Instant::now());
+    let is_late = || began.elapsed() > ANSWER_TIME;
+    for batch in keys.chunks(BATCH_MAX).take_while(|_| !is_late()) {
         let Ok(results) = coordinator.read_batch(batch, Quorum, time).await else {
             records.resize(records.len() + batch.len(), None);
             continue;
@@ -189,7 +222,7 @@ async fn read(node: &SharedNode, running: &Running, keys: &[Key]) -> Vec<Option<
                 .flat_map(|s| &s.value);
             bytes += values.map(Value::len).sum::<usize>();
             records.push(record);
-            if bytes > PAGE_BYTES {
+            if bytes > PAGE_BYTES || is_late() {
                 return records;
             }
         }
@@ -198,21 +231,35 @@ async fn read(node: &SharedNode, running: &Running, keys: &[Key]) -> Vec<Option<
 }
 
 /// Has every member remove the values of these keys from its journals.
-pub async fn purge(node: &SharedNode, running: &Running, keys: Keys) -> PurgeResponse {
+pub async fn purge(
+    node: &SharedNode,
+    running: &Running,
+    keys: Keys,
+    keeps_current: bool,
+) -> PurgeResponse {
     let through = Hlc::from_parts(node.cluster_time_ms().await, u16::MAX);
-    let question = Question::Purge(keys, through);
+    let (question, too_old) = if keeps_current {
+        (
+            Question::PurgeReplaced(keys, through),
+            "its release cannot keep the current values; upgrade it",
+        )
+    } else {
+        (
+            Question::Purge(keys, through),
+            "its release keeps no history; after a rollback, delete its store/history",
+        )
+    };
     let mut response = PurgeResponse::default();
-    for (id, report) in ask::<Result<u64, String>>((node, running), question, PURGE_TIME).await {
+    for (id, report) in
+        ask::<Result<u64, String>>((node, running), &BTreeMap::new(), question, WAIT_MAX).await
+    {
         let why = match report {
             Ok(Ok(entries)) => {
                 response.purged.insert(id, entries);
                 continue;
             }
             Ok(Err(why)) => why,
-            Err(Gap::TooOld) => {
-                "its release keeps no history; after a rollback, delete its store/history"
-                    .to_owned()
-            }
+            Err(Gap::TooOld) => too_old.to_owned(),
             Err(_) => "it does not answer".to_owned(),
         };
         response.failed.insert(id, why);

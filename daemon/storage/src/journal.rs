@@ -6,9 +6,11 @@
 //! - Appends are not synced. After a power failure, [`position`] reveals that.
 //!
 //! [`entry`] defines what is kept, [`segment`] has the files, and [`state`] what is known about them. [`writer`],
-//! [`reading`] and [`purge`] use them.
+//! [`authors`], [`reading`] and [`purge`] use them.
 
+mod authors;
 pub mod entry;
+mod index;
 mod position;
 mod purge;
 mod reading;
@@ -28,20 +30,23 @@ use parking_lot::Mutex;
 use ringd_base::{durable::sync_dir, failpoints::broken, time::unix_ms};
 use ringmaster_shared::{api::versions::JournalStatus, key::Key};
 
-use self::{
-    entry::{Authors, Entry, Version},
-    position::Position,
+pub use self::{
+    authors::WAITING_BYTES_MAX,
     purge::Purges,
+    reading::{Entries, Reader},
+    state::Ring,
+};
+use self::{
+    authors::Waiting,
+    entry::{Entry, Version},
+    position::Position,
     reading::Indexes,
     state::State,
     writer::Writer,
 };
-pub use self::{reading::Reader, state::Ring};
 
 /// Inside the directory of the store.
 pub(crate) const DIRECTORY: &str = "history";
-/// So many bytes of authors may wait for the next append. Beyond that, the authors of writes stay unknown.
-const AUTHORS_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Clone, Default)]
 pub struct JournalConfig {
@@ -60,8 +65,7 @@ pub struct Journals {
     // these three are never held across I/O
     state: Mutex<State>,
     purges: Mutex<Purges>,
-    /// Encoded entries that no segment has yet, by the index of their prefix.
-    authors: Mutex<Vec<Vec<u8>>>,
+    authors: Mutex<Waiting>,
     /// Held by a reader or a purge.
     indexes: Mutex<Indexes>,
     /// Held while the state file is written.
@@ -95,7 +99,7 @@ impl Journals {
         let state = State::load(&dir, &config.prefixes, is_continuous, now);
         let journals = Self {
             purges: Mutex::new(Purges::load(&dir)),
-            authors: Mutex::new(vec![Vec::new(); config.prefixes.len()]),
+            authors: Mutex::new(Waiting::new(config.prefixes.len())),
             state: Mutex::new(state),
             writer: Mutex::default(),
             indexes: Mutex::default(),
@@ -160,28 +164,6 @@ impl Journals {
             {
                 self.note_gap(&mut writer, journal, now);
             }
-        }
-        self.release_files(&mut writer);
-    }
-
-    /// Keeps the clients of a write that this node has coordinated. It does no I/O.
-    pub fn note_authors(&self, key: &Key, authors: Authors) {
-        if let Some(journal) = self.covering(key.as_str()) {
-            let frames = &mut self.authors.lock()[journal];
-            if frames.len() < AUTHORS_BYTES_MAX {
-                segment::push_frame(frames, key, &Entry::Authors(authors));
-            }
-        }
-    }
-
-    fn append_authors(&self) {
-        let mut writer = self.writer.lock();
-        let all = self.authors.lock().clone();
-        for (journal, frames) in all.iter().enumerate().filter(|(_, f)| !f.is_empty()) {
-            // with the state, so that a reader finds each entry once
-            let _state = self.write(&mut writer, journal, frames, unix_ms());
-            let waiting = &mut self.authors.lock()[journal];
-            *waiting = waiting.split_off(frames.len());
         }
         self.release_files(&mut writer);
     }

@@ -51,6 +51,7 @@ features! {
     LOCKS: "get /api/v1/locks", "list locks";
     VERSIONS: "get /api/v1/versions", "keep the history of keys";
     PURGE_VERSIONS: "post /api/v1/versions/purge", "keep the history of keys";
+    PURGE_REPLACED: "post /api/v1/versions/purge ?keep_current", "keep the current values in a purge";
     RECORDS: "get /api/v1/records", "read whole partitions";
     BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
     BATCH_IF_ABSENT: "post /api/v1/batch/put ?if_absent", "write only the absent keys of a batch";

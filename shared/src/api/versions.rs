@@ -1,6 +1,6 @@
 //! `/api/v1/versions`: the history of keys.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,8 @@ use crate::{
 
 /// Of keys in a page, and of versions of each.
 pub const ROWS_DEFAULT: usize = 50;
+/// A node waits at most so long for the other members' journals, in a query and in a purge.
+pub const WAIT_MAX: Duration = Duration::from_secs(50);
 /// What the setting `history.prefixes` calls the empty prefix.
 pub const ALL_KEYS: &str = "*";
 
@@ -177,6 +179,9 @@ pub struct KeyVersion {
     #[schema(value_type = String, format = DateTime)]
     pub at: Timestamp,
     pub change: ChangeKind,
+    /// It wrote the value that the key had, or deleted a key that had none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
     /// Its coordinator.
     #[schema(value_type = String)]
     pub node_id: NodeId,
@@ -206,6 +211,13 @@ pub struct KeyVersion {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub expires_at: Option<Timestamp>,
+}
+
+/// The parameters of `POST /api/v1/versions/purge`.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct PurgeQuery {
+    pub keep_current: bool,
 }
 
 /// Response to `POST /api/v1/versions/purge`, whose body is a [`Keys`].

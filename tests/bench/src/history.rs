@@ -1,4 +1,4 @@
-//! What key history costs: the rate of covered writes, a query of full journals, and large reverts.
+//! What key history costs: the rate of covered writes, queries of full journals, and large reverts.
 
 use std::{
     path::Path,
@@ -7,11 +7,13 @@ use std::{
 };
 
 use anyhow::ensure;
+use futures_util::future::try_join_all;
 use serde_json::Value;
 use test_support::{cluster::Cluster, process};
 use tokio::time::sleep;
 
 use crate::{
+    client::{Client, Operation},
     keys,
     load::{Figures, Load, memory_mb},
     ringd::{self, NODES},
@@ -23,9 +25,21 @@ const ROUND: Duration = Duration::from_secs(2);
 const REVERTS: [u64; 2] = [10_000, 100_000];
 /// Keys between two looks at the size of the journals.
 const FILL_STEP: u64 = 32_768;
+const BUSY_KEYS: u64 = 50;
+const BUSY_BYTES: &str = "640MiB";
 
 async fn cluster(ringd: &Path, prefix: &str) -> Cluster {
-    let mut cluster = Cluster::empty();
+    form(Cluster::empty(), ringd, prefix).await
+}
+
+async fn is_full(cluster: &Cluster) -> bool {
+    let statuses = cluster.statuses().await;
+    statuses
+        .iter()
+        .all(|status| status.storage.journals[0].full)
+}
+
+async fn form(mut cluster: Cluster, ringd: &Path, prefix: &str) -> Cluster {
     cluster.set_program(ringd);
     cluster.set_env("RINGD_HISTORY_PREFIXES", prefix);
     cluster.form(NODES).await;
@@ -35,9 +49,15 @@ async fn cluster(ringd: &Path, prefix: &str) -> Cluster {
 pub async fn run(ringd: &Path, value_bytes: usize) -> anyhow::Result<()> {
     rates(ringd, value_bytes).await?;
     query(ringd, value_bytes).await?;
-    let (small, large) = (
-        revert(ringd, REVERTS[0], value_bytes).await?,
-        revert(ringd, REVERTS[1], value_bytes).await?,
+    busy_keys(ringd, value_bytes).await?;
+    let (changed, small, large) = (
+        revert(ringd, REVERTS[0], value_bytes, false).await?,
+        revert(ringd, REVERTS[0], value_bytes, true).await?,
+        revert(ringd, REVERTS[1], value_bytes, true).await?,
+    );
+    println!(
+        "deleted keys return at {:.2} times the rate of changed ones",
+        changed.0 / small.0
     );
     println!(
         "the larger revert takes {:.1} times as long, and {:.2} times the memory",
@@ -75,17 +95,12 @@ async fn rates(ringd: &Path, value_bytes: usize) -> anyhow::Result<()> {
 async fn query(ringd: &Path, value_bytes: usize) -> anyhow::Result<()> {
     let cluster = cluster(ringd, "*").await;
     let (target, mut written) = (ringd::target_of(&cluster), 0);
-    while !cluster
-        .statuses()
-        .await
-        .iter()
-        .all(|status| status.storage.journals[0].full)
-    {
+    while !is_full(&cluster).await {
         keys::in_batches(
             &target,
             written..written + FILL_STEP,
             value_bytes,
-            crate::client::Operation::PutAll,
+            Operation::PutAll,
         )
         .await?;
         written += FILL_STEP;
@@ -109,8 +124,71 @@ async fn query(ringd: &Path, value_bytes: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Of a deleted prefix: its seconds, and the peak memory of the console in MB.
-async fn revert(ringd: &Path, count: u64, value_bytes: usize) -> anyhow::Result<(f64, f64)> {
+/// The console's queries of a large journal that a few keys have filled.
+async fn busy_keys(ringd: &Path, value_bytes: usize) -> anyhow::Result<()> {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_HISTORY_BYTES", BUSY_BYTES);
+    let cluster = form(cluster, ringd, "user:").await;
+    let target = ringd::target_of(&cluster);
+    let write = async |node: usize| {
+        let mut client = Client::connect(&target, node, value_bytes).await?;
+        let batch = Operation::PutAll(keys::stored_range(0, BUSY_KEYS));
+        while !is_full(&cluster).await {
+            for _ in 0..100 {
+                client.send_until_done(&batch).await?;
+            }
+        }
+        anyhow::Ok(())
+    };
+    try_join_all((0..NODES).map(write)).await?;
+    let pids: Vec<u32> = cluster
+        .nodes
+        .iter()
+        .filter_map(test_support::node::Node::pid)
+        .collect();
+    for pid in &pids {
+        // resets the peak
+        std::fs::write(format!("/proc/{pid}/clear_refs"), "5")?;
+    }
+    let peak = |pid: &u32| memory_mb(*pid, "VmHWM").unwrap_or_default();
+    let before: Vec<f64> = pids.iter().map(peak).collect();
+    for line in [
+        "history --since 5m",
+        "history --since 5m",
+        "history --since 5m --diff",
+        "revert --to 5m --incomplete",
+        "revert --to 30s",
+    ] {
+        let (began, plans) = (Instant::now(), tempfile::tempdir()?);
+        let ended = process::async_command(ringd.with_file_name("ringmaster"))
+            .args(line.split(' '))
+            .args(["--prefix=user:", "--endpoint", &cluster.nodes[0].address()])
+            .env("TMPDIR", plans.path())
+            .output()
+            .await?;
+        let added = pids
+            .iter()
+            .zip(&before)
+            .map(|(pid, before)| peak(pid) - before);
+        let is_whole = ended.status.success()
+            && !String::from_utf8_lossy(&ended.stderr).contains("did not answer");
+        println!(
+            "`{line}`, with {BUSY_BYTES} of {BUSY_KEYS} keys: {:.2} s, {:.0} MB more on a node{}",
+            began.elapsed().as_secs_f64(),
+            added.fold(0.0, f64::max),
+            if is_whole { "" } else { "; it failed" }
+        );
+    }
+    Ok(())
+}
+
+/// Of a deleted or changed prefix: its seconds, and the peak memory of the console in MB.
+async fn revert(
+    ringd: &Path,
+    count: u64,
+    value_bytes: usize,
+    deletes: bool,
+) -> anyhow::Result<(f64, f64)> {
     let cluster = cluster(ringd, "*").await;
     let (target, api) = (ringd::target_of(&cluster), cluster.api(0));
     keys::preload(&target, count, value_bytes).await?;
@@ -120,7 +198,11 @@ async fn revert(ringd: &Path, count: u64, value_bytes: usize) -> anyhow::Result<
     let time = last["keys"][0]["versions"][0]["at"]
         .as_str()
         .unwrap_or_default();
-    keys::delete(&target, count).await?;
+    if deletes {
+        keys::delete(&target, count).await?;
+    } else {
+        keys::preload(&target, count, value_bytes + 1).await?;
+    }
     let began = Instant::now();
     let mut console = process::command(ringd.with_file_name("ringmaster"))
         .args([
@@ -151,6 +233,7 @@ async fn revert(ringd: &Path, count: u64, value_bytes: usize) -> anyhow::Result<
         console.wait()?.success() && keys == Some(count),
         "the revert has left {keys:?} keys"
     );
-    println!("revert of {count} keys: {seconds:.1} s, {memory:.0} MB in the console");
+    let kind = if deletes { "deleted" } else { "changed" };
+    println!("revert of {count} {kind} keys: {seconds:.1} s, {memory:.0} MB in the console");
     Ok((seconds, memory))
 }

@@ -1,6 +1,9 @@
 //! Asks the members for their reports, and answers their questions.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use ringd_rpc::{
     frames::{Request, Response},
@@ -42,11 +45,29 @@ pub(crate) enum Question {
         rows: usize,
     },
     History(versions::report::Question),
+    /// Entries of the journals, in base64.
+    Authors(String),
 }
 
 pub(crate) struct Answers<T> {
     pub reports: BTreeMap<NodeId, T>,
     pub missing: BTreeMap<NodeId, Absence>,
+}
+
+/// The members of the ring, also those that gossip has forgotten, and the other nodes that have not left.
+pub(crate) fn all(node: &Node, running: &Running) -> BTreeSet<NodeId> {
+    let (members, ring) = (running.gossip.members(), node.topology.current());
+    let members = members.iter().map(|member| &member.state);
+    let members = members.filter(|member| member.status != MemberStatus::Left);
+    let of_ring = ring
+        .iter()
+        .flat_map(|ring| &ring.members)
+        .map(|member| &member.id);
+    members
+        .map(|member| &member.id)
+        .chain(of_ring)
+        .cloned()
+        .collect()
 }
 
 pub(crate) async fn ask_all<T: DeserializeOwned>(
@@ -55,15 +76,14 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(
     question: &Question,
     time: Duration,
 ) -> Answers<T> {
-    let members = running.gossip.members();
-    let members = members.iter().map(|member| &member.state);
-    let members = members.filter(|member| member.status != MemberStatus::Left);
-    let questions = members.map(|member| (member.id.clone(), question.clone()));
+    let questions = all(node, running)
+        .into_iter()
+        .map(|id| (id, question.clone()));
     ask(node, running, questions.collect(), time).await
 }
 
 /// Asks each member its own question, and waits up to `time` for it. Members that are marked dead are not asked.
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(crate) async fn ask<T: DeserializeOwned>(
     node: &SharedNode,
     running: &Running,
     questions: Vec<(NodeId, Question)>,
@@ -112,7 +132,10 @@ async fn ask_one(
         Ok(Response::NotReady { .. })
             if matches!(
                 question,
-                Question::PastTop(_) | Question::Limits(_) | Question::History(_)
+                Question::PastTop(_)
+                    | Question::Limits(_)
+                    | Question::History(_)
+                    | Question::Authors(_)
             ) =>
         {
             Err(Absence::TooOld)
@@ -131,7 +154,7 @@ pub(crate) async fn knows_a_peer(node: &Node, running: &Running) {
     drop(found.await);
 }
 
-pub(super) fn is_alive(running: &Running, id: &NodeId) -> bool {
+pub(crate) fn is_alive(running: &Running, id: &NodeId) -> bool {
     let members = running.gossip.members();
     // sorted by ID
     let at = members.binary_search_by(|member| member.state.id.cmp(id));
@@ -142,7 +165,8 @@ pub(super) fn is_alive(running: &Running, id: &NodeId) -> bool {
 pub(crate) async fn respond(node: SharedNode, json: &str) -> Option<Response> {
     let question = serde_json::from_str(json).ok()?;
     // no response would mean that this release does not know the question
-    let failure = matches!(question, Question::History(_)).then(|| "null".to_owned());
+    let failure =
+        matches!(question, Question::History(_) | Question::Authors(_)).then(|| "null".to_owned());
     let json = report(node, question).await.or(failure)?;
     Some(Response::Usage { json })
 }
@@ -158,6 +182,11 @@ async fn report(node: SharedNode, question: Question) -> Option<String> {
             return serde_json::to_string(&()).ok();
         }
         Question::Scripts => return serde_json::to_string(&node.redis.scripts.digests()).ok(),
+        Question::Authors(frames) => {
+            let running = node.running()?;
+            let keeping = spawn_blocking(move || versions::authors::keep(&running.store, &frames));
+            return serde_json::to_string(&keeping.await.ok()?).ok();
+        }
         Question::Top(_) | Question::PastTop(_) => top,
         Question::Sizes { .. } => sizes,
         Question::Locks { .. } => locks,
@@ -179,7 +208,10 @@ fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Opti
     let json = match question {
         Question::Top(asked) => serde_json::to_string(&top::of_member(&node.recorder, asked)),
         Question::PastTop(asked) => serde_json::to_string(&top::of_past(node, asked, asked.at?)),
-        Question::Limits(_) | Question::LoadScript(_) | Question::Scripts => return None,
+        Question::Limits(_)
+        | Question::LoadScript(_)
+        | Question::Scripts
+        | Question::Authors(_) => return None,
         Question::History(question) => {
             serde_json::to_string(&versions::report::answer(&node.running()?.store, question)?)
         }

@@ -14,12 +14,13 @@ use ringmaster_shared::{
     version::{Dot, Record, Value},
 };
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::PAGE_BYTES;
 
-/// A member may have coordinated a write that it does not replicate, so it selects authors by their time alone.
+/// A member may have the authors of a write that it does not replicate, so it selects authors by their time alone.
 /// These further ones make up for writes that rank out of that order, or that no replica stored.
-const SPARE_AUTHORS: usize = 8;
+pub(super) const SPARE_AUTHORS: usize = 8;
 /// What a version takes in a report beside its value, at most.
 const VERSION_BYTES: usize = 128;
 
@@ -29,7 +30,7 @@ pub struct Window {
     pub since: Option<Hlc>,
     pub until: Option<Hlc>,
     pub versions: usize,
-    /// Otherwise each value is empty, and keeps only its type and deadline.
+    /// Otherwise each value keeps its type and deadline, and has a hash for its bytes; from 0.7.0, it has none.
     pub has_values: bool,
 }
 
@@ -37,7 +38,7 @@ pub struct Window {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Known {
     pub version: Version,
-    /// The latest write that found it on a replica, or its own.
+    /// The timestamp of the latest entry that has this version. A replica still stored the version at that time.
     pub seen: Hlc,
 }
 
@@ -63,6 +64,28 @@ pub struct Gathering {
 }
 
 impl Known {
+    fn of(mut version: Version, seen: Hlc, window: &Window) -> Self {
+        if let Some(value) = version
+            .sibling
+            .value
+            .as_mut()
+            .filter(|_| !window.has_values)
+        {
+            let hash = Bytes::copy_from_slice(&xxh3_128(value.bytes()).to_le_bytes());
+            *value = Value::new(value.value_type(), hash, value.deadline());
+        }
+        Self { version, seen }
+    }
+
+    /// Whether both certainly have the same value, with the same deadline.
+    pub fn has_value_of(&self, other: &Self, window: &Window) -> bool {
+        let value = &self.version.sibling.value;
+        let is_known = value
+            .as_ref()
+            .is_some_and(|value| window.has_values || !value.is_empty());
+        is_known && *value == other.version.sibling.value
+    }
+
     fn size(&self) -> usize {
         VERSION_BYTES + self.version.sibling.value.as_ref().map_or(0, Value::len)
     }
@@ -89,9 +112,13 @@ impl Known {
     }
 
     /// Of two copies of one write, the higher one is kept: an expiry or a purge has taken the value of the other.
-    fn detail(&self) -> (bool, bool, Option<u64>) {
+    fn detail(&self) -> (Option<bool>, bool, Option<u64>) {
         (
-            self.version.sibling.value.is_some(),
+            self.version
+                .sibling
+                .value
+                .as_ref()
+                .map(|value| !value.is_empty()),
             self.version.is_purged,
             self.deadline(),
         )
@@ -109,7 +136,7 @@ impl Gathering {
                     if version.sibling.hlc == seen {
                         self.journaled.insert(version.sibling.dot.clone());
                     }
-                    self.add_version(Known { version, seen }, window);
+                    self.add_version(Known::of(version, seen, window), window);
                 }
             }
         }
@@ -117,22 +144,13 @@ impl Gathering {
 
     /// Adds a version that a replica still stores.
     pub fn add_stored(&mut self, version: Version, window: &Window) {
-        self.add_version(
-            Known {
-                version,
-                seen: Hlc(u64::MAX),
-            },
-            window,
-        );
+        self.add_version(Known::of(version, Hlc(u64::MAX), window), window);
     }
 
-    fn add_version(&mut self, mut new: Known, window: &Window) {
-        let sibling = &mut new.version.sibling;
+    fn add_version(&mut self, new: Known, window: &Window) {
+        let sibling = &new.version.sibling;
         if window.until.is_some_and(|until| sibling.hlc > until) {
             return;
-        }
-        if let Some(value) = sibling.value.as_mut().filter(|_| !window.has_values) {
-            *value = Value::new(value.value_type(), Bytes::new(), value.deadline());
         }
         if let Some(known) = self.versions.get_mut(&sibling.dot) {
             known.seen = known.seen.max(new.seen);
@@ -155,7 +173,7 @@ impl Gathering {
             let is_other_delete = !known.has_value() && !self.journaled.contains(&sibling.dot);
             (sibling.hlc, known.deadline().is_some() || is_other_delete)
         };
-        let first = versions.iter().map(start).min();
+        let first = window.since.and_then(|_| versions.iter().map(start).min());
         versions.sort_unstable_by(|a, b| b.by_rank(a));
         let mut bytes = 0;
         let fitting = versions.iter().take(window.versions).take_while(|known| {

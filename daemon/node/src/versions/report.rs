@@ -1,6 +1,6 @@
 //! What one member reports from its journals. The questions and reports are part of the protocol between nodes.
 
-use std::{cmp::Reverse, collections::HashSet};
+use std::{cmp::Reverse, collections::HashSet, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ringd_storage::{
@@ -12,16 +12,24 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     PAGE_BYTES,
-    found::{Found, Gathering, Window},
+    found::{Found, Window},
+    search,
 };
 
-/// The first two begin with the prefix of their keys.
+/// A member works so long on its index before it answers.
+const PREPARE_TIME: Duration = Duration::from_secs(1);
+
+/// The first three begin with the prefix of their keys.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Question {
+    /// Whether the member has indexed its journals.
+    Prepare(String),
     Changed(String, Page),
     Versions(String, Vec<Key>, Window),
     Purge(Keys, Hlc),
+    /// A purge that keeps the current values.
+    PurgeReplaced(Keys, Hlc),
     /// The purges that the member remembers.
     Purges,
 }
@@ -73,13 +81,17 @@ fn encode(report: &impl Serialize) -> Option<String> {
 }
 
 pub fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
-    postcard::from_bytes(&STANDARD.decode(text).ok()?).ok()
+    let mut bytes = STANDARD.decode(text).ok()?;
+    // an empty list, for one at the end of a report that an earlier release lacks
+    bytes.push(0);
+    postcard::from_bytes(&bytes).ok()
 }
 
 /// Blocking.
 pub fn answer(store: &Store, question: &Question) -> Option<String> {
     let journals = store.journals();
     match question {
+        Question::Prepare(prefix) => encode(&journals.prepare(prefix, PREPARE_TIME)),
         Question::Changed(prefix, page) => encode(&changed(&journals.reader(prefix), page)),
         Question::Versions(prefix, keys, window) => {
             let stored = |key: &Key| store.get(key).ok().flatten();
@@ -92,8 +104,9 @@ pub fn answer(store: &Store, question: &Question) -> Option<String> {
             ))
         }
         Question::Purges => encode(&journals.purges()),
-        Question::Purge(keys, through) => {
-            let purged = journals.purge(keys, *through);
+        Question::Purge(keys, through) | Question::PurgeReplaced(keys, through) => {
+            let keeps_current = matches!(question, Question::PurgeReplaced(..));
+            let purged = journals.purge(keys, *through, keeps_current);
             encode(&purged.map_err(|error| format!("it cannot rewrite its journal: {error}")))
         }
     }
@@ -105,11 +118,17 @@ fn changed(reader: &Reader, page: &Page) -> Changed {
     } else {
         page.rows + 1
     };
-    let segments = reader.keys(page.after.as_deref());
-    let changed =
-        segments.flat_map(|keys| keys.filter(|(_, hlc)| Some(*hlc) > page.since).take(most));
-    let first = page.first(changed.collect()).into_iter();
+    let mut first: Vec<(&str, Hlc)> = Vec::new();
+    for (latest, keys) in reader.keys(page.after.as_deref()) {
+        let last = first.get(page.rows).filter(|_| page.is_latest);
+        if Some(latest) <= page.since || last.is_some_and(|(_, hlc)| *hlc > latest) {
+            break;
+        }
+        first.extend(keys.filter(|(_, hlc)| Some(*hlc) > page.since).take(most));
+        first = page.first(first);
+    }
     first
+        .into_iter()
         .filter_map(|(key, hlc)| Some((Key::new(key).ok()?, hlc)))
         .collect()
 }
@@ -123,8 +142,7 @@ pub(super) fn versions(
 ) -> Versions {
     let (mut all, mut bytes) = (Vec::new(), 0);
     for key in keys {
-        let mut gathering = Gathering::default();
-        reader.visit(key, |entry| gathering.add(entry, window));
+        let mut gathering = search::gather(reader, key, window);
         // a replica that has missed a write has not journaled the value that it replaced
         let stored = stored(key).unwrap_or_default();
         let mut stored: Vec<_> = stored.siblings.into_iter().map(Version::from).collect();

@@ -1,16 +1,15 @@
 //! Keeps the journals of this node in order: records each ring, appends the authors, repeats the purges that it has
 //! missed, and deletes what is too old.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use ringd_base::time::unix_ms;
-use ringd_storage::journal::Ring;
-use ringmaster_shared::{
-    api::versions::{Gap, Keys},
-    clock::Hlc,
-    quorum::quorum_size,
-    topology::Topology,
-};
+use ringd_storage::journal::{Purges, Ring};
+use ringmaster_shared::{api::versions::Gap, quorum::quorum_size, topology::Topology};
 use tokio::{task::spawn_blocking, time::interval};
 
 use super::{ANSWER_TIME, ask, report::Question};
@@ -35,13 +34,19 @@ pub(super) fn ring_of(topology: &Topology, seen_ms: u64) -> Ring {
 
 /// A node that is new, or was away, may have values that the others have purged. Returns whether another member answered.
 async fn learn_purges(node: &SharedNode, running: &Running) -> bool {
-    let mut reports = ask::<Vec<(Keys, Hlc)>>((node, running), Question::Purges, ANSWER_TIME).await;
+    let mut reports = ask::<Purges>(
+        (node, running),
+        &BTreeMap::new(),
+        Question::Purges,
+        ANSWER_TIME,
+    )
+    .await;
     reports.remove(&node.facts.id);
     let has_answer = reports
         .values()
         .any(|report| *report != Err(Gap::Unreachable));
     let (theirs, journals) = (
-        reports.into_values().flatten().flatten().collect(),
+        reports.into_values().flatten().collect(),
         running.store.journals().clone(),
     );
     let learned = spawn_blocking(move || journals.learn_purges(theirs)).await;

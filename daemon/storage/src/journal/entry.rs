@@ -35,6 +35,13 @@ pub enum Entry {
     Authors(Authors),
 }
 
+/// The variants of [`Entry`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Versions,
+    Authors,
+}
+
 impl From<Sibling> for Version {
     fn from(sibling: Sibling) -> Self {
         Self {

@@ -11,6 +11,7 @@ use ringd_base::{
     time::unix_ms,
 };
 use ringmaster_shared::{api::versions::Keys, clock::Hlc, key::Key};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Journals,
@@ -26,27 +27,58 @@ const REMEMBERED_MAX: usize = 1000;
 /// Keys with timestamps in the future that one purge remembers singly.
 const AHEAD_MAX: usize = 100;
 
+/// The order of the fields is the format. 0.7.0 has only the first, and ignores the second.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Purges {
+    /// They remove the values that were written up to their timestamp.
+    of_all: Remembered,
+    /// They remove the values of the entries up to their timestamp. A value that was current then appears again in the
+    /// entry of the write that replaces it.
+    of_replaced: Remembered,
+}
+
 /// Each with the timestamp up to which it applies; the latest first.
-#[derive(Default)]
-pub struct Purges(Vec<(Keys, Hlc)>);
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Remembered(Vec<(Keys, Hlc)>);
 
 impl Purges {
     /// If the file is lost, the other members have the purges.
-    pub fn load(dir: &Path) -> Self {
-        let bytes = fs::read(dir.join(NAME)).unwrap_or_default();
-        Self(postcard::from_bytes(&bytes).unwrap_or_default())
+    pub(super) fn load(dir: &Path) -> Self {
+        let mut bytes = fs::read(dir.join(NAME)).unwrap_or_default();
+        // an empty list, in case the second is missing
+        bytes.push(0);
+        postcard::from_bytes(&bytes).unwrap_or_default()
     }
 
+    fn list(&mut self, keeps_current: bool) -> &mut Remembered {
+        if keeps_current {
+            &mut self.of_replaced
+        } else {
+            &mut self.of_all
+        }
+    }
+
+    fn applies_to(&self, key: &str) -> bool {
+        self.of_all
+            .through(key)
+            .or(self.of_replaced.through(key))
+            .is_some()
+    }
+
+    /// Removes the purged values from the versions of one entry. Returns whether there was one.
+    pub(super) fn apply(&self, key: &Key, versions: &mut [Version]) -> bool {
+        let is_earlier = |through: &Hlc| versions.iter().all(|v| v.sibling.hlc <= *through);
+        let of_replaced = self.of_replaced.through(key.as_str()).filter(is_earlier);
+        let through = self.of_all.through(key.as_str()).max(of_replaced);
+        through.is_some_and(|through| remove_values(versions, through))
+    }
+}
+
+impl Remembered {
     /// The timestamp up to which the values of this key are purged.
     fn through(&self, key: &str) -> Option<Hlc> {
         let applying = self.0.iter().filter(|(keys, _)| keys.contains(key));
         applying.map(|(_, through)| *through).max()
-    }
-
-    pub fn apply(&self, key: &Key, versions: &mut [Version]) {
-        if let Some(through) = self.through(key.as_str()) {
-            remove_values(versions, through);
-        }
     }
 
     /// Returns whether it is new, and recent enough to be remembered.
@@ -85,18 +117,20 @@ impl Journals {
         self.purges.lock().apply(key, versions);
     }
 
-    pub fn purges(&self) -> Vec<(Keys, Hlc)> {
-        self.purges.lock().0.clone()
+    pub fn purges(&self) -> Purges {
+        self.purges.lock().clone()
     }
 
-    /// Removes the values of these keys, durably, and refuses those up to `through` from now on. Returns the number of
-    /// entries that had one. Blocking.
-    pub fn purge(&self, keys: &Keys, through: Hlc) -> io::Result<u64> {
+    /// Removes the values of these keys, durably, and refuses those up to `through` from now on. With `keeps_current`,
+    /// it accepts a value that is replaced later. Returns the number of entries that had a value. Blocking.
+    pub fn purge(&self, keys: &Keys, through: Hlc, keeps_current: bool) -> io::Result<u64> {
         // a clock that was ahead has given these keys later timestamps, which their current values may still have
         let reader = self.reader(keys.prefix());
-        let ahead = reader
+        let parts = reader
             .keys(None)
-            .flatten()
+            .take_while(|(latest, _)| *latest > through);
+        let ahead = parts
+            .flat_map(|(_, keys)| keys)
             .filter(|(key, hlc)| *hlc > through && keys.contains(key));
         let mut all: Vec<_> = ahead
             .take(AHEAD_MAX)
@@ -105,18 +139,31 @@ impl Journals {
         drop(reader);
         all.push((keys.clone(), through));
         for (keys, through) in all {
-            self.purges.lock().add(&keys, through);
+            self.purges.lock().list(keeps_current).add(&keys, through);
         }
-        self.remove(keys.prefix(), &Purges(vec![(keys.clone(), Hlc(u64::MAX))]))
+        let purges = Purges {
+            of_all: Remembered(vec![(keys.clone(), Hlc(u64::MAX))]),
+            ..Purges::default()
+        };
+        self.remove(keys.prefix(), &purges)
     }
 
     /// Repeats those purges of other members that this node has missed. Blocking.
-    pub fn learn_purges(&self, mut theirs: Vec<(Keys, Hlc)>) -> io::Result<u64> {
-        theirs.retain(|(keys, through)| self.purges.lock().add(keys, *through));
-        if theirs.is_empty() {
+    pub fn learn_purges(&self, theirs: Vec<Purges>) -> io::Result<u64> {
+        let mut missed = Purges::default();
+        for mut purges in theirs {
+            for keeps_current in [false, true] {
+                let list = &mut purges.list(keeps_current).0;
+                list.retain(|(keys, through)| {
+                    self.purges.lock().list(keeps_current).add(keys, *through)
+                });
+                missed.list(keeps_current).0.append(list);
+            }
+        }
+        if missed == Purges::default() {
             return Ok(0);
         }
-        self.remove("", &Purges(theirs))
+        self.remove("", &missed)
     }
 
     fn remove(&self, prefix: &str, purges: &Purges) -> io::Result<u64> {
@@ -150,13 +197,11 @@ impl Journals {
             old => old?,
         };
         let (mut new, mut removed) = (Vec::with_capacity(old.len()), 0);
-        let is_intact = segment::visit(&old, |_, frame| {
-            let selected = purges
-                .through(frame.key)
-                .and_then(|through| Some((frame.entry()?, through)));
-            if let (Some((Entry::Versions(mut versions), through)), Ok(key)) =
-                (selected, Key::new(frame.key))
-                && remove_values(&mut versions, through)
+        let (_, is_intact) = segment::visit(&old, |_, frame| {
+            if purges.applies_to(frame.key)
+                && let (Some(Entry::Versions(mut versions)), Ok(key)) =
+                    (frame.entry(), Key::new(frame.key))
+                && purges.apply(&key, &mut versions)
             {
                 removed += 1;
                 segment::push_frame(&mut new, &key, &Entry::Versions(versions));

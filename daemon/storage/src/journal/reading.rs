@@ -1,13 +1,13 @@
 //! Finds the entries of keys.
 //!
 //! Segments have no index on disk, so that appends stay cheap. The first reader builds one in memory for its prefix,
-//! which serves the further pages of its client, and is dropped when no reader has come for a while.
+//! which serves the further queries, and is dropped when no reader has come for a while.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    cmp::Reverse,
+    collections::HashMap,
     fs::File,
     io,
-    ops::Bound,
     os::unix::fs::FileExt,
     time::{Duration, Instant},
 };
@@ -18,17 +18,23 @@ use ringmaster_shared::{clock::Hlc, key::Key};
 
 use super::{
     Journals,
-    entry::Entry,
+    entry::{Entry, Kind},
+    index::{Group, Index},
     segment::{self, SegmentId},
 };
 
-const IDLE: Duration = Duration::from_secs(30);
+/// Long enough for an operator to read a history and revert.
+const IDLE: Duration = Duration::from_secs(300);
 /// An index of all keys costs about as much as so many of one key.
 const NARROW_MAX: u32 = 8;
+/// So much of a segment is in memory at a time.
+const PART_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 8 << 20 };
+/// Most frames take one read of this size.
+const FRAME_BYTES: usize = 512;
 
 #[derive(Default)]
 pub struct Indexes {
-    of_segment: HashMap<SegmentId, Index>,
+    of_segment: HashMap<SegmentId, Parts>,
     /// They have the keys that begin with this.
     prefix: String,
     /// How often they were built for another prefix.
@@ -36,22 +42,16 @@ pub struct Indexes {
     used: Option<Instant>,
 }
 
+/// The indexes of one segment.
 #[derive(Default)]
-struct Index {
-    /// The bytes that it covers.
+struct Parts {
+    all: Vec<Index>,
+    /// The bytes that were read.
     len: u64,
-    keys: BTreeMap<Box<str>, Frames>,
-}
-
-#[derive(Default)]
-struct Frames {
-    latest: Hlc,
-    /// Offset and length.
-    places: Vec<(u32, u32)>,
 }
 
 impl Indexes {
-    /// After several readers with different prefixes, as in a revert, they cover all keys.
+    /// After several readers with different prefixes, they cover all keys.
     fn cover(&mut self, prefix: &str) {
         if self.used.is_none() || !prefix.starts_with(&self.prefix) {
             self.of_segment.clear();
@@ -73,31 +73,31 @@ impl Indexes {
     }
 }
 
-impl Index {
-    /// Returns whether the new part is intact.
-    fn extend_to(&mut self, file: &File, len: u64, prefix: &str) -> io::Result<bool> {
-        let present = file.metadata()?.len().min(len);
-        let mut bytes = vec![0; present.saturating_sub(self.len) as usize];
-        file.read_exact_at(&mut bytes, self.len)?;
-        let is_intact = self.add(&bytes, prefix);
-        self.len = len;
-        Ok(is_intact && present == len)
-    }
-
-    /// Adds the frames that follow those that it covers. Returns whether they are intact.
-    fn add(&mut self, bytes: &[u8], prefix: &str) -> bool {
-        segment::visit(bytes, |at, frame| {
-            if !frame.key.starts_with(prefix) {
-                return;
+impl Parts {
+    /// Indexes the next part of a file of `len` bytes. Returns whether that is intact.
+    fn extend(&mut self, file: &File, len: u64, prefix: &str) -> io::Result<bool> {
+        let mut start = self.all.last().map_or(0, |last| last.bytes.end);
+        // each query of a growing segment would otherwise add a part
+        let is_small = |last: &Index, start: u64| {
+            start - last.bytes.start <= 2 * (len - start) && len - last.bytes.start <= PART_BYTES
+        };
+        while let Some(last) = self.all.pop_if(|last| is_small(last, start)) {
+            (start, self.len) = (last.bytes.start, last.bytes.start);
+        }
+        let mut size = PART_BYTES;
+        loop {
+            let end = len.min(start + size);
+            let mut bytes = vec![0; (end - start) as usize];
+            file.read_exact_at(&mut bytes, start)?;
+            let (index, is_intact) = Index::of(&bytes, start, prefix);
+            if !index.bytes.is_empty() || end == len {
+                self.all.push(index);
+                self.len = end;
+                return Ok(is_intact);
             }
-            let frames = self.keys.entry(frame.key.into()).or_default();
-            frames.latest = frames.latest.max(frame.hlc);
-            let place = (self.len as u32 + at as u32, frame.bytes.len() as u32);
-            frames
-                .places
-                .reserve_exact(usize::from(frames.places.is_empty()));
-            frames.places.push(place);
-        })
+            // its first frame is larger
+            size *= 2;
+        }
     }
 }
 
@@ -111,23 +111,54 @@ pub struct Reader<'a> {
     indexes: MutexGuard<'a, Indexes>,
 }
 
+/// Some entries of one key and one kind, which are not read yet.
+pub struct Entries<'a> {
+    /// No version or write in them has an earlier timestamp.
+    pub earliest: Hlc,
+    /// And none has a later one.
+    pub latest: Hlc,
+    kind: Kind,
+    group: Group<'a>,
+    /// `None` for the unwritten authors.
+    segment: Option<&'a (SegmentId, File)>,
+    start: u64,
+}
+
 impl Journals {
     /// Blocking, and so are its methods. It writes nothing.
     pub fn reader<'a>(&'a self, prefix: &'a str) -> Reader<'a> {
+        self.reader_until(prefix, || false)
+    }
+
+    /// Works on the index for about this time, and returns whether the next reader of `prefix` finds it ready. Blocking.
+    pub fn prepare(&self, prefix: &str, time: Duration) -> bool {
+        let (began, mut is_late) = (Instant::now(), false);
+        drop(self.reader_until(prefix, || {
+            is_late = began.elapsed() > time;
+            is_late
+        }));
+        !is_late
+    }
+
+    fn reader_until<'a>(&'a self, prefix: &'a str, mut stops: impl FnMut() -> bool) -> Reader<'a> {
         let mut indexes = self.indexes.lock();
         indexes.cover(prefix);
         let covered = indexes.prefix.clone();
         let state = self.state.lock();
         indexes.of_segment.retain(|id, _| state.contains(*id));
         let segments = state.segments_for(prefix);
-        let authors = self.authors.lock().concat();
+        let authors = self.authors.lock().unwritten.concat();
         drop(state);
-        let mut of_authors = Index::default();
-        of_authors.add(&authors, prefix);
+        let (of_authors, _) = Index::of(&authors, 0, prefix);
         let open = |(id, len): (SegmentId, u64)| {
-            let index = indexes.of_segment.entry(id).or_default();
+            let parts = indexes.of_segment.entry(id).or_default();
             let opened = File::open(self.dir.join(id.name())).and_then(|file| {
-                if !index.extend_to(&file, len, &covered)? {
+                let present = file.metadata()?.len().min(len);
+                let mut is_intact = present == len;
+                while parts.len < present && !stops() {
+                    is_intact &= parts.extend(&file, present, &covered)?;
+                }
+                if !is_intact {
                     self.note_unreadable(id, None);
                 }
                 Ok((id, file))
@@ -155,25 +186,37 @@ impl Journals {
 }
 
 impl Reader<'_> {
-    fn indexes(&self) -> impl Iterator<Item = (SegmentId, &File, &Index)> {
-        let segments = self.segments.iter();
-        segments.filter_map(|(id, file)| Some((*id, file, self.indexes.of_segment.get(id)?)))
+    fn parts(&self) -> impl Iterator<Item = (Option<&(SegmentId, File)>, &Index)> {
+        let written = self.segments.iter().flat_map(|segment| {
+            let parts = self.indexes.of_segment.get(&segment.0).into_iter();
+            parts
+                .flat_map(|parts| &parts.all)
+                .map(move |index| (Some(segment), index))
+        });
+        written.chain([(None, &self.unwritten.1)])
     }
 
-    /// For each segment, its keys after `after` in byte order, each with its latest timestamp there.
+    /// For each part of the journals, the latest first: its latest timestamp, and its keys after `after` in byte order,
+    /// each with its latest timestamp there.
     pub fn keys<'s>(
         &'s self,
         after: Option<&'s str>,
-    ) -> impl Iterator<Item = impl Iterator<Item = (&'s str, Hlc)>> {
-        let start = match after.filter(|after| *after >= self.prefix) {
-            Some(after) => Bound::Excluded(after),
-            None => Bound::Included(self.prefix),
-        };
-        let written = self.indexes().map(|(.., index)| index);
-        written.chain([&self.unwritten.1]).map(move |index| {
-            let keys = index.keys.range::<str, _>((start, Bound::Unbounded));
-            let keys = keys.take_while(|(key, _)| key.starts_with(self.prefix));
-            keys.map(|(key, frames)| (&**key, frames.latest))
+    ) -> impl Iterator<Item = (Hlc, impl Iterator<Item = (&'s str, Hlc)>)> {
+        let mut parts: Vec<&Index> = self.parts().map(|(_, index)| index).collect();
+        parts.sort_unstable_by_key(|index| Reverse(index.latest));
+        parts.into_iter().map(move |index| {
+            let groups = index.groups_from(move |key| key < self.prefix || Some(key) <= after);
+            let mut groups = groups
+                .take_while(|(key, _)| key.starts_with(self.prefix))
+                .peekable();
+            let keys = std::iter::from_fn(move || {
+                let (key, Group { mut latest, .. }) = groups.next()?;
+                while let Some((_, group)) = groups.next_if(|(next, _)| *next == key) {
+                    latest = latest.max(group.latest);
+                }
+                Some((key, latest))
+            });
+            (index.latest, keys)
         })
     }
 
@@ -181,34 +224,63 @@ impl Reader<'_> {
     /// Call it last, because reading may detect corruption.
     pub fn complete_since(&self) -> Option<u64> {
         let journal = self.journals.covering(self.prefix)?;
-        Some(self.journals.state.lock().complete_since(journal))
+        Some(
+            self.journals
+                .state
+                .lock()
+                .complete_since(journal, self.prefix),
+        )
     }
 
-    /// Visits the entries of one key.
-    pub fn visit(&self, key: &Key, mut each: impl FnMut(Entry)) {
-        let mut bytes = Vec::new();
-        for (id, file, index) in self.indexes() {
-            let places = index.keys.get(key.as_str()).into_iter();
-            for &(at, len) in places.flat_map(|frames| &frames.places) {
-                bytes.resize(len as usize, 0);
-                let read = file.read_exact_at(&mut bytes, at.into()).ok();
-                match read.and_then(|()| segment::frame(&bytes)?.entry()) {
-                    Some(mut entry) => {
-                        if let Entry::Versions(versions) = &mut entry {
-                            // a purge may have ended before it came to this segment
-                            self.journals.hide_purged(key, versions);
-                        }
-                        each(entry);
-                    }
-                    None => self.journals.note_unreadable(id, None),
+    /// All entries of a key that have this kind, in the order of their segments. It does no I/O.
+    pub fn entries(&self, key: &Key, kind: Kind) -> Vec<Entries<'_>> {
+        let mut all = Vec::new();
+        for (segment, index) in self.parts() {
+            let groups = index.groups_from(|other| other < key.as_str());
+            for (_, group) in groups.take_while(|(other, _)| *other == key.as_str()) {
+                if group.places.iter().any(|place| place.is(kind)) {
+                    all.push(Entries {
+                        earliest: group.earliest,
+                        latest: group.latest,
+                        kind,
+                        group,
+                        segment,
+                        start: index.bytes.start,
+                    });
                 }
             }
         }
-        let (authors, index) = &self.unwritten;
-        let places = index.keys.get(key.as_str()).into_iter();
-        places
-            .flat_map(|frames| &frames.places)
-            .filter_map(|&(at, _)| segment::frame(&authors[at as usize..])?.entry())
-            .for_each(each);
+        all
     }
+
+    pub fn read(&self, key: &Key, entries: &Entries, mut each: impl FnMut(Entry)) {
+        let places = entries.group.places.iter();
+        for place in places.filter(|place| place.is(entries.kind)) {
+            let at = entries.start + place.offset();
+            let Some((id, file)) = entries.segment else {
+                let frame = segment::frame(&self.unwritten.0[at as usize..]);
+                frame.and_then(|frame| frame.entry()).map(&mut each);
+                continue;
+            };
+            let Some(mut entry) = entry_at(file, at) else {
+                self.journals.note_unreadable(*id, None);
+                continue;
+            };
+            if let Entry::Versions(versions) = &mut entry {
+                // a purge may have ended before it came to this segment
+                self.journals.hide_purged(key, versions);
+            }
+            each(entry);
+        }
+    }
+}
+
+fn entry_at(file: &File, at: u64) -> Option<Entry> {
+    let mut bytes = vec![0; FRAME_BYTES];
+    let read = file.read_at(&mut bytes, at).ok()?;
+    bytes.resize(segment::frame_len(&bytes[..read])?, 0);
+    if let Some(rest) = bytes.get_mut(read..) {
+        file.read_exact_at(rest, at + read as u64).ok()?;
+    }
+    segment::frame(&bytes)?.entry()
 }

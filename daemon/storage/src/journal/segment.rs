@@ -8,7 +8,7 @@
 use ringmaster_shared::{clock::Hlc, key::Key};
 use serde::{Deserialize, Serialize};
 
-use super::entry::Entry;
+use super::entry::{Entry, Kind};
 use crate::commit_log::frame::u32_at;
 
 const HEAD: usize = 12;
@@ -79,6 +79,24 @@ impl Frame<'_> {
     pub fn entry(&self) -> Option<Entry> {
         postcard::from_bytes(self.entry).ok()
     }
+
+    pub fn kind(&self) -> Kind {
+        // an entry begins with the number of its variant
+        if self.entry.first() == Some(&1) {
+            Kind::Authors
+        } else {
+            Kind::Versions
+        }
+    }
+
+    /// The timestamp of its earliest write.
+    pub fn earliest(&self) -> Hlc {
+        let entry = (self.kind() == Kind::Versions).then(|| self.entry());
+        let Some(Some(Entry::Versions(all))) = entry else {
+            return self.hlc;
+        };
+        all.iter().map(|v| v.sibling.hlc).fold(self.hlc, Hlc::min)
+    }
 }
 
 /// The frame with which `bytes` begin.
@@ -97,15 +115,17 @@ pub fn frame(bytes: &[u8]) -> Option<Frame<'_>> {
     })
 }
 
-fn frame_len(bytes: &[u8]) -> Option<usize> {
+/// Of the frame with which `bytes` begin, even if they have only its head.
+pub fn frame_len(bytes: &[u8]) -> Option<usize> {
     let len = u32_at(bytes, 0)?;
     (u32_at(bytes, 4)? == !len).then_some(HEAD + len as usize)
 }
 
-/// Visits the intact frames with their offsets, also those after damage. Returns whether there was none.
+/// Visits the intact frames with their offsets, also those after damage. Returns where they end, and whether there was
+/// no damage.
 ///
 /// An incomplete last frame is no damage: the process ended during its append, and never acknowledged it.
-pub fn visit<'a>(bytes: &'a [u8], mut each: impl FnMut(usize, Frame<'a>)) -> bool {
+pub fn visit<'a>(bytes: &'a [u8], mut each: impl FnMut(usize, Frame<'a>)) -> (usize, bool) {
     let (mut at, mut is_intact) = (0, true);
     while bytes.len() - at >= HEAD {
         let rest = &bytes[at..];
@@ -122,5 +142,5 @@ pub fn visit<'a>(bytes: &'a [u8], mut each: impl FnMut(usize, Frame<'a>)) -> boo
             }
         }
     }
-    is_intact
+    (at, is_intact)
 }

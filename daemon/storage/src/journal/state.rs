@@ -46,7 +46,7 @@ struct Saved {
     rings: Vec<Ring>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Journal {
     prefix: String,
     id: u64,
@@ -57,8 +57,17 @@ struct Journal {
     open: Option<SegmentId>,
 }
 
+/// A journal whose prefix the setting has replaced with a longer or a shorter one. For the keys that both cover, it
+/// continues its successor into the past, until that has a gap. These follow [`Saved`] in the file, where 0.7.0 ignores them.
+#[derive(Serialize, Deserialize)]
+struct Predecessor {
+    journal: Journal,
+    successor: u64,
+}
+
 pub struct State {
     known: Saved,
+    predecessors: Vec<Predecessor>,
     /// Segments whose files are still to be deleted.
     pub removed: Vec<SegmentId>,
     /// Why the last append has failed, if it has.
@@ -68,11 +77,18 @@ pub struct State {
     gaps: u64,
 }
 
-fn read(dir: &Path) -> Option<Saved> {
+fn read(dir: &Path) -> Option<(Saved, Vec<Predecessor>)> {
     let bytes = fs::read(dir.join(NAME)).ok()?;
     let content = bytes.get(4..)?;
     let is_intact = u32_at(&bytes, 0)? == crc32fast::hash(content);
-    postcard::from_bytes(content).ok().filter(|_| is_intact)
+    let (saved, rest) = postcard::take_from_bytes(content)
+        .ok()
+        .filter(|_| is_intact)?;
+    Some((saved, postcard::from_bytes(rest).unwrap_or_default()))
+}
+
+fn overlap(one: &str, other: &str) -> bool {
+    one.starts_with(other) || other.starts_with(one)
 }
 
 fn segments_in(dir: &Path) -> BTreeMap<SegmentId, u64> {
@@ -92,7 +108,17 @@ fn segments_in(dir: &Path) -> BTreeMap<SegmentId, u64> {
 
 impl State {
     pub fn load(dir: &Path, prefixes: &[String], is_continuous: bool, now: u64) -> Self {
-        let saved = read(dir).unwrap_or_default();
+        let (saved, mut predecessors) = read(dir).unwrap_or_default();
+        for prefix in prefixes {
+            let replaced = saved.journals.iter();
+            let replaced = replaced.filter(|j| j.prefix != *prefix && overlap(&j.prefix, prefix));
+            predecessors.extend(replaced.map(|journal| Predecessor {
+                journal: journal.clone(),
+                successor: journal_id(prefix),
+            }));
+        }
+        let is_covered = |id| prefixes.iter().any(|prefix| journal_id(prefix) == id);
+        predecessors.retain(|earlier| is_continuous && is_covered(earlier.successor));
         let journal = |prefix: &String| {
             let before = saved
                 .journals
@@ -112,6 +138,7 @@ impl State {
                 segments: segments_in(dir),
                 rings: saved.rings,
             },
+            predecessors,
             removed: Vec::new(),
             failure: None,
             is_saved: false,
@@ -156,15 +183,25 @@ impl State {
 
     /// Those that may have keys that begin with `prefix`, with their lengths.
     pub fn segments_for(&self, prefix: &str) -> Vec<(SegmentId, u64)> {
-        let overlaps = |other: &str| other.starts_with(prefix) || prefix.starts_with(other);
         let journals = &self.known.journals;
-        let is_other = |id| journals.iter().any(|j| j.id == id && !overlaps(&j.prefix));
+        let is_other = |id| {
+            journals
+                .iter()
+                .any(|j| j.id == id && !overlap(&j.prefix, prefix))
+        };
         let all = self.known.segments.iter().map(|(id, len)| (*id, *len));
         all.filter(|(id, _)| !is_other(id.journal)).collect()
     }
 
-    pub fn complete_since(&self, journal: usize) -> u64 {
-        self.known.journals[journal].complete_since
+    /// For the keys of a journal that begin with `prefix`.
+    pub fn complete_since(&self, journal: usize, prefix: &str) -> u64 {
+        let own = &self.known.journals[journal];
+        let earlier = self.predecessors.iter();
+        let earlier =
+            earlier.filter(|p| p.successor == own.id && prefix.starts_with(&p.journal.prefix));
+        earlier
+            .map(|p| p.journal.complete_since)
+            .fold(own.complete_since, u64::min)
     }
 
     pub fn status(&self, limit_bytes: u64) -> Vec<JournalStatus> {
@@ -193,8 +230,14 @@ impl State {
     }
 
     fn advance(&mut self, journal: u64, to: u64, is_full: bool) {
-        let mut journals = self.known.journals.iter_mut();
-        if let Some(journal) = journals.find(|j| j.id == journal && j.complete_since < to) {
+        self.predecessors
+            .retain(|earlier| earlier.successor != journal);
+        let earlier = self
+            .predecessors
+            .iter_mut()
+            .map(|earlier| &mut earlier.journal);
+        let all = self.known.journals.iter_mut().chain(earlier);
+        for journal in all.filter(|j| j.id == journal && j.complete_since < to) {
             (journal.complete_since, journal.is_full) = (to, is_full);
         }
         self.is_saved = false;
@@ -295,7 +338,7 @@ impl State {
         if std::mem::replace(&mut self.is_saved, true) {
             return None;
         }
-        let content = postcard::to_allocvec(&self.known).ok()?;
+        let content = postcard::to_allocvec(&(&self.known, &self.predecessors)).ok()?;
         let crc = crc32fast::hash(&content).to_le_bytes();
         Some(([&crc[..], &content].concat(), self.gaps))
     }

@@ -3,7 +3,10 @@ use std::{fs, path::Path, time::Duration};
 use ringd_base::{failpoints::while_broken, time::unix_ms};
 use ringmaster_shared::{api::versions::Keys, clock::Hlc, version::Record};
 
-use super::{JournalConfig, entry::Entry};
+use super::{
+    JournalConfig,
+    entry::{Entry, Kind},
+};
 use crate::{
     Store, StoreConfig,
     testing::{expiring, key, record, tombstone},
@@ -32,7 +35,8 @@ async fn write(store: &Store, name: &str, record: Record) {
 /// For each entry of the key, the counters of its versions; negative without a value.
 fn entries(store: &Store, name: &str) -> Vec<Vec<i64>> {
     let mut all = Vec::new();
-    store.journals().reader(name).visit(&key(name), |entry| {
+    let reader = store.journals().reader(name);
+    let mut add = |entry| {
         if let Entry::Versions(versions) = entry {
             let siblings = versions.iter().map(|version| &version.sibling);
             all.push(
@@ -41,7 +45,10 @@ fn entries(store: &Store, name: &str) -> Vec<Vec<i64>> {
                     .collect(),
             );
         }
-    });
+    };
+    for entries in reader.entries(&key(name), Kind::Versions) {
+        reader.read(&key(name), &entries, &mut add);
+    }
     all
 }
 
@@ -227,7 +234,7 @@ async fn after_a_purge_no_segment_has_the_value_or_gets_it_again() {
         let (began, purged) = (later(), Keys::Key("secret".into()));
         assert!(is_kept());
         assert_eq!(
-            while_broken(rule, || store.journals().purge(&purged, through)).ok(),
+            while_broken(rule, || store.journals().purge(&purged, through, false)).ok(),
             Some(1)
         );
         assert!(!is_kept());
@@ -238,5 +245,78 @@ async fn after_a_purge_no_segment_has_the_value_or_gets_it_again() {
         assert!(!rule.is_empty() || entries(&store, "secret") == [vec![-1], vec![-1, 2]]);
         assert_eq!(entries(&store, "secret2"), [[1]]);
         assert!(complete_since(&store, "") < began);
+    }
+}
+
+#[tokio::test]
+async fn a_purge_that_keeps_the_current_value_refuses_only_the_replaced_ones() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let [purging, stale] = dirs.each_ref().map(|dir| open(dir.path(), &[""]));
+    for store in [&purging, &stale] {
+        write(store, "k", record("a", 1, 1, 1)).await;
+    }
+    write(&purging, "k", record("a", 2, 2, 1)).await;
+    let journals = purging.journals();
+    assert_eq!(
+        journals.purge(&Keys::Key("k".into()), Hlc(2), true).ok(),
+        Some(2)
+    );
+    assert_eq!(
+        stale.journals().learn_purges(vec![journals.purges()]).ok(),
+        Some(1)
+    );
+    drop(stale);
+    let stale = open(dirs[1].path(), &[""]);
+    write(&stale, "k", record("a", 2, 2, 1)).await;
+    for store in [&purging, &stale] {
+        write(store, "k", tombstone("a", 3, 3)).await;
+        assert_eq!(entries(store, "k"), [vec![-1], vec![-1, -2], vec![2, -3]]);
+    }
+}
+
+#[tokio::test]
+async fn the_purges_of_0_7_0_are_remembered() {
+    let dir = tempfile::tempdir().expect("a directory");
+    write(&open(dir.path(), &[""]), "k", record("a", 1, 1, 1)).await;
+    let purges = postcard::to_allocvec(&vec![(Keys::Key("k".into()), Hlc(1))]).expect("encoded");
+    fs::write(dir.path().join("store/history/purges"), purges).expect("written");
+    assert_eq!(entries(&open(dir.path(), &[""]), "k"), [[-1]]);
+}
+
+#[tokio::test]
+async fn a_wider_or_narrower_prefix_stays_complete_for_the_keys_of_both() {
+    for (first, second) in [("c/", ""), ("", "c/")] {
+        let dir = tempfile::tempdir().expect("a directory");
+        write(&open(dir.path(), &[first]), "c/k", record("a", 1, 1, 1)).await;
+        let began = later();
+        drop(open(dir.path(), &[second]));
+        let store = open(dir.path(), &[second]);
+        assert!(complete_since(&store, "c/") < began);
+        assert_eq!(entries(&store, "c/k"), [[1]]);
+        assert!(first.is_empty() || complete_since(&store, "") >= began);
+        store.journals().note_merge();
+        assert!(
+            complete_since(&store, "c/") >= began,
+            "a gap of the successor counts"
+        );
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    write(&open(dir.path(), &[""]), "other", record("a", 1, 1, 1)).await;
+    write(&open(dir.path(), &["c/"]), "other", record("a", 2, 2, 1)).await;
+    let began = later();
+    assert!(complete_since(&open(dir.path(), &[""]), "other") >= began);
+}
+
+#[tokio::test]
+async fn an_index_that_grows_in_steps_has_each_entry_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = open(dir.path(), &[""]);
+    for counter in 1..=60 {
+        // some are larger than a part
+        let size = if counter % 20 == 0 { 9_000 } else { 100 };
+        write(&store, "k", record("a", counter, counter, size)).await;
+        assert!(!store.journals().prepare("k", Duration::ZERO));
+        assert_eq!(entries(&store, "k").len() as u64, counter);
+        assert!(store.journals().prepare("k", Duration::ZERO));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use axum::{Extension, Json, extract::State};
+use axum::{Extension, Json, body::Body, extract::State, http::HeaderMap};
 use jiff::{SignedDuration, Timestamp};
 use ringd_base::time::timestamp_of_ms;
 use ringd_node::{
@@ -16,8 +16,8 @@ use ringd_node::{
 use ringd_replication::coordinator::value_of;
 use ringmaster_shared::{
     api::versions::{
-        ChangeKind, KeyHistory, KeyVersion, Keys, PastState, PurgeResponse, ROWS_DEFAULT,
-        VersionsQuery, VersionsResponse,
+        ChangeKind, KeyHistory, KeyVersion, Keys, PastState, PurgeQuery, PurgeResponse,
+        ROWS_DEFAULT, VersionsQuery, VersionsResponse,
     },
     clock::Hlc,
     event::AdminCommand,
@@ -30,8 +30,8 @@ use super::{key, service::DataService, value};
 use crate::api::{
     error::{ApiError, ApiResult, running, unwritable},
     middleware::login::{self, Permit},
-    query::{NoParameters, Query, page_size},
-    routes::{admin_body::AdminBody, audit::log_request, usage::slot},
+    query::{Query, page_size},
+    routes::{audit::log_request, usage::slot},
     state::SharedApi,
 };
 
@@ -139,6 +139,7 @@ fn key_history(
         ApiResult::Ok(KeyVersion {
             at: time_of(sibling.hlc),
             change,
+            unchanged: false,
             node_id: sibling.dot.actor.node.clone(),
             clients: authors.map(|a| a.clients.clone()).unwrap_or_default(),
             outcome_unknown: authors.is_some_and(|a| !a.is_acknowledged),
@@ -162,8 +163,31 @@ fn key_history(
         .map(Some)
         .chain([None]);
     let pairs = found.versions.iter().zip(earlier).take(count);
-    let versions =
-        pairs.map(|(version, earlier)| shown(version, change(version, earlier, complete_since)));
+    let is_acknowledged = |known: &Known| {
+        authors
+            .get(&known.version.sibling.dot)
+            .map(|a| a.is_acknowledged)
+    };
+    let versions = pairs.map(|(known, earlier)| {
+        let change = change(known, earlier, complete_since);
+        // the write before it may not have taken effect
+        let is_certain = earlier.and_then(is_acknowledged) != Some(false);
+        let unchanged = match change {
+            ChangeKind::Changed => {
+                earlier.is_some_and(|earlier| known.has_value_of(earlier, window))
+            }
+            // the delete of a value with a TTL has no authors, and the journals lack that value
+            ChangeKind::Deleted => {
+                is_acknowledged(known).is_some()
+                    && of_put(known, earlier, complete_since) == ChangeKind::Created
+            }
+            _ => false,
+        };
+        Ok(KeyVersion {
+            unchanged: unchanged && is_certain,
+            ..shown(known, change)?
+        })
+    });
     Ok(KeyHistory {
         key: key.to_string(),
         context: current
@@ -206,12 +230,19 @@ fn past_state(found: &Found, since: Hlc, complete_since: Option<Timestamp>) -> P
     }
 }
 
-/// While history is complete, it has every replaced value. So a write without an earlier version has created its key.
 fn change(known: &Known, earlier: Option<&Known>, complete_since: Option<Timestamp>) -> ChangeKind {
+    match (known.has_value(), known.deadline()) {
+        (true, _) => of_put(known, earlier, complete_since),
+        (false, Some(_)) => ChangeKind::Expired,
+        (false, None) => ChangeKind::Deleted,
+    }
+}
+
+/// What a write of a value does in the place of `known`. While history is complete, it has every replaced value. So a
+/// write without an earlier version has created its key.
+fn of_put(known: &Known, earlier: Option<&Known>, complete_since: Option<Timestamp>) -> ChangeKind {
     let hlc = known.version.sibling.hlc;
     match earlier.filter(|earlier| earlier.may_have_lasted(hlc)) {
-        _ if !known.has_value() && known.deadline().is_some() => ChangeKind::Expired,
-        _ if !known.has_value() => ChangeKind::Deleted,
         Some(earlier)
             if earlier.has_value() && earlier.deadline().is_none_or(|at| at > hlc.unix_ms()) =>
         {
@@ -229,12 +260,16 @@ fn change(known: &Known, earlier: Option<&Known>, complete_since: Option<Timesta
 
 /// Removes the earlier values of a key or prefix from the journals of all members. Times and clients stay.
 #[utoipa::path(post, path = "/api/v1/versions/purge", operation_id = "purge_versions", tag = "admin", security(("token" = ["operate"])), request_body = Keys,
+    params(("keep_current" = Option<bool>, Query, description = "Only the values that were replaced or deleted; a revert can still restore the current ones later")),
     responses((status = 200, description = "What each member has done; the purge is complete if `failed` is empty", body = PurgeResponse)))]
 pub async fn purge(
     State(node): State<SharedNode>,
-    _: Query<NoParameters>,
-    AdminBody(keys): AdminBody<Keys>,
+    State(api): State<SharedApi>,
+    Query(query): Query<PurgeQuery>,
+    headers: HeaderMap,
+    body: Body,
 ) -> ApiResult<Json<PurgeResponse>> {
+    let keys = api.orders.json(&headers, body).await?;
     check(&keys)?;
     let running = running(&node)?;
     // without the name, because every token may read events
@@ -243,5 +278,7 @@ pub async fn purge(
         Keys::Prefix(_) => "purge the history of a prefix",
     };
     log_request(&node, AdminCommand::PurgeHistory, what);
-    Ok(Json(versions::purge(&node, &running, keys).await))
+    Ok(Json(
+        versions::purge(&node, &running, keys, query.keep_current).await,
+    ))
 }
