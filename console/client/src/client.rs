@@ -9,7 +9,7 @@ use crate::{
     Consistency, Result,
     endpoint::Endpoints,
     http::{Access, Names, Transport},
-    node::{Identity, Node},
+    node::{Identity, Node, PATIENT_TIMEOUT},
     race::HEDGE_MS,
     retry::Retry,
 };
@@ -25,6 +25,7 @@ pub struct Client {
     transport: Arc<Transport>,
     pub(crate) endpoints: Arc<Endpoints>,
     pub(crate) timeout: Duration,
+    pub(crate) outlasts_waits: bool,
     pub(crate) hedge_ms: u64,
     pub(crate) check_after: Duration,
     pub(crate) retry: Retry,
@@ -47,6 +48,7 @@ impl Client {
             transport: Arc::new(transport),
             endpoints: Arc::new(Endpoints::new(endpoints)),
             timeout,
+            outlasts_waits: false,
             hedge_ms: HEDGE_MS,
             check_after: CHECK_AFTER,
             retry: Retry::new(Duration::ZERO),
@@ -71,6 +73,8 @@ impl Client {
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout,
+            // a shorter one is that of a probe, which is meant to end before the node does
+            outlasts_waits: self.outlasts_waits && timeout >= PATIENT_TIMEOUT,
             ..self.clone()
         }
     }
@@ -109,6 +113,7 @@ impl Client {
             transport: &self.transport,
             address,
             timeout: self.timeout,
+            outlasts_waits: self.outlasts_waits,
             consistency: self.consistency,
             procedure: self.procedure.as_deref(),
             on_silence: self.on_silence,
@@ -153,6 +158,15 @@ impl Client {
     pub fn reporting_silence(&self, report: fn(&str)) -> Self {
         Self {
             on_silence: Some(report),
+            ..self.clone()
+        }
+    }
+
+    /// A clone whose requests take longer than its timeout where the node waits for other nodes.
+    #[must_use]
+    pub fn outlasting_waits(&self) -> Self {
+        Self {
+            outlasts_waits: true,
             ..self.clone()
         }
     }

@@ -86,7 +86,13 @@ impl Client {
             response => ControlFlow::Break(response),
         };
         let order = self.endpoints.in_order();
-        let round = self.hedged(order, self.timeout, request, accept);
+        // each request has a timeout of its own, which its route may extend
+        let timeout = if self.outlasts_waits {
+            Duration::MAX
+        } else {
+            self.timeout
+        };
+        let round = self.hedged(order, timeout, request, accept);
         let response = self.retry.reporting_silence(self.endpoints(), round).await;
         response.unwrap_or(Err(last))
     }

@@ -8,6 +8,7 @@ mod data;
 mod history;
 mod identity;
 mod top;
+mod waits;
 mod watch;
 
 use std::{pin::pin, time::Duration};
@@ -58,6 +59,7 @@ pub struct Node<'a> {
     pub(crate) transport: &'a Transport,
     pub(crate) address: &'a str,
     pub(crate) timeout: Duration,
+    pub(crate) outlasts_waits: bool,
     pub(crate) consistency: Consistency,
     pub(crate) procedure: Option<&'a str>,
     pub(crate) expected: Identity<'a>,
@@ -134,6 +136,13 @@ impl<'a> Node<'a> {
     }
 
     async fn exchange(self, request: &Request) -> Result<Response> {
+        if self.outlasts_waits && waits::waits_for_replicas(request) {
+            return Box::pin(self.outlast(request)).await;
+        }
+        self.within_timeout(request).await
+    }
+
+    async fn within_timeout(self, request: &Request) -> Result<Response> {
         let mut response = pin!(self.transport.send(self.address, request, self.timeout));
         if let Some(report) = self.on_silence {
             match tokio::time::timeout(REPORT_SILENCE_AFTER, &mut response).await {

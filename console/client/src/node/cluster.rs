@@ -242,7 +242,8 @@ impl Node<'_> {
 
     /// Succeeds also if the cluster has them already.
     pub async fn enable_redis_databases(self) -> Result<DatabasesResponse> {
-        let response = self.post("/api/v1/admin/redis-databases", &json!({})).await;
+        let node = self.with_timeout(PATIENT_TIMEOUT);
+        let response = node.post("/api/v1/admin/redis-databases", &json!({})).await;
         self.using(Feature::DATABASES, response).await
     }
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use ringmaster_shared::api::{
     feature::Feature,
-    versions::{Keys, PurgeResponse, VersionsQuery, VersionsResponse},
+    versions::{Keys, PurgeResponse, VersionsQuery, VersionsResponse, WAIT_MAX},
 };
 
-use super::{Node, PATIENT_TIMEOUT, get, path};
+use super::{Node, get, path};
 use crate::Result;
 
-/// Each member rewrites its journal.
-const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Each member may have to read or rewrite its whole journal.
+const TIMEOUT: Duration = WAIT_MAX.saturating_add(Duration::from_secs(10));
 
 impl Node<'_> {
     pub async fn key_history(self, query: &VersionsQuery) -> Result<VersionsResponse> {
@@ -27,7 +27,7 @@ impl Node<'_> {
             ("versions", query.versions.map(|count| count.to_string())),
             ("values", text(query.values)),
         ];
-        let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
+        let patient = self.with_timeout(TIMEOUT.max(self.timeout));
         let response = patient
             .call(get(path("/api/v1/versions", &parameters)))
             .await;
@@ -35,8 +35,17 @@ impl Node<'_> {
     }
 
     pub async fn purge_history(self, keys: &Keys) -> Result<PurgeResponse> {
-        let patient = self.with_timeout(PURGE_TIMEOUT.max(self.timeout));
+        let patient = self.with_timeout(TIMEOUT.max(self.timeout));
         let response = patient.post("/api/v1/versions/purge", keys).await;
         self.using(Feature::PURGE_VERSIONS, response).await
+    }
+
+    /// A purge that keeps the current values.
+    pub async fn purge_replaced(self, keys: &Keys) -> Result<PurgeResponse> {
+        let patient = self.with_timeout(TIMEOUT.max(self.timeout));
+        let response = patient
+            .post("/api/v1/versions/purge?keep_current=true", keys)
+            .await;
+        self.using(Feature::PURGE_REPLACED, response).await
     }
 }

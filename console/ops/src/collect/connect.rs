@@ -12,7 +12,7 @@ use ringmaster_shared::{
     rights::Rights,
 };
 
-/// Of each request, unless its caller sets another.
+/// Of each request that a node answers without waiting for others, unless its caller sets another.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const NAMES: Names = Names {
     program: "ringmaster",
@@ -42,7 +42,7 @@ pub async fn token(client: &Client) -> Option<(String, Rights)> {
 fn named(endpoints: &[String], access: &Access, names: Names) -> Result<Client, Error> {
     let client = Client::with_access(endpoints, access, names, provider(), TIMEOUT)?;
     // for a command, one more request costs less than an unknown outcome
-    Ok(client.checking_after(Duration::ZERO))
+    Ok(client.checking_after(Duration::ZERO).outlasting_waits())
 }
 
 /// `user@host` of this process, shown to other operators.
