@@ -2,6 +2,8 @@
 //!
 //! A text with two readings is refused. An error names the accepted forms, and does not repeat the text.
 
+mod moment;
+
 use std::{fmt, time::Duration};
 
 use jiff::{Span, SpanRelativeTo, Timestamp, civil::Date};
@@ -10,6 +12,8 @@ use serde::{
     de::{self, Visitor},
 };
 use thiserror::Error;
+
+pub use self::moment::{BareTime, Moment, Reading};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TimeError {
@@ -23,6 +27,12 @@ pub enum TimeError {
     Timestamp,
     #[error("expected a date as YYYY-MM-DD, such as 2027-06-30")]
     Date,
+    #[error(
+        "expected an age such as 10m, a time of day with its zone such as 14:07:31Z or 15:07:31+01:00, or a time such as 2027-01-31T14:07:31Z"
+    )]
+    Moment,
+    #[error("it is in the future")]
+    Future,
 }
 
 /// A duration with its units: `200ms`, `1m30s`, `1.5 days`, `PT2H`. A day has 24 hours.
