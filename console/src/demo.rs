@@ -64,6 +64,8 @@ const STOP_DEADLINE: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(50);
 /// How often other ports are tried if a node exits.
 const ATTEMPTS: u32 = 4;
+/// See [`apps::deploy_badly`].
+const BAD_DEPLOY: &str = "After 10 s, a deploy breaks four keys";
 
 /// Starts the daemons, opens the console on them (or waits), stops them.
 pub async fn run(common: &Common, args: DemoArgs) -> Result<ExitCode, CliError> {
@@ -90,14 +92,21 @@ pub async fn run(common: &Common, args: DemoArgs) -> Result<ExitCode, CliError> 
     };
     let redis = cluster.redis_line().await;
     let code = if args.no_console {
-        wait(&cluster, redis, &mut stops).await
+        let history = args
+            .busy
+            .then(|| format!("{BAD_DEPLOY}: see `ringmaster history --prefix config/prod/`"));
+        wait(&cluster, redis.into_iter().chain(history), &mut stops).await
     } else {
         let mut common = common.clone();
         common.endpoints = cluster.endpoints();
         common.access = Access::default();
         common.cluster = None;
         let mut settings = Settings::new(&common, Vec::new());
-        settings.suggested_command = redis;
+        let lines = redis.into_iter().chain(
+            args.busy
+                .then(|| format!("{BAD_DEPLOY}: type :history config/prod/")),
+        );
+        settings.suggested_command = lines.reduce(|first, second| format!("{first}. {second}"));
         Box::pin(runtime::run(settings)).await
     };
     to_stderr(format_args!("stopping the nodes ..."));
@@ -125,7 +134,11 @@ async fn add_data(cluster: &DemoCluster, args: &DemoArgs) -> anyhow::Result<Opti
 }
 
 /// Prints the endpoints and waits for an interrupt.
-async fn wait(cluster: &DemoCluster, redis: Option<String>, stops: &mut Signals) -> ExitCode {
+async fn wait(
+    cluster: &DemoCluster,
+    tips: impl Iterator<Item = String>,
+    stops: &mut Signals,
+) -> ExitCode {
     let endpoints = cluster.endpoints();
     print_lines([
         format!("ready: {}", endpoints.join(" ")),
@@ -135,7 +148,7 @@ async fn wait(cluster: &DemoCluster, redis: Option<String>, stops: &mut Signals)
             endpoints.join(" --endpoint ")
         ),
     ]);
-    print_lines(redis);
+    print_lines(tips);
     print_lines(["Ctrl+C stops the nodes".to_owned()]);
     stops.next().await;
     exit::OK.into()

@@ -69,7 +69,7 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
         }
         Some(args::Verb::Batch(args::BatchVerb::Top(top))) if top.opens_dashboard() => {
             let mut settings = config::Settings::new(&cli.common, warnings);
-            settings.top = Some(top.prefix);
+            settings.top = Some(top.prefix.to_string());
             Box::pin(tui::runtime::run(settings)).await
         }
         Some(args::Verb::Demo(demo)) => {

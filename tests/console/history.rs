@@ -12,7 +12,7 @@ use test_support::{
     wait::{GENEROUS, eventually, holds},
 };
 
-async fn cluster() -> Cluster {
+pub async fn cluster() -> Cluster {
     let mut cluster = Cluster::empty().with_redis();
     for (name, value) in FAST_DETECTION {
         cluster.set_env(name, value);
@@ -23,12 +23,12 @@ async fn cluster() -> Cluster {
     cluster
 }
 
-fn words(line: &str) -> Vec<&str> {
+pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 /// A time after all writes so far, and before all further ones.
-async fn mark(all: &[String]) -> String {
+pub async fn mark(all: &[String]) -> String {
     succeeds(all, &words("put c:mark 1")).await;
     let found = succeeds(all, &words("history c:mark --output=json"))
         .await
@@ -39,7 +39,7 @@ async fn mark(all: &[String]) -> String {
         .to_owned()
 }
 
-async fn export(all: &[String]) -> Vec<(Value, Value, Value)> {
+pub async fn export(all: &[String]) -> Vec<(Value, Value, Value)> {
     let lines = succeeds(all, &["export"]).await.out;
     let entry = |line: &str| {
         let entry: Value = serde_json::from_str(line).ok()?;
@@ -507,7 +507,7 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
     console.wait_for("the plan", LONG, |screen| {
         screen.contains("restore 1 key") && screen.contains("apply it")
     });
-    console.press("\ry\r");
+    console.press("\r");
     console.wait_for("the report", LONG, |screen| {
         screen.contains("restored 1 key") && screen.contains("done")
     });
@@ -529,7 +529,7 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
     });
     console.press("h");
     console.wait_for("both deletes", LONG, |screen| {
-        screen.contains("U revert the last 2 changes")
+        screen.contains("U undo this series of")
     });
     console.press("U");
     console.wait_for("the plan", LONG, |screen| {
@@ -550,7 +550,7 @@ async fn the_plan_of_an_interrupted_revert_outlasts_the_dashboard() {
     for i in [1, 2] {
         cluster.nodes[i].stop().await;
     }
-    console.press("\ry\r");
+    console.press("\r");
     console.wait_for("a retry", LONG, |screen| screen.contains("trying again"));
     console.press("\x1b");
     console.wait_for("its end", LONG, |screen| screen.contains("Enter close"));

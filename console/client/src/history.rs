@@ -23,7 +23,7 @@
 //! # }
 //! ```
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 pub use ringmaster_shared::api::versions::{
     ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, PastState, PurgeResponse,
     VersionsQuery, VersionsResponse,
@@ -35,11 +35,14 @@ use crate::{
     Client, Error, ErrorCode, Result,
     lock::is_lock_value,
     node::{Condition, Mutation, PAGE_MAX},
+    retry::Effect,
     value::Content,
 };
 
 /// Each further one means that tombstone GC has changed the context again.
 const ATTEMPTS: usize = 4;
+/// So many versions of a key reach behind the failed attempts of its revert.
+const RECENT_VERSIONS: usize = 16;
 
 /// The write that puts one key back. It can be stored, and applied later.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -94,6 +97,8 @@ pub enum Skip {
     Unknown,
     /// No quorum of its replicas has answered.
     Unreadable,
+    /// It was changed again after the changes that the revert undoes.
+    ChangedLater,
 }
 
 /// How the revert of a key has ended.
@@ -229,8 +234,8 @@ impl Client {
     /// A page of the history of a key or prefix.
     pub async fn history(&self, query: &VersionsQuery) -> Result<VersionsResponse> {
         // a second node would have all members read their journals again
-        let client = self.without_hedging();
-        client.read(|node| node.key_history(query)).await
+        let round = || self.hold(self.endpoints.in_order(), |node| node.key_history(query));
+        self.retry.run(Effect::Reads, round).await
     }
 
     /// Removes the values of these keys from the journals of all members. It is complete if no member has `failed`.
@@ -240,7 +245,58 @@ impl Client {
 
     /// Puts one key back, unless it has changed since the preview. After any error, the call can be repeated.
     pub async fn revert(&self, step: &Step) -> Result<Reverted> {
-        let mut context = step.deleted_at.is_none().then(|| step.context.clone());
+        self.revert_with(step, None).await
+    }
+}
+
+/// See [`crate::admin`].
+#[doc(hidden)]
+impl Client {
+    /// For each step whose key is still deleted, the context that [`Client::revert`] would read for it alone. The keys
+    /// begin with `prefix`, and follow `after` in byte order.
+    pub async fn contexts_of_deleted(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        steps: &[Step],
+    ) -> Result<Vec<Option<String>>> {
+        let mut contexts = vec![None; steps.len()];
+        let deleted = || {
+            steps
+                .iter()
+                .filter_map(|step| Some((step.deleted_at?, &step.key)))
+        };
+        let (Some((first, _)), Some((_, last))) = (deleted().min(), deleted().next_back()) else {
+            return Ok(contexts);
+        };
+        let mut query = VersionsQuery {
+            since: first.checked_sub(SignedDuration::from_nanos(1)).ok(),
+            after: after.map(str::to_owned),
+            limit: Some(steps.len().min(PAGE_MAX as usize)),
+            versions: Some(RECENT_VERSIONS),
+            values: true,
+            ..VersionsQuery::of(Keys::Prefix(prefix.to_owned()))
+        };
+        loop {
+            let page = self.history(&query).await?;
+            for now in page.keys {
+                if let Ok(at) = steps.binary_search_by(|step| step.key.cmp(&now.key))
+                    && steps[at].is_still_deleted(&now, &page.coverage)
+                {
+                    contexts[at] = now.context;
+                }
+            }
+            query.after = page.next.filter(|next| next < last);
+            if query.after.is_none() {
+                return Ok(contexts);
+            }
+        }
+    }
+
+    /// [`Client::revert`] with a result of [`Self::contexts_of_deleted`] that was read a moment ago.
+    pub async fn revert_with(&self, step: &Step, context: Option<String>) -> Result<Reverted> {
+        let mut context =
+            context.or_else(|| step.deleted_at.is_none().then(|| step.context.clone()));
         for _ in 0..ATTEMPTS {
             if let Some(context) = context.take() {
                 let value = step.target.clone().map(|to| Content::of(to.value, to.raw));
@@ -258,8 +314,7 @@ impl Client {
                 }
             }
             let query = VersionsQuery {
-                // reaches behind the failed attempts
-                versions: Some(16),
+                versions: Some(RECENT_VERSIONS),
                 values: true,
                 ..VersionsQuery::of(Keys::Key(step.key.clone()))
             };

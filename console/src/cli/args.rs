@@ -13,6 +13,7 @@ mod kubernetes;
 mod limit;
 mod operate;
 mod paths;
+mod prefix;
 #[cfg(test)]
 mod reference;
 mod ring;
@@ -41,10 +42,11 @@ use common::Purpose;
 pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
-pub use history::{HistoryArgs, Past, RevertArgs};
+pub use history::{HistoryArgs, RevertArgs};
 pub use kubernetes::{KubernetesVerb, UpdateArgs};
 pub use limit::{LimitVerb, seconds as limit_seconds};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartArgs};
+pub use prefix::Prefix;
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
 pub use token::TokenVerb;
@@ -112,6 +114,7 @@ impl Cli {
         common
             .warnings
             .extend(overridden_endpoints(&words, &common.endpoints));
+        common.warnings.extend(prefix::warnings(&matches));
         common.use_cluster(purpose, source).map_err(refused)?;
         common.check_spelling(purpose, source).map_err(refused)?;
         if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
@@ -371,7 +374,7 @@ pub enum BatchVerb {
     #[command(visible_aliases = ["rm", "delete"])]
     Del(DelArgs),
     History(HistoryArgs),
-    Revert(RevertArgs),
+    Revert(Box<RevertArgs>),
     Watch(WatchArgs),
     Lock(LockArgs),
     Backup(BackupArgs),
@@ -427,7 +430,7 @@ pub struct WaitArgs {
     #[arg(long)]
     pub quorum: bool,
     /// How long to wait; then exit 1, or 3 if no endpoint answered
-    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = "60s")]
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds, default_value = "60s")]
     pub timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgs,

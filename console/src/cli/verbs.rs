@@ -56,7 +56,7 @@ use ringmaster_client::{
     Client,
     admin::{Access, REPORT_SILENCE_AFTER},
 };
-use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect, data::delete::Prefix};
+use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect};
 
 use crate::{
     cli::{
@@ -81,12 +81,6 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
         Ok(client) => client,
         Err(error) => return end(Err(CliError::usage(error)), false),
     };
-    if let Some(prefix) = prefix(verb).filter(|prefix| prefix.ends_with('*')) {
-        let meant = prefix.trim_end_matches('*');
-        report!(
-            "warning: {prefix:?} is a literal prefix, not a pattern; you probably mean {meant:?}"
-        );
-    }
     let client = client.reporting_silence(report_silence);
     let call = call(&client, common, verb);
     let changes = call.changes;
@@ -135,20 +129,6 @@ fn report_silence(address: &str) {
             "still waiting: {address} has not answered for {} s",
             REPORT_SILENCE_AFTER.as_secs()
         );
-    }
-}
-
-/// The prefix by which a subcommand selects keys.
-fn prefix(verb: &BatchVerb) -> Option<&str> {
-    use BatchVerb as V;
-    match verb {
-        V::List(args) => Some(&args.prefix),
-        V::Du(args) => Some(&args.prefix),
-        V::Top(args) => Some(&args.prefix),
-        V::Export(args) => Some(&args.prefix),
-        V::Watch(args) => args.prefix.as_deref(),
-        V::Del(args) => args.prefix.as_ref().map(Prefix::as_str),
-        _ => None,
     }
 }
 

@@ -3,6 +3,7 @@
 mod shell;
 pub mod table;
 
+use ringmaster_client::history::Keys;
 use ringmaster_ops::{
     cluster::change::ChangeVerb,
     doctor::code::Code,
@@ -31,6 +32,10 @@ pub enum Command {
     Edit(String),
     /// Lists the folder of this prefix on the data screen.
     Browse(String),
+    /// Opens the history of these keys on the data screen, with a warning about their prefix.
+    History(Keys, Option<String>),
+    /// Opens the history of all keys that have one.
+    WholeHistory,
     Locate(String),
     /// Opens the details of a node.
     Node(NodeId),
@@ -123,6 +128,7 @@ pub fn parse(line: &str) -> Result<Command, String> {
     Ok(match spec.names[0] {
         verb @ ("get" | "put" | "del" | "drain" | "resume" | "standby" | "backup" | "restore"
         | "revert") => shell::parse(verb, &needed(rest)?)?,
+        "history" if rest.is_empty() => Command::WholeHistory,
         "locate" => Command::Locate(key(&needed(rest)?)?),
         "node" => Command::Node(NodeId::new(&needed(rest)?).map_err(|e| e.to_string())?),
         "filter" => Command::Filter(rest.to_owned()),
@@ -281,6 +287,16 @@ mod tests {
                     expects: None,
                 }),
             ),
+            ("history k", Command::History(Keys::Key("k".into()), None)),
+            (
+                "history c/",
+                Command::History(Keys::Prefix("c/".into()), None),
+            ),
+            (
+                "history --prefix *",
+                Command::History(Keys::Prefix(String::new()), None),
+            ),
+            ("history", Command::WholeHistory),
             ("locate k", Command::Locate("k".into())),
             (
                 "restart clean",
@@ -332,6 +348,7 @@ mod tests {
             ("put k 5 --raw", "--raw works only in a shell"),
             ("put k -", "standard input"),
             ("del --prefix a", "--prefix works only in a shell"),
+            ("history k --purge", "--purge works only in a shell"),
             ("restore dir --yes", "--yes works only in a shell"),
             ("bundle -", "only a shell"),
             ("del a b", "one key"),

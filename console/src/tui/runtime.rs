@@ -25,7 +25,7 @@ use ringmaster_ops::{
         Collector, connect,
         link::driver::{self, LinkHandle},
     },
-    data::history::revert,
+    data::history::plan,
     operations::{
         merge::{self, Sides},
         order::NodeOrder,
@@ -343,7 +343,7 @@ impl Loop {
         if flag == "--apply" {
             return self.plan.take()?.keep().ok();
         }
-        let plan = revert::new_plan(None).ok()?.into_temp_path();
+        let plan = plan::create(None).ok()?.into_temp_path();
         Some(self.plan.insert(plan).to_path_buf())
     }
 

@@ -32,6 +32,11 @@ impl Scroll {
         self.top = self.top.min(limit).saturating_add_signed(lines).min(limit);
     }
 
+    /// Goes as far as the next draw allows.
+    pub fn farthest(&mut self) {
+        self.top = usize::MAX;
+    }
+
     /// Goes to the first line if `by` is negative, else to the last one.
     pub fn edge(&mut self, by: isize) {
         // The limit is unknown until the first draw.

@@ -11,8 +11,8 @@ use crate::collect::Collector;
 #[derive(Default)]
 pub struct EventReader {
     marks: BTreeMap<NodeId, EventMark>,
-    /// Of the last call: an error for each member whose address a node of another cluster has taken.
-    pub foreign: Vec<ClientError>,
+    /// Of the last call: the members whose events are missing, and why.
+    pub missing: Vec<(NodeId, ClientError)>,
 }
 
 impl EventReader {
@@ -24,15 +24,14 @@ impl EventReader {
             member.node(client).new_events(mark)
         }));
         let mut all = Vec::new();
-        self.foreign.clear();
+        self.missing.clear();
         for (member, answer) in targets.iter().zip(answers.await) {
             match answer {
                 Ok((events, mark)) => {
                     self.marks.insert(member.id.clone(), mark);
                     all.extend(events);
                 }
-                Err(error) if error.is_foreign() => self.foreign.push(error),
-                Err(_) => {}
+                Err(error) => self.missing.push((member.id.clone(), error)),
             }
         }
         all.sort_by_key(|event| event.time);

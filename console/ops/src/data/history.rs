@@ -1,7 +1,9 @@
 //! The changes of a key or prefix in the order of time, and the sentences about them.
 
 pub mod diff;
+pub mod plan;
 pub mod revert;
+pub mod series;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -10,9 +12,12 @@ use jiff::{SignedDuration, Timestamp};
 use ringmaster_client::{
     Client,
     admin::{Node, PAGE_MAX},
-    history::{Coverage, Gap, KeyHistory, KeyVersion, Keys, VersionsQuery},
+    history::{ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, VersionsQuery},
 };
-use ringmaster_shared::{api::top::ClientId, id::NodeId};
+use ringmaster_shared::{
+    api::{top::ClientId, versions::ALL_KEYS},
+    id::NodeId,
+};
 use serde::Serialize;
 
 use crate::format;
@@ -127,20 +132,85 @@ pub fn time_text(at: Timestamp) -> String {
     format!("{at:.3}")
 }
 
-/// The argument for the moment before a version.
-pub fn time_before(at: Timestamp) -> String {
-    format!("{:.9}", at - SignedDuration::from_nanos(1))
+pub fn just_before(at: Timestamp) -> Timestamp {
+    at - SignedDuration::from_nanos(1)
+}
+
+/// Whether a version has certainly changed its key.
+pub fn has_effect(version: &KeyVersion) -> bool {
+    !version.unchanged && (version.current || !version.outcome_unknown)
+}
+
+/// `deploy (10.0.0.7)`, for the clients of one write.
+pub fn authors_text(clients: &[ClientId]) -> String {
+    let one = |client: &ClientId| match client.name() {
+        name if name == client.address => name.to_owned(),
+        name => format!("{name} ({})", client.address),
+    };
+    match clients {
+        [] => "an unknown client".to_owned(),
+        [only] => format::printable(&one(only)),
+        [first, more @ ..] => format!("{} and {} more", format::printable(&one(first)), more.len()),
+    }
 }
 
 impl Change {
-    /// `deleted`, or `changed (outcome unknown)`.
+    /// `deleted`, `unchanged`, or `changed (outcome unknown)`.
     pub fn kind(&self) -> String {
         let doubt = if self.version.outcome_unknown {
             " (outcome unknown)"
         } else {
             ""
         };
+        if self.version.unchanged {
+            return format!("unchanged{doubt}");
+        }
         format::word(&self.version.change) + doubt
+    }
+
+    /// The arguments of `revert` that put its key back as it was before.
+    pub fn undo_arguments(&self) -> Vec<String> {
+        let at = self.version.at;
+        let is_ambiguous = self
+            .previous
+            .as_ref()
+            .is_some_and(|previous| time_text(previous.at) == time_text(at));
+        let time = if is_ambiguous {
+            format!("{at:.9}")
+        } else {
+            time_text(at)
+        };
+        let mut words = vec!["--before".to_owned(), time];
+        words.extend((self.version.change == ChangeKind::Created).then(|| "--delete".to_owned()));
+        if self.key.starts_with('-') {
+            return [words, vec!["--".to_owned(), self.key.clone()]].concat();
+        }
+        [vec![self.key.clone()], words].concat()
+    }
+
+    /// The arguments of `revert` that undo its series among the keys with this prefix. `None` if its client is unknown.
+    pub fn series_arguments(&self, prefix: &str) -> Option<Vec<String>> {
+        let prefix = if prefix.is_empty() { ALL_KEYS } else { prefix };
+        let (client, at) = (
+            self.version.clients.first()?.name(),
+            time_text(self.version.at),
+        );
+        let flag = |(flag, value): (&str, &str)| {
+            if value.starts_with('-') {
+                vec![format!("{flag}={value}")]
+            } else {
+                vec![flag.to_owned(), value.to_owned()]
+            }
+        };
+        Some(
+            [
+                ("--prefix", prefix),
+                ("--client", client),
+                ("--series", &at),
+            ]
+            .map(flag)
+            .concat(),
+        )
     }
 
     /// One field of its clients, each text once; `-` for none.
@@ -177,6 +247,26 @@ pub fn completeness(coverage: &Coverage) -> String {
         Some(since) => format!("the history is complete since {}", time_text(since)),
         None => format!("the history is incomplete: {}", gaps(coverage)),
     }
+}
+
+/// [`gaps`] of a history that [`is_off`]. It names the covered prefixes among these keys, as after a forgotten slash.
+pub async fn why_off(client: &Client, keys: &Keys, coverage: &Coverage) -> String {
+    let status = client.read(Node::status).await.ok();
+    let journals = status.iter().flat_map(|status| &status.storage.journals);
+    let prefixes = journals.map(|journal| journal.prefix.as_str());
+    let covered: Vec<&str> = prefixes
+        .filter(|p| p.starts_with(keys.prefix()) && *p != keys.prefix())
+        .collect();
+    let Some(first) = covered.first() else {
+        return gaps(coverage);
+    };
+    let all: Vec<String> = covered.iter().map(|prefix| format!("{prefix:?}")).collect();
+    format!(
+        "of the keys that begin with {:?}, history.prefixes covers only {}; try --prefix {}",
+        keys.prefix(),
+        all.join(" and "),
+        format::shell_word(first)
+    )
 }
 
 /// Why a history does not reach further back.

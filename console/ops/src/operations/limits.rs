@@ -19,6 +19,21 @@ pub fn sentence(limit: &Limit, now: Timestamp) -> String {
     printable(&format!("{what}: limited to {rate} for another {left}{by}"))
 }
 
+/// For a response without limits. A member that has not answered may still apply one.
+pub fn none_in_force(response: &LimitsResponse) -> String {
+    let silent = response
+        .missing
+        .iter()
+        .filter(|(_, why)| **why != Absence::TooOld);
+    match &silent.map(|(id, _)| id).collect::<Vec<_>>()[..] {
+        [] => "no limit is in force".to_owned(),
+        silent => format!(
+            "the members that answer have no limit; no answer from {}",
+            names(silent)
+        ),
+    }
+}
+
 /// Where the limits do not hold, or not as meant.
 pub fn warnings(response: &LimitsResponse) -> Vec<String> {
     let group = |absence, what: &str| {

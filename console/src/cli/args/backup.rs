@@ -5,7 +5,10 @@ use std::{path::PathBuf, time::Duration};
 use bytesize::ByteSize;
 use clap::Args;
 
-use super::values::{OutputArgs, age};
+use super::{
+    prefix::{Prefix, PrefixArgs},
+    values::{OutputArgs, age},
+};
 
 /// Save all keys and values in a new directory below DIR, while the cluster serves.
 ///
@@ -37,7 +40,7 @@ pub struct VerifyArgs {
     #[arg(value_name = "DIR", value_parser = super::paths::source())]
     pub dir: PathBuf,
     /// Exit 1 if it is older than this or dated in the future, such as 26h
-    #[arg(long, value_name = "TIME", value_parser = age)]
+    #[arg(long, value_name = "DURATION", value_parser = age)]
     pub max_age: Option<Duration>,
     #[command(flatten)]
     pub output: OutputArgs,
@@ -53,8 +56,8 @@ pub struct RestoreArgs {
     #[arg(value_name = "DIR", value_parser = super::paths::source())]
     pub dir: PathBuf,
     /// Only keys that begin with this
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub prefix: String,
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::rarely_empty)]
+    pub prefix: Option<Prefix>,
     /// Also replace values that differ, after saving them in a backup named undo-TIME
     #[arg(long)]
     pub overwrite: bool,
@@ -79,9 +82,8 @@ pub struct RestoreArgs {
 
 #[derive(Debug, Clone, Args)]
 pub struct ExportArgs {
-    /// Only keys that begin with this
-    #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
-    pub prefix: String,
+    #[command(flatten)]
+    pub prefix: PrefixArgs,
 }
 
 /// Write the keys that do not exist: of an export, of etcd, of Consul or of a live Redis.

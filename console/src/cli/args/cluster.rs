@@ -91,7 +91,7 @@ pub struct AdoptArgs {
     #[arg(long)]
     pub yes: bool,
     /// How long one node may take
-    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = WAIT.as_str())]
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds, default_value = WAIT.as_str())]
     pub timeout: Duration,
     /// Reason for the log
     #[arg(long)]
@@ -129,7 +129,7 @@ pub struct RestartArgs {
     #[arg(long, requires = "rolling", conflicts_with = "node")]
     pub outdated: bool,
     /// In a rolling restart, wait this long before each further node [default: 3s]
-    #[arg(long, value_name = "TIME", value_parser = time::seconds, conflicts_with_all = ["node", "clean", "abort"])]
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds, conflicts_with_all = ["node", "clean", "abort"])]
     pub pause: Option<Duration>,
     /// Take over the restart that another console began, and continue it
     #[arg(long)]

@@ -5,10 +5,12 @@ use std::{ffi::OsString, time::Duration};
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
-use ringmaster_ops::data::delete::Prefix;
 use ringmaster_shared::time;
 
-use super::values::{OutputArgs, ttl};
+use super::{
+    prefix::Prefix,
+    values::{OutputArgs, ttl},
+};
 
 /// The command of `lock` finds the name of its lock in this variable.
 pub const LOCK_VARIABLE: &str = "RINGMASTER_LOCK";
@@ -76,7 +78,7 @@ pub struct PutArgs {
     #[arg(long)]
     pub if_absent: bool,
     /// The value expires after this time, such as 90s, 30m or 7d; without it, the value never expires
-    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub ttl: Option<Duration>,
     /// Keep the deadline of the replaced value, including its renewals; if there is none, the value never expires
     #[arg(long, conflicts_with_all = ["ttl", "expires_at", "batch"])]
@@ -108,7 +110,7 @@ pub struct RenewArgs {
     #[arg(required = true, value_name = "KEY")]
     pub keys: Vec<String>,
     /// The value lives for at least this time from now, such as 90s, 30m or 7d
-    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub ttl: Duration,
     /// Renew one key only if it is unchanged since the read that returned this context; else exit 4
     #[arg(long, value_name = "CONTEXT", value_parser = token)]
@@ -130,7 +132,7 @@ pub struct DelArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["context", "if_match"])]
     pub batch: Option<String>,
     /// Delete all keys that begin with this, except for locks in use; must not be empty
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::new, conflicts_with_all = ["keys", "batch", "context", "if_match"])]
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::to_delete, conflicts_with_all = ["keys", "batch", "context", "if_match"])]
     pub prefix: Option<Prefix>,
     /// With --prefix: do it; without this the keys are only counted
     #[arg(long, conflicts_with_all = ["keys", "batch"])]
@@ -162,8 +164,8 @@ pub struct WatchArgs {
     #[arg(required_unless_present = "prefix")]
     pub key: Option<String>,
     /// Watch all keys that begin with this
-    #[arg(long, value_name = "PREFIX", conflicts_with = "key")]
-    pub prefix: Option<String>,
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::any, conflicts_with = "key")]
+    pub prefix: Option<Prefix>,
     /// Leave out the values, which saves memory on the node
     #[arg(long)]
     pub keys_only: bool,
@@ -210,10 +212,10 @@ pub struct LockArgs {
     /// The key
     pub name: String,
     /// The lock frees itself this long after its last renewal, such as 30s; exit 4 if the cluster accepts no deadlines
-    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub ttl: Option<Duration>,
     /// How long to wait for the lock; then exit 4 without running the command [default: for ever]
-    #[arg(long, value_name = "TIME", value_parser = time::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds)]
     pub timeout: Option<Duration>,
     /// What to run
     #[arg(last = true, required = true, value_name = "COMMAND")]

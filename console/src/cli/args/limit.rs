@@ -8,7 +8,7 @@ use ringmaster_shared::{
     time,
 };
 
-use super::values::OutputArgs;
+use super::{prefix::Prefix, values::OutputArgs};
 
 #[derive(Debug, Clone, Subcommand)]
 pub enum LimitVerb {
@@ -20,7 +20,7 @@ pub enum LimitVerb {
         #[arg(long, value_name = "NUMBER")]
         rate: u32,
         /// How long the limit lasts, at most a day
-        #[arg(long = "for", value_name = "TIME", default_value = "30m", value_parser = seconds)]
+        #[arg(long = "for", value_name = "DURATION", default_value = "30m", value_parser = seconds)]
         seconds: u64,
         #[command(flatten)]
         output: OutputArgs,
@@ -49,8 +49,8 @@ pub struct SelectorArgs {
     #[arg(long, value_name = "NAME")]
     agent: Option<String>,
     /// Keys that begin with this
-    #[arg(long)]
-    prefix: Option<String>,
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::any)]
+    prefix: Option<Prefix>,
 }
 
 impl LimitVerb {
@@ -70,7 +70,7 @@ impl LimitVerb {
             token: given.token_name,
             address: given.address.map(|address| address.to_canonical()),
             agent: given.agent,
-            prefix: given.prefix,
+            prefix: given.prefix.as_deref().map(str::to_owned),
         };
         Some(LimitOrder {
             selector,

@@ -1,18 +1,18 @@
 //! Verbs that list keys and events, and that operate single nodes.
 
-use std::time::Duration;
-
 use clap::Args;
 use ringmaster_ops::operations::order::{HOLD_SECONDS, NodeOrder};
-use ringmaster_shared::{id::NodeId, time};
+use ringmaster_shared::{
+    id::NodeId,
+    time::{self, Moment},
+};
 
-use super::values::{OutputArgs, age};
+use super::{prefix::PrefixArgs, values::OutputArgs};
 
 #[derive(Debug, Clone, Args)]
 pub struct ListArgs {
-    /// Only keys that begin with this
-    #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
-    pub prefix: String,
+    #[command(flatten)]
+    pub prefix: PrefixArgs,
     /// Print the keys that contain this text after the prefix as one folder, such as `config/`; may be repeated
     #[arg(long, short = 'd', value_name = "TEXT", conflicts_with = "locks")]
     pub delimiter: Vec<String>,
@@ -43,9 +43,9 @@ pub struct EventsArgs {
     /// Begin with at most this many of the latest lines, or events in JSON [default: 100, or all with --since]
     #[arg(long, value_name = "NUMBER")]
     pub limit: Option<usize>,
-    /// Only events of this last stretch of time, such as 2h or "1d 6h"
-    #[arg(long, value_name = "TIME", value_parser = age)]
-    pub since: Option<Duration>,
+    /// Only events since this time: an age such as 2h, or a time such as 14:07:30Z or 15:07:30+01:00
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<Moment>,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -81,7 +81,7 @@ pub struct StandbyArgs {
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<NodeId>,
     /// Start again after this time, such as 90 (seconds) or 10m
-    #[arg(long, value_name = "TIME", value_parser = time::whole_seconds, default_value_t = HOLD_SECONDS)]
+    #[arg(long, value_name = "DURATION", value_parser = time::whole_seconds, default_value_t = HOLD_SECONDS)]
     pub hold: u64,
     /// Do it; without this only the effect is shown
     #[arg(long)]

@@ -69,7 +69,7 @@ pub struct ApplyFlags {
     #[arg(long)]
     pub force: bool,
     /// How long to wait; the change continues after that
-    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = WAIT.as_str())]
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds, default_value = WAIT.as_str())]
     pub timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgs,
@@ -126,7 +126,7 @@ pub struct ApplyArgs {
     #[arg(long)]
     pub force: bool,
     /// How long to wait; the change continues after that
-    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = WAIT.as_str())]
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds, default_value = WAIT.as_str())]
     pub timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgs,

@@ -199,3 +199,61 @@ fn lines_are_parsed_or_refused() {
         assert_eq!(error.exit_code(), 2, "{bad}");
     }
 }
+
+/// Each argument of each subcommand, with the words that lead to it.
+fn arguments(command: &clap::Command, path: &str) -> Vec<(String, clap::Arg)> {
+    let own = command
+        .get_arguments()
+        .map(|arg| (path.to_owned(), arg.clone()));
+    let below = command
+        .get_subcommands()
+        .flat_map(|sub| arguments(sub, &format!("{path} {}", sub.get_name())));
+    own.chain(below).collect()
+}
+
+fn has_type<T: 'static>(arg: &clap::Arg) -> bool {
+    arg.get_value_parser().type_id() == std::any::TypeId::of::<T>()
+}
+
+#[test]
+fn every_prefix_and_every_past_moment_has_the_one_type() {
+    for (path, arg) in arguments(&Cli::command(), "r") {
+        let id = arg.get_id().as_str();
+        let name = arg.get_value_names().map_or("", |names| names[0].as_str());
+        let is_prefix = name.contains("PREFIX") || id.contains("prefix");
+        let is_moment =
+            name.contains("TIME") || ["since", "until", "at", "before", "to"].contains(&id);
+        let types = (has_type::<Prefix>(&arg), has_type::<time::Moment>(&arg));
+        assert_eq!(types, (is_prefix, is_moment), "{path}: {id}");
+    }
+}
+
+#[test]
+fn every_prefix_warns_of_a_pattern_and_has_a_flag() {
+    let all = arguments(&Cli::command(), "r");
+    let prefixes: Vec<_> = all
+        .iter()
+        .filter(|(_, arg)| has_type::<Prefix>(arg))
+        .collect();
+    assert!(prefixes.len() >= 17, "{}", prefixes.len());
+    for (path, arg) in &prefixes {
+        let has_flag =
+            |(other, arg): &&(String, clap::Arg)| other == path && arg.get_long().is_some();
+        assert!(prefixes.iter().any(has_flag), "{path}");
+        let warnings = |text: &str| {
+            let flag = arg
+                .get_long()
+                .map(|flag| format!("--{flag}="))
+                .unwrap_or_default();
+            let words = path.split(' ').map(str::to_owned).chain([flag + text]);
+            // its required arguments are missing
+            prefix::warnings(&Cli::command().ignore_errors(true).get_matches_from(words))
+        };
+        let warned = warnings("config/*");
+        assert!(
+            warned.len() == 1 && warned[0].ends_with(r#"mean "config/""#),
+            "{path}: {warned:?}"
+        );
+        assert_eq!(warnings("config/"), [""; 0], "{path}");
+    }
+}

@@ -6,6 +6,8 @@ use clap::{Args, Subcommand};
 use jiff::civil::Date;
 use ringmaster_shared::time;
 
+use super::prefix::Prefix;
+
 const NAME_MAX: usize = 64;
 
 /// Tokens files are local; no cluster is needed.
@@ -26,11 +28,11 @@ pub struct TokenArgs {
     #[arg(long)]
     pub operate: bool,
     /// Allow to read the keys with this prefix; "" means all keys. May be repeated
-    #[arg(long, value_name = "PREFIX")]
-    pub read: Vec<String>,
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::rarely_empty)]
+    pub read: Vec<Prefix>,
     /// Allow to read and write the keys with this prefix; "" means all keys. May be repeated
-    #[arg(long, value_name = "PREFIX")]
-    pub write: Vec<String>,
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::rarely_empty)]
+    pub write: Vec<Prefix>,
     /// The last day on which the token is valid, in UTC: YYYY-MM-DD
     #[arg(long, value_name = "DATE", value_parser = time::date)]
     pub expires: Option<Date>,

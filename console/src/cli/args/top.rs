@@ -1,15 +1,15 @@
 //! `top` and `du`.
 
-use std::{io::IsTerminal, time::Duration};
+use std::io::IsTerminal;
 
 use clap::{Args, builder::RangedU64ValueParser};
 use jiff::Timestamp;
 use ringmaster_shared::{
-    api::top::{PAST_SECONDS, ROWS_DEFAULT, ROWS_MAX, TopQuery},
-    time,
+    api::top::{ROWS_DEFAULT, ROWS_MAX, TopQuery},
+    time::Moment,
 };
 
-use super::values::OutputArgs;
+use super::{prefix::PrefixArgs, values::OutputArgs};
 use crate::output::Output;
 
 /// Rows of each list of a report, so that all fit a screen or two.
@@ -20,9 +20,8 @@ const TOP_ROWS: usize = 10;
 /// On a terminal, and without the options below, it opens the dashboard on Top. Otherwise it prints one report.
 #[derive(Debug, Clone, Args)]
 pub struct TopArgs {
-    /// Only keys that begin with this
-    #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
-    pub prefix: String,
+    #[command(flatten)]
+    pub prefix: PrefixArgs,
     /// Only clients whose token has this name
     #[arg(long, value_name = "NAME")]
     token_name: Option<String>,
@@ -32,9 +31,9 @@ pub struct TopArgs {
     /// Only clients with this User-Agent, without its version
     #[arg(long, value_name = "NAME")]
     agent: Option<String>,
-    /// The load of so long ago, such as 10m, or at this time; the nodes keep an hour
-    #[arg(long, value_name = "AGE|TIME", value_parser = moment)]
-    at: Option<Moment>,
+    /// The load at this time of the last hour: an age such as 10m, or a time such as 14:07:30Z or 15:07:30+01:00
+    #[arg(long, value_name = "TIME")]
+    pub at: Option<Moment>,
     /// Rows of each list [default: 10]
     #[arg(long, value_name = "NUMBER", value_parser = rows())]
     limit: Option<usize>,
@@ -46,18 +45,14 @@ pub struct TopArgs {
 }
 
 impl TopArgs {
-    pub fn query(&self, now: Timestamp) -> TopQuery {
+    pub fn query(&self, at: Option<Timestamp>) -> TopQuery {
         TopQuery {
-            prefix: self.prefix.clone(),
+            prefix: self.prefix.to_string(),
             token: self.token_name.clone(),
             address: self.address.clone(),
             agent: self.agent.clone(),
             limit: Some(self.limit.unwrap_or(TOP_ROWS)),
-            at: self.at.map(|moment| match moment {
-                Moment::Ago(age) => now.checked_sub(age).unwrap_or_default(),
-                Moment::At(time) => time,
-                Moment::Clock(since_midnight) => of_clock(since_midnight, now),
-            }),
+            at,
         }
     }
 
@@ -74,12 +69,11 @@ impl TopArgs {
 
 /// List the prefixes by size, the largest first.
 ///
-/// Sizes are those of one copy of keys and values. `~` marks an estimate from a sample.
+/// It lists the folders directly below PREFIX. Sizes are those of one copy of keys and values. `~` marks an estimate from a sample.
 #[derive(Debug, Clone, Args)]
 pub struct DuArgs {
-    /// The folders directly below this prefix
-    #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
-    pub prefix: String,
+    #[command(flatten)]
+    pub prefix: PrefixArgs,
     /// List the largest keys of the sample instead
     #[arg(long)]
     pub keys: bool,
@@ -90,60 +84,6 @@ pub struct DuArgs {
     pub output: OutputArgs,
 }
 
-#[derive(Debug, Clone, Copy)]
-enum Moment {
-    Ago(Duration),
-    At(Timestamp),
-    /// `03:00:00`, as the dashboard shows it.
-    Clock(Duration),
-}
-
-fn moment(text: &str) -> Result<Moment, String> {
-    if text.contains(':')
-        && let Ok(clock) = time::duration(text.trim_end_matches('Z'))
-    {
-        return Ok(Moment::Clock(clock));
-    }
-    let ago = time::duration(text).ok().map(Moment::Ago);
-    let at = ago.or_else(|| time::timestamp(text).ok().map(Moment::At));
-    at.ok_or_else(|| {
-        "expected an age such as 10m, or a time such as 2027-01-31T03:00:00Z".to_owned()
-    })
-}
-
-/// The dashboard names a period by its end. A time of day that is not of the last hour is an age.
-fn of_clock(clock: Duration, now: Timestamp) -> Timestamp {
-    let passed = (now.as_second() - clock.as_secs().cast_signed())
-        .rem_euclid(24 * 3600)
-        .cast_unsigned();
-    let age = if passed < PAST_SECONDS {
-        Duration::from_secs(passed + 1)
-    } else {
-        clock
-    };
-    now.checked_sub(age).unwrap_or_default()
-}
-
 fn rows() -> RangedU64ValueParser<usize> {
     (1..=ROWS_MAX as u64).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_of_the_dashboard_selects_the_period_that_ends_then() {
-        let now = "2027-01-31T00:05:00Z".parse().expect("a time");
-        for (typed, meant) in [
-            ("00:00:20", "31T00:00:19Z"),
-            ("23:59:40Z", "30T23:59:39Z"),
-            ("00:10:00", "30T23:55:00Z"),
-        ] {
-            let Ok(Moment::Clock(clock)) = moment(typed) else {
-                panic!("{typed}");
-            };
-            assert_eq!(of_clock(clock, now).to_string(), format!("2027-01-{meant}"));
-        }
-    }
 }

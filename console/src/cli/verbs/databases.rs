@@ -4,6 +4,7 @@ use ringmaster_client::{Client, admin::Node};
 use ringmaster_ops::{
     collect::{Collector, Probes},
     doctor::redis_refusals,
+    format,
 };
 use serde_json::json;
 
@@ -13,6 +14,7 @@ use crate::{
         error::{CliError, Result},
     },
     exit::{self, Exit},
+    output::report,
 };
 
 pub async fn run(client: &Client, args: &EnableDatabasesArgs) -> Result<Exit> {
@@ -35,7 +37,18 @@ pub async fn run(client: &Client, args: &EnableDatabasesArgs) -> Result<Exit> {
     let snapshot = Collector::new(client).snapshot(Probes::None).await?;
     let mut asking = redis_refusals::merged(snapshot.statuses());
     asking.retain(|refusal| refusal.is_of_database);
+    let silent = snapshot.members().filter(|(_, view)| view.is_err());
+    let silent: Vec<_> = silent.map(|(member, _)| &member.id).collect();
+    if !silent.is_empty() {
+        report!(
+            "the clients of {} are unknown: no answer",
+            format::names(&silent)
+        );
+    }
     let mut lines = vec![match asking.len() {
+        0 if !silent.is_empty() => {
+            "No client has asked the other nodes for a database since they started.".to_owned()
+        }
         0 => "No client has asked for a database since the nodes started.".to_owned(),
         _ => "These clients would leave database 0, and so lose their sessions, locks and counts:"
             .to_owned(),

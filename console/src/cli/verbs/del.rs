@@ -32,7 +32,8 @@ use crate::{
 pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
     let (client, output) = (args.consistency.client(client), args.output.output);
     if let Some(prefix) = &args.prefix {
-        return by_prefix(&client, prefix, args.yes, output).await;
+        let prefix = Prefix::new(prefix).map_err(CliError::usage)?;
+        return by_prefix(&client, &prefix, args.yes, output).await;
     }
     if let [key] = args.keys.as_slice() {
         let delete = Mutation::delete()

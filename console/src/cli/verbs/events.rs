@@ -9,11 +9,13 @@ use ringmaster_ops::{
     doctor::reports::{Merged, first_of, merged},
     format,
 };
+use ringmaster_shared::time::BareTime;
 
 use crate::{
     cli::{
         args::EventsArgs,
         error::{CliError, Result},
+        moment,
     },
     exit::{self, Exit},
     output::{Output, is_closed, print_lines, report},
@@ -28,14 +30,11 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
     let mut reader = EventReader::default();
     let output = args.output.output;
     let mut events = reader.read(client).await?;
-    for error in &reader.foreign {
-        report!("{error}; its events are left out");
+    for (id, error) in &reader.missing {
+        report!("the events of {id} are left out: {error}");
     }
-    if let Some(since) = args.since {
-        let from = cluster_time(client)
-            .await?
-            .saturating_sub(since)
-            .map_err(CliError::failed)?;
+    if let Some(since) = &args.since {
+        let from = moment::read(since, cluster_time(client).await?, BareTime::Age)?.time;
         events.retain(|event| event.time >= from);
     }
     let mut limit = args.limit.or(args.since.is_none().then_some(LIMIT));

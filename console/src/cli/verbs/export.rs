@@ -21,7 +21,7 @@ pub async fn run(client: &Client, args: &ExportArgs) -> Result<Exit> {
     export(client, &args.prefix, OBSERVER, print).await?;
     // such as a file name or a pattern
     if is_empty.get() && !args.prefix.is_empty() {
-        report!("no key begins with {:?}", args.prefix);
+        report!("no key begins with {:?}", &*args.prefix);
     }
     Ok(exit::OK)
 }

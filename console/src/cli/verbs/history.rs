@@ -5,60 +5,161 @@ use ringmaster_client::{Client, history::Keys};
 use ringmaster_ops::{
     data::{
         bulk::cluster_time,
-        history::{self, Change, Wanted, diff, time_text},
+        history::{self, Change, Changes, Wanted, authors_text, diff, has_effect, time_text},
     },
+    doctor::fix::connection_flags,
     format::{self, key_line},
+};
+use ringmaster_shared::{
+    folder::DELIMITERS,
+    time::{BareTime, Moment},
 };
 
 use crate::{
     cli::{
-        args::{HistoryArgs, Past},
+        args::HistoryArgs,
         error::{CliError, Result},
+        moment,
         table::Table,
     },
     exit::{self, Exit},
-    output::report,
+    output::{Output, report, to_stderr},
 };
+
+/// The listing of a prefix offers to undo the latest series of so many clients.
+const CLIENTS_OFFERED: usize = 3;
 
 pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
     if args.purge {
         return purge(client, args).await;
     }
-    let wanted = Wanted {
+    let mut wanted = Wanted {
         keys: args.keys(),
-        since: time_of(client, args.since.as_ref()).await?,
-        until: time_of(client, args.until.as_ref()).await?,
+        since: None,
+        until: None,
         limit: args.limit,
         has_values: args.diff,
     };
-    let found = history::changes(client, &wanted).await?;
+    if args.since.is_some() || args.until.is_some() {
+        let now = cluster_time(client).await.map_err(of_reading)?;
+        let time = |given: Option<&Moment>| given.map(|given| including(given, now)).transpose();
+        (wanted.since, wanted.until) = (time(args.since.as_ref())?, time(args.until.as_ref())?);
+    }
+    let mut found = history::changes(client, &wanted).await?;
+    if let (Keys::Key(name), [], Output::Table) =
+        (&wanted.keys, &found.changes[..], args.output.output)
+        && DELIMITERS.iter().any(|end| name.ends_with(end))
+    {
+        report!("no change of the key {name:?} is known, so it is read as --prefix");
+        wanted.keys = Keys::Prefix(name.clone());
+        found = history::changes(client, &wanted).await?;
+    }
     args.output
         .output
         .print(&found, lines(&found.changes, &wanted))?;
     match found.changes.last() {
         None => report!("no change is known{}", prefix_hint(&wanted.keys)),
         Some(last) if found.more => {
-            report!(
-                "there are earlier changes; --until {} continues",
-                history::time_before(last.version.at)
-            );
+            let until = history::just_before(last.version.at);
+            report!("there are earlier changes; --until {until:.9} continues");
         }
         Some(_) => {}
     }
-    if history::is_off(&found.coverage) && matches!(wanted.keys, Keys::Key(_)) {
-        report!(
+    match &wanted.keys {
+        _ if !history::is_off(&found.coverage) => {
+            report!("{}", history::completeness(&found.coverage));
+        }
+        Keys::Key(_) => report!(
             "history is not enabled for this key, so only its last write is known; to enable it, add a prefix of it to history.prefixes on all nodes"
-        );
-    } else {
-        report!("{}", history::completeness(&found.coverage));
+        ),
+        keys @ Keys::Prefix(_) => {
+            let why = history::why_off(client, keys, &found.coverage).await;
+            report!("the history is incomplete: {why}");
+        }
     }
+    offer_undo(client, &found, &wanted);
     Ok(exit::OK)
 }
 
-pub async fn time_of(client: &Client, past: Option<&Past>) -> Result<Option<Timestamp>> {
-    let Some(past) = past else { return Ok(None) };
-    let now = cluster_time(client).await.map_err(of_reading)?;
-    past.at(now).map(Some)
+/// The last time that a moment includes. `history` prints milliseconds, and a version may come later in its millisecond.
+pub fn including(given: &Moment, now: Timestamp) -> Result<Timestamp> {
+    let reading = moment::read(given, now, BareTime::Utc)?;
+    Ok(if given.decimals() == 3 {
+        reading.end
+    } else {
+        reading.time
+    })
+}
+
+/// Prints the commands that undo the latest changes of the listing.
+fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted) {
+    let offer = |what: &str, arguments: Vec<String>| {
+        report!("to undo {what} (without --yes, it only shows the plan):");
+        to_stderr(format_args!(
+            "  {}",
+            revert_command(client, arguments, Some("--yes"))
+        ));
+    };
+    let is_known = |change: &&Change| {
+        found
+            .coverage
+            .complete_since
+            .is_some_and(|since| since < change.version.at)
+    };
+    let mut changes = found
+        .changes
+        .iter()
+        .filter(is_known)
+        .filter(|change| has_effect(&change.version));
+    let Keys::Prefix(prefix) = &wanted.keys else {
+        let what = if wanted.until.is_some() {
+            "the last of these changes, and all later ones"
+        } else {
+            "the latest change"
+        };
+        return changes
+            .next()
+            .filter(|change| {
+                change
+                    .previous
+                    .as_ref()
+                    .is_none_or(|previous| !previous.purged)
+            })
+            .map_or((), |change| offer(what, change.undo_arguments()));
+    };
+    let mut offered = Vec::new();
+    for change in changes {
+        let clients = &change.version.clients;
+        if offered.len() < CLIENTS_OFFERED
+            && !offered.contains(&clients)
+            && let Some(arguments) = change.series_arguments(prefix)
+        {
+            offered.push(clients);
+            offer(
+                &format!("the last series of changes by {}", authors_text(clients)),
+                arguments,
+            );
+        }
+    }
+}
+
+/// For a shell, with the flags that reach this cluster.
+pub fn revert_command(client: &Client, mut arguments: Vec<String>, flag: Option<&str>) -> String {
+    for word in &mut arguments {
+        *word = format::shell_word(word);
+    }
+    let endpoints = format::shell_word(&client.endpoints().join(","));
+    let flags = flag
+        .map(str::to_owned)
+        .into_iter()
+        .chain(connection_flags(Some(&endpoints), client.access()));
+    // only a key can follow `--`
+    let end = arguments
+        .iter()
+        .position(|word| word == "--")
+        .unwrap_or(arguments.len());
+    arguments.splice(end..end, flags);
+    format!("ringmaster revert {}", arguments.join(" "))
 }
 
 /// Keeps the exit code of a failed request.
@@ -111,14 +212,29 @@ async fn purge(client: &Client, args: &HistoryArgs) -> Result<Exit> {
             Keys::Key(key) => format!("the key {key:?}"),
             Keys::Prefix(prefix) => format!("all keys that begin with {prefix:?}"),
         };
+        let values = if args.keep_current {
+            "the replaced and deleted values"
+        } else {
+            "every value"
+        };
         report!(
-            "a purge removes every value of {which} from the history of all nodes, so that `revert` cannot restore them"
+            "a purge removes {values} of {which} from the history of all nodes, so that `revert` cannot restore them"
         );
-        report!("times and clients stay, and so do current values, backups and commit logs");
+        if !args.keep_current {
+            report!(
+                "current values stay in the store, but after their next change or delete, `revert` cannot restore them either; --keep-current spares them"
+            );
+        }
+        report!("times and clients stay, and so do backups and commit logs");
         report!("this is only the plan, nothing was changed; --yes applies it");
         return Ok(exit::OK);
     }
-    let done = client.purge_history(&keys).await.map_err(CliError::Order)?;
+    let done = if args.keep_current {
+        client.write(|node| node.purge_replaced(&keys)).await
+    } else {
+        client.purge_history(&keys).await
+    };
+    let done = done.map_err(CliError::Order)?;
     let purged = done.purged.iter().map(|(id, entries)| {
         format!(
             "{id}: purged {}",

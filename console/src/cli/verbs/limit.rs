@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::Node};
 use ringmaster_ops::data::bulk::cluster_time;
-use ringmaster_ops::operations::limits::{sentence, warnings};
+use ringmaster_ops::operations::limits::{none_in_force, sentence, warnings};
 
 use crate::{
     cli::{
@@ -26,7 +26,7 @@ pub async fn run(client: &Client, verb: &LimitVerb) -> Result<Exit> {
         None => client.read(Node::limits).await?,
     };
     if response.limits.is_empty() {
-        report!("no limit is in force");
+        report!("{}", none_in_force(&response));
     } else {
         for why in warnings(&response) {
             report!("{why}");

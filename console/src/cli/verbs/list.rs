@@ -152,13 +152,13 @@ pub(super) fn lock_json((key, lock): &(String, Claim)) -> serde_json::Value {
 
 #[cfg(test)]
 mod tests {
+    use clap::{Args, FromArgMatches};
     use std::sync::{Arc, Mutex};
 
     use fake_node::{FakeNode, ok};
     use serde_json::json;
 
     use super::*;
-    use crate::cli::args::OutputArgs;
 
     #[tokio::test]
     async fn pages_are_read_to_the_end_or_the_limit() {
@@ -173,15 +173,11 @@ mod tests {
                 ok(&json!({"keys": ["a/1", "a/2"], "cursor": "c1"}))
             })
             .await;
+            let command = ListArgs::augment_args(clap::Command::new("list"));
+            let parsed = ListArgs::from_arg_matches(&command.get_matches_from(["list", "a/"]));
             let wanted = ListArgs {
-                prefix: "a/".to_owned(),
-                delimiter: Vec::new(),
-                counts: false,
                 limit,
-                cursor: None,
-                locks: false,
-                siblings: false,
-                output: OutputArgs::default(),
+                ..parsed.expect("valid")
             };
             let client = crate::ops_fixture::client(std::slice::from_ref(&node.address));
             let exit = run(&client, &wanted).await;

@@ -37,7 +37,7 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
     let choice = Choice::of(&args.dir, Some(&cluster.id), Timestamp::now())?;
     describe(&choice, &cluster.id);
     let plan = Plan {
-        prefix: args.prefix.clone(),
+        prefix: args.prefix.as_deref().unwrap_or_default().to_owned(),
         overwrite: args.overwrite,
         compare_all: true,
         delete: args.delete,

@@ -1,5 +1,7 @@
 //! `ringmaster revert`: the preview and its plan, and the application of a plan.
 
+mod choice;
+
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
@@ -9,17 +11,21 @@ use anyhow::{Context, anyhow};
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::Node, history::Skip};
 use ringmaster_ops::{
-    data::history::{
-        self,
-        revert::{self, Applied, Count, Preview, Summary, Wanted},
+    data::{
+        bulk::cluster_time,
+        history::{
+            self,
+            plan::{self, Summary},
+            revert::{self, Applied, Count, Preview, Wanted},
+            series::Series,
+        },
     },
-    doctor::fix::connection_flags,
     format::{self, key_line},
 };
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
-use super::history::{of_reading, prefix_hint, time_of};
+use super::history::{of_reading, prefix_hint, revert_command};
 use crate::{
     cli::{
         args::RevertArgs,
@@ -33,10 +39,12 @@ use crate::{
 /// Keys that a table names in each group.
 const NAMED: usize = 10;
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Document<'a> {
     #[serde(flatten)]
     preview: Option<&'a Preview>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    series: Option<&'a Series>,
     plan: Option<&'a Path>,
     applied: Option<&'a Applied>,
 }
@@ -46,51 +54,77 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     if let Some(path) = &args.apply {
         let refuse = |why: anyhow::Error| CliError::refused(format!("{}: {why:#}", path.display()));
         let plan = File::open(path).map_err(|error| refuse(error.into()))?;
-        let (cluster, summary) = revert::check(&plan).map_err(refuse)?;
-        let here = client.read(Node::status).await?.cluster.cluster_id;
+        let (head, summary) = plan::check(&plan).map_err(refuse)?;
+        let (cluster, here) = (
+            head.cluster_id,
+            client.read(Node::status).await?.cluster.cluster_id,
+        );
         if here != cluster {
             return Err(refuse(anyhow!(
                 "it is for cluster {cluster}, and the endpoint belongs to {here}"
             )));
         }
-        return apply(client, (path, summary), None, output).await;
+        return apply(client, (path, summary), Document::default(), output).await;
     }
-    let wanted = Wanted {
-        keys: args.keys(),
-        to: time_of(client, args.to.as_ref()).await?.unwrap_or_default(),
-        deletes: args.delete,
-    };
+    let now = cluster_time(client).await.map_err(of_reading)?;
+    let (wanted, undone) = choice::of(client, args, now).await?;
     let place = args.plan.as_deref().map(std::path::absolute).transpose();
     let place = place.context("cannot find the working directory")?;
-    let plan = revert::new_plan(place.as_deref().and_then(Path::parent))?;
+    let plan = plan::create(place.as_deref().and_then(Path::parent))?;
     let preview = revert::preview(client, &wanted, plan.as_file(), OBSERVER).await;
     let preview = preview.map_err(of_reading)?;
-    check(&preview, &wanted, args.incomplete)?;
-    output.lines(lines(&preview, &wanted));
-    let path = save(
-        plan,
-        args.plan.as_deref(),
-        args.yes || preview.summary().steps > 0,
-    )?;
-    if preview.summary().steps == 0 && preview.skipped.is_empty() && preview.created.count == 0 {
-        report!(
-            "nothing differs from that time{}",
-            prefix_hint(&wanted.keys)
+    let summary = preview.summary(&wanted);
+    check(client, &preview, &wanted, args.incomplete).await?;
+    let heading = undone.unwrap_or_else(|| format!("back to {}", shown(wanted.to)));
+    let ago = format::age(format::between(wanted.to, now));
+    output.lines(
+        [format!("{heading}, {ago} ago")]
+            .into_iter()
+            .chain(lines(&preview)),
+    );
+    for at in wanted.series.iter().flat_map(|series| &series.neighbours) {
+        let (which, at) = (
+            if *at < wanted.to {
+                "an earlier"
+            } else {
+                "a later"
+            },
+            history::time_text(*at),
         );
-    } else if preview.summary().steps == 0 && preview.summary().lost > 0 && !args.yes {
-        report!("the plan changes no key; --yes would be refused, because it has to skip keys");
-    } else if preview.summary().steps == 0 {
-        report!("the plan changes no key");
+        report!(
+            "warning: the client paused, and {which} series of it stays; --series {at} undoes that one"
+        );
     }
+    let path = save(plan, args.plan.as_deref(), args.yes || summary.steps > 0)?;
+    if summary.steps == 0 {
+        let is_equal = preview.skipped.is_empty() && preview.created.count == 0;
+        match shortfall(summary, 0, 0) {
+            Some(why) if !args.yes => {
+                report!("the plan changes no key, and --yes would be refused: {why}");
+            }
+            None if is_equal && wanted.series.is_some() => {
+                report!("the keys of this series are as they were before it");
+            }
+            None if is_equal => report!(
+                "nothing differs from that time{}; values with a TTL are not compared",
+                prefix_hint(&wanted.keys)
+            ),
+            _ => report!("the plan changes no key"),
+        }
+    }
+    let document = Document {
+        preview: Some(&preview),
+        series: wanted.series.as_ref(),
+        ..Document::default()
+    };
     if let Some(path) = path.as_deref().filter(|_| args.yes) {
-        return apply(client, (path, preview.summary()), Some(&preview), output).await;
+        return apply(client, (path, summary), document, output).await;
     }
     output.json(&Document {
-        preview: Some(&preview),
         plan: path.as_deref(),
-        applied: None,
+        ..document
     })?;
-    if let Some(path) = path.filter(|_| preview.summary().steps > 0) {
+    if let Some(path) = path.filter(|_| summary.steps > 0) {
         let command = command(client, &path);
         report!("this is only the plan, nothing was changed; to apply it: {command}");
     }
@@ -98,10 +132,29 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
 }
 
 fn command(client: &Client, plan: &Path) -> String {
-    let endpoints = format::shell_word(&client.endpoints().join(","));
-    let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
-    let plan = format::shell_word(&plan.to_string_lossy());
-    format!("ringmaster revert --apply {plan} {flags}")
+    revert_command(
+        client,
+        vec!["--apply".to_owned(), plan.to_string_lossy().into_owned()],
+        None,
+    )
+}
+
+/// Why a revert is no success, if so many keys have changed since its preview, and so many are back.
+fn shortfall(summary: Summary, changed: u64, back: u64) -> Option<String> {
+    let at_least = if summary.is_incomplete {
+        "at least "
+    } else {
+        ""
+    };
+    match (changed + summary.lost, summary.unattributed) {
+        (0, 0) => (summary.is_incomplete && back == 0)
+            .then(|| "the history has nothing to put back, but it is incomplete, so keys may still differ".to_owned()),
+        (0, unknown) => Some(format!(
+            "the client of {} at that time is unknown, so the series may have more; `history` shows them",
+            format::plural(unknown as usize, "change")
+        )),
+        (keys, _) => Some(format!("{at_least}{} could not be reverted", format::plural(keys as usize, "key"))),
+    }
 }
 
 /// Has the way to revert the rest, and prints it if a signal ends the revert early.
@@ -122,7 +175,7 @@ fn save(plan: NamedTempFile, place: Option<&Path>, is_needed: bool) -> Result<Op
             .transpose()?
             .map(|(_, path)| path));
     };
-    let is_plan = || File::open(place).is_ok_and(|old| revert::check(&old).is_ok());
+    let is_plan = || File::open(place).is_ok_and(|old| plan::check(&old).is_ok());
     // the rename would replace a link, and not its target
     let is_free = fs::symlink_metadata(place)
         .ok()
@@ -136,7 +189,12 @@ fn save(plan: NamedTempFile, place: Option<&Path>, is_needed: bool) -> Result<Op
     Ok(Some(place.to_owned()))
 }
 
-fn check(preview: &Preview, wanted: &Wanted, may_be_incomplete: bool) -> Result<()> {
+async fn check(
+    client: &Client,
+    preview: &Preview,
+    wanted: &Wanted,
+    may_be_incomplete: bool,
+) -> Result<()> {
     if let Some(unreadable) = preview.skipped.get(&Skip::Unreadable) {
         let keys = format::plural(unreadable.count as usize, "key");
         return Err(CliError::refused(format!(
@@ -144,19 +202,21 @@ fn check(preview: &Preview, wanted: &Wanted, may_be_incomplete: bool) -> Result<
             unreadable.keys[0]
         )));
     }
-    if preview.is_complete(wanted.to) {
+    if !preview.summary(wanted).is_incomplete {
         return Ok(());
     }
     let mut why = history::completeness(&preview.coverage);
     if preview.coverage.complete_since.is_some() {
         why = format!(
             "{why}, which is after {:.3}: {}",
-            wanted.to,
+            wanted.needed_since(),
             history::gaps(&preview.coverage)
         );
     }
     if !may_be_incomplete && history::is_off(&preview.coverage) {
-        return Err(CliError::refused(history::gaps(&preview.coverage)));
+        return Err(CliError::refused(
+            history::why_off(client, &wanted.keys, &preview.coverage).await,
+        ));
     }
     if !may_be_incomplete {
         return Err(CliError::refused(format!(
@@ -192,9 +252,8 @@ fn group(count: &Count, heading: impl FnOnce(String) -> String) -> Vec<String> {
     lines
 }
 
-fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
-    let mut lines = vec![format!("back to {}", shown(wanted.to))];
-    lines.extend(group(&preview.restore, |keys| format!("restore {keys}")));
+fn lines(preview: &Preview) -> Vec<String> {
+    let mut lines = group(&preview.restore, |keys| format!("restore {keys}"));
     lines.extend(group(&preview.delete, |keys| {
         format!("delete {keys} that had no value then")
     }));
@@ -206,6 +265,7 @@ fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
             Skip::Lock => "locks belong to running processes",
             Skip::Expiring => "the value had a TTL, if there was one",
             Skip::Unknown => "the history does not have the value of that time",
+            Skip::ChangedLater => "changed again since then, by another client or a later series",
             Skip::Purged => "the value was purged",
             _ => "the write of that value failed; to restore it anyway, give its time",
         };
@@ -217,7 +277,7 @@ fn lines(preview: &Preview, wanted: &Wanted) -> Vec<String> {
 async fn apply(
     client: &Client,
     (path, summary): (&Path, Summary),
-    preview: Option<&Preview>,
+    document: Document<'_>,
     output: Output,
 ) -> Result<Exit> {
     let mut applied = Applied::default();
@@ -236,7 +296,7 @@ async fn apply(
         )));
     }
     // it holds values
-    if revert::is_temporary(path) {
+    if plan::is_temporary(path) {
         drop(fs::remove_file(path));
     }
     let mut lines = vec![format!("restored {}", keys(applied.restored))];
@@ -252,17 +312,18 @@ async fn apply(
     }));
     output.print(
         &Document {
-            preview,
-            plan: None,
             applied: Some(&applied),
+            ..document
         },
         lines,
     )?;
-    let left = applied.changed.count + summary.lost;
-    let why = format!("{} could not be reverted", keys(left));
-    match (left, written) {
-        (0, _) => Ok(exit::OK),
-        (_, 0) => Err(CliError::refused(why)),
-        _ => Err(CliError::failed(why)),
+    match shortfall(summary, applied.changed.count, written + applied.already) {
+        None if summary.is_incomplete => {
+            report!("warning: the history is incomplete, so further keys may still differ");
+            Ok(exit::OK)
+        }
+        None => Ok(exit::OK),
+        Some(why) if written == 0 => Err(CliError::refused(why)),
+        Some(why) => Err(CliError::failed(why)),
     }
 }

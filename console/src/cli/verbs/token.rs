@@ -29,14 +29,15 @@ pub fn run(verb: &TokenVerb) -> Result<Exit> {
     let grant = Grant {
         name: name.clone(),
         operate: args.operate,
-        read: args.read.clone(),
-        write: args.write.clone(),
+        read: args.read.iter().map(|prefix| prefix.to_string()).collect(),
+        write: args.write.iter().map(|prefix| prefix.to_string()).collect(),
         expires: args.expires,
     };
     for prefix in args.read.iter().chain(&args.write) {
-        if prefix.contains(',') || prefix.ends_with('*') {
+        if prefix.contains(',') {
             report!(
-                "warning: {prefix:?} is one literal prefix, not a list or a pattern; repeat the flag for several"
+                "warning: {:?} is one literal prefix, not a list; repeat the flag for several",
+                &**prefix
             );
         }
     }

@@ -1,5 +1,7 @@
 //! `ringmaster top`: one report of what applications do to the cluster.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use ringmaster_client::{Client, admin::time_left};
 use ringmaster_ops::data::bulk::cluster_time;
@@ -11,11 +13,14 @@ use ringmaster_ops::{
     collect::top::Report,
     format::{age, between, bytes, count, event_time, key_line, whole},
 };
-use ringmaster_shared::api::top::{Load, TopResponse, WINDOW_SECONDS};
+use ringmaster_shared::{
+    api::top::{Load, PAST_SECONDS, TopResponse, WINDOW_SECONDS},
+    time::{BareTime, Moment},
+};
 
 use super::list::{held_json, note_hidden_locks};
 use crate::{
-    cli::{args::TopArgs, error::Result, table::Table},
+    cli::{args::TopArgs, error::Result, moment, table::Table},
     exit::{self, Exit},
     output::report,
 };
@@ -25,7 +30,8 @@ pub(super) const OTHER: &str = "(other)";
 
 pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
     let now = cluster_time(client).await.unwrap_or(Timestamp::now());
-    let query = args.query(now);
+    let at = args.at.as_ref().map(|at| time_of(at, now)).transpose()?;
+    let query = args.query(at);
     let Report { top, locks } = Report::take(client, &query).await?;
     if let Some(note) = missing_note(&top.missing) {
         report!("the report is {note}");
@@ -55,14 +61,23 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
     }
     let mut text = lines(&top, &held, &args.prefix, now);
     if let Some(at) = query.at {
-        let start = at
-            - std::time::Duration::from_secs(
-                at.as_second().cast_unsigned() % WINDOW_SECONDS as u64,
-            );
+        let start =
+            at - Duration::from_secs(at.as_second().cast_unsigned() % WINDOW_SECONDS as u64);
         text[0] = format!("{WINDOW_SECONDS} s from {start:.0}: {}", totals(&top));
     }
     args.output.output.print(&document, text)?;
     Ok(exit::OK)
+}
+
+fn time_of(at: &Moment, now: Timestamp) -> Result<Timestamp> {
+    let reading = moment::read(
+        at,
+        now,
+        BareTime::UtcWithin(Duration::from_secs(PAST_SECONDS)),
+    )?;
+    // the dashboard names a period by the time of day at its end
+    let is_end = !reading.is_age && !at.has_date();
+    Ok(reading.time - Duration::from_secs(is_end.into()))
 }
 
 /// The name of a row of folders. The requested prefix stands for the keys in no folder below it.

@@ -1,5 +1,6 @@
 //! Runs keys, typed commands and confirmed actions. What concerns one screen is passed to it.
 
+use ringmaster_client::history::Keys;
 use ringmaster_ops::operations::progress::{Job, ProcedureCommand};
 use ringmaster_shared::id::NodeId;
 
@@ -86,6 +87,25 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             app.screens.data.reveal(&prefix);
             app.screens.data.select("");
             app.screens.data.browser.rewind();
+        }
+        Command::History(keys, warning) => {
+            run(app, Command::Open(ScreenId::Data))?;
+            app.screens.data.open_history(&app.ctx, keys);
+            warning.map_or(Ok(()), Err)?;
+        }
+        Command::WholeHistory => {
+            let journals = ctx
+                .cluster
+                .status
+                .as_ref()
+                .map(|own| &own.value.storage.journals[..]);
+            // a wider prefix would be incomplete
+            let prefix = if let Some([only]) = journals {
+                only.prefix.clone()
+            } else {
+                String::new()
+            };
+            run(app, Command::History(Keys::Prefix(prefix), None))?;
         }
         Command::Locate(key) => {
             screens.ring.locate(ctx, &key)?;

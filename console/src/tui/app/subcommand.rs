@@ -42,16 +42,6 @@ pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), Str
 }
 
 pub(super) fn apply(ctx: &mut Context, mut planned: Subcommand) -> Result<(), String> {
-    if planned.plan_flag.is_some() {
-        let plan_flag = Some("--apply");
-        return begin(
-            ctx,
-            Subcommand {
-                plan_flag,
-                ..Subcommand::of(["revert"])
-            },
-        );
-    }
     ctx.may_operate()?;
     planned.asks_first = false;
     planned
@@ -73,6 +63,10 @@ pub(super) fn ended(ctx: &mut Context, result: Result<bool, String>) {
         return;
     };
     output.has_succeeded = Some(result == Ok(true));
+    if output.subcommand.plan_flag.is_some() && output.confirmation().is_some() {
+        // its first line says what it undoes
+        output.scroll.farthest();
+    }
     let saved = output.subcommand.output.filter(|_| result == Ok(true));
     output.lines.extend(
         saved
@@ -93,26 +87,27 @@ pub(super) fn act(ctx: &mut Context, action: Action) {
         (Action::Back | Action::Quit, _) if output.has_succeeded.is_none() => {
             ctx.effects.push(Effect::Interrupt);
         }
-        (Action::Enter, Some(word)) => {
-            let (line, is_revert) = (
-                output.subcommand.arguments.join(" "),
-                output.subcommand.plan_flag.is_some(),
-            );
-            let effects = if is_revert {
-                vec![
-                    "writes the keys of this plan, except those that have changed since".to_owned(),
-                    "the history keeps their present values, unless these have a TTL or were purged".to_owned(),
-                ]
-            } else {
-                vec![format!(
-                    "runs `ringmaster {line} --yes`, which makes the plan again and applies it"
-                )]
+        // it can be reverted itself, and overwrites no later change, so its plan is its confirmation
+        (Action::Enter, Some(_)) if output.subcommand.plan_flag.is_some() => {
+            let applying = Subcommand {
+                plan_flag: Some("--apply"),
+                ..Subcommand::of(["revert"])
             };
+            let begun = begin(ctx, applying);
+            ctx.warn_on(begun);
+        }
+        (Action::Enter, Some(word)) => {
+            let line = output.subcommand.arguments.join(" ");
+            let effects = vec![format!(
+                "runs `ringmaster {line} --yes`, which makes the plan again and applies it"
+            )];
             let action = ConfirmAction::Subcommand(output.subcommand.clone());
-            ctx.confirm = Some(Confirm {
-                is_safe: is_revert,
-                ..Confirm::new(action, "Apply the plan".to_owned(), effects, word)
-            });
+            ctx.confirm = Some(Confirm::new(
+                action,
+                "Apply the plan".to_owned(),
+                effects,
+                word,
+            ));
         }
         (Action::Enter | Action::Back | Action::Quit, _) if output.has_succeeded.is_some() => {
             ctx.output = None;

@@ -1,6 +1,7 @@
 //! Reads a line of the prompt with the parser of the command line. A flag takes effect, or the line is refused.
 
 use clap::{FromArgMatches, Subcommand as _, parser::ValueSource};
+use ringmaster_client::history::Keys;
 use ringmaster_ops::{
     data::{lifetime::Lifetime, value::value_of},
     operations::{
@@ -8,6 +9,7 @@ use ringmaster_ops::{
         progress::{Job, ProcedureKind},
     },
 };
+use ringmaster_shared::folder::DELIMITERS;
 
 use super::{Command, valid};
 use crate::{
@@ -30,6 +32,9 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
         return Ok(Command::Edit(valid(key)?));
     }
     words.insert(0, verb.to_owned());
+    if verb == "history" {
+        return of_verb(read(&words, |flag| ["prefix", "diff"].contains(&flag))?);
+    }
     if !SUBCOMMANDS.contains(&verb) {
         return of_verb(read(&words, |flag| {
             FLAGS.split(' ').any(|known| known == flag)
@@ -146,6 +151,13 @@ fn of_verb(verb: BatchVerb) -> Result<Command, String> {
                 expects: None,
             })
         }
+        BatchVerb::History(args) => match args.keys() {
+            // as in the browser, such a name is a folder
+            Keys::Key(name) if DELIMITERS.iter().any(|end| name.ends_with(end)) => {
+                Command::History(Keys::Prefix(name), None)
+            }
+            keys => Command::History(keys, args.prefix.and_then(|prefix| prefix.warning)),
+        },
         BatchVerb::Restart(args) => match args.node {
             Some(node) => Command::Order(NodeOrder::Restart, vec![node]),
             None if args.clean => Command::Restart(Job::begin(ProcedureKind::CleanRestart)),

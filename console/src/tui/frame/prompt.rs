@@ -84,6 +84,9 @@ fn hint(view: &View, prompt: &Prompt) -> Line<'static> {
         PromptKind::Limit => ("500, or 500 2h; 0 blocks", &[cancel]),
         PromptKind::Value => ("", &[]),
         PromptKind::NewKey => ("", &[("Enter", "edit its value"), cancel]),
+        PromptKind::Filter if !prompt.subject.is_empty() => {
+            (&prompt.subject, &[("Enter", "keep"), clear])
+        }
         PromptKind::Filter if view.ctx.screen == ScreenId::Data => {
             ("any part of a key", &[("Enter", "keep"), clear])
         }

@@ -35,10 +35,13 @@ use ringmaster_shared::folder::DELIMITERS;
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
 };
-use crate::tui::{
-    context::{PromptKind, Tone},
-    message::{DataAnswer, DataOp},
-    scroll::{Scroll, Window},
+use crate::{
+    cli::args::Prefix,
+    tui::{
+        context::{PromptKind, Tone},
+        message::{DataAnswer, DataOp},
+        scroll::{Scroll, Window},
+    },
 };
 use browser::Browser;
 use changes::ChangeList;
@@ -58,8 +61,8 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Char('t')], Action::EditTtl, ("t", "set or remove the time to live")),
     on(&[Char('x')], Action::DeleteKey, ("x", "delete key or folder; asks first")),
     on(&[Char('h')], Action::OpenHistory, ("h", "history of the key or folder")),
-    on(&[Char('u')], Action::Undo, ("u", "undo your last change; in a history, revert the key")),
-    on(&[Char('U')], Action::UndoFolder, ("U", "in a history: revert the folder")),
+    on(&[Char('u')], Action::Undo, ("u", "undo your last change; in a history, the selected one")),
+    on(&[Char('U')], Action::UndoFolder, ("U", "in a history: undo one client's series")),
     on(&[Char('J')], Action::ScrollValue(1), ("J", "scroll the value down")),
     on(&[Char('K')], Action::ScrollValue(-1), ("K", "scroll the value up")),
     on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
@@ -172,6 +175,10 @@ impl Data {
         }
     }
 
+    pub fn open_history(&mut self, ctx: &Context, keys: history::Keys) {
+        self.history = Some(ChangeList::of(keys, ctx));
+    }
+
     /// The prompt begins with the listed folder, unless that needs quotes.
     fn ask_new_key(&self, ctx: &mut Context) -> Result<(), String> {
         ctx.may_write()?;
@@ -232,12 +239,10 @@ impl Screen for Data {
             Action::NextSibling => operation::next_sibling(self, ctx),
             Action::KeepSibling => result = siblings::keep(self, ctx),
             Action::NextKeyWithSiblings => result = siblings::open_next(self, ctx),
-            Action::OpenHistory => {
-                self.history = Some(ChangeList::of(
-                    deleted_folder.unwrap_or_else(|| self.selected_keys(ctx)),
-                    ctx,
-                ));
-            }
+            Action::OpenHistory => self.open_history(
+                ctx,
+                deleted_folder.unwrap_or_else(|| self.selected_keys(ctx)),
+            ),
             Action::ToggleLog => self.shows_log = !self.shows_log,
             Action::Open(ScreenId::Ring) if !key.is_empty() && ctx.shown().topology.is_some() => {
                 return Some(Command::Locate(key));
@@ -322,7 +327,19 @@ impl Screen for Data {
     fn set_filter(&mut self, ctx: &mut Context, text: &str) {
         match &mut self.history {
             Some(list) if list.keys.prefix() == text => {}
-            Some(list) => *list = ChangeList::of(history::Keys::Prefix(text.to_owned()), ctx),
+            Some(_) => {
+                let prefix = Prefix::of_history(text).ok();
+                ctx.warn_on(
+                    prefix
+                        .as_ref()
+                        .and_then(|prefix| prefix.warning.clone())
+                        .map_or(Ok(()), Err),
+                );
+                self.open_history(
+                    ctx,
+                    history::Keys::Prefix(prefix.as_deref().unwrap_or_default().to_owned()),
+                );
+            }
             None => self.find(text),
         }
     }

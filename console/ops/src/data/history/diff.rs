@@ -56,10 +56,12 @@ fn text(version: &KeyVersion) -> Option<String> {
 pub fn lines(change: &Change) -> Vec<(Mark, String)> {
     let (new, old) = (&change.version, change.previous.as_ref());
     let old = old.filter(|_| ![ChangeKind::Created, ChangeKind::Written].contains(&new.change));
+    let had_none = new.unchanged && new.change == ChangeKind::Deleted;
+    let old = old.filter(|_| !had_none);
     let texts = [old.and_then(text), text(new)];
     let notes = [
         (
-            old.is_none() && new.change != ChangeKind::Created,
+            old.is_none() && new.change != ChangeKind::Created && !had_none,
             "the earlier value is not known".to_owned(),
         ),
         (
@@ -67,6 +69,7 @@ pub fn lines(change: &Change) -> Vec<(Mark, String)> {
             "the earlier value was purged".to_owned(),
         ),
         (new.purged, "this value was purged".to_owned()),
+        (had_none, "it deleted a key that had no value".to_owned()),
         (
             texts[0].is_some() && texts[0] == texts[1],
             "the value stayed the same".to_owned(),

@@ -1,35 +1,43 @@
-//! Puts keys back as they were at some time, in bounded memory.
+//! Puts keys back as they were at some time, or before a series of changes, in bounded memory.
 //!
-//! The preview writes a plan to a file: a line for each key, with its earlier value and what the preview saw. Applying
-//! it needs no earlier version from the journals, which the revert itself may evict.
+//! The preview writes a [plan](super::plan), and [`apply`] carries that out.
 
 use std::{
     collections::BTreeMap,
     fs::File,
-    io::{BufRead, BufReader, BufWriter, Seek, Write},
-    path::Path,
-    time::Duration,
+    io::{BufWriter, Write},
+    pin::pin,
+    time::{Duration, Instant},
 };
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::{
     Client,
     admin::{Node, Retry},
-    history::{Coverage, Keys, Planned, Reverted, Skip, Step},
+    history::{Coverage, KeyHistory, Keys, Planned, Reverted, Skip, Step},
 };
-use ringmaster_shared::text::strip_bom;
-use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
+use serde::Serialize;
 
-use super::weaker;
+use super::{
+    just_before,
+    plan::{Head, Line, Lines, Summary},
+    series::{PAUSE, Series},
+    weaker,
+};
 use crate::data::backup::Observer;
 
 /// Keys that a [`Count`] names.
 const NAMED_MAX: usize = 1000;
-const TEMPORARY: &str = "ringmaster-revert-";
 const WRITES_AT_ONCE: usize = 32;
+/// One query checks that the deleted keys among so many steps, or bytes of the plan, are still deleted.
+const BATCH_STEPS: usize = 256;
+const BATCH_BYTES: usize = 4 << 20;
+/// A key could be written, deleted and collected after its check. So a step that waits longer checks its key again.
+const CHECK_LASTS: Duration = Duration::from_secs(1);
+/// A key that has more versions since a series began takes further queries.
+const SERIES_VERSIONS: usize = 16;
 /// How long a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -39,6 +47,15 @@ pub struct Wanted {
     pub to: Timestamp,
     /// Also the keys that had no value then.
     pub deletes: bool,
+    /// Only the changes of this series, which begins directly after `to`.
+    pub series: Option<Series>,
+}
+
+impl Wanted {
+    /// The history must be complete from this time on. A gap within the pause before a series may hide its beginning.
+    pub fn needed_since(&self) -> Timestamp {
+        self.series.as_ref().map_or(self.to, |_| self.to - PAUSE)
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -80,24 +97,9 @@ pub struct Applied {
     pub changed: Count,
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Line {
-    Revert { cluster_id: String, to: Timestamp },
-    Step(Step),
-    End(Summary),
-}
-
-/// The last line of a plan.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Summary {
-    pub steps: u64,
-    /// Keys that have no step because their earlier value is lost or in doubt.
-    pub lost: u64,
-}
-
 impl Preview {
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self, wanted: &Wanted) -> Summary {
+        let since = self.coverage.complete_since;
         let lost = [Skip::Purged, Skip::OutcomeUnknown, Skip::Unknown];
         Summary {
             steps: self.restore.count + self.delete.count,
@@ -105,29 +107,13 @@ impl Preview {
                 .iter()
                 .filter_map(|why| Some(self.skipped.get(why)?.count))
                 .sum(),
+            unattributed: wanted
+                .series
+                .as_ref()
+                .map_or(0, |series| series.unattributed),
+            is_incomplete: since.is_none_or(|since| since > wanted.needed_since()),
         }
     }
-
-    pub fn is_complete(&self, to: Timestamp) -> bool {
-        self.coverage
-            .complete_since
-            .is_some_and(|since| since <= to)
-    }
-}
-
-/// An empty file for a plan, in `dir` or else among the temporary files. Only its owner can read it.
-pub fn new_plan(dir: Option<&Path>) -> anyhow::Result<NamedTempFile> {
-    let dir = dir.map_or_else(std::env::temp_dir, Path::to_owned);
-    let mut builder = tempfile::Builder::new();
-    let created = builder.prefix(TEMPORARY).suffix(".jsonl").tempfile_in(&dir);
-    created.with_context(|| format!("cannot write the plan in {}", dir.display()))
-}
-
-/// Whether [`new_plan`] has chosen this path, and not the operator.
-pub fn is_temporary(plan: &Path) -> bool {
-    let name = plan.file_name().unwrap_or_default().to_string_lossy();
-    let dir = std::path::absolute(std::env::temp_dir()).ok();
-    name.starts_with(TEMPORARY) && plan.parent() == dir.as_deref()
 }
 
 /// Changes no key.
@@ -144,14 +130,18 @@ pub async fn preview(
     };
     // without retries, so that a wrong endpoint fails at once
     let cluster_id = client.read(Node::status).await?.cluster.cluster_id;
-    write(&Line::Revert {
+    write(&Line::Revert(Head {
         cluster_id,
         to: wanted.to,
-    })?;
+        prefix: matches!(wanted.keys, Keys::Prefix(_)).then(|| wanted.keys.prefix().to_owned()),
+    }))?;
     let (mut preview, mut query) = (
         Preview::default(),
         Step::query(wanted.keys.clone(), wanted.to),
     );
+    if wanted.series.is_some() {
+        query.versions = Some(SERIES_VERSIONS);
+    }
     let (mut meter, mut keys) = ((observer.begin)("compared"), 0);
     let patient = client.with_retry(Retry::new(PATIENCE).reporting(observer.notice));
     loop {
@@ -164,7 +154,12 @@ pub async fn preview(
         for history in page.keys {
             let key = history.key.clone();
             keys += 1;
-            let (count, step) = match Step::plan(history, wanted.to, &page.coverage) {
+            let planned = match &wanted.series {
+                Some(series) => plan_in_series(&patient, series, history, &page.coverage).await?,
+                None => Some(Step::plan(history, wanted.to, &page.coverage)),
+            };
+            let Some(planned) = planned else { continue };
+            let (count, step) = match planned {
                 Planned::Restore(step) => (&mut preview.restore, Some(step)),
                 Planned::Delete(step) if wanted.deletes => (&mut preview.delete, Some(step)),
                 Planned::Delete(_) => (&mut preview.created, None),
@@ -184,42 +179,48 @@ pub async fn preview(
             break;
         }
     }
-    write(&Line::End(preview.summary()))
+    write(&Line::End(preview.summary(wanted)))
         .and_then(|()| out.flush())
         .context("cannot write the plan")?;
     Ok(preview)
 }
 
-fn lines(mut plan: &File) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line>>> {
-    plan.rewind()?;
-    let parse = |(n, line): (usize, std::io::Result<String>)| {
-        serde_json::from_slice(strip_bom(line?.as_bytes()))
-            .ok()
-            .with_context(|| format!("line {} is not valid in a revert plan", n + 1))
+/// `None` if the series has not changed the key.
+async fn plan_in_series(
+    client: &Client,
+    series: &Series,
+    mut history: KeyHistory,
+    coverage: &Coverage,
+) -> ringmaster_client::Result<Option<Planned>> {
+    let Some(part) = series.part_in(client, &history).await? else {
+        return Ok(None);
     };
-    Ok(BufReader::new(plan)
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| !line.as_ref().is_ok_and(|line| line.trim().is_empty()))
-        .map(parse))
+    let (mut to, mut still_holds) = (just_before(series.first), part.still_holds(&history));
+    if let Some(other) = part.other.filter(|_| still_holds) {
+        // the series has replaced what another client wrote while it ran
+        let query = Step::query(Keys::Key(history.key.clone()), other);
+        let Some(since_other) = client.history(&query).await?.keys.pop() else {
+            return Ok(Some(Planned::Skip(Skip::Unreadable)));
+        };
+        still_holds = since_other.context == history.context;
+        (to, history) = (other, since_other);
+    }
+    Ok(Some(match Step::plan(history, to, coverage) {
+        planned @ (Planned::Equal | Planned::Skip(Skip::Unreadable)) => planned,
+        _ if !still_holds => Planned::Skip(Skip::ChangedLater),
+        planned => planned,
+    }))
 }
 
-/// Reads the whole plan, and returns the ID of its cluster and its summary.
-pub fn check(plan: &File) -> anyhow::Result<(String, Summary)> {
-    let (mut lines, mut count) = (lines(plan)?, 0);
-    let Some(Line::Revert { cluster_id, .. }) = lines.next().transpose()? else {
-        bail!("it is not a revert plan");
-    };
-    while let Some(line) = lines.next().transpose()? {
-        match line {
-            Line::Step(_) => count += 1,
-            Line::End(summary) if summary.steps == count && lines.next().is_none() => {
-                return Ok((cluster_id, summary));
-            }
-            _ => break,
-        }
+fn next_batch(lines: &mut Lines) -> anyhow::Result<Vec<Step>> {
+    let (mut steps, bytes_max) = (Vec::new(), lines.bytes + BATCH_BYTES);
+    while steps.len() < BATCH_STEPS
+        && lines.bytes < bytes_max
+        && let Some(Line::Step(step)) = lines.read()?
+    {
+        steps.push(step);
     }
-    bail!("lines are missing; make the plan again")
+    Ok(steps)
 }
 
 /// Applies a plan with so many `steps`. After an error, `applied` has the confirmed writes.
@@ -232,20 +233,42 @@ pub async fn apply(
 ) -> anyhow::Result<()> {
     let retry = &Retry::new(PATIENCE).reporting(observer.notice);
     let (mut meter, mut done) = ((observer.begin)("reverted"), 0);
-    let each = lines(plan)?.filter_map(|line| match line {
-        Ok(Line::Step(step)) => Some(Ok(step)),
-        other => other.err().map(Err),
-    });
-    let mut results = stream::iter(each)
-        .map(|step| async move {
-            let step = step?;
-            let reverted = revert(client, &step, retry).await;
+    let (head, lines) = Lines::of(plan)?;
+    let prefix = head.prefix.as_deref();
+    let batches = stream::try_unfold((lines, None::<String>), |(mut lines, after)| async move {
+        let (steps, checked) = (next_batch(&mut lines)?, Instant::now());
+        let Some(last) = steps.last().map(|step| step.key().to_owned()) else {
+            return anyhow::Ok(None);
+        };
+        // without a context, a step checks its key itself, and reports why that fails
+        let contexts = match prefix {
+            Some(prefix) => client
+                .contexts_of_deleted(prefix, after.as_deref(), &steps)
+                .await
+                .ok(),
+            None => None,
+        };
+        let mut contexts = contexts.into_iter().flatten();
+        let each = steps.into_iter().map(move |step| {
             anyhow::Ok((
-                reverted.with_context(|| format!("cannot revert {:?}", step.key()))?,
                 step,
+                contexts
+                    .next()
+                    .flatten()
+                    .filter(|_| checked.elapsed() < CHECK_LASTS),
             ))
-        })
-        .buffered(WRITES_AT_ONCE);
+        });
+        Ok(Some((stream::iter(each), (lines, Some(last)))))
+    });
+    let results = batches.try_flatten().map(|next| async move {
+        let (step, context) = next?;
+        let reverted = revert(client, &step, context, retry).await;
+        anyhow::Ok((
+            reverted.with_context(|| format!("cannot revert {:?}", step.key()))?,
+            step,
+        ))
+    });
+    let mut results = pin!(results.buffered(WRITES_AT_ONCE));
     while let Some((reverted, step)) = results.try_next().await? {
         match reverted {
             Reverted::Done if step.deletes() => applied.deleted += 1,
@@ -262,11 +285,12 @@ pub async fn apply(
 async fn revert(
     client: &Client,
     step: &Step,
+    mut context: Option<String>,
     retry: &Retry,
 ) -> ringmaster_client::Result<Reverted> {
     let (mut backoff, mut has_failed) = (retry.begin(), false);
     loop {
-        match client.revert(step).await {
+        match client.revert_with(step, context.take()).await {
             Err(error) if error.is_temporary() && !backoff.is_exhausted() => {
                 has_failed = true;
                 backoff.pause_after(error.why()).await;

@@ -1,13 +1,10 @@
 //! The history of the selected key or folder, in place of the browser, and the reverts that begin there.
 
-use jiff::SignedDuration;
-use ringmaster_client::history::{ChangeKind, Keys};
+use ringmaster_client::history::Keys;
 use ringmaster_ops::data::history::{
     Change, Changes, Wanted,
     diff::{self, Mark},
-    time_before,
 };
-use ringmaster_shared::api::versions::ALL_KEYS;
 
 use crate::tui::{
     action::Action,
@@ -19,8 +16,6 @@ use crate::tui::{
 
 const LIMIT: usize = 200;
 const EVERY_MS: u64 = 5_000;
-/// Changes of one client that are closer than this belong together, like those of one deploy or delete.
-const PAUSE: SignedDuration = SignedDuration::from_secs(2);
 /// Lines by which `J` and `K` scroll the difference.
 const SCROLL: isize = 5;
 
@@ -63,24 +58,6 @@ impl ChangeList {
 
     pub fn change(&self) -> Option<&Change> {
         self.changes().get(self.selected)
-    }
-
-    /// The row at which the series of the selected change began.
-    pub fn start_of_series(&self) -> Option<usize> {
-        let (changes, mut first) = (self.changes(), self.selected);
-        for (row, change) in changes.iter().enumerate().skip(first) {
-            let (earlier, later) = (&change.version, &changes[first].version);
-            if later.at.duration_since(earlier.at) > PAUSE {
-                return Some(first);
-            }
-            if earlier.clients == later.clients && earlier.change == later.change {
-                first = row;
-            }
-        }
-        self.found
-            .as_ref()
-            .filter(|found| !found.more && first < changes.len())
-            .map(|_| first)
     }
 
     pub fn select(&mut self, row: usize) {
@@ -138,7 +115,12 @@ impl ChangeList {
                 self.scroll = Scroll::default();
                 self.select(self.selected.saturating_add_signed(by));
             }
-            Action::Search => ctx.ask(PromptKind::Filter, self.keys.prefix()),
+            Action::Search => {
+                ctx.ask(PromptKind::Filter, self.keys.prefix());
+                if let Some(prompt) = &mut ctx.prompt {
+                    "the beginning of the keys".clone_into(&mut prompt.subject);
+                }
+            }
             Action::ScrollValue(by) => self.scroll.by(by * SCROLL),
             Action::Undo | Action::UndoFolder => {
                 let revert = self.revert(ctx, action == Action::UndoFolder);
@@ -150,26 +132,17 @@ impl ChangeList {
         None
     }
 
-    /// A key to the moment before the selected change, or the folder to that before its series.
-    fn revert(&self, ctx: &Context, is_of_folder: bool) -> Result<Command, String> {
+    /// The selected change with all later ones of its key, or its series in the folder.
+    fn revert(&self, ctx: &Context, is_of_series: bool) -> Result<Command, String> {
         let change = self.change().ok_or("there is no change to revert")?;
         ctx.may_write()?;
-        let mut arguments = vec!["revert".to_owned()];
-        match &self.keys {
-            Keys::Prefix(prefix) if is_of_folder => {
-                let prefix = if prefix.is_empty() { ALL_KEYS } else { prefix };
-                let first = self.start_of_series().ok_or("these changes began before the list does; use :revert --prefix PREFIX --to TIME")?;
-                let to = time_before(self.changes()[first].version.at);
-                arguments.extend([format!("--prefix={prefix}"), format!("--to={to}")]);
-            }
-            _ => {
-                arguments.push(format!("--to={}", time_before(change.version.at)));
-                arguments.extend(
-                    (change.version.change == ChangeKind::Created).then(|| "--delete".to_owned()),
-                );
-                arguments.extend(["--".to_owned(), change.key.clone()]);
-            }
-        }
+        let arguments = match &self.keys {
+            Keys::Prefix(prefix) if is_of_series => change.series_arguments(prefix).ok_or(
+                "the client of this change is unknown; use :revert --prefix PREFIX --before TIME",
+            )?,
+            _ => change.undo_arguments(),
+        };
+        let arguments = [vec!["revert".to_owned()], arguments].concat();
         Ok(Command::Subcommand(Subcommand::revert(arguments)))
     }
 }

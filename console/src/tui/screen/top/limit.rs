@@ -140,13 +140,21 @@ fn confirm(ctx: &mut Context, title: String, mut effects: Vec<String>, order: Li
 
 pub fn answered(top: &mut Top, ctx: &mut Context, result: Result<LimitsResponse, String>) {
     top.reports.load.reload();
-    match result.map(|response| (limits::warnings(&response), response.limits.len())) {
+    match result.map(|response| (limits::warnings(&response), response)) {
         Err(why) => ctx.notify(
             Tone::Bad,
             format::printable(&format!("cannot change the limit: {why}")),
         ),
-        Ok((_, 0)) => ctx.notify(Tone::Good, "no limit is in force"),
-        Ok((warnings, count)) if warnings.is_empty() => {
+        Ok((_, response)) if response.limits.is_empty() => {
+            let tone = if response.missing.is_empty() {
+                Tone::Good
+            } else {
+                Tone::Warn
+            };
+            ctx.notify(tone, limits::none_in_force(&response));
+        }
+        Ok((warnings, response)) if warnings.is_empty() => {
+            let count = response.limits.len();
             ctx.notify(
                 Tone::Good,
                 format!("{} in force on all nodes", format::plural(count, "limit")),

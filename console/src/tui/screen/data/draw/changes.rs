@@ -74,7 +74,7 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
         "" => "all keys".to_owned(),
         name => {
             short(&format::key_line(name), usize::from(area.width / 3))
-                + if is_folder { "*" } else { "" }
+                + if is_folder { "…" } else { "" }
         }
     };
     let figure = list.found.as_ref().map(|found| {
@@ -88,17 +88,24 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
         latest.unwrap_or_default() + since.as_deref().unwrap_or("incomplete")
     });
     let may_revert = list.change().is_some() && list.has_values && !view.ctx.read_only;
-    let series = list
-        .start_of_series()
-        .map_or("revert the folder".to_owned(), |first| {
-            format!("revert the last {}", format::plural(first + 1, "change"))
-        });
+    let client = list
+        .change()
+        .and_then(|change| change.version.clients.first());
+    let series = client.map(|client| {
+        format!(
+            "undo this series of {}",
+            short(&format::printable(client.name()), 20)
+        )
+    });
     let panel = Panel::new(format!("History of {name}"))
         .figure(figure.unwrap_or_default())
         .focused(true)
         .scrolls(CHANGES)
-        .key_if(may_revert, Action::Undo.hint("revert this key"))
-        .key_if(may_revert && is_folder, Action::UndoFolder.hint(&series))
+        .key_if(may_revert, Action::Undo.hint("undo this change"))
+        .key_if(
+            may_revert && is_folder && series.is_some(),
+            Action::UndoFolder.hint(series.as_deref().unwrap_or_default()),
+        )
         .keys(&[Action::Search.hint("prefix"), BACK, SELECT]);
     let inside = panel.draw(view, buf, area);
     let height = inside.full.height.saturating_sub(cells(note.len()));
@@ -138,6 +145,7 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
     let row = |change: &Change| {
         let style = match change.version.change {
             _ if change.version.outcome_unknown => theme.style(Tone::Warn),
+            _ if change.version.unchanged => theme.quiet(),
             ChangeKind::Deleted => theme.style(Tone::Bad),
             ChangeKind::Created => theme.style(Tone::Good),
             _ => theme.plain(),
