@@ -1,0 +1,433 @@
+//! Undoing a change the way that people type it, and what a revert may claim.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use test_support::{
+    cluster::Cluster,
+    command::{self, Ended, LONG, bash, endpoints, ringmaster, ringmaster_with, succeeds},
+    dashboard::{is_well, open, quits},
+    wait::{GENEROUS, eventually, holds},
+};
+
+use super::history::{cluster, export, mark, words};
+
+async fn lone_node(settings: &[(&str, &str)]) -> (Cluster, Vec<String>) {
+    let settings = [&[("RINGD_HISTORY_PREFIXES", "c:")], settings].concat();
+    let cluster = Cluster::start_with(1, &settings).await;
+    let all = endpoints(&cluster);
+    (cluster, all)
+}
+
+async fn run(all: &[String], lines: &str) {
+    for line in lines.split("; ") {
+        succeeds(all, &words(line)).await;
+    }
+}
+
+/// Writes the keys as the client `agent`, or deletes them.
+async fn change(
+    cluster: &Cluster,
+    agent: &str,
+    keys: impl IntoIterator<Item = impl ToString>,
+    value: Option<Value>,
+) {
+    let keys: Vec<String> = keys
+        .into_iter()
+        .map(|key| format!("c:{}", key.to_string()))
+        .collect();
+    for keys in keys.chunks(250) {
+        let (route, body) = match &value {
+            Some(value) => {
+                let entries: Vec<_> = keys
+                    .iter()
+                    .map(|key| json!({"key": key, "value": value}))
+                    .collect();
+                ("/api/v1/batch/put", json!({"entries": entries}))
+            }
+            None => (
+                "/api/v1/batch/delete",
+                json!({"entries": Vec::from_iter(keys.iter().map(|key| json!({"key": key})))}),
+            ),
+        };
+        let (api, headers) = (cluster.api(0), [("user-agent", agent)]);
+        let reply = api
+            .send_with(Method::POST, route, &headers, Some(&body))
+            .await;
+        assert_eq!(
+            reply.expect("sent").json::<Value>().expect("JSON")["failed"],
+            0
+        );
+    }
+}
+
+/// A series is known to be whole only if the history is complete for the pause before it.
+async fn history_has_a_pause(all: &[String]) {
+    eventually("the history is 2 s old", GENEROUS, async || {
+        let found = succeeds(all, &words("history c:none --output=json"))
+            .await
+            .json();
+        let time = |field: &str| found[field].as_str()?.parse::<jiff::Timestamp>().ok();
+        let age = time("read_at").zip(time("complete_since"));
+        holds(
+            age.is_some_and(|(now, since)| now.duration_since(since).as_millis() > 2_100),
+            &found,
+        )
+    })
+    .await;
+}
+
+/// Runs the command with this word that `history` has printed, in a shell.
+async fn paste(cluster: &Cluster, listing: &Ended, word: &str) -> Ended {
+    let mut lines = listing.err.lines();
+    let line = lines.find(|line| line.starts_with("  ringmaster revert") && line.contains(word));
+    let line = line.unwrap_or_else(|| panic!("{listing:?}"));
+    command::wait(bash(cluster, line).spawn().expect("bash starts")).await
+}
+
+async fn value(all: &[String], key: &str) -> Value {
+    ringmaster(all, &["get", key, "--output=json"]).await.json()["value"].clone()
+}
+
+#[tokio::test]
+async fn one_command_undoes_the_latest_change_of_a_key() {
+    let (cluster, all) = lone_node(&[]).await;
+    let key = "c:it's $(a key)";
+    for value in ["1", "2", "2"] {
+        succeeds(&all, &["put", key, value]).await;
+    }
+    let listing = succeeds(&all, &["history", key]).await;
+    let kinds = listing
+        .out
+        .lines()
+        .skip(1)
+        .filter_map(|row| row.split_whitespace().nth(1));
+    assert_eq!(Vec::from_iter(kinds), ["unchanged", "changed", "created"]);
+    assert_eq!(paste(&cluster, &listing, "--before").await.code, Some(0));
+    assert_eq!(value(&all, key).await, 1);
+    succeeds(&all, &["revert", key]).await;
+    assert_eq!(value(&all, key).await, 1, "that was only the plan");
+    succeeds(&all, &["revert", key, "--yes"]).await;
+    assert_eq!(value(&all, key).await, 2);
+
+    run(&all, "put c:gone 1; del c:gone; del c:gone; del c:never; put c:new 1; put c:ttl 1 --ttl 1h; del c:ttl").await;
+    for (key, unchanged) in [("c:gone", true), ("c:never", true), ("c:ttl", false)] {
+        let found = succeeds(&all, &["history", key, "--output=json"])
+            .await
+            .json();
+        assert_eq!(
+            found["changes"][0]["unchanged"] == true,
+            unchanged,
+            "{found}"
+        );
+    }
+    run(&all, "revert c:gone --yes; revert c:new --yes").await;
+    assert_eq!(value(&all, "c:gone").await, 1);
+    assert_eq!(ringmaster(&all, &words("get c:new")).await.code, Some(1));
+    assert_eq!(
+        ringmaster(&all, &words("revert c:never --yes")).await.code,
+        Some(4)
+    );
+}
+
+/// A deploy of 600 keys between the writes of other clients. Returns what its undo must leave.
+async fn bad_deploy(cluster: &Cluster) -> Vec<(Value, Value, Value)> {
+    let all = endpoints(cluster);
+    history_has_a_pause(&all).await;
+    change(cluster, "seed", 0..500, Some(json!("good"))).await;
+    let mut expected = export(&all).await;
+    change(cluster, "deploy", 0..300, Some(json!("bad"))).await;
+    change(cluster, "person", [7, 307, 499], Some(json!("by hand"))).await;
+    change(cluster, "deploy", 300..450, None).await;
+    change(cluster, "deploy", 500..650, Some(json!("new"))).await;
+    // it changes nothing, so it hides nothing
+    change(cluster, "cleanup", [310], None).await;
+    // more versions than a page of the preview has
+    for n in 0..20 {
+        change(cluster, "busy", [8, 498], Some(json!(n))).await;
+    }
+    for (key, value, _) in &mut expected {
+        match key.as_str() {
+            Some("c:7" | "c:307" | "c:499") => *value = json!("by hand"),
+            Some("c:8" | "c:498") => *value = json!(19),
+            _ => {}
+        }
+    }
+    expected
+}
+
+#[tokio::test]
+async fn one_printed_command_undoes_a_series_and_spares_other_clients() {
+    let cluster = cluster().await;
+    let (all, expected) = (endpoints(&cluster), bad_deploy(&cluster).await);
+    let listing = succeeds(&all, &words("history --prefix c:")).await;
+    let undone = paste(&cluster, &listing, "--client deploy").await;
+    assert_eq!(undone.code, Some(0), "{undone:?}");
+    for part in [
+        "undo 600 changes by deploy",
+        "skip 2 keys: changed again",
+        "  c:7\n  c:8\n",
+        "restored 448 keys",
+        "deleted 150 keys",
+    ] {
+        assert!(undone.out.contains(part), "{part}: {undone:?}");
+    }
+    assert_eq!(export(&all).await, expected);
+    let again = paste(&cluster, &listing, "--client deploy").await;
+    assert!(
+        again.code == Some(0) && again.out.contains("restored 0 keys"),
+        "{again:?}"
+    );
+    let unknown = ringmaster(
+        &all,
+        &words("revert --prefix c: --series 2020-01-01T00:00:00Z --yes"),
+    )
+    .await;
+    assert!(
+        unknown.code == Some(4) && unknown.err.contains("no change is known at"),
+        "{unknown:?}"
+    );
+}
+
+#[tokio::test]
+async fn one_confirmation_undoes_a_series_in_the_dashboard() {
+    let cluster = cluster().await;
+    let (all, expected) = (endpoints(&cluster), bad_deploy(&cluster).await);
+    let mut console = open(&all);
+    console.wait_for("the cluster", LONG, |screen| is_well(screen, 3));
+    console.press(":history c:\r");
+    console.wait_for("the changes", LONG, |screen| {
+        screen.contains("History of c:…") && screen.contains("series of busy")
+    });
+    console.press(&"j".repeat(45));
+    console.wait_for("the deploy", LONG, |screen| {
+        screen.contains("U undo this series of deploy")
+    });
+    console.press("U");
+    console.wait_for("the plan", LONG, |screen| {
+        screen.contains("apply it") && screen.contains("undo 600 changes by deploy")
+    });
+    console.press("\r");
+    console.wait_for("the report", LONG, |screen| {
+        screen.contains("deleted 150 keys") && screen.contains("Enter close")
+    });
+    assert_eq!(export(&all).await, expected);
+    console.press("qq");
+    quits(&mut console);
+}
+
+#[tokio::test]
+async fn the_series_of_a_deploy_that_paused_are_named_and_undone_in_turn() {
+    let (cluster, all) = lone_node(&[]).await;
+    history_has_a_pause(&all).await;
+    change(&cluster, "seed", ["a", "b", "c"], Some(json!("good"))).await;
+    change(&cluster, "deploy", ["a", "b"], Some(json!("bad"))).await;
+    change(&cluster, "person", ["b"], Some(json!("by hand"))).await;
+    change(&cluster, "deploy", ["b"], Some(json!("worse"))).await;
+    // the preview returns after the pause
+    run(&all, "revert --prefix c: --client deploy").await;
+    change(&cluster, "deploy", ["a", "c"], Some(json!("worst"))).await;
+    let listing = succeeds(&all, &words("history c: --limit 3")).await;
+    let undone = paste(&cluster, &listing, "--client deploy").await;
+    assert!(
+        undone.out.contains("undo 2 changes") && undone.out.contains("restored 2 keys"),
+        "{undone:?}"
+    );
+    let rows = succeeds(&all, &words("history c:b --output=json"))
+        .await
+        .json();
+    let earlier = rows["changes"][0]["at"].as_str().expect("a time");
+    let undone = succeeds(
+        &all,
+        &["revert", "--prefix=c:", "--series", earlier, "--yes"],
+    )
+    .await;
+    assert!(undone.out.contains("restored 2 keys"), "{undone:?}");
+    let values: Vec<Value> = export(&all)
+        .await
+        .into_iter()
+        .map(|entry| entry.1)
+        .collect();
+    assert_eq!(values, ["good", "by hand", "good"]);
+    let time = |text: &Value| {
+        text.as_str()
+            .and_then(|text| text.parse::<jiff::Timestamp>().ok())
+            .expect("a time")
+    };
+    let later = succeeds(&all, &words("history c:c --output=json"))
+        .await
+        .json();
+    let pause = time(&later["changes"][1]["at"]).duration_since(time(&rows["changes"][0]["at"]));
+    assert!(
+        pause.as_secs() >= 9 || undone.err.contains("a later series of it stays"),
+        "{undone:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_series_that_still_runs_is_not_undone() {
+    let (cluster, all) = lone_node(&[]).await;
+    history_has_a_pause(&all).await;
+    change(&cluster, "app", ["k"], Some(json!(0))).await;
+    let writing = async {
+        for n in 1.. {
+            change(&cluster, "app", ["k"], Some(json!(n))).await;
+        }
+    };
+    let undo = words("revert --prefix c: --client app --yes");
+    let ended = tokio::select! {
+        ended = ringmaster(&all, &undo) => ended,
+        () = writing => unreachable!(),
+    };
+    assert!(
+        ended.code == Some(4) && ended.err.contains("still writing"),
+        "{ended:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_time_without_a_zone_has_one_meaning_everywhere_and_a_warning() {
+    let (_cluster, all) = lone_node(&[]).await;
+    let time: jiff::Timestamp = mark(&all).await.parse().expect("a time");
+    let bare = time.strftime("%H:%M:%S").to_string();
+    for (zone, offset) in [("CET-1", "+01:00"), ("EST5", "-05:00"), ("UTC0", "Z")] {
+        for (line, reading) in [
+            ("revert c:mark --incomplete --to", "UTC"),
+            ("revert c:mark --incomplete --before", "UTC"),
+            ("revert c:mark --incomplete --series", "UTC"),
+            ("history c:mark --since", "UTC"),
+            ("history c:mark --until", "UTC"),
+            ("top --at", "UTC"),
+            ("events --since", "an age"),
+        ] {
+            let ended =
+                ringmaster_with(&all, &[words(line), vec![&bare]].concat(), &[("TZ", zone)]).await;
+            let parts = [
+                format!("{bare} is read as {reading}"),
+                format!("write {bare}{offset}"),
+            ];
+            assert!(
+                parts.iter().all(|part| ended.err.contains(part)),
+                "{line} in {zone}: {ended:?}"
+            );
+            let back = time.strftime("back to %Y-%m-%dT%H:%M:%S").to_string();
+            assert!(
+                !line.ends_with("--to") || ended.out.starts_with(&back),
+                "{ended:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_star_is_literal_in_a_delete_that_can_be_repeated() {
+    let (_cluster, all) = lone_node(&[]).await;
+    run(&all, "put *lit 1; put other 1").await;
+    for count in ["1 key", "0 keys"] {
+        let ended = succeeds(&all, &words("del --prefix * --yes")).await;
+        assert!(
+            ended.out.contains(count) && ended.err.contains("not a pattern"),
+            "{ended:?}"
+        );
+    }
+    assert_eq!(
+        succeeds(&all, &words("list --prefix o")).await.out,
+        "other\n"
+    );
+}
+
+#[tokio::test]
+async fn an_incomplete_history_shows_neither_equality_nor_a_total() {
+    let (cluster, all) = lone_node(&[("RINGD_HISTORY_BYTES", "1MiB")]).await;
+    run(
+        &all,
+        "put c:web:a 1; put c:half:a 1; put c:half:b 1; put app:a 1",
+    )
+    .await;
+    let time = mark(&all).await;
+    run(
+        &all,
+        "del c:web:a; del c:half:a; put c:half:b 2; put app:a 2",
+    )
+    .await;
+    for _ in 0..30 {
+        change(&cluster, "busy", ["large"], Some(json!("x".repeat(30_000)))).await;
+    }
+    run(&all, "put c:half:b 3").await;
+    for (prefix, why) in [
+        ("c:web:", "may still differ"),
+        ("app:", "may still differ"),
+        ("c:half:", "at least 1 key"),
+    ] {
+        let line = format!("revert --prefix {prefix} --to {time} --incomplete");
+        let preview = succeeds(&all, &words(&line)).await;
+        let applied = ringmaster(&all, &words(&format!("{line} --yes"))).await;
+        assert_eq!(applied.code, Some(4), "{applied:?}");
+        for ended in [preview, applied] {
+            assert!(
+                ended.err.contains(why) && !ended.err.contains("nothing differs"),
+                "{ended:?}"
+            );
+        }
+    }
+    for line in [
+        "revert --prefix c --to 1s",
+        "revert --prefix c",
+        "history --prefix c",
+    ] {
+        let ended = ringmaster(&all, &words(line)).await;
+        assert!(ended.err.contains("try --prefix c:"), "{ended:?}");
+    }
+    let endless = ringmaster(&all, &words("revert --apply /dev/zero")).await;
+    assert!(
+        endless.code == Some(4) && endless.err.contains("32 MiB"),
+        "{endless:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_purge_can_spare_the_current_values() {
+    let cluster = cluster().await;
+    let all = endpoints(&cluster);
+    run(&all, "put c:password hunter2 --consistency all; put c:password rotated --consistency all; put c:calm 1").await;
+    let plan = succeeds(&all, &words("history --prefix c: --purge")).await;
+    assert!(plan.err.contains("cannot restore them either"), "{plan:?}");
+    let before = export(&all).await;
+    run(&all, "history --prefix c: --purge --keep-current --yes").await;
+    let time = mark(&all).await;
+    run(
+        &all,
+        &format!("del c:password c:calm; revert --prefix c: --to {time} --yes"),
+    )
+    .await;
+    assert_eq!(export(&all).await, before);
+    let shown = succeeds(&all, &words("history c:password --diff"))
+        .await
+        .out;
+    assert!(
+        shown.contains("was purged") && !shown.contains("hunter2"),
+        "{shown}"
+    );
+}
+
+#[tokio::test]
+async fn authors_survive_the_loss_of_their_coordinator() {
+    let mut cluster = cluster().await;
+    // the next member is down, so the one after it has to take them
+    cluster.nodes[1].stop().await;
+    change(&cluster, "deployer", 0..10, Some(json!(1))).await;
+    let journals = cluster.data_dir(2).join("store/history");
+    eventually("node-3 has the authors", GENEROUS, async || {
+        let files = std::fs::read_dir(&journals).expect("listed").flatten();
+        let bytes: Vec<u8> = files
+            .flat_map(|file| std::fs::read(file.path()).unwrap_or_default())
+            .collect();
+        let count = String::from_utf8_lossy(&bytes).matches("deployer").count();
+        holds(count >= 10, count)
+    })
+    .await;
+    cluster.run(1, &[]).await;
+    cluster.agree().await;
+    cluster.nodes[0].kill9();
+    let listing = succeeds(&endpoints(&cluster)[1..], &words("history --prefix c:")).await;
+    assert_eq!(listing.out.matches("deployer").count(), 10, "{listing:?}");
+}
