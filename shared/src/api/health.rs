@@ -292,6 +292,9 @@ pub struct NodeStatus {
     /// Present with `waiting_for`. Absent from 0.3.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_cause: Option<WaitingCause>,
+    /// The code of the reason why it is not admitted, such as `TOO_OLD`. Absent from 0.7.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub join_refusal: Option<String>,
     pub zone: String,
     pub version: String,
     /// Git commit the binary was built from, `unknown` outside a checkout.
@@ -371,6 +374,14 @@ pub enum WaitingCause {
     Stopping,
     /// It is recovering because its clock is far off.
     WrongClock,
+    /// It is joining, and its seeds have yet to admit it or to found a cluster with it.
+    Seed,
+    /// It is on its way into another cluster.
+    Merging,
+    /// It has left the ring, and has handed over all its data.
+    Left,
+    /// It is out of the ring, perhaps with data that no member has.
+    NoMember,
     /// Any other cause, also one that only a later release knows.
     #[serde(other)]
     Other,

@@ -1,6 +1,6 @@
 //! The only code that reads the text of messages.
 //!
-//! Nodes and bundles of 0.3.0 and earlier have some facts only as sentences, which this file converts into the types
+//! Nodes and bundles of earlier releases have some facts only as sentences, which this file converts into the types
 //! that later ones send. Fields always come first. Nodes keep their events across upgrades, so the release of a node
 //! does not show which form an event has.
 
@@ -18,7 +18,7 @@ use ringmaster_shared::{
         ReceivedOrder, RingUpdate,
     },
     id::NodeId,
-    member::{HAS_LEFT, IS_NO_MEMBER, STOPPING_REASON},
+    member::{HAS_LEFT, IS_NO_MEMBER, Lifecycle, STOPPING_REASON},
     topology::ChangeKind,
 };
 
@@ -74,20 +74,21 @@ pub fn details_in_text(event: &Event) -> Option<Details> {
     })
 }
 
-/// `None` while the node waits for nothing.
+/// `None` while the node waits for nothing. Nodes of 0.7.0 and earlier send `other` for most causes.
 pub fn waiting_cause(node: &NodeStatus) -> Option<WaitingCause> {
     let in_text = |text: &str| match text {
         _ if text.starts_with(STOPPING_REASON) => WaitingCause::Stopping,
         _ if text.starts_with("its clock") => WaitingCause::WrongClock,
+        _ if text.starts_with("a seed to answer") => WaitingCause::Seed,
+        _ if text.starts_with("pushing: ") => WaitingCause::Merging,
+        _ if text.starts_with("a seed to say which cluster") => WaitingCause::Merging,
+        _ if HAS_LEFT.iter().any(|words| text.contains(words)) => WaitingCause::Left,
+        IS_NO_MEMBER => WaitingCause::NoMember,
         _ => WaitingCause::Other,
     };
-    node.waiting_cause
-        .or_else(|| node.waiting_for.as_deref().map(in_text))
-}
-
-/// Whether the event records an operator's `refill --accept-loss`.
-pub fn accepts_loss(order: &Event) -> bool {
-    order.message.contains("refill, accepting loss")
+    let given = node.waiting_cause;
+    let given = given.filter(|cause| *cause != WaitingCause::Other);
+    given.or_else(|| node.waiting_for.as_deref().map(in_text))
 }
 
 /// Whether a `CLOCK_SKEW` is only about a generation that quick restarts have raised, as 0.6.0 and earlier report it.
@@ -122,31 +123,6 @@ pub fn with_restart_command(error: String) -> String {
     error.replace(RESTART_ALONE, &command)
 }
 
-/// Whether none of its seeds has answered yet.
-pub fn waits_for_seed(node: &NodeStatus) -> bool {
-    let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
-    waiting_for.starts_with("a seed to answer")
-}
-
-/// Whether it is on its way into another cluster. It then takes no other seed.
-pub fn is_merging(node: &NodeStatus) -> bool {
-    let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
-    ["pushing: ", "a seed to say which cluster to merge into"]
-        .iter()
-        .any(|text| waiting_for.starts_with(text))
-}
-
-/// Whether it has handed over all its data, unlike a node that was removed.
-pub fn has_left(node: &NodeStatus) -> bool {
-    let waiting_for = node.waiting_for.as_deref().unwrap_or_default();
-    HAS_LEFT.iter().any(|text| waiting_for.contains(text))
-}
-
-/// Whether it has left or was removed. It then drains, but not on an order.
-pub fn has_departed(node: &NodeStatus) -> bool {
-    has_left(node) || node.waiting_for.as_deref() == Some(IS_NO_MEMBER)
-}
-
 /// `node-2 and node-3`, if a node's `waiting_for` says that it lacks them for a quorum.
 pub fn awaited_for_quorum(waiting_for: &str) -> Option<&str> {
     Some(waiting_for.split_once("; no quorum for ")?.0)
@@ -161,11 +137,15 @@ pub fn purpose_of_stop(waiting_for: &str) -> Option<&str> {
     })
 }
 
-/// The code, if a node's `waiting_for` ends with the refusal of a seed.
-pub fn join_refusal(waiting_for: &str) -> Option<&str> {
-    let (code, _) = waiting_for.rsplit_once('[')?.1.split_once(']')?;
-    let is_code = code.bytes().all(|b| b.is_ascii_uppercase() || b == b'_');
-    is_code.then_some(code)
+/// The code of the reason why a joining node is not admitted.
+pub fn join_refusal(node: &NodeStatus) -> Option<&str> {
+    let in_text = || {
+        let waiting_for = node.waiting_for.as_deref()?;
+        let (code, _) = waiting_for.rsplit_once('[')?.1.split_once(']')?;
+        let is_code = code.bytes().all(|b| b.is_ascii_uppercase() || b == b'_');
+        (is_code && node.lifecycle == Lifecycle::Joining).then_some(code)
+    };
+    node.join_refusal.as_deref().or_else(in_text)
 }
 
 /// The member for which a problem reports pending hints.

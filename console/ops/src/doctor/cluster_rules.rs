@@ -16,7 +16,6 @@ use super::{
     commands::host_of,
     finding::{Finding, has_code},
     fix::{Fix, Operation},
-    node_rules::join_refusal,
     ring_rules::fork_finding,
 };
 use crate::{
@@ -354,7 +353,10 @@ fn epochs(case: &Case) -> Option<Finding> {
 fn builds(case: &Case) -> Option<Finding> {
     let mut builds: BTreeMap<String, Vec<&NodeId>> = BTreeMap::new();
     // a node that the cluster refuses has a finding of its own
-    for (id, status) in case.answering().filter(|(_, s)| join_refusal(s).is_none()) {
+    for (id, status) in case
+        .answering()
+        .filter(|(_, s)| messages::join_refusal(&s.node).is_none())
+    {
         let build = format!("{} ({})", status.node.version, status.node.commit);
         builds.entry(build).or_default().push(id);
     }

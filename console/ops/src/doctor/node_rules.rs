@@ -89,7 +89,7 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         Severity::Info
     };
     let of = |title| Finding::new(severity, Code::NodeWontJoin, title);
-    if let Some(code) = join_refusal(status) {
+    if let Some(code) = messages::join_refusal(&status.node) {
         let finding = of(format!("{id} is refused by its seed: {code}"))
             .explain("It keeps asking, and serves no requests until the cause is removed.")
             .evidence([format!("waiting for: {waiting}")])
@@ -99,7 +99,7 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
             });
         return Some(finding.since(status.node.start_time));
     }
-    if messages::is_merging(&status.node) {
+    if messages::waiting_cause(&status.node) == Some(WaitingCause::Merging) {
         let finding = of(format!("{id} is merging into another cluster"))
             .explain("It pushes its data there, and then joins. Until then it serves no requests.")
             .evidence([format!("waiting for: {waiting}")])
@@ -169,12 +169,6 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         })
         .steps(found_anew);
     Some(finding.caused_by([id]).since(status.node.start_time))
-}
-
-/// The code with which a seed refuses a joining node.
-pub(super) fn join_refusal(status: &StatusResponse) -> Option<&str> {
-    let waiting_for = status.node.waiting_for.as_deref();
-    messages::join_refusal(waiting_for.filter(|_| status.node.lifecycle == Lifecycle::Joining)?)
 }
 
 fn members_down(case: &Case, found: &mut Vec<Finding>) {
@@ -450,7 +444,9 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
 
 /// A node that an operator has drained.
 fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
-    let is_ordered = !is_progressing(status) && !messages::has_departed(&status.node);
+    let cause = messages::waiting_cause(&status.node);
+    let has_departed = matches!(cause, Some(WaitingCause::Left | WaitingCause::NoMember));
+    let is_ordered = !is_progressing(status) && !has_departed;
     if status.node.lifecycle != Lifecycle::Draining || !is_ordered {
         return None;
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use ringmaster_shared::{
     api::health::StorageStatus,
     api::versions::JournalStatus,
-    event::{Event, EventCode},
+    event::{AdminCommand, Details, Event, EventCode},
     export::{SALVAGE_FILE, SALVAGE_WARNING},
     id::NodeId,
 };
@@ -266,8 +266,10 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
     // one `--accept-loss` may not be enough, so propose the node that has got the fewest
     let decisions = |id: &NodeId| {
         let orders = case.events(EventCode::OrderReceived);
-        orders
-            .filter(|e| e.reporter == *id && messages::accepts_loss(e))
+        let own = orders
+            .filter(|e| e.reporter == *id)
+            .filter_map(messages::details);
+        own.filter(|details| matches!(details, Details::OrderReceived(order) if order.command == AdminCommand::Refill))
             .count()
     };
     let Some((&first, report)) = blocked.iter().min_by_key(|(id, _)| decisions(id)) else {

@@ -15,7 +15,10 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context, bail, ensure};
 use ringmaster_client::Client;
 use ringmaster_shared::{
-    api::{health::StatusResponse, ring::Change},
+    api::{
+        health::{StatusResponse, WaitingCause},
+        ring::Change,
+    },
     id::NodeId,
 };
 use tokio::time::sleep;
@@ -23,7 +26,7 @@ use tokio::time::sleep;
 use self::step::{Nodes, StatefulSet, Step};
 pub use self::{api::Api, step::Wish};
 use crate::{
-    cluster::{messages::has_left, target::set_and_ordinal},
+    cluster::{messages::waiting_cause, target::set_and_ordinal},
     collect::{Collector, Probes, Snapshot, connect},
     operations::{
         change,
@@ -173,7 +176,7 @@ impl Job<'_> {
                 .filter_map(|m| ordinal(&m.id))
                 .collect(),
             working: those(|status| !status.storage.read_only),
-            left: those(|status| has_left(&status.node)),
+            left: those(|status| waiting_cause(&status.node) == Some(WaitingCause::Left)),
             is_changing: views.any(|(_, view)| view.ring.transition.is_some()),
             why_not_all: obstacle(&snapshot, Goal::AllMembers),
             why_not_without: outdated

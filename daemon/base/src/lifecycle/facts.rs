@@ -50,7 +50,7 @@ pub struct Facts {
     /// Why the node stops.
     pub stop_reason: Option<String>,
     /// What the node waits for in its standby or its start.
-    pub waiting_for: Option<String>,
+    pub waiting_for: Option<(WaitingCause, String)>,
 }
 
 impl Facts {
@@ -70,18 +70,27 @@ impl Facts {
             waiting_for: None,
         }
     }
+
+    pub fn wait_for(&mut self, cause: WaitingCause, what: impl Into<Option<String>>) {
+        self.waiting_for = what.into().map(|what| (cause, what));
+    }
 }
 
 pub fn decide(facts: &Facts) -> LifecycleState {
+    let (given, awaited) = facts.waiting_for.clone().unzip();
     let (lifecycle, waiting_for) = match facts.phase {
-        ProcessPhase::Standby => (Lifecycle::Standby, facts.waiting_for.clone()),
+        ProcessPhase::Standby => (Lifecycle::Standby, awaited),
         ProcessPhase::Stopping => (Lifecycle::Draining, facts.stop_reason.clone()),
-        ProcessPhase::Starting => (Lifecycle::Joining, facts.waiting_for.clone()),
+        ProcessPhase::Starting => (Lifecycle::Joining, awaited),
         ProcessPhase::Running => running(facts),
     };
-    let cause = match lifecycle {
-        _ if facts.phase == ProcessPhase::Stopping => WaitingCause::Stopping,
-        Lifecycle::Recovering if !facts.needs_refill => WaitingCause::WrongClock,
+    let has_departed = facts.place == RingPlace::Departed && facts.broken.is_none();
+    let cause = match facts.phase {
+        ProcessPhase::Stopping => WaitingCause::Stopping,
+        ProcessPhase::Starting => given.unwrap_or(WaitingCause::Other),
+        ProcessPhase::Running if has_departed && facts.lingers => WaitingCause::Left,
+        ProcessPhase::Running if has_departed => WaitingCause::NoMember,
+        _ if lifecycle == Lifecycle::Recovering && !facts.needs_refill => WaitingCause::WrongClock,
         _ => WaitingCause::Other,
     };
     LifecycleState {
@@ -154,7 +163,7 @@ fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
         let wait = format!("its clock to be corrected: {wrong}");
         return (Lifecycle::Recovering, Some(wait));
     }
-    if let Some(members) = &facts.waiting_for {
+    if let Some((_, members)) = &facts.waiting_for {
         return (Lifecycle::Joining, Some(members.clone()));
     }
     (Lifecycle::Serving, None)
@@ -203,7 +212,9 @@ mod tests {
                 Lifecycle::Recovering,
             ),
             (
-                edit(&settled, |f| f.waiting_for = Some("b".into())),
+                edit(&settled, |f| {
+                    f.wait_for(WaitingCause::Other, "b".to_owned());
+                }),
                 Lifecycle::Joining,
             ),
             (
@@ -231,6 +242,13 @@ mod tests {
         assert_eq!(decide(&wiped).cause, WaitingCause::Other);
         assert_eq!(decide(&drained).cause, WaitingCause::Other);
         assert_eq!(decide(&stopping).cause, WaitingCause::Stopping);
+        let mut facts = Facts::at(ProcessPhase::Starting);
+        facts.wait_for(WaitingCause::Seed, "a seed".to_owned());
+        assert_eq!(decide(&facts).cause, WaitingCause::Seed);
+        (facts.phase, facts.place) = (ProcessPhase::Running, RingPlace::Departed);
+        assert_eq!(decide(&facts).cause, WaitingCause::NoMember);
+        facts.lingers = true;
+        assert_eq!(decide(&facts).cause, WaitingCause::Left);
     }
 
     #[test]

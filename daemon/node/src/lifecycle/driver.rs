@@ -6,7 +6,7 @@ use std::{convert::Infallible, future::pending, time::Duration};
 
 use parking_lot::Mutex;
 use ringd_base::{failure::Failure, time};
-use ringmaster_shared::{event::EventCode, member::STOPPING_REASON};
+use ringmaster_shared::{api::health::WaitingCause, event::EventCode, member::STOPPING_REASON};
 use tokio::{sync::watch, time::sleep};
 
 use super::{
@@ -265,8 +265,14 @@ async fn wait_out(node: &Node, ticket: &StandbyTicket) -> bool {
 }
 
 fn show_waiting(node: &Node, what: String) {
-    if node.control.facts().waiting_for.as_ref() != Some(&what) {
+    if node
+        .control
+        .facts()
+        .waiting_for
+        .is_none_or(|(_, shown)| shown != what)
+    {
         tracing::info!("waiting for {what}");
-        node.control.update(|facts| facts.waiting_for = Some(what));
+        node.control
+            .update(|facts| facts.wait_for(WaitingCause::Other, what));
     }
 }

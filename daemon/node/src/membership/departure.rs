@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
-use ringmaster_shared::{event::EventCode, topology::Topology};
+use ringmaster_shared::{api::health::WaitingCause, event::EventCode, topology::Topology};
 
 use super::exit_reasons::{REJOIN, REJOIN_AFTER_LEAVE, sentence};
 use crate::{Node, SharedNode, lifecycle::state::Order, stage::Running};
@@ -34,7 +34,12 @@ pub(crate) async fn wait<T>(node: &Node, departure: &Departure) -> T {
     };
     let why = format!("{}; {rejoin}", sentence(id, departure));
     let waits = format!("an operator: {why}");
-    node.control.update(|facts| facts.waiting_for = Some(waits));
+    let cause = if departure.as_asked {
+        WaitingCause::Left
+    } else {
+        WaitingCause::NoMember
+    };
+    node.control.update(|facts| facts.wait_for(cause, waits));
     node.warn(EventCode::MemberLeft, why);
     std::future::pending().await
 }

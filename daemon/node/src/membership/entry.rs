@@ -11,6 +11,7 @@ use ringd_base::{
 use ringd_gossip::claim;
 use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
+    api::health::WaitingCause,
     event::EventCode,
     export::SALVAGE_WARNING,
     id::Generation,
@@ -115,7 +116,8 @@ pub async fn join(
     through: &[String],
 ) -> Result<Entered, Failure> {
     let waits = format!("a seed to answer: {}", through.join(", "));
-    node.control.update(|facts| facts.waiting_for = Some(waits));
+    node.control
+        .update(|facts| facts.wait_for(WaitingCause::Seed, waits));
     let welcome = if node.identity.cluster_id().is_some() {
         let welcome = seeds::join_through(node, &opened.peers, through, WaitMode::Waits).await;
         welcome.map_err(|refused| refused.failure(node))?

@@ -141,11 +141,17 @@ impl JoinRefusal {
         reason.ends_with("[ID_IN_USE]")
     }
 
+    /// The code of the last refusal among these reasons of seeds.
+    pub fn code_in(reasons: &str) -> Option<&str> {
+        let (code, _) = reasons.rsplit_once('[')?.1.split_once(']')?;
+        let is_code = code.bytes().all(|b| b.is_ascii_uppercase() || b == b'_');
+        is_code.then_some(code)
+    }
+
     #[cfg(test)]
     fn code(&self) -> String {
         let text = self.to_string();
-        let (_, code) = text.rsplit_once(" [").expect("a code");
-        code.trim_end_matches(']').to_owned()
+        Self::code_in(&text).expect("a code").to_owned()
     }
 
     /// What the operator does about it, for the runbook.

@@ -26,7 +26,9 @@ use ringd_base::{
 };
 use ringd_rpc::names;
 use ringd_storage::{StorageError, Store};
-use ringmaster_shared::{event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT};
+use ringmaster_shared::{
+    api::health::WaitingCause, event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT,
+};
 use tokio::time::{Instant, sleep};
 
 pub use self::paths::check_paths;
@@ -61,7 +63,8 @@ pub async fn ask_about_merge(
             "resuming the requested merge into the cluster of {seeds}; asking which one it is"
         );
         let waits = format!("a seed to say which cluster to merge into: {seeds}");
-        node.control.update(|facts| facts.waiting_for = Some(waits));
+        node.control
+            .update(|facts| facts.wait_for(WaitingCause::Merging, waits));
         Trigger::Order
     } else {
         Trigger::Flag

@@ -11,7 +11,9 @@ use ringd_rpc::{
     frames::{MemberState, RefusalCode, Request, Response},
     peers::{PeerError, Peers},
 };
-use ringmaster_shared::{event::EventCode, id::ClusterId, topology::Topology};
+use ringmaster_shared::{
+    api::health::WaitingCause, event::EventCode, id::ClusterId, topology::Topology,
+};
 
 use crate::{
     SharedNode,
@@ -264,7 +266,7 @@ impl WaitReporter {
     pub fn report(&mut self, node: &SharedNode, waits: &str) {
         let waits = waits.to_owned();
         node.control.update(|facts| {
-            facts.waiting_for = Some(waits.clone());
+            facts.wait_for(WaitingCause::Seed, waits.clone());
         });
         if !self.is_due(&waits) {
             return;

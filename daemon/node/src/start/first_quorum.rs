@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ringd_base::lifecycle::Control;
 use ringd_gossip::Members;
+use ringmaster_shared::api::health::WaitingCause;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -19,7 +20,8 @@ use crate::{
 pub fn spawn(node: &SharedNode, running: &Running) {
     let members = running.gossip.watch();
     let missing = node.views().quorum.awaited();
-    node.control.update(|facts| facts.waiting_for = missing);
+    node.control
+        .update(|facts| facts.wait_for(WaitingCause::Other, missing));
     driver::notify(node, Input::Started);
     let shared = node.clone();
     node.spawn_worker("first_quorum", async move {
@@ -33,7 +35,9 @@ async fn find(
     mut members: watch::Receiver<Members>,
     missing: impl Fn() -> Option<String>,
 ) {
-    let waits_for = |missing| control.update(|facts| facts.waiting_for = missing);
+    let waits_for = |missing: Option<String>| {
+        control.update(|facts| facts.wait_for(WaitingCause::Other, missing));
+    };
     let found = async {
         while let Some(names) = missing() {
             waits_for(Some(names));

@@ -10,6 +10,7 @@ use ringd_replication::{
 };
 use ringd_storage::{Contents, Store, StoreConfig, salvage::Fallback};
 use ringmaster_shared::{
+    api::health::WaitingCause,
     event::EventCode,
     key::{Key, PARTITION_COUNT_DEFAULT},
 };
@@ -46,7 +47,7 @@ pub(crate) async fn isolated_store(node: &SharedNode) -> Result<Store, Failure> 
     }
     let starting = "the store to open".to_owned();
     node.control
-        .update(|facts| facts.waiting_for = Some(starting));
+        .update(|facts| facts.wait_for(WaitingCause::Other, starting));
     let store = open_store(node).await?;
     node.enter(Stage::Isolated(store.clone()));
     Ok(store)

@@ -22,7 +22,7 @@ use ringmaster_shared::{
             ClusterStatus, ConfigFileStatus, Container, CopyProgress, FailedRequests, GossipHealth,
             NodeStatus, PathFault, Pauses, ProcessInfo, RedisQueues, RedisRefusal,
             ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus, UnreachedMember,
-            Usage,
+            Usage, WaitingCause,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::{CleanRestartStatus, ProcedureStatus},
@@ -38,6 +38,7 @@ use ringmaster_shared::{
 use crate::{
     Build,
     access::AccessSnapshot,
+    membership::join_refusal::JoinRefusal,
     status::{
         health::{HealthInput, QuorumSummary, available, findings, history::HealthHistory},
         paths::FailedPath,
@@ -309,12 +310,15 @@ pub(super) fn unreached(
 fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -> NodeStatus {
     let waits = look.lifecycle.waiting_for.clone();
     let waiting_for = waits.or_else(|| quorum.awaited());
+    let reasons = look.lifecycle.waiting_for.as_deref();
+    let reasons = reasons.filter(|_| look.lifecycle.cause == WaitingCause::Seed);
     let uptime = look.now.as_second() - facts.start_time.as_second();
     NodeStatus {
         id: facts.id.clone(),
         address: facts.address.clone(),
         status: MemberStatus::Alive,
         lifecycle: look.lifecycle.lifecycle,
+        join_refusal: reasons.and_then(JoinRefusal::code_in).map(str::to_owned),
         waiting_cause: waiting_for.is_some().then_some(look.lifecycle.cause),
         waiting_for,
         zone: facts.zone.clone(),

@@ -163,6 +163,23 @@ fn the_cause_of_a_wait_overrides_its_text() {
 }
 
 #[test]
+fn the_causes_that_released_nodes_send_as_other_are_read_from_their_text() {
+    let status = fixture::healthy().cluster.status.expect("a status");
+    let mut node = status.value.node;
+    node.waiting_cause = Some(WaitingCause::Other);
+    for (text, cause) in [
+        ("a seed to answer: b:8081", WaitingCause::Seed),
+        ("pushing: 7 of about 9 records", WaitingCause::Merging),
+        (HAS_LEFT[0], WaitingCause::Left),
+        (IS_NO_MEMBER, WaitingCause::NoMember),
+        ("the store to open", WaitingCause::Other),
+    ] {
+        node.waiting_for = Some(text.to_owned());
+        assert_eq!(waiting_cause(&node), Some(cause), "{text}");
+    }
+}
+
+#[test]
 fn a_refusal_to_move_gets_the_node_and_its_endpoint_in_its_command() {
     let refusal = "[::1]:8081: b keeps running: its address would change; restart it alone first";
     assert_eq!(

@@ -9,7 +9,7 @@ use ringmaster_client::{
 use ringmaster_shared::{
     api::{
         admin::{AdoptOrder, OrderResponse, StartOrder},
-        health::StatusResponse,
+        health::{StatusResponse, WaitingCause},
     },
     id::Generation,
     member::Lifecycle,
@@ -20,7 +20,7 @@ use super::Step;
 use crate::{
     cluster::{
         Target,
-        messages::{waits_for_seed, with_restart_command},
+        messages::{waiting_cause, with_restart_command},
         split::has_records,
         state::describe_state,
     },
@@ -147,7 +147,9 @@ async fn takes_seeds(client: &Client, order: &MergeOrder, step: &Step) -> bool {
     let node = client.node(&step.endpoint);
     // a join would set its keys aside instead of merging them
     let waits = |own: StatusResponse| {
-        waits_for_seed(&own.node) && own.cluster.cluster_id.is_empty() && !has_records(&own)
+        waiting_cause(&own.node) == Some(WaitingCause::Seed)
+            && own.cluster.cluster_id.is_empty()
+            && !has_records(&own)
     };
     node.status().await.is_ok_and(waits) && node.order(&start).await.is_ok()
 }

@@ -231,7 +231,7 @@ mod tests {
             why.contains("handed over when this node was removed"),
             "{why}"
         );
-        let shown = node.control.facts().waiting_for.unwrap_or_default();
+        let (_, shown) = node.control.facts().waiting_for.expect("it waits");
         assert!(shown.contains("0 of 1 done, 0 not found there"), "{shown}");
     }
 

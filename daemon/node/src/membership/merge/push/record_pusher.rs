@@ -20,6 +20,7 @@ use ringd_rpc::{
     peers::{AddressBook, Class, PeerError, Peers},
 };
 use ringmaster_shared::{
+    api::health::WaitingCause,
     clock::Hlc,
     id::NodeId,
     key::Key,
@@ -373,7 +374,8 @@ impl RecordPusher {
         if due {
             tracing::info!("{text}");
         }
-        node.control.update(|facts| facts.waiting_for = Some(text));
+        node.control
+            .update(|facts| facts.wait_for(WaitingCause::Merging, text));
     }
 }
 
