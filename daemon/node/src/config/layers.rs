@@ -171,7 +171,8 @@ impl Layers {
             let rivals = if is_seeds { &SEEDS[..] } else { &[key] };
             let mut stronger = self.sources[..FILE].iter();
             let stronger = stronger.find(|layer| rivals.iter().any(|key| layer.contains_key(*key)));
-            let is_edited = value(&now) != value(&file.layer);
+            let default = || Some(comparable(setting, setting.default?.to_owned()));
+            let is_edited = value(&now).or_else(default) != value(&file.layer).or_else(default);
             match stronger {
                 None if is_edited => status.changed.push(key.to_owned()),
                 // a seed is often given by hand, for one start
@@ -292,6 +293,20 @@ mod tests {
 
     fn text(layers: &Layers, key: &str) -> String {
         layers.required(key, |t| Ok(t.to_owned())).expect("present")
+    }
+
+    #[test]
+    fn spelling_out_a_default_changes_no_setting() {
+        let mut file = tempfile::NamedTempFile::new().expect("temp file");
+        let path = file.path().display().to_string();
+        let layers = Layers::load([].into(), &environment(&[]), Some(&path)).expect("readable");
+        for setting in SETTINGS.iter().filter(|setting| setting.key != "zone") {
+            if let Some(default) = setting.default {
+                writeln!(file, "{} = '{default}'", setting.key).expect("written");
+            }
+        }
+        writeln!(file, "zone = 'b'").expect("written");
+        assert_eq!(layers.file_status().expect("a file").changed, ["zone"]);
     }
 
     #[test]
