@@ -133,3 +133,22 @@ async fn the_operator_gets_in_and_sees_who_holds_the_connections() {
         succeeds(&all, &line.split(' ').collect::<Vec<_>>()).await;
     }
 }
+
+/// Behind a TCP balancer, all of them have one address.
+#[tokio::test]
+async fn redis_clients_that_hold_the_connections_are_listed_by_their_names() {
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.set_env("RINGD_LIMITS_CONNECTIONS", "16");
+    cluster.form(1).await;
+    let mut leaked = Vec::new();
+    loop {
+        let mut client = cluster.redis(0).await;
+        if client.call("PING").await.text() != Some("PONG") {
+            break;
+        }
+        client.call("CLIENT SETNAME shop").await;
+        leaked.push(client);
+    }
+    let doctor = ringmaster(&endpoints(&cluster), &["doctor"]).await.out;
+    assert!(doctor.contains("by 127.0.0.1 (shop)"), "{doctor}");
+}

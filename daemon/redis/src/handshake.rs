@@ -17,6 +17,9 @@ use crate::{
 /// The release whose replies the commands follow. Libraries choose their commands by it.
 pub const REDIS_VERSION: &str = "7.0.0";
 
+/// The name of a client that has named neither itself nor its library.
+pub const UNNAMED: &str = "redis";
+
 /// What `INFO` reports of the node.
 pub struct Identity {
     pub node_id: String,
@@ -74,7 +77,7 @@ impl Handshake {
         let given = [&self.name, &self.library]
             .into_iter()
             .find(|name| !name.is_empty());
-        given.map_or("redis", String::as_str)
+        given.map_or(UNNAMED, String::as_str)
     }
 
     pub fn hello(&mut self, mut arguments: &[Bytes], login: &mut impl Login) -> Result<Reply> {

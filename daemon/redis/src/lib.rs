@@ -29,7 +29,7 @@ mod transaction;
 pub use self::{
     decoder::Decoder,
     error::Refusal,
-    handshake::Identity,
+    handshake::{Identity, UNNAMED},
     keyspace::Abilities,
     pipeline::{Following, PIPELINE_BYTES_MAX, PIPELINE_COMMANDS_MAX, Pipeline, next_runs},
     program::{Access, Job, Plan, Program, Rename},

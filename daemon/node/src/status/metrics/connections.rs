@@ -8,11 +8,10 @@ use parking_lot::Mutex;
 const FULL_MS: u64 = 30_000;
 const HOLDERS_NAMED: usize = 3;
 
-/// As far as the first request of a connection shows.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Holder {
     pub address: IpAddr,
-    /// `Redis`, or the first product in `User-Agent`.
+    /// The first product in the first `User-Agent`. For a Redis client its name, that of its token, or `Redis`.
     pub program: String,
 }
 
@@ -27,12 +26,18 @@ struct State {
 pub struct Connections(Arc<Mutex<State>>);
 
 /// Counts one connection until it is dropped.
-pub struct Held(Arc<Mutex<State>>, Holder);
+pub struct Held {
+    state: Arc<Mutex<State>>,
+    holder: Mutex<Holder>,
+}
 
 impl Connections {
     pub fn hold(&self, holder: Holder) -> Held {
-        *self.0.lock().open.entry(holder.clone()).or_default() += 1;
-        Held(self.0.clone(), holder)
+        self.0.lock().add(holder.clone());
+        Held {
+            state: self.0.clone(),
+            holder: Mutex::new(holder),
+        }
     }
 
     pub fn record_full(&self, now_ms: u64, limit: usize) {
@@ -68,13 +73,31 @@ impl Connections {
     }
 }
 
+impl State {
+    fn add(&mut self, holder: Holder) {
+        *self.open.entry(holder).or_default() += 1;
+    }
+
+    fn remove(&mut self, holder: &Holder) {
+        match self.open.get_mut(holder) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(self.open.remove(holder)),
+        }
+    }
+}
+
+impl Held {
+    /// Counts the connection for another holder.
+    pub fn transfer(&self, new: Holder) {
+        let mut state = self.state.lock();
+        state.remove(&std::mem::replace(&mut self.holder.lock(), new.clone()));
+        state.add(new);
+    }
+}
+
 impl Drop for Held {
     fn drop(&mut self) {
-        let open = &mut self.0.lock().open;
-        match open.get_mut(&self.1) {
-            Some(count @ 2..) => *count -= 1,
-            _ => drop(open.remove(&self.1)),
-        }
+        self.state.lock().remove(self.holder.get_mut());
     }
 }
 
@@ -98,6 +121,10 @@ mod tests {
         connections.record_full(1_000, 3);
         let named = "3 of 3 client connections are in use: 2 by 10.0.0.7 (Redis), 1 by 10.0.0.8";
         assert_eq!(connections.describe_if_full(2_000).as_deref(), Some(named));
+        let (address, program) = ([10, 0, 0, 8].into(), "shop".to_owned());
+        open[0].transfer(Holder { address, program });
+        let renamed = format!("{named} (shop)");
+        assert_eq!(connections.describe_if_full(2_000), Some(renamed));
         assert_eq!(connections.describe_if_full(1_000 + FULL_MS), None);
         open.pop();
         assert_eq!(connections.describe_if_full(2_000), None);

@@ -12,9 +12,11 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use ringd_node::status::metrics::connections::Holder;
 use ringd_node::{lifecycle::hold::Pass, redis::scripts};
-use ringd_redis::{Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, Work};
+use ringd_redis::{
+    Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, UNNAMED, Work,
+};
 use ringd_rpc::tls::Tls;
-use ringmaster_shared::{clock::Now, error::ErrorCode, member::Lifecycle};
+use ringmaster_shared::{api::limits::agent_name, clock::Now, error::ErrorCode, member::Lifecycle};
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
@@ -155,6 +157,9 @@ impl<'a, 'p> Connection<'a, 'p> {
                 .handle(&words, &mut self.credentials, self.api.abilities());
         drop(words);
         self.take_slot()?;
+        if matches!(name, "AUTH" | "CLIENT" | "HELLO") {
+            self.slot.rename_client(self.holder());
+        }
         let work = match action {
             Action::Quit => return Err(Reply::OK.into()),
             Action::Work(work) => work,
@@ -353,13 +358,22 @@ impl<'a, 'p> Connection<'a, 'p> {
             .await
     }
 
+    fn holder(&self) -> Holder {
+        let client = recording::client(&self.credentials, &self.session);
+        let program = match (client.agent, client.token) {
+            (UNNAMED, "") => "Redis",
+            (UNNAMED, token) => token,
+            (name, _) => agent_name(name.as_bytes()),
+        };
+        Holder {
+            address: client.address,
+            program: program.to_owned(),
+        }
+    }
+
     /// Until it has logged in, a client keeps no other one out.
     fn take_slot(&self) -> ApiResult<()> {
-        let holder = || Holder {
-            address: self.credentials.client.from.ip().to_canonical(),
-            program: "Redis".to_owned(),
-        };
-        if self.credentials.is_logged_in() && !self.slot.admit_client(holder) {
+        if self.credentials.is_logged_in() && !self.slot.admit_client(|| self.holder()) {
             self.slot.count_refusal();
             return Err(busy("all client connections of this node are in use"));
         }

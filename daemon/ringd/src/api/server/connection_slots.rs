@@ -133,6 +133,13 @@ impl ConnectionSlot {
         true
     }
 
+    /// For a client that has named itself after its first request.
+    pub fn rename_client(&self, holder: Holder) {
+        if let Some(held) = self.client.get() {
+            held.transfer(holder);
+        }
+    }
+
     pub fn is_client(&self) -> bool {
         self.client.get().is_some()
     }
