@@ -22,3 +22,4 @@ mod same_directory;
 mod settings_table;
 mod signals;
 mod slow_clients;
+mod start_risks;

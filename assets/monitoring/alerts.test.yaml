@@ -313,6 +313,22 @@ tests:
       - eval_time: 7m
         alertname: RingdTokenExpires
 
+  - name: a config file with a typo, and one that is corrected at once
+    interval: 1m
+    input_series:
+      - series: 'ringd_next_start_unsafe{job="ringd", instance="a"}'
+        values: '1x10'
+      - series: 'ringd_next_start_unsafe{job="ringd", instance="b"}'
+        values: '0x4 1 1 0x4'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RingdNextStartUnsafe
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringd, instance: a}
+            exp_annotations:
+              summary: a would not start correctly with the files on its disk
+              runbook: runbook.md#a-node-would-not-start-again
+
   - name: an upgrade that was interrupted
     interval: 4m
     input_series:

@@ -172,6 +172,15 @@ groups:
           summary: "the token {{ $labels.token }} of {{ $labels.job }} is valid until {{ $value | humanizeTimestamp }}"
           runbook: access.md#replace-certificates-and-tokens
 
+      # The node still serves, so nothing else shows this before its machine reboots.
+      - alert: RingdNextStartUnsafe
+        expr: ringd_next_start_unsafe > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} would not start correctly with the files on its disk"
+          runbook: runbook.md#a-node-would-not-start-again
+
       # A rolling upgrade takes minutes; one that was interrupted stays as it is.
       - alert: RingdBuildsDiffer
         expr: count by (job) (count by (job, version, commit) (ringd_build_info)) > 1

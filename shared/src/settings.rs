@@ -6,6 +6,9 @@ use TakesEffect::{Alone, AnyRestart, ColdStart, Founding, WithData};
 /// The container image sets this variable to 1.
 pub const IN_IMAGE: &str = "RINGD_IN_IMAGE";
 
+/// The settings that name seeds. They are one list, which only a start uses.
+pub const SEEDS: [&str; 2] = ["seed_node", "seed_nodes"];
+
 /// When a change of a setting takes effect. A cold start applies every change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TakesEffect {

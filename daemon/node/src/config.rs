@@ -183,7 +183,10 @@ impl Config {
             return Some(status);
         }
         match self.reloaded() {
-            Err(failure) => status.error = Some(failure.to_string()),
+            Err(failure) => {
+                status.error = Some(failure.to_string());
+                status.absent = matches!(self.file()?.path.try_exists(), Ok(false));
+            }
             // by its place, because a relative path may lead to two
             Ok(next) => {
                 status.changed.retain(|key| key != "data_dir");
@@ -201,7 +204,9 @@ impl Config {
 
     /// What a new process of this version would read.
     pub fn reloaded(&self) -> Result<Self, Failure> {
-        Self::resolve(&self.layers.reloaded()?)
+        let layers = self.layers.reloaded()?;
+        LogConfig::resolve(&layers)?;
+        Self::resolve(&layers)
     }
 
     pub fn resolve(layers: &Layers) -> Result<Self, Failure> {

@@ -319,7 +319,7 @@ impl Node {
                 .chain(warnings::all(&self.config).iter().cloned())
                 .chain(self.restarted.failure.clone())
                 .collect(),
-            config_file: self.config.file_status(),
+            config_file: inspect::config_file(self),
             data_dir: Some(self.start.data_dir.clone()),
             access: self.access.snapshot(&self.config),
             uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),

@@ -17,6 +17,7 @@ use crate::{
     id::{Epoch, Generation, NodeId},
     member::{Lifecycle, MemberStatus},
     quorum::{ClusterHealth, PartitionCounts},
+    settings::{self, TakesEffect},
 };
 
 /// The node, its storage, its replication, and its view of the cluster.
@@ -273,9 +274,44 @@ pub struct ConfigFileStatus {
     pub changed: Vec<String>,
     /// Keys whose value in the file has no effect, because a flag or variable gives another.
     pub overridden: Vec<String>,
-    /// Why the running version cannot read the file any more.
+    /// Why the running version could not start with the file any more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// The file does not exist, which is also the `error`. Absent from 0.7.0 and earlier.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub absent: bool,
+}
+
+/// Why the next start of a node with its config file would do harm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartRisk {
+    /// The process would exit.
+    Invalid,
+    /// It would be another node, or in another cluster.
+    OtherIdentity,
+    /// It would lack the writes that go to its present data directory.
+    OtherDirectory,
+}
+
+impl ConfigFileStatus {
+    /// Whether one of the changed settings takes effect in this way.
+    pub fn has_change(&self, way: TakesEffect) -> bool {
+        let mut changed = self.changed.iter().filter_map(|key| settings::find(key));
+        changed.any(|setting| setting.takes_effect == way)
+    }
+
+    /// Correct procedures cause none: a script may delete its temporary file, a new binary may know further settings,
+    /// and a data directory moves during a standby.
+    pub fn start_risk(&self, node: &NodeStatus) -> Option<StartRisk> {
+        if self.error.is_some() {
+            (!self.absent && !node.program_replaced).then_some(StartRisk::Invalid)
+        } else if self.has_change(TakesEffect::ColdStart) {
+            Some(StartRisk::OtherIdentity)
+        } else {
+            (self.has_change(TakesEffect::WithData) && node.lifecycle != Lifecycle::Standby)
+                .then_some(StartRisk::OtherDirectory)
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]

@@ -9,7 +9,7 @@ mod tests;
 
 use ringmaster_shared::{
     api::{
-        health::{NodeStatus, Problem, ProblemCode, WaitingCause},
+        health::{ConfigFileStatus, NodeStatus, Problem, ProblemCode, WaitingCause},
         keys::KeyOperation,
         procedure::ProcedureKind,
     },
@@ -89,6 +89,15 @@ pub fn waiting_cause(node: &NodeStatus) -> Option<WaitingCause> {
     let given = node.waiting_cause;
     let given = given.filter(|cause| *cause != WaitingCause::Other);
     given.or_else(|| node.waiting_for.as_deref().map(in_text))
+}
+
+/// With `absent`, which nodes of 0.7.0 report only in the text of the error.
+pub fn config_file(node: &NodeStatus) -> Option<ConfigFileStatus> {
+    let mut file = *node.config_file.clone()?;
+    let in_text =
+        |error: &String| error.starts_with("config file ") && error.ends_with(": no such file");
+    file.absent |= file.error.iter().any(in_text);
+    Some(file)
 }
 
 /// Whether a `CLOCK_SKEW` is only about a generation that quick restarts have raised, as 0.6.0 and earlier report it.

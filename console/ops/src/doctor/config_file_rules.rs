@@ -1,93 +1,107 @@
 //! Nodes whose running settings are not those of their config file.
+//!
+//! A change that is only prepared is a note. One that would do harm at the next start is a warning.
 
 use std::collections::BTreeMap;
 
 use ringmaster_shared::{
-    api::health::ConfigFileStatus,
-    event::Severity,
+    api::health::{ConfigFileStatus, NodeStatus, StartRisk},
     id::NodeId,
-    settings::{self, TakesEffect},
+    member::Lifecycle,
+    settings::{SEEDS, TakesEffect},
 };
 
 use super::{
-    case::Case,
+    case::{Case, names_of},
     code::Code,
     finding::Finding,
-    fix::{Fix, Operation},
+    fix::Operation,
 };
-use crate::format::names;
+use crate::{cluster::messages, format::names};
 
 /// A smaller ring has no quorum without a member, so it has no rolling restart.
 const ROLLING_MEMBERS_MIN: usize = 3;
 
 /// Some nodes, each with its file.
-type Files<'a> = Vec<(&'a NodeId, &'a ConfigFileStatus)>;
+type Files<'a> = Vec<(&'a NodeId, ConfigFileStatus)>;
+
+/// How the config file of a node differs from its running settings.
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Risky(StartRisk),
+    Absent,
+    /// Only the running binary is known to refuse it.
+    ForNewBinary,
+    /// The end of the standby applies it.
+    ChangedInStandby,
+    Changed,
+}
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    let files = |is_affected: fn(&ConfigFileStatus) -> bool| -> Option<Files> {
-        let all = case.answering();
-        let all = all.filter_map(|(id, status)| Some((id, status.node.config_file.as_deref()?)));
-        let affected: Files = all.filter(|(_, file)| is_affected(file)).collect();
-        (!affected.is_empty()).then_some(affected)
-    };
-    found.extend(files(|file| file.error.is_some()).map(|files| unreadable(&files)));
-    found.extend(
-        files(|file| !file.changed.is_empty() && file.error.is_none())
-            .map(|files| changed(case, &files)),
-    );
-    found.extend(files(|file| !file.overridden.is_empty()).map(|files| overridden(&files)));
+    let mut groups: Vec<(State, Files)> = Vec::new();
+    let mut overrides = Files::new();
+    for (id, status) in case.answering() {
+        let Some(mut file) = messages::config_file(&status.node) else {
+            continue;
+        };
+        // only a start needs seeds, and every start reads them
+        file.changed.retain(|key| !SEEDS.contains(&key.as_str()));
+        overrides.extend((!file.overridden.is_empty()).then(|| (id, file.clone())));
+        let Some(state) = state_of(&status.node, &file) else {
+            continue;
+        };
+        match groups.iter_mut().find(|(known, _)| *known == state) {
+            Some((_, files)) => files.push((id, file)),
+            None => groups.push((state, vec![(id, file)])),
+        }
+    }
+    let findings = groups.iter();
+    found.extend(findings.map(|(state, files)| finding(case, *state, files)));
+    found.extend((!overrides.is_empty()).then(|| overridden(&overrides)));
 }
 
-fn nodes_of(files: &Files) -> String {
-    names(&files.iter().map(|(id, _)| *id).collect::<Vec<_>>())
+fn state_of(node: &NodeStatus, file: &ConfigFileStatus) -> Option<State> {
+    Some(match file.start_risk(node) {
+        Some(risk) => State::Risky(risk),
+        None if file.absent => State::Absent,
+        None if file.error.is_some() => State::ForNewBinary,
+        None if file.changed.is_empty() => return None,
+        None if node.lifecycle == Lifecycle::Standby => State::ChangedInStandby,
+        None => State::Changed,
+    })
 }
 
-/// One line for each list of keys, with the nodes that report it.
-fn keys_by_node(files: &Files, keys: fn(&ConfigFileStatus) -> &Vec<String>) -> Vec<String> {
+/// One line for each text, with the nodes that report it.
+fn by_node(files: &Files, text: fn(&ConfigFileStatus) -> String) -> Vec<String> {
     let mut nodes: BTreeMap<String, Vec<&NodeId>> = BTreeMap::new();
     for (id, file) in files {
-        nodes.entry(keys(file).join(", ")).or_default().push(id);
+        nodes.entry(text(file)).or_default().push(id);
     }
     let lines = nodes.iter();
     lines
-        .map(|(keys, ids)| format!("{}: {keys}", names(ids)))
+        .map(|(text, ids)| format!("{}: {text}", names(ids)))
         .collect()
 }
 
-fn unreadable(files: &Files) -> Finding {
-    let title = format!(
-        "The config file of {} is invalid or unreadable",
-        nodes_of(files)
-    );
-    let errors = files
-        .iter()
-        .filter_map(|(id, file)| Some(format!("{id}: {}", file.error.as_ref()?)));
-    Finding::info(Code::SettingsNotApplied, title)
-        .explain(
-            "The node runs with the settings that it read at its start. Its next start fails, \
-             unless that is with a newer binary which knows these settings.",
-        )
-        .evidence(errors)
-        .advise("Correct the file, and test it with `ringd --check`.")
-}
-
-fn changed(case: &Case, files: &Files) -> Finding {
-    let needs = |file: &ConfigFileStatus, rule| {
-        let mut changed = file.changed.iter().filter_map(|key| settings::find(key));
-        changed.any(|setting| setting.takes_effect == rule)
-    };
-    let any_needs = |rule| files.iter().any(|(_, file)| needs(file, rule));
-    let moves_data = any_needs(TakesEffect::WithData);
-    let severity = if moves_data {
-        Severity::Warning
-    } else {
-        Severity::Info
-    };
-    let title = format!("Changed settings are not applied on {}", nodes_of(files));
-    let finding = Finding::new(severity, Code::SettingsNotApplied, title)
-        .evidence(keys_by_node(files, |file| &file.changed));
-    if moves_data {
-        return finding
+fn finding(case: &Case, state: State, files: &Files) -> Finding {
+    let (code, nodes) = (Code::SettingsNotApplied, names_of(files));
+    let not_applied = format!("Changed settings are not applied on {nodes}");
+    let edited = "The config file was edited after the node had read it.";
+    let finding = match state {
+        State::Risky(StartRisk::Invalid) => {
+            Finding::warning(code, format!("An invalid config file would keep {nodes} from starting again"))
+                .explain("The node runs with the settings that it read at its start. After a reboot it would exit.")
+                .advise("Correct the file, and test it with `ringd --check`. No restart is needed.")
+        }
+        State::Risky(StartRisk::OtherIdentity) => {
+            Finding::warning(code, format!("{nodes} cannot restart with the new node_id or copy of the config file"))
+                .explain("That setting would take the node out of its cluster, also after a reboot.")
+                .advise(
+                    "Set it back. Otherwise stop the node and start it again; with a new node_id, it needs an empty \
+                     data directory, and joins as a new node.",
+                )
+        }
+        State::Risky(StartRisk::OtherDirectory) => Finding::warning(code, not_applied)
             .explain(
                 "The node still writes to its old data directory. After a reboot it would start in \
                  the new one, which may lack these writes.",
@@ -95,16 +109,29 @@ fn changed(case: &Case, files: &Files) -> Finding {
             .advise(
                 "Set data_dir back. To move the data, then take one node at a time: put it into \
                  standby, move its data directory, set data_dir, and start it.",
-            );
-    }
-    let finding = finding.explain("The config file was edited after the node had read it.");
-    if any_needs(TakesEffect::ColdStart) {
-        return finding.advise(
-            "No restart applies a new node_id or copy, because that takes the node out of its \
-             cluster. Set it back. Otherwise stop the node and start it again; with a new node_id, it \
-             needs an empty data directory, and joins as a new node.",
-        );
-    }
+            ),
+        State::Absent => Finding::info(code, format!("The config file of {nodes} is missing"))
+            .explain("The node runs with the settings that it read at its start. It cannot restart without the file.")
+            .advise("Restore the file, unless a script writes it before each start."),
+        State::ForNewBinary => {
+            Finding::info(code, format!("The running binary of {nodes} refuses its config file"))
+                .explain("A new binary is installed, which may know these settings. A restart tests that first.")
+                .advise("Test the file with `ringd --check`, and correct it if that fails.")
+        }
+        State::ChangedInStandby => Finding::info(code, not_applied)
+            .explain(edited)
+            .advise("The end of the standby applies them."),
+        State::Changed => how_to_apply(case, Finding::info(code, not_applied).explain(edited), files),
+    };
+    let difference = |file: &ConfigFileStatus| {
+        let error = file.error.clone();
+        error.unwrap_or_else(|| file.changed.join(", "))
+    };
+    finding.evidence(by_node(files, difference))
+}
+
+fn how_to_apply(case: &Case, finding: Finding, files: &Files) -> Finding {
+    let any_needs = |way| files.iter().any(|(_, file)| file.has_change(way));
     if !any_needs(TakesEffect::AnyRestart)
         && !any_needs(TakesEffect::Alone)
         && any_needs(TakesEffect::Founding)
@@ -118,13 +145,13 @@ fn changed(case: &Case, files: &Files) -> Finding {
     }
     // a wrong address cuts the paths that a rolling restart needs
     let is_advertise =
-        |(_, file): &(_, &ConfigFileStatus)| file.changed.iter().any(|key| key == "advertise");
+        |(_, file): &(_, ConfigFileStatus)| file.changed.iter().any(|key| key == "advertise");
     if !any_needs(TakesEffect::Alone)
         && !files.iter().any(is_advertise)
         && case.cluster.ring_members().count() >= ROLLING_MEMBERS_MIN
     {
         return finding
-            .advise("A rolling restart applies them:")
+            .advise("Once all machines have their settings, a rolling restart applies them:")
             .step(case.run(Operation::RollingRestart));
     }
     let restarts = files
@@ -132,17 +159,17 @@ fn changed(case: &Case, files: &Files) -> Finding {
         .filter(|(id, _)| case.is_in_ring(id))
         .map(|(id, _)| case.run(Operation::Restart((*id).clone())));
     finding
-        .step(Fix::advice("Restart one node at a time:"))
+        .advise("Restart one node at a time:")
         .steps(restarts)
 }
 
 fn overridden(files: &Files) -> Finding {
     let title = format!(
         "A flag or variable overrides the config file of {}",
-        nodes_of(files)
+        names_of(files)
     );
     Finding::info(Code::SettingsNotApplied, title)
         .explain("These settings have another value in the file. A restart keeps flags and variables.")
-        .evidence(keys_by_node(files, |file| &file.overridden))
+        .evidence(by_node(files, |file| file.overridden.join(", ")))
         .advise("If the file is right, stop one node at a time, and start it without the flag or variable.")
 }

@@ -11,7 +11,7 @@ use ringmaster_shared::variables;
 
 use super::{
     layers::{Given, Layer, Origin},
-    settings::{self, IN_IMAGE, SETTINGS, Setting},
+    settings::{self, IN_IMAGE, SEEDS, SETTINGS, Setting},
 };
 
 /// Carries the ticket of a standby across one `exec`.
@@ -26,9 +26,6 @@ const OTHERS: [&str; 4] = [
     "RINGD_CLOCK_SKEW_MS",
 ];
 const OF_TESTS: &str = "RINGD_TEST_";
-
-/// If a variable for one of these is set but empty, a source must give seeds.
-pub(super) const SEEDS: [&str; 2] = ["seed_node", "seed_nodes"];
 
 /// Settings from the environment.
 #[derive(Debug, Default)]

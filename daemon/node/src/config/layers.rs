@@ -10,10 +10,10 @@ use ringd_base::failure::Failure;
 use ringmaster_shared::api::health::ConfigFileStatus;
 
 use super::{
-    environment::{Environment, SEEDS},
+    environment::Environment,
     file::ConfigFile,
     path,
-    settings::{self, SETTINGS, Setting},
+    settings::{self, SEEDS, SETTINGS, Setting},
     start_flags::{absolute, plain},
 };
 use crate::distinct::distinct;

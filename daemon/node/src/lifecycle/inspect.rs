@@ -1,7 +1,7 @@
 //! Collects what [`preflight`] decides from: the files, the binary on disk and the other members.
 
 use std::{
-    net::SocketAddr,
+    net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -11,8 +11,9 @@ use ringd_base::{
     failure::Failure,
     identity::{IdentityStore, Recorded},
 };
+use ringd_gossip::encryption;
 use ringd_storage::Contents;
-use ringmaster_shared::{id::NodeId, member::Lifecycle};
+use ringmaster_shared::{api::health::ConfigFileStatus, id::NodeId, member::Lifecycle};
 use tokio::{
     net::{TcpStream, lookup_host},
     time::timeout,
@@ -25,6 +26,7 @@ use super::{
 };
 use crate::{
     Node,
+    access::Access,
     config::{Config, ConfigFile, seeds},
     data_dir::{STORE_DIR, blocking, restore_identity_file},
     membership::{
@@ -35,6 +37,17 @@ use crate::{
 
 /// For a connection to this node itself.
 const CONNECT_TIME: Duration = Duration::from_secs(2);
+
+/// The settings on which [`try_settings`] depends. It reads files, so a status runs it only while one of these is edited.
+const TRIED_SETTINGS: [&str; 7] = [
+    "bind",
+    "tls_dir",
+    "tokens_file",
+    "enforce_access",
+    "gossip.keyring_file",
+    "gossip.verify_incoming",
+    "gossip.verify_outgoing",
+];
 
 /// The binary that a restart would execute.
 pub trait NextBinary: Sync {
@@ -52,6 +65,33 @@ pub fn first_step(
     let known = Known::new(config, recorded.clone(), seeds, was_member);
     let step = preflight::start(&known).map_err(|refusal| refusal.failure(config))?;
     Ok((recorded, step))
+}
+
+/// Tests the address, and reads the files that the settings name. `was_enforced`: access, in the last run.
+pub fn try_settings(config: &Config, was_enforced: bool) -> Result<Access, Failure> {
+    // any port shows whether this machine has the address
+    TcpListener::bind((config.bind, 0)).map_err(|error| {
+        Failure::Failed(format!(
+            "--bind {}: cannot listen there: {error}",
+            config.bind
+        ))
+    })?;
+    let keyring = config.encryption.keyring_file.as_deref();
+    let has_keys = encryption::check_files(keyring, &config.data_dir);
+    let has_keys = has_keys.map_err(|e| Failure::Usage(e.to_string()))?;
+    Access::open(config, has_keys, was_enforced)
+}
+
+/// [`Config::file_status`], with the error of [`try_settings`] for an edit that concerns it.
+pub fn config_file(node: &Node) -> Option<ConfigFileStatus> {
+    let mut status = node.config.file_status()?;
+    let is_tried = |key: &String| TRIED_SETTINGS.contains(&key.as_str());
+    if status.error.is_none() && status.changed.iter().any(is_tried) {
+        let next = node.config.reloaded();
+        let tried = next.and_then(|next| try_settings(&next, node.access.is_enforced()));
+        status.error = tried.err().map(|failure| failure.to_string());
+    }
+    Some(status)
 }
 
 pub fn changes(node: &Node) -> Changes {

@@ -15,9 +15,7 @@ use ringd_base::{
     identity::{Owner, Recorded},
     permissions::{self, Need},
 };
-use ringd_gossip::encryption;
 use ringd_node::{
-    access::Access,
     config::{Config, warnings},
     data_dir::STORE_DIR,
     discovery::Discovery,
@@ -109,23 +107,13 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
         permissions::check(file, Need::Read)
             .map_err(|why| Failure::Usage(format!("config file {}: {why}", file.display())))?;
     }
-    // any port shows whether this machine has the address
-    TcpListener::bind((config.bind, 0)).map_err(|error| {
-        Failure::Failed(format!(
-            "--bind {}: cannot listen there: {error}",
-            config.bind
-        ))
-    })?;
     let (recorded, step) = inspect::first_step(config, config.other_seeds(), false)?;
     Store::check_permissions(&config.data_dir.join(STORE_DIR))
         .map_err(|e| Failure::Failed(e.to_string()))?;
     if let Some(service) = &config.discovery {
         Discovery::new(service, config.bind)?;
     }
-    let keyring = config.encryption.keyring_file.as_deref();
-    let has_keys = encryption::check_files(keyring, &config.data_dir);
-    let has_keys = has_keys.map_err(|e| Failure::Usage(e.to_string()))?;
-    let access = Access::open(config, has_keys, recorded.access_enforced)?;
+    let access = inspect::try_settings(config, recorded.access_enforced)?;
     let user = owner.map(|owner| format!(" as {}", permissions::user(owner.uid)));
     let mut text = format!(
         "{} {CAN_START}{} with these settings and the data directory {}\n",

@@ -18,7 +18,7 @@ use ringd_replication::{
 use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
-        health::{ChainCertificate, StatusResponse, Usage},
+        health::{ChainCertificate, ProblemCode, StatusResponse, Usage},
         membership::GossipStatus,
     },
     member::Lifecycle,
@@ -161,6 +161,8 @@ impl Scrape {
         let (node, partitions, access) = (&status.node, status.replication.partitions, status.access.as_ref());
         let expires = access.and_then(|access| access.certificate_expires).map_or(0, unix_s);
         let enforced = access.is_some_and(|access| access.enforced).into();
+        let is_not_loaded = status.cluster.problems.iter().any(|p| p.known_code() == Some(ProblemCode::FileNotLoaded));
+        let is_start_unsafe = is_not_loaded || node.config_file.iter().any(|file| file.start_risk(node).is_some());
         let build = [("version", &node.version), ("commit", &node.commit)];
         rows.metric("build_info", "The program that this node runs; always 1", None, &Gauges(vec![(build, 1)]))?;
         let wait = ConstGauge::new(store.write_wait.as_secs_f64());
@@ -185,6 +187,7 @@ impl Scrape {
             ("start_time_seconds", "When this generation started, Unix time", unix_s(node.start_time)),
             ("timestamps_ahead_until_seconds", "The Unix time that timestamps have reached, if over 5 s ahead of the clock", node.timestamps_ahead_until.map_or(0, unix_s)),
             ("serving", "1 while this node serves clients", (node.lifecycle == Lifecycle::Serving).into()),
+            ("next_start_unsafe", "1 while a start with the files on disk would fail, or change the node's identity or data directory", is_start_unsafe.into()),
             ("gossip_rumors", "Updates being spread", gossip.active_rumors as u64),
             ("gossip_health_score", "0 is healthy; higher: this node answers late", gossip.health_score.into()),
         ])
