@@ -7,7 +7,9 @@
 mod access_rules;
 mod backlog_rules;
 mod case;
+mod causes;
 pub mod check;
+mod clock_rules;
 mod cluster_rules;
 pub mod code;
 mod commands;
@@ -74,27 +76,33 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     found
 }
 
+/// In the order of urgency. A rule sees only the cluster, and no finding of another.
+const RULES: [fn(&Case) -> Vec<Finding>; 20] = [
+    link_rules::check,
+    return_rules::check,
+    path_rules::check,
+    cluster_rules::check,
+    quorum_rules::check,
+    node_rules::check,
+    clock_rules::check,
+    storage_rules::check,
+    backlog_rules::check,
+    request_rules::check,
+    redis_rules::check,
+    ring_rules::check,
+    trouble_rules::check,
+    gossip_rules::check,
+    access_rules::check,
+    uniform_rules::check,
+    config_file_rules::check,
+    usage_rules::check,
+    problem_rules::check,
+    procedure_rules::check,
+];
+
 fn apply_rules(case: &Case) -> Vec<Finding> {
-    let mut found = Vec::new();
-    link_rules::check(case, &mut found);
-    return_rules::check(case, &mut found);
-    path_rules::check(case, &mut found);
-    cluster_rules::check(case, &mut found);
-    quorum_rules::check(case, &mut found);
-    node_rules::check(case, &mut found);
-    storage_rules::check(case, &mut found);
-    backlog_rules::check(case, &mut found);
-    request_rules::check(case, &mut found);
-    redis_rules::check(case, &mut found);
-    ring_rules::check(case, &mut found);
-    trouble_rules::check(case, &mut found);
-    gossip_rules::check(case, &mut found);
-    access_rules::check(case, &mut found);
-    uniform_rules::check(case, &mut found);
-    config_file_rules::check(case, &mut found);
-    usage_rules::check(case, &mut found);
-    problem_rules::check(case, &mut found);
-    procedure_rules::check(case, &mut found);
+    let all: Vec<Finding> = RULES.iter().flat_map(|rule| rule(case)).collect();
+    let mut found = causes::explain(case, &all);
     // the sort is stable: within one severity, rules run in order of urgency, and a notice comes last
     found.sort_by_key(|f| {
         (

@@ -25,13 +25,15 @@ pub(super) const ADD_THE_TOKEN: &str = "If the token should be valid, copy the t
                                         has it to all nodes. Otherwise use another one \
                                         (--token-file).";
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(certificates_expire(case));
     found.extend(tokens_expire(case));
     let not_loaded = case.reporting(ProblemCode::FileNotLoaded);
     let advice = "Correct or replace the named files; the nodes load them within 20 seconds.";
     found.extend(files_finding(Code::FileNotLoaded, &not_loaded).map(|f| f.advise(advice)));
     found.extend(not_enforced(case));
+    found
 }
 
 /// Every node has files of its own, so the connected one does not know of the others'.

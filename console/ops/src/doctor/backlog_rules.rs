@@ -26,7 +26,8 @@ const HINTS_MANY: u64 = 1_000;
 /// Fewer hints reach a member that runs within this time. It is all that nodes of earlier releases show of a trend.
 const HINTS_DELIVERED_MS: u64 = 60_000;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     let hints = backlogs(case, BacklogKind::Hints, |storage| &storage.hints_owed);
     let (stalled, others): (Vec<_>, _) = hints.into_iter().partition(|b| b.stall.is_some());
     found.extend(stalled_hints(case, &stalled));
@@ -37,6 +38,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(dirty_partitions(case, others));
     found.extend(blocked_tombstones(case).or_else(|| growing_tombstones(case)));
     found.extend(unknown_backlog(case));
+    found
 }
 
 /// Hints or dirty partitions that one node has for another.
@@ -122,6 +124,7 @@ fn stalled_comparison(case: &Case, stalled: &[Backlog]) -> Option<Finding> {
 /// Adds the evidence, and the steps for what keeps the first target from taking its data.
 fn with_remedy(case: &Case, finding: Finding, stalled: &[Backlog], unit: &str) -> Option<Finding> {
     let Backlog { holder, target, .. } = *stalled.first()?;
+    let finding = finding.waiting_for(targets(stalled));
     let finding = finding.evidence(stalled.iter().filter_map(|backlog| {
         let (holder, target, stall) = (backlog.holder, backlog.target, backlog.stall.as_ref()?);
         let count = format::plural(backlog.count as usize, unit);
@@ -160,7 +163,7 @@ fn pending_hints(case: &Case, mut pending: Vec<Backlog>) -> Option<Finding> {
     let targets = targets(&pending);
     let (total, names) = (format::count(total), format::names(&targets));
     let how = "Start the node; its hints are delivered automatically:";
-    let mut fix = case.start_or_replace(how, &case.unavailable(targets));
+    let mut fix = case.start_or_replace(how, &case.unavailable(targets.clone()));
     if fix.is_empty() {
         let advice = "They are being delivered; the number should fall within minutes.";
         fix.push(Fix::advice(advice));
@@ -175,7 +178,7 @@ fn pending_hints(case: &Case, mut pending: Vec<Backlog>) -> Option<Finding> {
             let count = format::count(hints.count);
             format!("{} holds {count} for {}", hints.holder, hints.target)
         }));
-    Some(finding.steps(fix))
+    Some(finding.steps(fix).waiting_for(targets))
 }
 
 /// Hints for nodes that run, which is normal for some seconds after they were away.
@@ -202,6 +205,7 @@ fn being_delivered(case: &Case, pending: &[Backlog]) -> Finding {
     Finding::info(Code::HintsPending, title)
         .explain("These are writes that it missed while it was away, slow or read-only.")
         .advise(advice)
+        .waiting_for(targets)
 }
 
 /// Partitions whose hints were dropped: their replicas are compared instead.
@@ -213,7 +217,7 @@ fn dirty_partitions(case: &Case, mut dirty: Vec<Backlog>) -> Option<Finding> {
     let targets = targets(&dirty);
     let names = format::names(&targets);
     let how = "Start the node; the comparison starts automatically:";
-    let mut fix = case.start_or_replace(how, &case.unavailable(targets));
+    let mut fix = case.start_or_replace(how, &case.unavailable(targets.clone()));
     let severity = if fix.is_empty() {
         let advice = "They are being compared; the number should fall within minutes.";
         fix.push(Fix::advice(advice));
@@ -233,7 +237,12 @@ fn dirty_partitions(case: &Case, mut dirty: Vec<Backlog>) -> Option<Finding> {
             let count = format::plural(partitions.count as usize, "partition");
             format!("{}: {count} with {}", partitions.holder, partitions.target)
         }));
-    Some(finding.steps(fix).since(newest.map(|e| e.time)))
+    Some(
+        finding
+            .steps(fix)
+            .waiting_for(targets)
+            .since(newest.map(|e| e.time)),
+    )
 }
 
 /// Whether only nodes of 0.6.0 or earlier report blocked tombstones, beside newer ones that postpone their collection.
@@ -285,7 +294,7 @@ fn blocked_tombstones(case: &Case) -> Option<Finding> {
         let advice = "It is running; comparing the replicas usually resolves this:";
         fix.extend([Fix::advice(advice), case.run(Operation::Repair)]);
     }
-    fix.extend(case.way_out(away));
+    fix.extend(case.way_out(away.iter().copied()));
     let title = format!("Tombstones cannot be dropped: {names} {does} not confirm");
     let finding = Finding::warning(Code::TombstonesBlocked, title)
         .explain(
@@ -298,7 +307,12 @@ fn blocked_tombstones(case: &Case) -> Option<Finding> {
                 .iter()
                 .map(|e| format!("{}: {}", e.reporter, e.message)),
         );
-    Some(finding.steps(fix).since(since))
+    Some(
+        finding
+            .steps(fix)
+            .waiting_for(blocking.iter().copied())
+            .since(since),
+    )
 }
 
 /// The nodes that report a stalled backlog of this kind.

@@ -14,9 +14,8 @@ use super::{
     case::{CONVERGENCE_MS, Case, names_of},
     code::Code,
     commands::host_of,
-    finding::{Finding, has_code},
+    finding::Finding,
     fix::{Fix, Operation},
-    ring_rules::fork_finding,
 };
 use crate::{
     cluster::{
@@ -46,17 +45,17 @@ const MEMBERSHIP_CHANGES: [EventCode; 7] = [
     EventCode::MemberSuspected,
 ];
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(
         copies(case)
             .or_else(|| split_brain(case))
             .or_else(|| other_cluster(case)),
     );
-    if !has_code(found, Code::SplitBrain) {
-        found.extend(inconsistent_views(case));
-    }
+    found.extend(inconsistent_views(case));
     found.extend(epochs(case));
     found.extend(builds(case));
+    found
 }
 
 fn copies(case: &Case) -> Option<Finding> {
@@ -300,7 +299,7 @@ fn inconsistent_views(case: &Case) -> Option<Finding> {
     Some(finding.since(last_change))
 }
 
-fn epochs(case: &Case) -> Option<Finding> {
+fn epochs(case: &Case) -> Vec<Finding> {
     let stamps: Vec<_> = case
         .members()
         .filter(|m| m.status.is_reachable() && m.lifecycle == Lifecycle::Serving)
@@ -316,37 +315,62 @@ fn epochs(case: &Case) -> Option<Finding> {
         .collect();
     let epochs: BTreeSet<_> = stamps.iter().map(|s| s.1).collect();
     let versions: BTreeSet<_> = stamps.iter().map(|s| (s.1, s.2)).collect();
-    let finding = if versions.len() > epochs.len() {
-        fork_finding(case, "Two different rings have the same epoch")
-    } else if epochs.len() > 1 {
-        let ring = case.cluster.topology.as_ref();
-        let changed = case.events(EventCode::RingChanged).next();
-        let is_changing = ring.is_some_and(|ring| ring.transition.is_some())
-            || changed.is_some_and(|event| case.ms_since(event.time) < CONVERGENCE_MS);
-        let severity = if is_changing {
-            Severity::Info
-        } else {
-            Severity::Warning
-        };
-        let title = "Not all nodes are at the newest ring epoch";
-        let behind = stamps.iter().filter(|s| Some(&s.1) != epochs.last());
-        Finding::new(severity, Code::EpochsDiffer, title)
-            .caused_by(behind.map(|s| s.0))
-            .explain(
-                "A node that is behind learns the newer epoch from gossip, or from the next \
-                 request that carries it. This usually takes seconds.",
-            )
-            .advise(
-                "Wait. If it persists, gossip does not reach the nodes that are behind: see Members \
-                 (2).",
-            )
-    } else {
-        return None;
-    };
     let evidence = stamps
         .iter()
         .map(|(id, epoch, digest)| format!("{id}: epoch {epoch}, digest {}", short(digest)));
-    Some(finding.evidence(evidence))
+    // a node reports a fork even if the members agree again
+    let forks = case.recent_events(EventCode::RingFork);
+    let reports = forks
+        .iter()
+        .map(|e| format!("{}: {}", e.reporter, e.message));
+    if versions.len() > epochs.len() {
+        let finding = fork(case, "Two different rings have the same epoch");
+        return vec![finding.evidence(evidence).evidence(reports)];
+    }
+    let mut found = Vec::new();
+    if let Some(newest) = forks.first() {
+        let finding = fork(case, "Two different rings had the same epoch");
+        found.push(finding.evidence(reports).since(newest.time));
+    }
+    if epochs.len() > 1 {
+        let behind = stamps.iter().filter(|s| Some(&s.1) != epochs.last());
+        let finding = epochs_differ(case).caused_by(behind.map(|s| s.0));
+        found.push(finding.evidence(evidence));
+    }
+    found
+}
+
+fn fork(case: &Case, title: &str) -> Finding {
+    Finding::error(Code::RingFork, title)
+        .explain(
+            "A majority commits each epoch once, so this must not happen. Usually a data directory \
+             was copied, or restored from an older state. Stop the node that uses it, keep all \
+             data directories as they are, and compare them.",
+        )
+        .advise("Save the ring as the nodes see it, then look for a copied data directory:")
+        .step(case.run(Operation::SaveRing))
+}
+
+fn epochs_differ(case: &Case) -> Finding {
+    let ring = case.cluster.topology.as_ref();
+    let changed = case.events(EventCode::RingChanged).next();
+    let is_changing = ring.is_some_and(|ring| ring.transition.is_some())
+        || changed.is_some_and(|event| case.ms_since(event.time) < CONVERGENCE_MS);
+    let severity = if is_changing {
+        Severity::Info
+    } else {
+        Severity::Warning
+    };
+    let title = "Not all nodes are at the newest ring epoch";
+    Finding::new(severity, Code::EpochsDiffer, title)
+        .explain(
+            "A node that is behind learns the newer epoch from gossip, or from the next \
+             request that carries it. This usually takes seconds.",
+        )
+        .advise(
+            "Wait. If it persists, gossip does not reach the nodes that are behind: see Members \
+             (2).",
+        )
 }
 
 /// An upgrade that is prepared or was interrupted, and nodes with different programs.

@@ -37,7 +37,8 @@ enum State {
     Changed,
 }
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     let mut groups: Vec<(State, Files)> = Vec::new();
     let mut overrides = Files::new();
     for (id, status) in case.answering() {
@@ -58,6 +59,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     let findings = groups.iter();
     found.extend(findings.map(|(state, files)| finding(case, *state, files)));
     found.extend((!overrides.is_empty()).then(|| overridden(&overrides)));
+    found
 }
 
 fn state_of(node: &NodeStatus, file: &ConfigFileStatus) -> Option<State> {
@@ -120,13 +122,15 @@ fn finding(case: &Case, state: State, files: &Files) -> Finding {
         }
         State::ChangedInStandby => Finding::info(code, not_applied)
             .explain(edited)
-            .advise("The end of the standby applies them."),
+            .advise("The end of the standby applies them.")
+            .waiting_for(files.iter().map(|(id, _)| *id)),
         State::Changed => how_to_apply(case, Finding::info(code, not_applied).explain(edited), files),
     };
     let difference = |file: &ConfigFileStatus| {
         let error = file.error.clone();
         error.unwrap_or_else(|| file.changed.join(", "))
     };
+    let finding = finding.about(files.iter().map(|(id, _)| *id));
     finding.evidence(by_node(files, difference))
 }
 

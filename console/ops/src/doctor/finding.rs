@@ -29,6 +29,18 @@ pub struct Finding {
     /// The nodes whose absence or return is all that it reports. A restart of all of them explains it.
     #[serde(skip)]
     pub absent: Vec<NodeId>,
+    /// The code of the finding that causes this one. The steps of that finding cure both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consequence_of: Option<Code>,
+    /// The nodes whose state it reports, where another finding may depend on that.
+    #[serde(skip)]
+    pub(super) about: Vec<NodeId>,
+    /// It ends without a step of its own once these nodes are well.
+    #[serde(skip)]
+    pub(super) waits_for: Vec<NodeId>,
+    /// For a problem that a node reports: the code under which a rule would report it.
+    #[serde(skip)]
+    pub(super) stands_for: Option<Code>,
 }
 
 impl Finding {
@@ -87,6 +99,10 @@ impl Finding {
             fix: Vec::new(),
             since: None,
             absent: Vec::new(),
+            consequence_of: None,
+            about: Vec::new(),
+            waits_for: Vec::new(),
+            stands_for: None,
         }
     }
 
@@ -143,6 +159,16 @@ impl Finding {
 
     pub(super) fn caused_by<'a>(mut self, absent: impl IntoIterator<Item = &'a NodeId>) -> Self {
         self.absent.extend(absent.into_iter().cloned());
+        self
+    }
+
+    pub(super) fn about<'a>(mut self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Self {
+        self.about.extend(nodes.into_iter().cloned());
+        self
+    }
+
+    pub(super) fn waiting_for<'a>(mut self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Self {
+        self.waits_for.extend(nodes.into_iter().cloned());
         self
     }
 

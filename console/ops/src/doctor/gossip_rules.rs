@@ -26,13 +26,15 @@ const SCORE_BAD: u32 = 3;
 /// Lines of evidence in one finding.
 const NAMED_MAX: usize = 6;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     // the finding about a node that is out of reach asks to open its port already
     let blocked = without_udp(case).filter(|(id, _)| out_of_reach(case, id).is_none());
     found.extend(blocked.map(|(id, since)| own_udp_blocked(case, id).since(since)));
     found.extend(udp_blocked(case));
     found.extend(local_health(case));
     found.extend(seeds(case));
+    found
 }
 
 /// The gossip health that the answering nodes report.

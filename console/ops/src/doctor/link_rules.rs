@@ -3,17 +3,12 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use ringmaster_shared::{
-    api::health::{ProblemCode, StatusResponse},
-    id::NodeId,
-    member::Lifecycle,
-};
+use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
 
 use super::{
     access_rules::ADD_THE_TOKEN,
     case::{Case, waiting_line},
     code::Code,
-    commands::SET_THE_CLOCK,
     containers::Task,
     finding::Finding,
     fix::{ANY_ENDPOINT, Fix, Operation},
@@ -26,22 +21,19 @@ use crate::{
     format,
 };
 
-/// Largest clock difference without a finding.
-const SKEW_MAX_MS: i64 = 500;
-
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     match case.link.state {
-        LinkState::Connected => found.extend(clock_skew(case)),
+        LinkState::Connected => {}
         // the feed of a node that stops moves to another one
         LinkState::Fallback if case.now_ms < case.link.since_ms + WS_TRY_TIMEOUT_MS => {}
-        // a finding of its own explains that
-        LinkState::Fallback if !case.reporting(ProblemCode::ConnectionsFull).is_empty() => {}
         LinkState::Fallback => found.push(fallback(case)),
         LinkState::Disconnected if case.link.is_connecting() => {}
-        LinkState::Disconnected => return found.push(disconnected(case)),
+        LinkState::Disconnected => return vec![disconnected(case)],
     }
     found.extend(case.isolated_viewer().map(|viewer| sees_one(case, viewer)));
     found.extend(tunnelled(case));
+    found
 }
 
 fn tunnelled(case: &Case) -> Option<Finding> {
@@ -207,22 +199,4 @@ fn disconnected(case: &Case) -> Finding {
         .steps(fix)
         .caused_by(case.ring_members())
         .since(state_since(case))
-}
-
-fn clock_skew(case: &Case) -> Option<Finding> {
-    let skew = case.cluster.clock_skew_ms?;
-    let at = case.link.endpoint.as_deref().unwrap_or("the node");
-    let by = format::age(Duration::from_millis(skew.unsigned_abs()));
-    let way = if skew > 0 { "ahead of" } else { "behind" };
-    let title = format!("The clock of {at} is {by} {way} this machine's");
-    (skew.abs() > SKEW_MAX_MS).then(|| {
-        Finding::warning(Code::ClockSkew, title)
-            .explain(
-                "Ages are measured on this machine and stay correct; event times come from the \
-                 nodes. Which of two concurrent writes wins depends on the nodes' clocks.",
-            )
-            .shell("timedatectl status")
-            .shell("chronyc tracking")
-            .advise(SET_THE_CLOCK)
-    })
 }

@@ -1,13 +1,11 @@
-//! Single nodes: unable to join, down, in standby, unreachable, with a wrong clock.
-
-use std::{collections::BTreeSet, time::Duration};
+//! Single nodes: unable to join, down, in standby, unreachable, drained, recovering.
 
 use ringmaster_shared::{
     api::{
         health::{StatusResponse, WaitingCause},
         membership::MemberInfo,
     },
-    event::{EventCode, Severity},
+    event::Severity,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -17,9 +15,9 @@ use super::{
     case::{CONVERGENCE_MS, Case, waiting_line},
     code::Code,
     commands::SET_THE_CLOCK,
-    finding::{Finding, has_code},
+    finding::Finding,
     fix::{ANY_ENDPOINT, Fix, Operation},
-    quorum_rules::replace_quorum_finding,
+    quorum_rules,
 };
 use crate::{
     cluster::{
@@ -36,15 +34,16 @@ use crate::{
 /// A new node needs up to this long to found or join a cluster.
 const JOINS_S: i64 = 2;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(
         case.answering()
             .filter_map(|(id, s)| wont_join(case, id, s)),
     );
-    members_down(case, found);
-    standby(case, found);
+    found.extend(members_down(case));
+    found.extend(standby(case));
     found.extend(case.answering().filter_map(|(id, s)| drained(case, id, s)));
-    recovering(case, found);
+    found.extend(recovering(case));
     if case.link.state != LinkState::Disconnected {
         let beyond = case.cluster.beyond_tunnel();
         let nodes = case
@@ -54,10 +53,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             .filter(|(id, _)| !beyond.contains(id));
         found.extend(nodes.filter_map(|(id, node)| unreachable(case, id, node)));
     }
-    found.extend(timestamps_ahead(case));
-    if !has_code(found, Code::ClockSkew) {
-        found.extend(clocks(case));
-    }
+    found
 }
 
 /// Problem 2 of the guide.
@@ -88,7 +84,7 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     } else {
         Severity::Info
     };
-    let of = |title| Finding::new(severity, Code::NodeWontJoin, title);
+    let of = |title| Finding::new(severity, Code::NodeWontJoin, title).about([id]);
     if let Some(code) = messages::join_refusal(&status.node) {
         let finding = of(format!("{id} is refused by its seed: {code}"))
             .explain("It keeps asking, and serves no requests until the cause is removed.")
@@ -171,40 +167,37 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     Some(finding.caused_by([id]).since(status.node.start_time))
 }
 
-fn members_down(case: &Case, found: &mut Vec<Finding>) {
+fn members_down(case: &Case) -> Vec<Finding> {
     use MemberStatus::{Dead, Stopped, Suspected};
     let lost = case.cluster.partition_counts().map_or(0, |c| c.unavailable);
     let quorum = if lost > 0 {
         "quorum is lost"
-    } else if has_code(found, Code::WriteQuorumLost) {
+    } else if case.cluster.read_only_partitions() > 0 {
         "writes are refused"
     } else {
         "quorum holds"
     };
-    let is_quorum_lost = has_code(found, Code::QuorumLost);
     let zones = case.cluster.zones_down();
-    let zones_down = zones.iter().filter(|_| !is_quorum_lost);
-    found.extend(zones_down.map(|(zone, ids)| zone_down(case, zone, ids, quorum)));
-    let has_other_finding = |id: &NodeId| {
-        // gossip lists a member in standby as stopped
-        lifecycle_of(case, id) == Some(Lifecycle::Standby)
-            || (is_quorum_lost && case.is_in_ring(id))
-            || zones.iter().any(|(_, ids)| ids.contains(&id))
-            || case.is_unstable(id)
-            || case.is_cut_off(id)
-    };
+    let zones_down = zones
+        .iter()
+        .map(|(zone, ids)| zone_down(case, zone, ids, quorum));
+    let mut found: Vec<Finding> = zones_down.collect();
+    let is_down_alone =
+        |id: &NodeId| zones.iter().all(|(_, ids)| !ids.contains(&id)) && !case.is_cut_off(id);
     for status in [Dead, Suspected, Stopped] {
         let members = case.members().filter(|m| m.status == status);
-        for m in members.filter(|m| !has_other_finding(&m.node_id)) {
+        for m in members.filter(|m| is_down_alone(&m.node_id)) {
             let is_outside = case.cluster.topology.is_some() && !case.is_in_ring(&m.node_id);
             let finding = if status == Dead && is_outside {
                 dead_outside_ring(case, m)
             } else {
                 member_down(case, m, quorum)
             };
-            found.push(finding.caused_by([&m.node_id]).since(state_since(m)));
+            let finding = finding.about([&m.node_id]).caused_by([&m.node_id]);
+            found.push(finding.since(state_since(m)));
         }
     }
+    found
 }
 
 /// One cause has stopped all its nodes, and their disks are probably intact. So it offers no removal.
@@ -219,6 +212,7 @@ fn zone_down(case: &Case, zone: &str, ids: &[&NodeId], quorum: &str) -> Finding 
         ))
         .evidence([format!("dead: {}", format::names(ids))])
         .steps(case.start_advice(how, ids.iter().copied()))
+        .about(ids.iter().copied())
         .caused_by(ids.iter().copied())
         .since(members.map(|member| member.status_since).max())
 }
@@ -361,15 +355,13 @@ fn dead(case: &Case, m: &MemberInfo, title: String) -> Finding {
 }
 
 /// One finding for all nodes in standby, because they share the cause.
-fn standby(case: &Case, found: &mut Vec<Finding>) {
+fn standby(case: &Case) -> Option<Finding> {
     let mut nodes: Vec<_> = case.answering().map(|(id, s)| (id, &s.node)).collect();
     nodes.retain(|(_, node)| node.lifecycle == Lifecycle::Standby);
-    let Some(since) = nodes.iter().map(|(_, node)| node.start_time).min() else {
-        return;
-    };
+    let since = nodes.iter().map(|(_, node)| node.start_time).min()?;
     let ids: Vec<_> = nodes.iter().map(|(id, _)| *id).collect();
     // a restart keeps nodes in standby for seconds; after that, its console may be gone
-    let (severity, effect) = if replace_quorum_finding(case, found, &ids) {
+    let (severity, effect) = if quorum_rules::is_lost_only_by(case, &ids) {
         (Severity::Error, ", so reads and writes are refused")
     } else if case.ms_since(since) < CONVERGENCE_MS {
         (Severity::Info, "")
@@ -393,6 +385,7 @@ fn standby(case: &Case, found: &mut Vec<Finding>) {
             let what = node.waiting_for.as_deref();
             waiting_line(id, what.unwrap_or("the order to start"))
         }))
+        .about(ids.iter().copied())
         .caused_by(ids.iter().copied())
         .steps(case.end_standby(members))
         .steps(
@@ -400,16 +393,14 @@ fn standby(case: &Case, found: &mut Vec<Finding>) {
                 Fix::Advice(format!("{id} was removed from the ring: stop its process."))
             }),
         );
-    found.push(finding.since(since));
+    Some(finding.since(since))
 }
 
 /// Alive for the cluster, but unreachable for this console: behind a firewall, or ended a moment ago.
 fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
     let error = node.error.as_ref()?;
     let is_alive = case.cluster.member(id)?.status == MemberStatus::Alive;
-    let has_other_finding =
-        case.is_in_cut(id) || case.is_unstable(id) || case.returned_at(id).is_some();
-    if !is_alive || has_other_finding {
+    if !is_alive || case.is_in_cut(id) || case.returned_at(id).is_some() {
         return None;
     }
     let of = |title: String| Finding::warning(Code::NodeUnreachable, title);
@@ -439,13 +430,13 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
         .advise("If it persists, open its port for this machine, or correct its --advertise.")
     };
     let finding = finding.evidence([format!("{}: {}", node.address, error.message)]);
-    Some(finding.caused_by([id]))
+    Some(finding.about([id]).caused_by([id]))
 }
 
 /// A node that an operator has drained.
 fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
-    let cause = messages::waiting_cause(&status.node);
-    let has_departed = matches!(cause, Some(WaitingCause::Left | WaitingCause::NoMember));
+    let reason = messages::waiting_cause(&status.node);
+    let has_departed = matches!(reason, Some(WaitingCause::Left | WaitingCause::NoMember));
     let is_ordered = !is_progressing(status) && !has_departed;
     if status.node.lifecycle != Lifecycle::Draining || !is_ordered {
         return None;
@@ -466,11 +457,10 @@ fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding>
 }
 
 /// Members that copy back their data, or whose clock is far off.
-fn recovering(case: &Case, found: &mut Vec<Finding>) {
-    let blocked = case.blocked_recoveries();
+fn recovering(case: &Case) -> impl Iterator<Item = Finding> {
     let alive = case.members().filter(|m| m.status == MemberStatus::Alive);
     let recovering = alive.filter(|m| m.lifecycle == Lifecycle::Recovering);
-    for member in recovering.filter(|m| !blocked.contains_key(&m.node_id)) {
+    recovering.map(|member| {
         let id = &member.node_id;
         let waits = case.answer_of(id).and_then(|s| s.node.waiting_for.as_ref());
         let title = format!("{id} is recovering and does not count for reads yet");
@@ -480,75 +470,28 @@ fn recovering(case: &Case, found: &mut Vec<Finding>) {
                  its partitions have one replica fewer.",
             )
             .evidence(waits.map(|what| waiting_line(id, what)))
-            .steps(recovery_steps(case, id));
-        found.push(finding.since(member.status_since));
-    }
+            .about([id]);
+        with_recovery_steps(case, id, finding).since(member.status_since)
+    })
 }
 
-fn recovery_steps(case: &Case, id: &NodeId) -> Vec<Fix> {
+fn with_recovery_steps(case: &Case, id: &NodeId, finding: Finding) -> Finding {
     let status = case.answer_of(id);
     if status.and_then(|s| messages::waiting_cause(&s.node)) == Some(WaitingCause::WrongClock) {
-        let status = Fix::shell("timedatectl status");
-        return vec![case.on_machine(id, ":"), status, Fix::advice(SET_THE_CLOCK)];
+        let finding = finding.step(case.on_machine(id, ":"));
+        return finding.shell("timedatectl status").advise(SET_THE_CLOCK);
     }
     if case.cluster.is_read_only(id) {
         let free =
             Fix::StillThere("Free disk space; the node then continues automatically.".to_owned());
-        return vec![case.on_machine(id, ":"), case.disk_command(id), free];
+        let steps = [case.on_machine(id, ":"), case.disk_command(id), free];
+        return finding.steps(steps).waiting_for([id]);
     }
     let mut down = case.unavailable(case.ring_members());
     down.retain(|other| case.advice_if_running(other).is_none());
-    let wait = "Wait. It copies its data from the other replicas automatically.";
     let how = "It may need the data of the members that are down; start them:";
-    let mut steps = vec![Fix::advice(wait)];
-    steps.extend(case.start_or_replace(how, &down));
-    steps
-}
-
-fn timestamps_ahead(case: &Case) -> Option<Finding> {
-    let until = case.cluster.timestamps_ahead_until(case.now_ms)?;
-    let title = format!("Timestamps are ahead of the clocks until {until:.0}");
-    let finding = Finding::warning(Code::ClockSkew, title).explain(
-        "A clock was ahead and has been set back, but timestamps never go back. Until that time, tombstones are not \
-         collected, and a write that failed can still replace a later conditional write, lock or counter.",
-    );
-    let advice = "Check that the clocks are right. Then wait, or restore a backup into a new cluster. A restart does not help.";
-    Some(finding.advise(advice))
-}
-
-/// Nodes whose clocks differ from those of the others, whichever this console is connected to.
-fn clocks(case: &Case) -> Option<Finding> {
-    let off = case.cluster.clocks_off(case.now_ms, case.utc);
-    let mut events = case.recent_events(EventCode::ClockSkew);
-    events.retain(|event| !messages::follows_quick_restarts(event));
-    let wrong: Vec<&NodeId> = off.keys().collect();
-    let title = match wrong[..] {
-        [] if events.is_empty() => return None,
-        [] => "The nodes' clocks differ".to_owned(),
-        [one] => format!("The clock of {one} is wrong"),
-        ref some => format!("The clocks of {} are wrong", format::names(some)),
-    };
-    let unexplained = events
-        .iter()
-        .filter(|e| e.subject.as_ref().is_none_or(|id| !off.contains_key(id)));
-    let finding = Finding::warning(Code::ClockSkew, title)
-        .explain(
-            "Which of two concurrent writes wins depends on the clocks, so the later one may lose. \
-             No write is dropped.",
-        )
-        .evidence(off.iter().map(|(id, seconds)| {
-            let by = format::age(Duration::from_secs(seconds.unsigned_abs()));
-            let way = if *seconds > 0 { "ahead of" } else { "behind" };
-            format!("the clock of {id} is {by} {way} the others")
-        }))
-        .evidence(
-            unexplained
-                .map(|e| e.message.clone())
-                .collect::<BTreeSet<_>>(),
-        )
-        .steps(wrong.first().map(|id| case.on_machine(id, ":")))
-        .shell("timedatectl status")
-        .shell("chronyc tracking")
-        .advise(SET_THE_CLOCK);
-    Some(finding.since(events.first().map(|e| e.time)))
+    finding
+        .advise("Wait. It copies its data from the other replicas automatically.")
+        .steps(case.start_or_replace(how, &down))
+        .waiting_for(down)
 }

@@ -29,7 +29,8 @@ use crate::{
 /// Paths named in one finding.
 const NAMED_MAX: usize = 6;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     let (to_old_addresses, cuts): (Vec<&CutPath>, Vec<_>) = case
         .cuts
         .iter()
@@ -48,6 +49,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     if case.cuts.is_empty() {
         found.extend(recent_failure(case));
     }
+    found
 }
 
 /// The address that the node at the end of the path advertises, if the path leads to another.
@@ -72,7 +74,7 @@ fn moved(case: &Case, cut: &CutPath) -> Option<Finding> {
     .advise(format!(
         "Add {address} to the seeds of {from}, and restart {from}."
     ));
-    Some(finding.since(cut.since))
+    Some(finding.about([to]).since(cut.since))
 }
 
 /// Members do not store the address of a node outside the ring. After their restart, only that node can make contact.
@@ -140,7 +142,8 @@ fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
             let lasts = case.age_of(cut.since);
             format!("{}, for {lasts}: {}", cut.sentence(), cut.error)
         }))
-        .steps(fix);
+        .steps(fix)
+        .about(cuts.iter().map(|cut| &cut.to));
     Some(finding.since(cuts.iter().map(|cut| cut.since).min()))
 }
 

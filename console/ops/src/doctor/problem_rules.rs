@@ -7,14 +7,11 @@ use ringmaster_shared::{
     id::NodeId,
 };
 
-use super::{
-    case::Case,
-    code::Code,
-    finding::{Finding, has_code},
-};
+use super::{case::Case, code::Code, finding::Finding};
 use crate::format;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     for (id, problem) in case.reporting(ProblemCode::JobFailed) {
         let finding = Finding::new(problem.severity, Code::Reported, &problem.message)
             .explain(format!("{id} reports this with code {}.", problem.code))
@@ -25,11 +22,11 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     }
     found.extend(ineffective_settings(case));
     let Some(status) = &case.cluster.status else {
-        return;
+        return found;
     };
     let node = &status.value.node;
     for problem in &status.value.cluster.problems {
-        if is_covered(found, problem) {
+        if has_own_rule(problem) {
             continue;
         }
         let title = problem.message.trim_end_matches('.');
@@ -43,8 +40,12 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             .explain(explanation)
             .step(case.curl(&["-s"], &target))
             .advise(advice);
-        found.push(finding.caused_by(&problem.subject).since(problem.since));
+        found.push(Finding {
+            stands_for: code_of(problem),
+            ..finding.caused_by(&problem.subject).since(problem.since)
+        });
     }
+    found
 }
 
 /// One finding for each warning, with the nodes that report it.
@@ -69,30 +70,36 @@ fn ineffective_settings(case: &Case) -> Vec<Finding> {
     nodes.into_iter().map(finding).collect()
 }
 
-fn is_covered(found: &[Finding], problem: &Problem) -> bool {
+/// Whether a rule also knows when there is nothing to report. The dashboard's header shows an open node.
+fn has_own_rule(problem: &Problem) -> bool {
     use ProblemCode as P;
-    match problem.known_code() {
-        // their rules also know when there is nothing to report; the header shows an open node
+    matches!(
+        problem.known_code(),
         Some(
             P::ConnectionsFull
-            | P::HintsOwed
-            | P::JobFailed
-            | P::MemberDead
-            | P::MemberDraining
-            | P::MemberRecovering
-            | P::MemberStopped
-            | P::MemberSuspected
-            | P::MemberUnseen
-            | P::NodeDraining
-            | P::OpenToNetwork
-            | P::PathCut
-            | P::QuorumLost
-            | P::RingChange,
-        ) => true,
-        Some(P::NodeCandidate) => has_code(found, Code::CandidateWaiting),
-        Some(P::NodeJoining) => has_code(found, Code::NodeWontJoin),
-        Some(P::StorageStopped) => has_code(found, Code::StoragePoisoned),
-        // a finding about any other problem has the code of that problem
-        _ => found.iter().any(|f| <&str>::from(f.code) == problem.code),
+                | P::HintsOwed
+                | P::JobFailed
+                | P::MemberDead
+                | P::MemberDraining
+                | P::MemberRecovering
+                | P::MemberStopped
+                | P::MemberSuspected
+                | P::MemberUnseen
+                | P::NodeDraining
+                | P::OpenToNetwork
+                | P::PathCut
+                | P::QuorumLost
+                | P::RingChange,
+        )
+    )
+}
+
+/// The code under which another rule may report this problem.
+fn code_of(problem: &Problem) -> Option<Code> {
+    match problem.known_code() {
+        Some(ProblemCode::NodeCandidate) => Some(Code::CandidateWaiting),
+        Some(ProblemCode::NodeJoining) => Some(Code::NodeWontJoin),
+        Some(ProblemCode::StorageStopped) => Some(Code::StoragePoisoned),
+        _ => problem.code.parse().ok(),
     }
 }

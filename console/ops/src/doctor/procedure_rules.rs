@@ -1,33 +1,28 @@
-//! A restart in progress. It explains the absence of the nodes that it works on, and nothing else.
+//! A restart in progress, and the nodes that fail during it.
 
 use ringmaster_shared::{
     api::procedure::ProcedureKind, event::Severity, id::NodeId, member::Lifecycle,
 };
 
-use super::{case::Case, code::Code, finding::Finding, fix::Operation};
+use super::{case::Case, code::Code, finding::Finding, fix::Operation, quorum_rules};
 use crate::{cluster::restart::LEASE_SECONDS, format};
 
-/// Runs last, because it removes the findings that the restart causes.
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     let Some(running) = case.cluster.restart_in_effect(case.now_ms) else {
-        return;
+        return found;
     };
     let procedure = &running.procedure;
     let is_clean = procedure.kind == ProcedureKind::CleanRestart;
-    let is_restarting = |id: &NodeId| case.restarting.contains(id);
-    found.retain(|f| f.absent.is_empty() || !f.absent.iter().all(is_restarting));
-    let is_named = |id: &&NodeId| found.iter().any(|f| f.absent == [(*id).clone()]);
     let is_waiting = case
         .answering()
         .any(|(_, own)| own.node.lifecycle == Lifecycle::Standby);
-    let failed = procedure
-        .nodes
-        .iter()
-        .filter(|id| is_clean && is_waiting && !is_restarting(id) && !is_named(id));
-    let failed: Vec<_> = failed
-        .filter_map(|id| lost_in_clean_restart(case, id))
-        .collect();
-    found.extend(failed);
+    // in any other case, the rule about members that are down names the node
+    let is_unnamed = |id| case.cluster.member(id).is_none() || quorum_rules::is_lost(case);
+    let lost = procedure.nodes.iter();
+    let lost =
+        lost.filter(|id| is_clean && is_waiting && !case.restarting.contains(id) && is_unnamed(id));
+    found.extend(lost.filter_map(|id| lost_in_clean_restart(case, id)));
     let (severity, effect) = if is_clean {
         let effect = if case.cluster.restart_refuses_requests(case.now_ms) {
             "All nodes stop and start again. Reads and writes are refused until a quorum is back."
@@ -84,6 +79,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
             .step(run(Operation::AbortRestart))
     };
     found.push(finding.since(running.since));
+    found
 }
 
 /// No gossip runs in standby, so no member list has this node as dead.

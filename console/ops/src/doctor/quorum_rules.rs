@@ -1,16 +1,13 @@
 //! Partitions that cannot be read or written because replicas are missing or take no writes.
 
+use std::borrow::Borrow;
+
 use ringmaster_shared::{
     api::health::ProblemCode, id::NodeId, member::MemberStatus, quorum::partition_counts,
     topology::Topology,
 };
 
-use super::{
-    case::Case,
-    code::Code,
-    finding::{Finding, has_code},
-    fix::Fix,
-};
+use super::{case::Case, code::Code, finding::Finding, fix::Fix};
 use crate::{
     cluster::{
         CutPath,
@@ -19,39 +16,38 @@ use crate::{
     format,
 };
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
     // a node that sees only itself cannot judge the quorum
-    if case.isolated_viewer().is_none() {
-        let ring = case.cluster.topology.iter();
-        let missing = case.unavailable(ring.flat_map(Topology::settled_members).map(|m| &m.id));
-        found.extend(quorum(case, &missing));
-        found.extend(write_quorum(case, &missing));
+    if case.isolated_viewer().is_some() {
+        return Vec::new();
     }
+    let missing = missing(case);
+    let found = [quorum(case, &missing), write_quorum(case, &missing)];
+    found.into_iter().flatten().collect()
 }
 
-/// Removes the general finding if the quorum is lost only because of `ids`, and returns whether it did.
-/// The caller's own finding then reports the outage.
-pub(super) fn replace_quorum_finding(
-    case: &Case,
-    found: &mut Vec<Finding>,
-    ids: &[&NodeId],
-) -> bool {
-    let missing = case.unavailable(case.ring_members());
-    let is_outage = has_code(found, Code::QuorumLost) && missing.iter().all(|id| ids.contains(id));
-    if is_outage {
-        found.retain(|f| f.code != Code::QuorumLost);
-    }
-    is_outage
+fn missing<'a>(case: &Case<'a>) -> Vec<&'a NodeId> {
+    let ring = case.cluster.topology.iter();
+    case.unavailable(ring.flat_map(Topology::settled_members).map(|m| &m.id))
+}
+
+/// Whether keys lack a quorum because members are missing.
+pub(super) fn is_lost(case: &Case) -> bool {
+    // they run: opening the path is all there is to do
+    let are_cut_off = !case.cuts.is_empty() && missing(case).iter().all(|id| case.is_cut_off(id));
+    let counts = case.cluster.partition_counts().unwrap_or_default();
+    counts.unavailable > 0 && !are_cut_off && case.isolated_viewer().is_none()
+}
+
+/// Whether the quorum is lost, and all members but `ids` are available.
+pub(super) fn is_lost_only_by(case: &Case, ids: &[impl Borrow<NodeId>]) -> bool {
+    let is_named = |id: &&NodeId| ids.iter().any(|named| named.borrow() == *id);
+    is_lost(case) && case.unavailable(case.ring_members()).iter().all(is_named)
 }
 
 /// Partitions without a quorum of replicas that answer.
 fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
-    let counts = case.cluster.partition_counts()?;
-    // they run: opening the path is all there is to do
-    let are_cut_off = !case.cuts.is_empty() && missing.iter().all(|id| case.is_cut_off(id));
-    if counts.unavailable == 0 || counts.total == 0 || are_cut_off {
-        return None;
-    }
+    let counts = case.cluster.partition_counts().filter(|_| is_lost(case))?;
     let mut fix = Vec::new();
     if let [(only, _)] = case.answering().collect::<Vec<_>>()[..]
         && missing.iter().all(|id| case.may_hang(id))
@@ -91,6 +87,7 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
         .evidence(missing.iter().map(|id| describe_missing(case, id)))
         .evidence(case.cuts.first().map(CutPath::sentence))
         .steps(fix)
+        .about(missing.iter().copied())
         // only a restart of all nodes means to stop requests
         .caused_by(case.ring_members());
     let mut problems = case
@@ -150,6 +147,7 @@ fn write_quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
     }
     let full = case.available.iter();
     let full: Vec<&NodeId> = full.filter(|id| case.cluster.is_read_only(id)).collect();
+    let awaited = [&full, missing].concat();
     let full = format::names(&full);
     let take = format::plural_of(partitions.into(), "partition takes", "partitions take");
     let finding = Finding::error(Code::WriteQuorumLost, format!("{take} no writes"))
@@ -163,5 +161,5 @@ fn write_quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
         .advise(format!("Free space on the disks of {full}."))
         .steps(case.start_advice("Or start the missing replicas:", missing.iter().copied()))
         .steps(case.way_out(missing.iter().copied()));
-    Some(finding)
+    Some(finding.waiting_for(awaited))
 }

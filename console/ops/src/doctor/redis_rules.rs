@@ -16,7 +16,8 @@ const REMEMBERED_MS: u64 = 3_600_000;
 const QUEUES_REMEMBERED_MS: u64 = 600_000;
 const NAMED_MAX: usize = 10;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     let all = redis_refusals::merged(case.answering().map(|(_, status)| status));
     let (selects, mut others): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|refusal| refusal.is_of_database);
@@ -24,6 +25,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(unsupported(case, &others));
     found.extend(shared_databases(case, &selects));
     found.extend(queues(case));
+    found
 }
 
 fn queues(case: &Case) -> Option<Finding> {

@@ -9,7 +9,7 @@ use ringmaster_shared::{
         procedure::ProcedureKind,
     },
     error::ErrorCode,
-    event::{Details, Event, EventCode, Severity},
+    event::{Details, Event, EventCode},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -35,11 +35,12 @@ const FAILURES_COVER_MS: u64 = 30_000;
 const RELAPSES: usize = 3;
 const RELAPSES_WITHIN_MS: u64 = 60_000;
 
-/// Runs after the rules whose findings may explain the failures.
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(connections_full(case));
     found.extend(overloaded(case));
-    found.extend(failing(case, found));
+    found.extend(failing(case));
+    found
 }
 
 fn connections_full(case: &Case) -> Option<Finding> {
@@ -57,7 +58,7 @@ fn connections_full(case: &Case) -> Option<Finding> {
         .evidence(holders)
         .advise("If one program holds most of them, it probably leaks connections: restart it.")
         .advise("Otherwise raise limits.connections, and the limit of open files if the node's log names it.");
-    Some(finding.since(since))
+    Some(finding.about(full.iter().map(|(id, _)| *id)).since(since))
 }
 
 /// A warning while a node refuses requests, and then a note, because an overload may come in bursts.
@@ -86,6 +87,7 @@ fn overloaded(case: &Case) -> Option<Finding> {
         .evidence(events.iter().map(|e| e.message.clone()))
         .advise("Find the clients and keys that cause the load:")
         .step(case.run(Operation::ShowLoad))
+        .about(nodes)
         .since(newest.time);
     if !lasts {
         return Some(finding);
@@ -159,8 +161,14 @@ impl Failures {
     }
 }
 
-/// Requests that fail without a finding that explains why.
-fn failing(case: &Case, found: &[Finding]) -> Option<Finding> {
+/// The codes with which requests fail at this node; see [`Failures::codes`].
+pub(super) fn failure_codes(case: &Case, id: &NodeId) -> Vec<Option<ErrorCode>> {
+    let failures = case.answer_of(id).and_then(|own| Failures::of(case, own));
+    failures.map_or(Vec::new(), |failures| failures.codes)
+}
+
+/// Requests that fail, unless their cause has ended.
+fn failing(case: &Case) -> Option<Finding> {
     let restart = case.cluster.restart_in_effect(case.now_ms);
     if restart.is_some_and(|r| r.procedure.kind == ProcedureKind::CleanRestart) {
         return None;
@@ -168,11 +176,8 @@ fn failing(case: &Case, found: &[Finding]) -> Option<Finding> {
     let all = case.answering();
     let all = all.filter_map(|(id, status)| Some((id, Failures::of(case, status)?)));
     let mut failing: Vec<(&NodeId, Failures)> = all.collect();
-    failing.retain(|(id, failures)| {
-        let is_explained = |code| found.iter().any(|f| explains(case, f, id, code));
-        let has_ended = last_recovery(case, id).is_some_and(|at| failures.ended_with(at));
-        !has_ended && !failures.codes.iter().copied().all(is_explained)
-    });
+    failing
+        .retain(|(id, failures)| last_recovery(case, id).is_none_or(|at| !failures.ended_with(at)));
     let (first, _) = failing.first()?;
     let mut advice: Vec<&str> = Vec::new();
     let codes = failing.iter().flat_map(|(_, failures)| &failures.codes);
@@ -191,7 +196,8 @@ fn failing(case: &Case, found: &[Finding]) -> Option<Finding> {
         )
         .evidence(failing.iter().map(|(id, f)| format!("{id}: {}", f.summary)))
         .evidence(culprits::of_overload(case, &nodes))
-        .evidence(culprits::of_slow_requests(case, &nodes));
+        .evidence(culprits::of_slow_requests(case, &nodes))
+        .about(nodes);
     let finding = advice.into_iter().fold(finding, Finding::advise);
     let read = Operation::ReadCanary(case.address_of(first).to_owned());
     let advice = "The errors that clients get name the cause; try a read through that node:";
@@ -219,34 +225,6 @@ fn advice_for(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::Internal | ErrorCode::StorageUnavailable => "Read the log of that node.",
         _ => return None,
     })
-}
-
-/// Whether `finding` is the cause of the failures with this code at the node `id`.
-fn explains(case: &Case, finding: &Finding, id: &NodeId, code: Option<ErrorCode>) -> bool {
-    let may_be = |other| code.is_none_or(|code| code == other);
-    let is_overloaded = || {
-        let events = case.recent_events(EventCode::Overloaded);
-        events.iter().any(|event| event.reporter == *id)
-    };
-    match finding.code {
-        Code::QuorumLost | Code::WriteQuorumLost => true,
-        // as an error, it takes the place of the finding about the quorum
-        Code::NodeStandby | Code::RefillBlocked => finding.severity == Severity::Error,
-        Code::HandshakeRefused | Code::LargeMessagesLost | Code::PathCut => {
-            case.is_in_cut(id) || finding.absent.contains(id)
-        }
-        Code::NodeWontJoin => case
-            .answer_of(id)
-            .is_some_and(|own| own.node.lifecycle == Lifecycle::Joining),
-        Code::Overloaded => may_be(ErrorCode::TooBusy) && is_overloaded(),
-        Code::ConnectionsFull => {
-            let mut full = case.reporting(ProblemCode::ConnectionsFull).into_iter();
-            may_be(ErrorCode::TooBusy) && full.any(|(node, _)| node == id)
-        }
-        Code::StorageReadOnly => may_be(ErrorCode::ReadOnly),
-        Code::StoragePoisoned => may_be(ErrorCode::StorageUnavailable),
-        _ => false,
-    }
 }
 
 /// When a cause of failures at the node `id` last ended: a replica or the quorum returned, or a disk had space again.

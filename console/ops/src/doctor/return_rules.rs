@@ -6,20 +6,22 @@ use ringmaster_shared::{event::EventCode, id::NodeId, member::Lifecycle};
 use super::{case::Case, code::Code, finding::Finding};
 use crate::cluster::paths::stopped_paths;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    Vec::from_iter(returning(case))
+}
+
+fn returning(case: &Case) -> Option<Finding> {
     // the others may have started a moment earlier, but then they wait for the last one
     let returned = case
         .members()
         .filter_map(|m| Some((m, case.returned_at(&m.node_id)?)));
-    let Some((last, since)) = returned.max_by_key(|(member, _)| member.generation) else {
-        return;
-    };
+    let (last, since) = returned.max_by_key(|(member, _)| member.generation)?;
     let id = &last.node_id;
     let ring = case.cluster.topology.as_ref();
     let is_joining = ring.is_some_and(|ring| ring.is_joining(id));
     if is_joining || !case.is_in_ring(id) || !case.ring_members().any(|id| is_catching_up(case, id))
     {
-        return;
+        return None;
     }
     let mut changes = case.events(EventCode::RingChangeStarted);
     let title = if changes.next().is_some_and(|change| change.time >= since) {
@@ -33,7 +35,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
              as soon as their requests reach it.",
         )
         .advise("Wait: this takes seconds.");
-    found.push(finding.caused_by([id]).since(since));
+    Some(finding.caused_by([id]).since(since))
 }
 
 fn is_catching_up(case: &Case, id: &NodeId) -> bool {

@@ -15,7 +15,7 @@ use ringmaster_shared::{
 use super::{
     case::{Case, names_of},
     code::Code,
-    finding::{Finding, has_code},
+    finding::Finding,
     fix::{Fix, Operation},
 };
 use crate::{
@@ -31,17 +31,15 @@ const STARTS_MAX: usize = 3;
 /// A change may take this long, and as long again for each partition that a node has copied.
 const STEP_MAX_MS: u64 = 300_000;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(acceptor_state_lost(case));
     let change = waits_for_space(case).or_else(|| stalled(case));
     found.extend(change.or_else(|| under_way(case)));
-    fork(case, found);
     found.extend(candidates_wait(case));
-    // the nodes of another cluster may be the missing ones, and new nodes could join the wrong one
-    if !has_code(found, Code::OtherCluster) && !has_code(found, Code::SplitBrain) {
-        found.extend(few_copies(case));
-    }
+    found.extend(few_copies(case));
     found.extend(loss_of_a_zone(case));
+    found
 }
 
 /// A change whose receivers have paused their copies.
@@ -136,9 +134,7 @@ fn under_way(case: &Case) -> Option<Finding> {
 fn acceptor_state_lost(case: &Case) -> Option<Finding> {
     let ring = case.cluster.topology.as_ref()?;
     let lost = case.reporting(ProblemCode::VotesForgotten);
-    // the same command helps both
-    let blocked = case.blocked_recoveries();
-    if lost.iter().all(|(id, _)| blocked.contains_key(id)) {
+    if lost.is_empty() {
         return None;
     }
     let voters = ring.voters();
@@ -154,7 +150,7 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
         };
         // one of them may complete the majority
         let how = "Start all members that are down first:";
-        let start = case.start_advice(how, down.into_iter().take(STARTS_MAX));
+        let start = case.start_advice(how, down.iter().copied().take(STARTS_MAX));
         let advice = if start.is_empty() {
             "Let one vote again, then check for RING_FORK:"
         } else {
@@ -172,6 +168,7 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
             .steps(start)
             .advise(advice)
             .step(case.run(Operation::AcceptLoss(first.clone())))
+            .awaiting(down)
     } else {
         let title = format!("A lost data directory keeps {nodes} from voting on ring changes");
         Finding::warning(Code::VotesForgotten, title)
@@ -184,6 +181,7 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
     };
     let evidence = lost.iter().map(|(id, p)| format!("{id}: {}", p.message));
     let since = lost.iter().map(|(_, problem)| problem.since).min();
+    let finding = finding.about(lost.iter().map(|(id, _)| *id));
     Some(finding.evidence(evidence).since(since))
 }
 
@@ -191,31 +189,6 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
 fn can_vote(case: &Case, id: &NodeId) -> bool {
     let member = case.cluster.member(id);
     member.is_some_and(|m| m.status == MemberStatus::Alive && m.lifecycle.replicates())
-}
-
-/// Reported by a node, even if the members agree again.
-fn fork(case: &Case, found: &mut Vec<Finding>) {
-    let events = case.recent_events(EventCode::RingFork);
-    let reports = events.iter();
-    let reports = reports.map(|e| format!("{}: {}", e.reporter, e.message));
-    // the digests in gossip may have shown it already
-    if let Some(finding) = found.iter_mut().find(|f| f.code == Code::RingFork) {
-        finding.evidence.extend(reports);
-    } else if let Some(newest) = events.first() {
-        let finding = fork_finding(case, "Two different rings had the same epoch");
-        found.push(finding.evidence(reports).since(newest.time));
-    }
-}
-
-pub(super) fn fork_finding(case: &Case, title: &str) -> Finding {
-    Finding::error(Code::RingFork, title)
-        .explain(
-            "A majority commits each epoch once, so this must not happen. Usually a data directory \
-             was copied, or restored from an older state. Stop the node that uses it, keep all \
-             data directories as they are, and compare them.",
-        )
-        .advise("Save the ring as the nodes see it, then look for a copied data directory:")
-        .step(case.run(Operation::SaveRing))
 }
 
 /// Nodes are in several zones, and some partitions would still not survive the loss of one.

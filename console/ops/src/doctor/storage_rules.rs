@@ -17,7 +17,7 @@ use super::{
     culprits,
     finding::Finding,
     fix::{Fix, Operation},
-    quorum_rules::replace_quorum_finding,
+    quorum_rules,
 };
 use crate::{
     cluster::{median, messages},
@@ -31,7 +31,8 @@ const FULL_SOON: Duration = Duration::from_secs(24 * 3600);
 /// A sync of the commit log that takes longer is noticed by clients.
 const SYNC_SLOW_US: u32 = 100_000;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(
         case.answering()
             .filter_map(|(id, s)| disk(case, id, &s.storage)),
@@ -45,10 +46,11 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         case.answering()
             .filter_map(|(id, s)| incomplete(case, id, &s.storage)),
     );
-    blocked_recovery(case, found);
+    found.extend(blocked_recovery(case));
     found.extend(siblings(case));
     found.extend(no_room_to_remove(case));
     found.extend(shortened_history(case));
+    found
 }
 
 /// Only a note: the store does not depend on its journals, and a busy prefix may be meant to fill its own.
@@ -170,6 +172,7 @@ fn broken(case: &Case, id: &NodeId, event: &Event) -> Finding {
         .step(case.disk_command(id))
         .steps([Fix::StillThere(how.to_owned()), restart])
         .advise("If the disk is broken, start it with an empty data directory on another one.")
+        .about([id])
         .since(event.time)
 }
 
@@ -196,11 +199,12 @@ fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
              List the largest prefixes:",
         )
         .step(case.run(Operation::ShowSizes))
+        .about([id])
         .since(events.find(|e| e.reporter == *id).map(|e| e.time))
 }
 
 /// The time of a sync on `id` and on the other nodes, microseconds, if its disk is much slower.
-pub(super) fn slow_syncs(case: &Case, id: &NodeId) -> Option<[u32; 2]> {
+fn slow_syncs(case: &Case, id: &NodeId) -> Option<[u32; 2]> {
     let us = case.answer_of(id)?.storage.sync_us;
     let us = us.filter(|us| *us >= SYNC_SLOW_US)?;
     let others = case.answering().filter(|(other, _)| *other != id);
@@ -220,7 +224,7 @@ fn slow_disk(case: &Case, id: &NodeId) -> Option<Finding> {
         .evidence([format!("syncs of the others take {usual_ms} ms")])
         .step(case.on_machine(id, ", look for other processes that use the disk:"));
     let replace = "If the disk is failing, move the node to another one, or replace the node.";
-    Some(finding.shell("iostat -x 1 3").advise(replace))
+    Some(finding.shell("iostat -x 1 3").advise(replace).about([id]))
 }
 
 /// Lasts until the operator removes the directory, because the node cannot know when its keys are back.
@@ -261,7 +265,7 @@ fn incomplete(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Findi
 }
 
 /// One decision for all of them: once one has recovered, the others copy its data.
-fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
+fn blocked_recovery(case: &Case) -> Option<Finding> {
     let blocked = case.blocked_recoveries();
     // one `--accept-loss` may not be enough, so propose the node that has got the fewest
     let decisions = |id: &NodeId| {
@@ -272,15 +276,13 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
         own.filter(|details| matches!(details, Details::OrderReceived(order) if order.command == AdminCommand::Refill))
             .count()
     };
-    let Some((&first, report)) = blocked.iter().min_by_key(|(id, _)| decisions(id)) else {
-        return;
-    };
+    let (&first, report) = blocked.iter().min_by_key(|(id, _)| decisions(id))?;
     let ids: Vec<&NodeId> = blocked.keys().copied().collect();
     let nodes = match ids.as_slice() {
         [one] => format!("{one} and another replica"),
         _ => format::names(&ids),
     };
-    let outage = if replace_quorum_finding(case, found, &ids) {
+    let outage = if quorum_rules::is_lost_only_by(case, &ids) {
         ". Until then reads and writes of their partitions are refused"
     } else {
         ""
@@ -323,7 +325,11 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
         .step(case.run(Operation::AcceptLoss(first.clone())))
         .steps(salvage)
         .steps(case.way_out(down));
-    found.push(finding.since(blocked.values().map(|event| event.time).min()));
+    Some(
+        finding
+            .about(ids)
+            .since(blocked.values().map(|event| event.time).min()),
+    )
 }
 
 fn siblings(case: &Case) -> Option<Finding> {

@@ -15,7 +15,6 @@ use super::{
     culprits,
     finding::Finding,
     fix::{Fix, Operation},
-    storage_rules::slow_syncs,
 };
 use crate::{
     cluster::{Answers, Latency, Trouble, state::can_spare},
@@ -26,22 +25,23 @@ use crate::{
 const CRASHES_MIN: usize = 3;
 const CRASHES_WITHIN_MS: u64 = 10 * 60 * 1_000;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(crashes(case));
     for (id, trouble) in &case.cluster.troubles {
-        found.push(match *trouble {
+        let finding = match *trouble {
             // the finding about its paths names the cause
             Trouble::CutOff => continue,
             Trouble::Unstable { times } => unstable(case, id, times),
-            // the finding about its disk names the cause
-            Trouble::Slow { .. } if slow_syncs(case, id).is_some() => continue,
             Trouble::Slow {
                 what,
                 ms,
                 others_ms,
             } => slow(case, id, what, (ms, others_ms)),
-        });
+        };
+        found.push(finding.about([id]));
     }
+    found
 }
 
 /// Nodes that restarted without having been stopped, by the member that saw this most often.

@@ -21,12 +21,14 @@ const NAMED_MAX: usize = 6;
 /// The nodes by the value that they report for one name.
 type Values<'a> = BTreeMap<&'a str, Vec<&'a NodeId>>;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     let mut differences = differences(case);
     found.extend(differences.remove("tokens").map(|v| tokens(&v)));
     found.extend(differences.remove("trusted_cas").map(|v| authorities(&v)));
     found.extend(differences.remove("gossip_keys").map(|v| gossip_keys(&v)));
     found.extend(settings(case, &differences));
+    found
 }
 
 /// The names that have several values in the cluster of the connected node.

@@ -6,9 +6,11 @@ use crate::{
     format::{self, key_line},
 };
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+pub(super) fn check(case: &Case) -> Vec<Finding> {
+    let mut found = Vec::new();
     found.extend(limits(case));
     found.extend(old_locks(case));
+    found
 }
 
 fn limits(case: &Case) -> Option<Finding> {
