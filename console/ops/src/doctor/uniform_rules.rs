@@ -147,10 +147,28 @@ fn settings(case: &Case, differences: &BTreeMap<&str, Values>) -> Option<Finding
             differences
                 .iter()
                 .filter_map(|(name, v)| set_by_flag(case, name, v)),
-        )
-        .advise("Put the same values into the config files of all nodes, then restart them:")
-        .step(case.run(Operation::RollingRestart));
-    Some(finding)
+        );
+    let edited: Option<Vec<_>> = differences
+        .keys()
+        .map(|name| edited_on(case, name))
+        .collect();
+    Some(match edited {
+        Some(nodes) => finding
+            .advise("The config files have new values, which a rolling restart applies:")
+            .step(case.run(Operation::RollingRestart))
+            .waiting_for(nodes),
+        None => finding.advise(
+            "Put the same values into the config files of all nodes. Then ask the doctor which restart applies them.",
+        ),
+    })
+}
+
+/// A node whose config file has a new value for this setting.
+fn edited_on<'a>(case: &Case<'a>, name: &str) -> Option<&'a NodeId> {
+    case.answering().find_map(|(id, status)| {
+        let file = status.node.config_file.as_ref()?;
+        file.changed.iter().any(|key| key == name).then_some(id)
+    })
 }
 
 /// A rolling restart keeps the flags and variables of a process, and they beat its config file.

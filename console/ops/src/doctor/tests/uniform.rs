@@ -72,7 +72,11 @@ fn a_setting_from_a_flag_needs_more_than_a_rolling_restart() {
     );
     let values = "limits.value_bytes is 1024 on node-3; 2048 on node-1 and node-2";
     assert_eq!(found[0].evidence, [values]);
-    assert_eq!(found[0].fix[1..], ["$ ringmaster restart --rolling"]);
+    assert_eq!(
+        found[0].operations().next(),
+        None,
+        "a restart cures nothing"
+    );
     change_status(&mut scene, "node-3", |s| {
         s.node.start_flags = vec!["--limits-value-bytes=1024".to_owned()];
     });
@@ -81,6 +85,17 @@ fn a_setting_from_a_flag_needs_more_than_a_rolling_restart() {
         first.starts_with("On node-3, --limits-value-bytes or"),
         "{first}"
     );
+}
+
+#[test]
+fn a_difference_that_the_config_files_end_is_a_consequence_of_the_missing_restart() {
+    let mut scene = reporting("limits.value_bytes", ["2048", "2048", "1024"]);
+    change_status(&mut scene, "node-3", |s| {
+        s.node.config_file.get_or_insert_default().changed = vec!["limits.value_bytes".into()];
+    });
+    let differ = &findings(&scene)[0];
+    assert_eq!(differ.consequence_of, Some(Code::SettingsNotApplied));
+    assert_eq!(differ.fix[1..], ["$ ringmaster restart --rolling"]);
 }
 
 #[test]
