@@ -227,7 +227,7 @@ async fn an_interrupted_upgrade_is_continued() {
     cluster.api(0).order("restart", Lifecycle::Serving).await;
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "what is left", |s| {
-        s.contains("An upgrade is unfinished: node-2 and node-3 still run the old binary")
+        s.contains("A new binary is installed on node-2 and node-3, which do not run")
             && s.contains("Enter restart the remaining nodes")
     });
     let [_, later] = &mut consoles;

@@ -375,14 +375,14 @@ fn epochs_differ(case: &Case) -> Finding {
 
 /// An upgrade that is prepared or was interrupted, and nodes with different programs.
 fn builds(case: &Case) -> Option<Finding> {
+    let build = |own: &StatusResponse| format!("{} ({})", own.node.version, own.node.commit);
     let mut builds: BTreeMap<String, Vec<&NodeId>> = BTreeMap::new();
     // a node that the cluster refuses has a finding of its own
     for (id, status) in case
         .answering()
         .filter(|(_, s)| messages::join_refusal(&s.node).is_none())
     {
-        let build = format!("{} ({})", status.node.version, status.node.commit);
-        builds.entry(build).or_default().push(id);
+        builds.entry(build(status)).or_default().push(id);
     }
     let evidence = builds.iter();
     let evidence = evidence.map(|(build, ids)| format!("{build}: {}", format::names(ids)));
@@ -394,18 +394,29 @@ fn builds(case: &Case) -> Option<Finding> {
     let mut outdated = left.clone();
     outdated.retain(|(_, s)| s.node.program_replaced);
     let finding = if !outdated.is_empty() {
-        let finding = if outdated.len() < all {
-            let nodes = names_of(&outdated);
-            let run = if outdated.len() == 1 { "runs" } else { "run" };
+        let nodes = names_of(&outdated);
+        let is_old =
+            |own: &StatusResponse| outdated.iter().any(|(_, old)| build(old) == build(own));
+        let (run, does) = if outdated.len() == 1 {
+            ("runs", "does")
+        } else {
+            ("run", "do")
+        };
+        let finding = if outdated.len() == all {
+            let title = "A new binary is installed, but no node runs it yet";
+            Finding::info(Code::UpgradeUnfinished, title)
+        } else if members().all(|(_, own)| is_old(own) && !own.node.restart_missed) {
+            let title =
+                format!("A new binary is installed on {nodes}, which {does} not run it yet");
+            Finding::info(Code::UpgradeUnfinished, title)
+                .advise("Once all machines have it, restart the nodes:")
+        } else {
             let title = format!("An upgrade is unfinished: {nodes} still {run} the old binary");
             Finding::new(
                 case.severity_of_difference(),
                 Code::UpgradeUnfinished,
                 title,
             )
-        } else {
-            let title = "A new binary is installed, but no node runs it yet";
-            Finding::info(Code::UpgradeUnfinished, title)
         };
         finding.evidence(evidence).explain(format!(
             "The binary of {} was replaced after the start. A restart runs the new one. \

@@ -136,6 +136,20 @@ fn the_last_node_is_never_drained() {
 }
 
 #[test]
+fn a_new_binary_is_a_note_until_a_node_runs_it() {
+    let mut scene = fixture::healthy();
+    for node in ["node-1", "node-2", "node-3"] {
+        change_status(&mut scene, node, |s| s.node.program_replaced = true);
+        let found = &findings(&scene)[0];
+        assert!(
+            found.title.starts_with("A new binary is installed"),
+            "{found:?}"
+        );
+        assert_eq!(found.severity, Severity::Info);
+    }
+}
+
+#[test]
 fn an_interrupted_upgrade_names_what_is_left() {
     let mut scene = fixture::healthy();
     upgrade(&mut scene, "node-1");
