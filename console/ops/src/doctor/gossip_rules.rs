@@ -7,6 +7,7 @@ use ringmaster_shared::{
     api::health::GossipHealth,
     event::{EventCode, Severity},
     id::NodeId,
+    settings::SEEDS,
 };
 
 use super::{
@@ -145,7 +146,14 @@ fn local_health(case: &Case) -> Option<Finding> {
 fn seeds(case: &Case) -> Option<Finding> {
     let is_member = |address: &str| case.members().any(|m| same_address(&m.address, address));
     let mut lost: Vec<(&str, Vec<&NodeId>)> = Vec::new();
-    for (id, gossip) in gossip_health(case) {
+    // its next start uses other seeds
+    let has_new_seeds = |id| {
+        let file = case
+            .answer_of(id)
+            .and_then(|own| own.node.config_file.as_ref());
+        file.is_some_and(|file| file.changed.iter().any(|key| SEEDS.contains(&key.as_str())))
+    };
+    for (id, gossip) in gossip_health(case).filter(|(id, _)| !has_new_seeds(id)) {
         for seed in gossip.seeds_unreachable.iter().filter(|s| !is_member(s)) {
             match lost.iter_mut().find(|(address, _)| address == seed) {
                 Some((_, by)) => by.push(id),

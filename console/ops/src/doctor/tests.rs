@@ -470,6 +470,16 @@ fn old_events_and_those_of_an_earlier_process_are_ignored() {
 }
 
 #[test]
+fn new_seeds_need_no_restart_and_replace_those_that_are_gone() {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-2", |s| {
+        s.gossip.as_mut().expect("gossip health").seeds_unreachable = vec!["old:8081".to_owned()];
+        s.node.config_file.get_or_insert_default().changed = vec!["seed_nodes".into()];
+    });
+    assert_eq!(codes(&scene), []);
+}
+
+#[test]
 fn other_problems_reported_by_the_daemon_are_shown() {
     let mut scene = fixture::healthy();
     let mut status = scene.cluster.status.clone().expect("a status").value;
