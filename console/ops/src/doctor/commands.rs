@@ -235,7 +235,16 @@ impl Case<'_> {
         let is_inherited = |flag: &String| {
             settings::of_flag(flag.trim_start_matches('\'')).is_none_or(|setting| !setting.is_own)
         };
-        flags.extend(self.flags_of(lost).into_iter().filter(is_inherited));
+        let inherited = self.flags_of(lost).into_iter().filter(is_inherited);
+        // the lost node's file has its address, its directory and its certificate
+        let is_config = |flag: &str| flag.trim_start_matches('\'').starts_with("--config=");
+        flags.extend(inherited.map(|flag| {
+            if is_config(&flag) {
+                "--config=<its own config file>".to_owned()
+            } else {
+                flag
+            }
+        }));
         flags.extend((new != lost).then(|| "--join=manual".to_owned()));
         let (flags, seed) = (flags.join(" "), self.seed_for(lost));
         Fix::Shell(format!("ringd {flags} --seed-node={seed}"))

@@ -206,10 +206,14 @@ impl Case<'_> {
         access.any(|access| access.tls)
     }
 
-    /// Whether the node ran as `init` sets it up. A command line would start its successor outside the service.
+    /// Whether the node ran as `init` sets it up. A command line would start its successor without those files.
     fn is_packaged(&self, id: &NodeId) -> bool {
         let unit = self.process_of(id).and_then(|process| process.unit);
-        unit.as_deref() == Some("ringd.service") && self.uses_tls()
+        let mut files = self
+            .answering()
+            .filter_map(|(_, own)| own.node.config_file.as_ref());
+        let is_installed = files.any(|file| file.path.ends_with("/ringd/ringd.toml"));
+        (is_installed || unit.as_deref() == Some("ringd.service")) && self.uses_tls()
     }
 
     /// The first of `node-4`, `node-5`, .. that the cluster does not know.

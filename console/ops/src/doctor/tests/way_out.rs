@@ -62,7 +62,7 @@ fn a_new_node_gets_the_settings_of_the_lost_one_but_not_its_identity() {
     assert_eq!(
         way_out(&scene, Code::MemberDead)[1],
         "$ ringd --node-id=node-4 --port=7000 --bind=<its address> --data-dir=<an empty directory> \
-         --config=/c --join=manual --seed-node=localhost:8081"
+         --config=<its own config file> --join=manual --seed-node=localhost:8081"
     );
 }
 
@@ -85,6 +85,13 @@ fn a_service_with_tls_gets_a_new_machine_from_init() {
         steps[3].starts_with("$ ringmaster remove node-3"),
         "{steps:?}"
     );
+
+    // without systemd, the place of the config file shows it
+    change_status(&mut scene, "node-3", |s| s.node.unit = None);
+    change_status(&mut scene, "node-1", |s| {
+        s.node.config_file.get_or_insert_default().path = "/etc/ringd/ringd.toml".to_owned();
+    });
+    assert_eq!(way_out(&scene, Code::MemberDead), steps);
 }
 
 #[test]
