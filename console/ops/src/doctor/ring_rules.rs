@@ -152,9 +152,11 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
         let how = "Start all members that are down first:";
         let start = case.start_advice(how, down.iter().copied().take(STARTS_MAX));
         let advice = if start.is_empty() {
-            "Let one vote again, then check for RING_FORK:"
+            Fix::advice("Let one vote again, then check for RING_FORK:")
         } else {
-            "If that is impossible or not enough, let one vote again, then check for RING_FORK:"
+            Fix::LastResort(format!(
+                "If the other members will not come back, let {first} vote again. That may undo the latest ring change:"
+            ))
         };
         let title = format!("The ring cannot change: {nodes} {what}");
         Finding::error(Code::VotesForgotten, title)
@@ -166,7 +168,7 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
                  may be committed again, with different content.",
             )
             .steps(start)
-            .advise(advice)
+            .step(advice)
             .step(case.run(Operation::AcceptLoss(first.clone())))
             .awaiting(down)
     } else {

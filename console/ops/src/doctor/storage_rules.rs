@@ -317,11 +317,14 @@ fn blocked_recovery(case: &Case) -> Option<Finding> {
             "If the old data directory of one of them still exists, stop that node and start it \
              there.",
         )
-        .advise(if ids.len() > 2 {
-            "Otherwise accept the loss on one of them, and then on another if this finding remains:"
-        } else {
-            "Otherwise accept the loss on one of them; the others follow:"
-        })
+        .step(Fix::LastResort(format!(
+            "If their data is gone for good, accept losing the writes that only they had. {}:",
+            if ids.len() > 2 {
+                "Begin with one node, and take another if this finding remains"
+            } else {
+                "One command is enough for both"
+            }
+        )))
         .step(case.run(Operation::AcceptLoss(first.clone())))
         .steps(salvage)
         .steps(case.way_out(down));

@@ -80,7 +80,7 @@ impl Steps {
                     (machine, is_main) = (Some(next), steps.last_resort.is_none());
                     continue;
                 }
-                Fix::LastResort(text) => {
+                Fix::LastResort(text) if steps.last_resort.is_none() => {
                     let (heading, rest) = text.split_once(", ").unwrap_or(("Last resort", text));
                     steps.last_resort = Some((heading.to_owned(), Vec::new()));
                     Step::Advice(format::capitalised(rest))
