@@ -10,6 +10,9 @@ use ringmaster_ops::{
         Finding, check,
         code::{Check, Code},
         diagnose,
+        fix::Fix,
+        impact::impact,
+        text,
         verdict::Verdict,
     },
     operations::progress::{MERGE_TITLE, Procedure, ProcedureKind, Progress},
@@ -176,6 +179,23 @@ impl Pair {
             |f: &&Finding| f.severity > Severity::Info && f.code != Code::RestartUnderWay;
         let problems: Vec<&Finding> = findings.iter().filter(is_problem).collect();
         let verdict = Verdict::of(cluster, &findings, NOW_MS).expect("a ring");
+        let report = text::report(impact(cluster, &findings, NOW_MS), &findings);
+        let commands = findings
+            .iter()
+            .flat_map(|f| &f.fix)
+            .filter_map(Fix::command);
+        for command in commands {
+            let count = report
+                .iter()
+                .filter(|line| line.ends_with(&command))
+                .count();
+            assert!(count <= 1, "{name}: {command}: {report:#?}");
+        }
+        let is_outage = verdict == Verdict::Unavailable || self.fault == Fault::CutOff;
+        assert!(
+            !is_outage || !report[0].starts_with("Every key"),
+            "{name}: {report:#?}"
+        );
         if self.fault == Fault::Nothing {
             assert!(problems.is_empty(), "{name}: {problems:#?}");
             let is_calm = matches!(self.work, Work::Nothing | Work::Cancelled | Work::Left);
@@ -363,6 +383,9 @@ fn a_node_that_dies_while_the_others_wait_in_standby_is_found() {
             "{:#?}",
             pair.findings()
         );
+        // its steps would end each standby, which the restart refuses
+        let is_cause = |f: &Finding| f.code == Code::QuorumLost && f.consequence_of.is_none();
+        assert!(!pair.findings().iter().any(is_cause));
     }
 }
 

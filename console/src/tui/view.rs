@@ -11,11 +11,7 @@ use jiff::Timestamp;
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
     cluster::{Cluster, Metric, Trouble, sees_only_itself, side::Side},
-    doctor::{
-        Finding,
-        code::{Check, Code},
-        diagnose,
-    },
+    doctor::{Finding, diagnose, impact},
     format,
 };
 use ringmaster_shared::{
@@ -161,39 +157,14 @@ impl<'a> View<'a> {
         self.findings.iter().filter(|f| f.severity > Severity::Info)
     }
 
-    /// The nodes that refuse requests which others serve. Without a finding, a status is only late.
+    /// The nodes that refuse requests which others serve.
     pub fn cut_off(&self) -> &[NodeId] {
-        let explains = |f: &Finding| {
-            matches!(
-                f.check(),
-                Some(Check::PathsOpen | Check::NodesKeepUp | Check::ViewsAgree)
-            )
-        };
-        if self.problems().any(explains) {
-            &self.ring.cut_off
-        } else {
-            &[]
-        }
+        impact::refusing(&self.findings, &self.ring.cut_off)
     }
 
-    /// Why clients may fail although their keys have a quorum. No screen says that all keys work while there is one.
+    /// Why clients may fail although their keys have a quorum.
     pub fn caveat(&self) -> Option<String> {
-        let of_finding = |finding: &Finding| match finding.code {
-            Code::SplitBrain => Some("Each side has its own values."),
-            Code::ConnectionsFull => Some("A node without free connections refuses new clients."),
-            Code::DataIncomplete | Code::DataSetAside => Some("Keys may be missing."),
-            Code::NodeDrained if self.cluster.is_all_drained() => Some("No node answers clients."),
-            Code::LargeMessagesLost
-            | Code::NodeUnstable
-            | Code::Overloaded
-            | Code::RequestsRefused
-            | Code::StoragePoisoned => Some("Some requests may fail."),
-            _ => None,
-        };
-        match self.cut_off() {
-            [] => self.problems().find_map(of_finding).map(str::to_owned),
-            nodes => Some(format!("Requests through {} fail.", format::names(nodes))),
-        }
+        impact::caveat(self.cluster, &self.findings, &self.ring.cut_off)
     }
 
     /// The problem to show beside the nodes: that of the selected node, or else the worst, with its steps first.

@@ -31,6 +31,8 @@ use crate::{
         code::{Check, Code},
         culprits::Inquiry,
         diagnose,
+        impact::impact,
+        text,
         verdict::Verdict,
     },
 };
@@ -155,6 +157,12 @@ impl Diagnosis {
             self.cluster.apply(report, at);
         }
         self.findings = diagnose(&self.cluster, &self.link, at.now_ms, at.utc);
+    }
+
+    /// The findings as text, after what clients notice of them.
+    pub fn report(&self) -> Vec<String> {
+        let impact = impact(&self.cluster, &self.findings, self.judged.now_ms);
+        text::report(impact, &self.findings)
     }
 
     /// Whether nothing needs an operator.

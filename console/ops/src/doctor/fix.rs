@@ -26,6 +26,10 @@ pub enum Fix {
     Shell(String),
     /// A command of the console.
     Run(Operation, Connection),
+    /// A command of the console that the steps before it make possible. It is never proposed, as it would be refused.
+    Afterwards(Operation, Connection),
+    /// The same, with the reason for which it would be refused. No steps for that are known.
+    NotYet(String, Operation, Connection),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,11 +51,21 @@ impl Fix {
     /// The command line; `None` for advice.
     pub fn command(&self) -> Option<String> {
         match self {
+            Self::Afterwards(..) | Self::NotYet(..) => None,
+            _ => self.mentioned_command(),
+        }
+    }
+
+    /// Also one that cannot run yet.
+    pub(super) fn mentioned_command(&self) -> Option<String> {
+        match self {
             Self::Advice(_) | Self::OnMachine(..) | Self::StillThere(_) | Self::LastResort(_) => {
                 None
             }
             Self::Shell(command) => Some(command.clone()),
-            Self::Run(operation, connection) => Some(operation.command_line(connection)),
+            Self::Run(operation, via)
+            | Self::Afterwards(operation, via)
+            | Self::NotYet(_, operation, via) => Some(operation.command_line(via)),
         }
     }
 
@@ -75,6 +89,12 @@ impl fmt::Display for Fix {
             },
             Self::Shell(command) => write!(f, "$ {command}"),
             Self::Run(operation, via) => write!(f, "$ {}", operation.command_line(via)),
+            Self::Afterwards(operation, via) => {
+                write!(f, "Afterwards: {}", operation.command_line(via))
+            }
+            Self::NotYet(why, operation, via) => {
+                write!(f, "Not yet, because {why}: {}", operation.command_line(via))
+            }
         }
     }
 }

@@ -59,9 +59,7 @@ fn own_udp_blocked(case: &Case, id: &NodeId) -> Finding {
              node: no other node answers its UDP packets.",
         )
         .evidence([format!("{id} gets answers over TCP, but none over UDP")])
-        .advise(format!(
-            "On the machine of {id}, check that ringd listens, and what filters UDP:"
-        ))
+        .step(case.on_machine(id, ", check that ringd listens, and what filters UDP:"))
         .shell(format!("ss -lun 'sport = :{port}'"))
         .shell("sudo nft list ruleset || sudo iptables -nvL")
         .advise(format!(
@@ -134,7 +132,7 @@ fn local_health(case: &Case) -> Option<Finding> {
             let why = g.health_reasons.first().map_or("", String::as_str);
             format!("{id}: health score {}: {why}", g.health_score)
         }))
-        .advise(format!("On the machine of {worst}:"))
+        .step(case.on_machine(worst, ":"))
         .shell("top -b -n 1 | head -20")
         .shell("nstat -az UdpRcvbufErrors UdpInErrors")
         .step(case.curl(&["-s"], &target))

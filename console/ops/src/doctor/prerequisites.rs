@@ -1,5 +1,7 @@
 //! Puts first the steps that a remedy needs. A command that would be refused stays visible, but is not proposed.
 
+use ringmaster_shared::settings::TakesEffect;
+
 use super::{
     case::Case,
     finding::Finding,
@@ -25,15 +27,13 @@ pub(super) fn put_first(case: &Case, finding: &mut Finding) {
 fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
     let (mut first, mut all) = (Vec::new(), Vec::<Fix>::new());
     for step in steps {
-        let blocked = step
-            .operation()
-            .and_then(|operation| Some((operation, operation.unmet(case.cluster)?)));
-        let Some((operation, unmet)) = blocked else {
+        let unmet = step.operation().and_then(|own| own.unmet(case.cluster));
+        let (Some(unmet), Fix::Run(operation, via)) = (unmet, step.clone()) else {
             all.push(step);
             continue;
         };
         if unmet.need == Need::Redundancy && case.cluster.few_copies().is_some() && depth > 0 {
-            all.pop_if(|step| matches!(step, Fix::Advice(text) if text.ends_with(':')));
+            all.pop_if(|step| matches!(step, Fix::Advice(_)));
             let advice = "The ring is too small for a rolling restart. Restart one node at a time; requests fail while it is away:";
             let singles = operation
                 .node_by_node(case.cluster)
@@ -46,7 +46,6 @@ fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
             ));
             continue;
         }
-        let command = step.command().unwrap_or_default();
         if first.is_empty() && all.iter().all(|step| step.operation().is_none()) && depth > 0 {
             first.push(Fix::Advice(format!(
                 "Another step comes first: {}.",
@@ -61,12 +60,9 @@ fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
                     format::names(&unmet.nodes)
                 )));
             }
-            all.push(Fix::Advice(format!("Afterwards: {command}")));
+            all.push(Fix::Afterwards(operation, via));
         } else {
-            all.push(Fix::Advice(format!(
-                "Not yet, because {}: {command}",
-                unmet.why
-            )));
+            all.push(Fix::NotYet(unmet.why, operation, via));
         }
     }
     first.extend(all);
@@ -74,11 +70,22 @@ fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
 }
 
 fn steps_for(case: &Case, unmet: &Unmet) -> Vec<Fix> {
+    let has_new_data_dir = |id| {
+        let file = case
+            .answer_of(id)
+            .and_then(|own| own.node.config_file.as_ref());
+        file.is_some_and(|file| file.error.is_none() && file.has_change(TakesEffect::WithData))
+    };
     match (unmet.remedy(case.cluster), unmet.need) {
         (Some(operation), _) => vec![case.run(operation)],
         (None, Need::Quorum) if unmet.nodes.is_empty() => other_quorums(case),
         (None, Need::Answers | Need::Quorum | Need::KeepsQuorum) => {
             case.start_advice("", &unmet.nodes)
+        }
+        (None, Need::NextStart) if unmet.nodes.iter().any(has_new_data_dir) => {
+            vec![Fix::advice(
+                "Move its data to the new data_dir, or set data_dir back.",
+            )]
         }
         (None, Need::NextStart) => vec![Fix::advice(
             "Correct its binary or its settings, and test them with `ringd --check`.",

@@ -170,7 +170,7 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
             .steps(start)
             .step(advice)
             .step(case.run(Operation::AcceptLoss(first.clone())))
-            .awaiting(down)
+            .waiting_for(down)
     } else {
         let title = format!("A lost data directory keeps {nodes} from voting on ring changes");
         Finding::warning(Code::VotesForgotten, title)
@@ -285,8 +285,13 @@ fn candidates_wait(case: &Case) -> Option<Finding> {
             .advise(format!(
                 "If {dead} will not come back, replace it (shows the plan; --yes applies it):"
             ))
-            .step(case.run(Operation::Replace { dead, with }))
-            .advise("Or add the candidate as a further member:")
+            .step(case.run(Operation::Replace {
+                dead: dead.clone(),
+                with,
+            }))
+            .advise(format!(
+                "If it is not meant to replace {dead}, add it as a further member:"
+            ))
     } else {
         finding.advise("Add it to the ring (shows the plan; --yes applies it):")
     };

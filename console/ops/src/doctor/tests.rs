@@ -13,6 +13,7 @@ mod progress;
 mod proposals;
 mod quorum;
 mod redis;
+mod report;
 mod split_brain;
 mod transitions;
 mod troubles;

@@ -22,8 +22,12 @@ fn limits(case: &Case) -> Option<Finding> {
     );
     let finding = Finding::info(Code::LimitActive, format!("{count} in force for another {}", format::age(left)))
         .explain("An operator has limited a client or a prefix. Requests beyond its rate get 429 or TRYAGAIN.")
-        .advise("To end it early, press L on its row in Top, or run `ringmaster limit remove`.");
-    Some(finding.step(case.run(Operation::ShowLoad)))
+        .step(case.run(Operation::ShowLoad));
+    Some(
+        finding.advise(
+            "To end it early, press L on its row in Top, or run `ringmaster limit remove`.",
+        ),
+    )
 }
 
 fn old_locks(case: &Case) -> Option<Finding> {

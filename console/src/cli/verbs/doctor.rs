@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringmaster_client::Client;
-use ringmaster_ops::{collect::diagnosis::Diagnosis, doctor::Finding, format};
+use ringmaster_ops::collect::diagnosis::Diagnosis;
 
 use crate::{
     cli::{args::OutputArgs, error::Result},
@@ -25,7 +25,7 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
     found.complete_advice().await;
     let (findings, is_well) = (&found.findings, found.is_well());
     let text = if !findings.is_empty() {
-        findings.iter().flat_map(lines).collect()
+        found.report()
     } else if is_well {
         vec!["no problems found".to_owned()]
     } else {
@@ -35,24 +35,4 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
         serde_json::json!({"ok": is_well, "verdict": found.verdict, "findings": findings});
     args.output.print(&document, text)?;
     Ok(exit::ok_if(is_well))
-}
-
-fn lines(finding: &Finding) -> Vec<String> {
-    let severity = format::word(&finding.severity).to_uppercase();
-    let mut lines = vec![
-        format!("{severity}  {}  {}", finding.code, finding.title),
-        format!("  {}", finding.explanation),
-    ];
-    lines.extend(
-        finding
-            .evidence
-            .iter()
-            .map(|seen| format!("  seen  {seen}")),
-    );
-    lines.extend(finding.fix.iter().map(|fix| match fix.command() {
-        Some(command) => format!("  run   {command}"),
-        None => format!("  do    {fix}"),
-    }));
-    lines.push(String::new());
-    lines
 }

@@ -1,4 +1,4 @@
-//! The doctor's findings, worst first, and the selected one with its cause, the evidence and what to do.
+//! The doctor's findings in the order of their steps, and the selected one with what to do, its cause and the evidence.
 
 mod checks;
 mod detail;
@@ -11,7 +11,10 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{doctor::Finding, format};
+use ringmaster_ops::{
+    doctor::{Finding, order::in_order},
+    format,
+};
 
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, SELECT, Screen, ScreenId, Size, Target,
@@ -45,7 +48,7 @@ pub const KEYS: Keys = Keys { topic: "Doctor", screens: &[ScreenId::Doctor], bin
 
 impl Screen for Doctor {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
-        let findings = View::new(ctx).findings;
+        let findings = in_order(&View::new(ctx).findings);
         let at = self.position(&findings);
         let finding = findings.get(at)?;
         match action {
@@ -63,7 +66,7 @@ impl Screen for Doctor {
     }
 
     fn point(&mut self, ctx: &mut Context, target: &Target) -> Option<Command> {
-        let findings = View::new(ctx).findings;
+        let findings = in_order(&View::new(ctx).findings);
         match *target {
             Target::Item(LIST, at) => self.select(&findings, at),
             Target::Item(COMMANDS, number) => {
@@ -83,14 +86,15 @@ impl Screen for Doctor {
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
-        let at = self.position(&view.findings);
-        let Some(finding) = view.findings.get(at) else {
+        let findings = in_order(&view.findings);
+        let at = self.position(&findings);
+        let Some(finding) = findings.get(at) else {
             return checks::draw_all_well(view, buf, area);
         };
         let is_compact = Size::of(area) == Size::Compact;
         let width = if is_compact { area.width } else { LIST_WIDTH };
         let item = |finding| item(view, finding, usize::from(width), is_compact);
-        let items: Vec<Vec<Line>> = view.findings.iter().map(item).collect();
+        let items: Vec<Vec<Line>> = findings.iter().map(item).collect();
         let [mut list, beside] = if is_compact {
             widget::above(area, cells(items.len().min(LOW_LIST_MAX) + 2))
         } else {
@@ -118,7 +122,7 @@ impl Screen for Doctor {
     }
 
     fn selection(&self, ctx: &Context) -> Option<String> {
-        let findings = View::new(ctx).findings;
+        let findings = in_order(&View::new(ctx).findings);
         self.to_copy(findings.get(self.position(&findings))?)
     }
 
@@ -135,18 +139,24 @@ fn item(view: &View, finding: &Finding, width: usize, is_one_row: bool) -> Vec<L
         .since
         .map(|since| format::age_short(view.since(since)));
     let age = age.unwrap_or_default();
-    let room = width.saturating_sub(INDENT + 3);
+    // a consequence is set off from the causes above it
+    let inset = if finding.consequence_of.is_some() {
+        "  "
+    } else {
+        ""
+    };
+    let room = width.saturating_sub(INDENT + inset.len() + 3);
     let beside_age = |text: &str| format::left(text, room.saturating_sub(age.len() + 1)) + " ";
     let titles = if is_one_row {
         vec![beside_age(&format::printable(&finding.title))]
     } else {
         paragraph(&finding.title, room)
     };
-    let glyph = Span::styled(format!("  {glyph} "), theme.style(tone));
+    let glyph = Span::styled(format!("  {inset}{glyph} "), theme.style(tone));
     let mut lines = widget::hanging(glyph, titles, theme.plain());
     if !is_one_row {
         let code = Span::styled(beside_age(&finding.code.to_string()), theme.quiet());
-        lines.push(vec![" ".repeat(INDENT).into(), code].into());
+        lines.push(vec![" ".repeat(INDENT + inset.len()).into(), code].into());
     }
     if let Some(last) = lines.last_mut() {
         last.push_span(Span::styled(age, theme.quiet()));

@@ -99,7 +99,9 @@ impl Steps {
                 Fix::Shell(_) | Fix::Run(..) => has_command = true,
                 Fix::OnMachine(next, _) => (machine, is_main) = (Some(next), !has_command),
                 Fix::StillThere(_) => is_main = false,
-                Fix::Advice(_) => (machine, is_main) = (None, !has_command),
+                Fix::Advice(_) | Fix::Afterwards(..) | Fix::NotYet(..) => {
+                    (machine, is_main) = (None, !has_command);
+                }
                 Fix::LastResort(_) => (machine, is_main, has_command) = (None, false, true),
             }
             match &mut steps.last_resort {

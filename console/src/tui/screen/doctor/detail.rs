@@ -20,8 +20,6 @@ use crate::tui::{
 const EVIDENCE_MAX: usize = 8;
 /// Cells of a border that its title and its keys cannot use.
 const BORDER: u16 = 6;
-/// Rows below which a panel is low.
-const LOW: u16 = 24;
 
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, state: &Doctor, finding: &Finding) {
     let steps = Steps::of(finding);
@@ -73,19 +71,12 @@ fn sheet(view: &View, area: Rect, finding: &Finding, steps: &Steps) -> Sheet {
     if format::width(&finding.title) + 2 > usize::from(area.width.saturating_sub(BORDER)) {
         sheet.text(&finding.title, theme.strong(mark(view, finding).1));
     }
+    let commands = add_steps(view, &mut sheet, "Do", &steps.proposed, 0);
     if !finding.explanation.is_empty() {
         sheet.heading("What it means");
         sheet.text(&finding.explanation, theme.plain());
     }
-    // in a low panel, the evidence would push the commands out of sight
-    let is_low = area.height < LOW;
-    if !is_low {
-        add_evidence(view, &mut sheet, &finding.evidence);
-    }
-    let commands = add_steps(view, &mut sheet, "Do", &steps.proposed, 0);
-    if is_low {
-        add_evidence(view, &mut sheet, &finding.evidence);
-    }
+    add_evidence(view, &mut sheet, &finding.evidence);
     if let Some((heading, steps)) = &steps.last_resort {
         add_steps(view, &mut sheet, heading, steps, commands);
     }
