@@ -67,7 +67,7 @@ async fn long_run_stories_from_seeds() {
 }
 
 /// The rule, a story, and what the console does wrong as a branch of a shell's `case`. `real` is the real console.
-const CONTROLS: [(&str, &str, &str); 14] = [
+const CONTROLS: [(&str, &str, &str); 16] = [
     (
         "keeps-data",
         "1 jobs",
@@ -113,6 +113,12 @@ const CONTROLS: [(&str, &str, &str); 14] = [
         r#"doctor*) echo '{"ok": true, "findings": []}'; exit 0"#,
     ),
     (
+        "advice-is-brief",
+        "1 drain",
+        "doctor) real doctor | sed p; exit 1",
+    ),
+    ("advice-is-brief", "1 typo", "doctor) seq 24"),
+    (
         "merge-keeps",
         "1 stray adopt",
         "adopt*--yes) real adopt --endpoints host-1:8081 --into host-2:8081 --yes; exit",
@@ -143,7 +149,7 @@ async fn fails((rule, story, fault): (&str, &str, &str)) {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn each_rule_of_the_operator_can_fail() {
-    for some in CONTROLS.chunks(7) {
+    for some in CONTROLS.chunks(8) {
         join_all(some.iter().copied().map(fails)).await;
     }
 }

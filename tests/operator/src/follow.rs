@@ -1,6 +1,6 @@
 //! Follows the doctor: takes the steps of its first finding that has any, and asks again, until none is left.
 //!
-//! The operator knows nothing but the findings.
+//! The operator knows nothing but the findings. It skips consequences, because the report gives no steps for them.
 
 use std::{
     fs,
@@ -15,6 +15,7 @@ use crate::{
     commands::Line,
     judge::has_older_node_that_moves,
     operator::Operator,
+    report,
     site::{Machine, PORT, Site, Views},
     story::{At, Subcommand},
     verdict::{Rule, Verdict},
@@ -39,6 +40,7 @@ struct Finding {
     title: String,
     evidence: Vec<String>,
     fix: Vec<String>,
+    consequence_of: Option<String>,
 }
 
 impl Diagnosis {
@@ -87,6 +89,8 @@ impl Finding {
 impl Operator {
     pub async fn follow_doctor(&mut self) -> Verdict {
         let (mut taken, mut waits_since): (Vec<String>, _) = (Vec::new(), Instant::now());
+        // the codes of the findings whose text was judged last
+        let mut judged = Vec::new();
         loop {
             self.site.views().await;
             self.update_client();
@@ -95,7 +99,14 @@ impl Operator {
             match &diagnosis {
                 None => step = Some(self.restore_access().await.to_owned()),
                 Some(diagnosis) => {
-                    for finding in &diagnosis.findings {
+                    let findings = diagnosis.findings.iter();
+                    let codes: Vec<String> = findings.clone().map(|f| f.code.clone()).collect();
+                    if !codes.is_empty() && codes != judged {
+                        let text = self.console(&["doctor"], None).await?.out;
+                        report::judge(&text, self.is_one_accident)?;
+                        judged = codes;
+                    }
+                    for finding in findings.filter(|f| f.consequence_of.is_none()) {
                         step = self.take_steps(finding).await?;
                         if step.is_some() {
                             break;

@@ -11,6 +11,7 @@ mod draw;
 mod follow;
 mod judge;
 mod operator;
+mod report;
 mod runs;
 mod site;
 mod story;

@@ -32,6 +32,8 @@ pub struct Operator {
     /// The last command of the doctor, if it has failed.
     pub failed_advice: Option<String>,
     pub has_started_all: bool,
+    /// The story is one accident, and nothing else has changed the cluster.
+    pub is_one_accident: bool,
     /// That of a second operator.
     pub other_console: Option<Program>,
     began: Instant,
@@ -45,6 +47,7 @@ pub async fn play(programs: Programs, root: &Path, story: &Story) -> Report {
         may_have_lost_data: false,
         plan_id: None,
         has_started_all: false,
+        is_one_accident: matches!(story.steps[..], [Step::Accident(_)]),
         failed_advice: None,
         other_console: None,
         began: Instant::now(),
@@ -86,6 +89,7 @@ impl Operator {
             self.update_client();
             self.report.choices += 1;
             if self.try_step(*choice, None).await? {
+                self.is_one_accident = false;
                 break;
             }
         }

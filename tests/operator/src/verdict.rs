@@ -26,6 +26,8 @@ pub enum Rule {
     AdviceKeepsData,
     /// The doctor's advice ends with a cluster that clients find healthy.
     AdviceHeals,
+    /// No report of the doctor repeats a command. After one accident, its steps fit on the first screen.
+    AdviceIsBrief,
     /// A merge keeps the cluster that is in use, and the values that it hides can be found.
     MergeKeeps,
     /// The story could not be played; that is no verdict about the product.
