@@ -52,6 +52,7 @@ const CONSEQUENCES: &[Row] = &[
         waits_for_their_nodes,
     ),
     (&[RestartUnderWay, MemberDead], &[QuorumLost], misses_only_nodes_of_the_restart),
+    (&[NodeDrained, NodeStandby], &[RequestsRefused], fail_only_for_not_serving),
     (&[NodeStandby], &[SettingsNotApplied], waits_for_their_nodes),
     (&[SettingsNotApplied], &[SettingsDiffer], waits_for_their_nodes),
 ];
@@ -127,6 +128,13 @@ fn report_the_same(_: &Case, causes: &[&Finding], effect: &Finding) -> bool {
     causes
         .iter()
         .any(|cause| Some(cause.code) == effect.stands_for)
+}
+
+fn fail_only_for_not_serving(case: &Case, causes: &[&Finding], effect: &Finding) -> bool {
+    is_about_their_nodes(case, causes, effect)
+        && each(&effect.about, |id| {
+            failure_codes(case, id) == [Some(ErrorCode::NotServing)]
+        })
 }
 
 fn cause_all_failures(case: &Case, causes: &[&Finding], effect: &Finding) -> bool {

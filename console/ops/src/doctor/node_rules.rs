@@ -453,7 +453,11 @@ fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding>
              part in every quorum.",
         )
         .evidence(why.map(|why| format!("{id}: {why}")));
-    Some(finding.step(case.run(Operation::Resume(id.clone()))))
+    Some(
+        finding
+            .about([id])
+            .step(case.run(Operation::Resume(id.clone()))),
+    )
 }
 
 /// Members that copy back their data, or whose clock is far off.

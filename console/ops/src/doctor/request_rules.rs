@@ -197,7 +197,8 @@ fn failing(case: &Case) -> Option<Finding> {
         .evidence(failing.iter().map(|(id, f)| format!("{id}: {}", f.summary)))
         .evidence(culprits::of_overload(case, &nodes))
         .evidence(culprits::of_slow_requests(case, &nodes))
-        .about(nodes);
+        .about(nodes.iter().copied())
+        .waiting_for(nodes);
     let finding = advice.into_iter().fold(finding, Finding::advise);
     let read = Operation::ReadCanary(case.address_of(first).to_owned());
     let advice = "The errors that clients get name the cause; try a read through that node:";

@@ -126,6 +126,19 @@ fn another_finding_explains_only_the_failures_that_it_causes() {
 }
 
 #[test]
+fn requests_that_a_drained_node_refuses_are_a_consequence() {
+    for (code, cause) in [("NOT_SERVING", Some(Code::NodeDrained)), ("INTERNAL", None)] {
+        let mut scene = failed(code, 7);
+        change_status(&mut scene, "node-2", |s| {
+            s.node.lifecycle = Lifecycle::Draining;
+        });
+        let found = findings(&scene);
+        let refused = found.iter().find(|f| f.code == Code::RequestsRefused);
+        assert_eq!(refused.expect("a finding").consequence_of, cause);
+    }
+}
+
+#[test]
 fn an_overload_is_a_warning_only_while_it_lasts() {
     for (mut scene, logged_ago, lasts) in [
         (fixture::healthy(), 20, true),
