@@ -21,6 +21,10 @@ use crate::{
 /// Ends the advice about a wrong clock.
 pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";
 
+/// Comes before the last resort for nodes that have lost their data.
+pub const USE_THE_OLD_DIRECTORY: &str =
+    "If the old data directory of one of them still exists, stop that node and start it there.";
+
 impl Case<'_> {
     /// A command of the console that reaches this cluster.
     pub fn run(&self, operation: Operation) -> Fix {

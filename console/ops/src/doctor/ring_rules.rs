@@ -15,6 +15,7 @@ use ringmaster_shared::{
 use super::{
     case::{Case, names_of},
     code::Code,
+    commands::USE_THE_OLD_DIRECTORY,
     finding::Finding,
     fix::{Fix, Operation},
 };
@@ -150,14 +151,16 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
         };
         // one of them may complete the majority
         let how = "Start all members that are down first:";
-        let start = case.start_advice(how, down.iter().copied().take(STARTS_MAX));
-        let advice = if start.is_empty() {
-            Fix::advice("Let one vote again, then check for RING_FORK:")
+        let mut cure = case.start_advice(how, down.iter().copied().take(STARTS_MAX));
+        let condition = if cure.is_empty() {
+            cure.push(Fix::advice(USE_THE_OLD_DIRECTORY));
+            "no old data directory is left"
         } else {
-            Fix::LastResort(format!(
-                "If the other members will not come back, let {first} vote again. That may undo the latest ring change:"
-            ))
+            "the other members will not come back"
         };
+        let last_resort = format!(
+            "If {condition}, let {first} vote again. That may undo the latest ring change:"
+        );
         let title = format!("The ring cannot change: {nodes} {what}");
         Finding::error(Code::VotesForgotten, title)
             .explain(
@@ -167,8 +170,8 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
                  never voted. The risk: an epoch that only the lost voters knew to be committed \
                  may be committed again, with different content.",
             )
-            .steps(start)
-            .step(advice)
+            .steps(cure)
+            .step(Fix::LastResort(last_resort))
             .step(case.run(Operation::AcceptLoss(first.clone())))
             .waiting_for(down)
     } else {

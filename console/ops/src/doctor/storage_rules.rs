@@ -13,6 +13,7 @@ use ringmaster_shared::{
 use super::{
     case::Case,
     code::Code,
+    commands::USE_THE_OLD_DIRECTORY,
     containers::Task,
     culprits,
     finding::Finding,
@@ -313,10 +314,7 @@ fn blocked_recovery(case: &Case) -> Option<Finding> {
         ))
         .evidence([report.message.clone()])
         .steps(case.start_advice(how, down.iter().copied()))
-        .advise(
-            "If the old data directory of one of them still exists, stop that node and start it \
-             there.",
-        )
+        .advise(USE_THE_OLD_DIRECTORY)
         .step(Fix::LastResort(format!(
             "If their data is gone for good, accept losing the writes that only they had. {}:",
             if ids.len() > 2 {

@@ -95,6 +95,9 @@ fn a_loss_is_accepted_only_as_the_last_resort() {
         let last = "  $     ringmaster refill node-2 --accept-loss".to_owned();
         assert!(report(&scene).contains(&last), "{:#?}", report(&scene));
     }
+    let mut two_wiped = fixture::healthy();
+    lose_acceptor_state(&mut two_wiped, &["node-2", "node-3"]);
+    assert_eq!(commands(&two_wiped), [""; 0]);
     assert_eq!(
         commands(&fixture::candidate()),
         [START_THIRD, "ringmaster join node-4"]
