@@ -42,8 +42,8 @@ const REPLACEMENTS: &[Row] = &[
 const CONSEQUENCES: &[Row] = &[
     (
         &[
-            MemberDead, MemberStopped, QuorumLost, NodeStandby, NodeUnstable, RefillBlocked,
-            StoragePoisoned, StorageReadOnly, HandshakeRefused, LargeMessagesLost, PathCut,
+            MemberDead, MemberStopped, QuorumLost, NodeStandby, NodeUnstable, NodeRecovering,
+            RefillBlocked, StoragePoisoned, StorageReadOnly, HandshakeRefused, LargeMessagesLost, PathCut,
         ],
         &[
             BacklogStalled, HintsPending, HintsPilingUp, PartitionsDirty, TombstonesBlocked,
@@ -51,6 +51,8 @@ const CONSEQUENCES: &[Row] = &[
         ],
         waits_for_their_nodes,
     ),
+    (&[PathCut], &[LocalHealth], is_about_their_nodes),
+    (&[NodeRecovering, RefillBlocked], &[QuorumLost], is_about_their_nodes),
     (&[RestartUnderWay, MemberDead], &[QuorumLost], misses_only_nodes_of_the_restart),
     (&[NodeDrained, NodeStandby], &[RequestsRefused], fail_only_for_not_serving),
     (&[NodeStandby], &[SettingsNotApplied], waits_for_their_nodes),
@@ -73,7 +75,8 @@ fn cause_of(case: &Case, effect: &Finding, all: &[Finding], rows: &[Row]) -> Opt
     let has = |codes: &[Code], finding: &Finding| codes == ANY || codes.contains(&finding.code);
     let mut rows = rows.iter().filter(|(_, effects, _)| has(effects, effect));
     rows.find_map(|(codes, _, explain)| {
-        let causes: Vec<&Finding> = all.iter().filter(|cause| has(codes, cause)).collect();
+        let others = all.iter().filter(|other| !std::ptr::eq(*other, effect));
+        let causes: Vec<&Finding> = others.filter(|other| has(codes, other)).collect();
         let is_awaited =
             |cause: &&&Finding| cause.about.iter().any(|id| effect.waits_for.contains(id));
         let named = causes.iter().find(is_awaited).or(causes.first())?;

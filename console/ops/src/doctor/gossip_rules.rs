@@ -136,7 +136,8 @@ fn local_health(case: &Case) -> Option<Finding> {
         .shell("top -b -n 1 | head -20")
         .shell("nstat -az UdpRcvbufErrors UdpInErrors")
         .step(case.curl(&["-s"], &target))
-        .advise("Take other load off that machine, or move the node to another one.");
+        .advise("Take other load off that machine, or move the node to another one.")
+        .about(bad.iter().map(|(id, _)| *id));
     Some(finding.since(newest.map(|e| e.time)))
 }
 

@@ -134,3 +134,35 @@ fn refused_writes_come_first_and_then_both_of_their_causes() {
     let codes: Vec<_> = codes.filter_map(|line| line.split("  ").nth(1)).collect();
     assert_eq!(codes, ["STORAGE_READ_ONLY", "MEMBER_DEAD"]);
 }
+
+#[test]
+fn a_recovery_and_a_cut_path_have_consequences_too() {
+    let consequence = |scene: &Scene, code| {
+        let found = findings(scene).into_iter().find(|f| f.code == code);
+        found.expect("the finding").consequence_of
+    };
+    let mut scene = fixture::healthy();
+    for node in ["node-2", "node-3"] {
+        let members = &mut scene.cluster.members.as_mut().expect("members").value;
+        let member = members.cluster_members.get_mut(&id(node));
+        member.expect("a member").lifecycle = Lifecycle::Recovering;
+        change_status(&mut scene, node, |s| {
+            s.node.lifecycle = Lifecycle::Recovering;
+            s.storage.tombstones_wait_for = vec![id("node-3")];
+        });
+    }
+    add_event(&mut scene, EventCode::TombstonesBlocked);
+    assert_eq!(consequence(&scene, Code::NodeRecovering), None);
+    assert_eq!(
+        consequence(&scene, Code::QuorumLost),
+        Some(Code::NodeRecovering)
+    );
+    assert!(consequence(&scene, Code::TombstonesBlocked).is_some());
+
+    let mut scene = fixture::healthy();
+    fixture::cut(&mut scene.cluster, "node-2", "node-3", 40);
+    change_status(&mut scene, "node-3", |s| {
+        s.gossip.as_mut().expect("gossip health").health_score = 5;
+    });
+    assert_eq!(consequence(&scene, Code::LocalHealth), Some(Code::PathCut));
+}
