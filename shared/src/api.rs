@@ -21,6 +21,7 @@ pub mod membership;
 pub mod observations;
 pub mod procedure;
 pub mod ring;
+pub mod tokens;
 pub mod top;
 pub mod versions;
 pub mod watch;

@@ -29,6 +29,8 @@ pub mod quorum;
 pub mod rights;
 pub mod settings;
 pub mod signals;
+#[cfg(feature = "tokens-file")]
+pub mod summary;
 pub mod text;
 pub mod time;
 #[cfg(feature = "tokens-file")]

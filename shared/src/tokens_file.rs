@@ -7,10 +7,13 @@ use thiserror::Error;
 use toml::{Table, Value, value::Datetime};
 
 pub use crate::rights::Rights;
+use crate::summary::{fingerprint, set};
 
 /// Far more than a cluster has clients.
 const TOKENS_MAX: usize = 10_000;
 const NAME_MAX: usize = 64;
+/// The summary of more tokens names none of them, as it is part of every status.
+pub const NAMED_MAX: usize = 32;
 /// Each token begins with it, so that people and scanners recognise one.
 pub const PREFIX: &str = "ringmaster_";
 
@@ -44,6 +47,33 @@ pub struct Entry {
     pub rights: Rights,
     /// The first moment at which it is not valid.
     pub expires: Option<Timestamp>,
+}
+
+impl Entry {
+    /// Of its hash, its rights and its expiry.
+    pub fn fingerprint(&self) -> String {
+        let expires = self.expires.map(|end| end.as_second().to_string());
+        let mut parts = vec![self.hash.to_vec(), expires.unwrap_or_default().into_bytes()];
+        parts.extend(self.rights.canonical().into_iter().map(String::into_bytes));
+        // the lengths keep the parts apart
+        let framed = parts.iter().flat_map(|part| {
+            let length = (part.len() as u64).to_be_bytes();
+            length.into_iter().chain(part.iter().copied())
+        });
+        fingerprint(&framed.collect::<Vec<_>>())
+    }
+}
+
+/// `uniform.tokens` of a node with these tokens: equal for files that allow the same, however they are written.
+///
+/// It shows no token and no hash of one.
+pub fn summary(entries: &[Entry]) -> String {
+    let named = |entry: &Entry| format!("{}:{}", entry.name, entry.fingerprint());
+    let summary = set(entries.iter().map(named));
+    if entries.len() > NAMED_MAX {
+        return format!("*:{}", fingerprint(summary.as_bytes()));
+    }
+    summary
 }
 
 /// The tables of a file, unchecked.

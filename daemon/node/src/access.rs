@@ -3,9 +3,9 @@
 //! The files can be replaced while the node runs ([`renewal`]).
 
 mod expiry;
+pub mod last_use;
 pub mod refusals;
 mod renewal;
-pub(crate) mod summary;
 pub mod tokens;
 
 use std::{
@@ -19,7 +19,10 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use ringd_base::{failure::Failure, identity::IdentityStore};
 use ringd_rpc::tls::{Certificates, Tls, TlsFiles};
-use ringmaster_shared::{api::health::AccessStatus, text};
+use ringmaster_shared::{
+    api::{health::AccessStatus, tokens::TokenInfo},
+    text,
+};
 
 use crate::config::Config;
 use expiry::Lapse;
@@ -103,6 +106,12 @@ impl Access {
 
     pub fn token_named(&self, name: &str) -> Option<Arc<Token>> {
         self.login.as_ref()?.tokens.load().named(name)
+    }
+
+    /// The tokens in use, with their last use on this node.
+    pub fn token_list(&self, now: Timestamp) -> Vec<TokenInfo> {
+        let of_login = |login: &Login| login.tokens.load().list(now);
+        self.login.as_ref().map(of_login).unwrap_or_default()
     }
 
     /// The [summary](Tokens::summary) of the tokens in use.
@@ -274,8 +283,9 @@ fn parse_tokens(path: &Path, bytes: &[u8]) -> Result<Tokens, String> {
     }
     let text = text::decode(bytes).map_err(|e| file_error(path, &e))?;
     let written = Timestamp::from_second(found.mtime()).unwrap_or_default();
+    let now = Timestamp::now();
     // the file may come from a machine whose clock is ahead
-    Tokens::parse(text, written.min(Timestamp::now())).map_err(|e| file_error(path, &e))
+    Tokens::parse(text, written.min(now), now).map_err(|e| file_error(path, &e))
 }
 
 fn without_tls(config: &Config, was_enforced: bool) -> Option<Failure> {

@@ -12,6 +12,7 @@ mod request_log;
 mod request_sample;
 mod size_sample;
 pub mod sizes;
+pub mod tokens;
 pub mod top;
 mod watchers;
 

@@ -32,7 +32,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use self::routes::{
     admin, background, data, databases, events, feed, keys, limits, log, membership, observations,
-    openapi, paths, procedure, ring, status, usage,
+    openapi, paths, procedure, ring, status, tokens, usage,
 };
 use error::not_serving;
 use middleware::{browser_guard, forwarding::Forwarder, framing, login, recording, shortcut};
@@ -111,6 +111,7 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(usage::top))
         .routes(routes!(usage::sizes))
         .routes(routes!(limits::list_limits, limits::change_limit))
+        .routes(routes!(tokens::list_tokens))
         .routes(routes!(document))
         .routes(routes!(events::events))
         .routes(routes!(log::log))

@@ -47,6 +47,7 @@ features! {
     PAST_TOP: "get /api/v1/top ?at", "report the keys and clients of the last hour";
     LIMITS: "get /api/v1/limits", "limit clients";
     SET_LIMIT: "post /api/v1/limits", "limit clients";
+    TOKENS: "get /api/v1/tokens", "list tokens";
     SIZES: "get /api/v1/sizes", "report the sizes of prefixes";
     LOCKS: "get /api/v1/locks", "list locks";
     VERSIONS: "get /api/v1/versions", "keep the history of keys";

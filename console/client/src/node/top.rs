@@ -4,6 +4,7 @@ use ringmaster_shared::api::{
     contents::{LocksResponse, SizesResponse},
     feature::Feature,
     limits::{LimitOrder, LimitsResponse},
+    tokens::TokensResponse,
     top::{TopQuery, TopResponse},
 };
 
@@ -38,6 +39,12 @@ impl Node<'_> {
     pub async fn change_limit(self, order: &LimitOrder) -> Result<LimitsResponse> {
         let response = self.post("/api/v1/limits", order).await;
         self.using(Feature::SET_LIMIT, response).await
+    }
+
+    /// The tokens of all members, with their last use.
+    pub async fn tokens(self) -> Result<TokensResponse> {
+        let response = self.call(get("/api/v1/tokens")).await;
+        self.using(Feature::TOKENS, response).await
     }
 
     /// The sizes of up to `limit` folders below `prefix`. The nodes read a sample of their data for it.

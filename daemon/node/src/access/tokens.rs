@@ -12,16 +12,12 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ringmaster_shared::{
-    api::health::ExpiringToken,
-    tokens_file::{self, Entry, Hash, Rights, TokensError},
+    api::{health::ExpiringToken, tokens::TokenInfo},
+    tokens_file::{self, Entry, Hash, NAMED_MAX, Rights, TokensError},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::expiry::is_token_reported;
-use super::summary::{fingerprint, set};
-
-/// The summary of more tokens names none of them, as it is part of every status.
-const NAMED_MAX: usize = 32;
+use super::{expiry::is_token_reported, last_use::LastUse};
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +36,10 @@ pub enum Need<'a> {
 pub struct Token {
     pub name: String,
     pub rights: Rights,
+    fingerprint: String,
+    /// When this node first loaded it.
+    loaded: Timestamp,
+    pub last_use: LastUse,
     /// The file has no such field, so this is when it was written, as of the first load that had this token.
     valid_from: Timestamp,
     /// The first moment at which it is not valid.
@@ -57,19 +57,6 @@ pub struct Tokens {
 }
 
 impl Token {
-    /// `NAME:FINGERPRINT`, of its hash, its rights and its expiry.
-    fn summary(&self, hash: &Hash) -> String {
-        let expires = self.expires.map(|end| end.as_second().to_string());
-        let mut parts = vec![hash.to_vec(), expires.unwrap_or_default().into_bytes()];
-        parts.extend(self.rights.canonical().into_iter().map(String::into_bytes));
-        // the lengths keep the parts apart
-        let framed = parts.iter().flat_map(|part| {
-            let length = (part.len() as u64).to_be_bytes();
-            length.into_iter().chain(part.iter().copied())
-        });
-        format!("{}:{}", self.name, fingerprint(&framed.collect::<Vec<_>>()))
-    }
-
     fn is_same(&self, other: &Self) -> bool {
         (&self.name, &self.rights, self.expires) == (&other.name, &other.rights, other.expires)
     }
@@ -98,13 +85,17 @@ impl Tokens {
             .cloned()
     }
 
-    pub fn parse(text: &str, written: Timestamp) -> Result<Self, TokensError> {
+    pub fn parse(text: &str, written: Timestamp, now: Timestamp) -> Result<Self, TokensError> {
         let entries = tokens_file::parse(text)?;
         if entries.is_empty() {
             return Err(TokensError::Empty);
         }
+        let summary = tokens_file::summary(&entries);
         let token = |entry: Entry| {
             let token = Token {
+                fingerprint: entry.fingerprint(),
+                loaded: now,
+                last_use: LastUse::default(),
                 name: entry.name,
                 rights: entry.rights,
                 valid_from: written,
@@ -114,15 +105,11 @@ impl Tokens {
             };
             (entry.hash, Arc::new(token))
         };
-        let by_hash: HashMap<_, _> = entries.into_iter().map(token).collect();
-        let mut summary = set(by_hash.iter().map(|(hash, token)| token.summary(hash)));
-        if by_hash.len() > NAMED_MAX {
-            summary = format!("*:{}", fingerprint(summary.as_bytes()));
-        }
+        let by_hash = entries.into_iter().map(token).collect();
         Ok(Self { by_hash, summary })
     }
 
-    /// Equal for files that allow the same, however they are written. It shows no token and no hash of one.
+    /// See [`tokens_file::summary`].
     pub fn summary(&self) -> &str {
         &self.summary
     }
@@ -135,7 +122,21 @@ impl Tokens {
             *token.last_refused.lock() = Some(now);
             return None;
         }
+        token.last_use.note(now);
         Some(Arc::clone(token))
+    }
+
+    pub fn list(&self, now: Timestamp) -> Vec<TokenInfo> {
+        let info = |token: &Arc<Token>| TokenInfo {
+            name: token.name.clone(),
+            fingerprint: token.fingerprint.clone(),
+            rights: token.rights.clone(),
+            expires: token.expires,
+            last_use: token.last_use.as_of(now),
+            tracked_since: token.loaded,
+            nodes: Vec::new(),
+        };
+        self.by_hash.values().map(info).collect()
     }
 
     /// The tokens to warn of, the earliest end first.
@@ -187,7 +188,7 @@ mod tests {
     const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 
     fn parse(text: &str) -> Result<Tokens, TokensError> {
-        Tokens::parse(text, Timestamp::UNIX_EPOCH)
+        Tokens::parse(text, Timestamp::UNIX_EPOCH, Timestamp::UNIX_EPOCH)
     }
 
     fn token(rights: &str) -> Arc<Token> {
@@ -246,8 +247,9 @@ mod tests {
     fn a_short_token_is_reported_in_its_last_quarter_even_if_the_file_changes() {
         let text = format!("[a]\nsha256 = \"{ABC}\"\nexpires = 2027-06-30");
         let time = |text: &str| text.parse::<Timestamp>().expect("a time");
-        let first = Tokens::parse(&text, time("2027-06-28T00:00:00Z")).expect("valid");
-        let mut tokens = Tokens::parse(&text, time("2027-06-30T05:00:00Z")).expect("valid");
+        let written = |at| Tokens::parse(&text, time(at), time(at)).expect("valid");
+        let first = written("2027-06-28T00:00:00Z");
+        let mut tokens = written("2027-06-30T05:00:00Z");
         first.replace_by(&mut tokens);
         for (at, reported) in [("2027-06-30T05:59:00Z", 0), ("2027-06-30T06:00:00Z", 1)] {
             assert_eq!(tokens.expiring(time(at)).len(), reported, "{at}");
@@ -348,6 +350,27 @@ mod tests {
         assert_eq!(of(NAMED_MAX).split(' ').count(), NAMED_MAX);
         assert_eq!(of(500).split(' ').count(), 1);
         assert_ne!(of(500), of(501));
+    }
+
+    #[test]
+    fn the_last_use_survives_a_reload_and_is_now_while_a_stream_is_open() {
+        let text = format!("[a]\nsha256 = \"{ABC}\"");
+        let at = |second| Timestamp::from_second(second).expect("valid");
+        let old = Tokens::parse(&text, at(1), at(10)).expect("valid");
+        assert_eq!(old.list(at(20))[0].last_use, None);
+        let token = old.find("abc", at(30)).expect("found");
+        let mut new = Tokens::parse(&text, at(40), at(40)).expect("valid");
+        old.replace_by(&mut new);
+        let listed = &new.list(at(50))[0];
+        assert_eq!(
+            (listed.last_use, listed.tracked_since),
+            (Some(at(30)), at(10))
+        );
+        let stream = token.last_use.open_stream();
+        assert_eq!(new.list(at(60))[0].last_use, Some(at(60)));
+        let before = Timestamp::now().as_second();
+        drop(stream);
+        assert!(new.list(at(70))[0].last_use >= Some(at(before)));
     }
 
     #[test]

@@ -7,12 +7,10 @@ use std::collections::BTreeMap;
 
 use ringd_base::duration::in_words;
 use ringd_gossip::encryption::Encryption;
+use ringmaster_shared::summary::{fingerprint, set};
 
 use crate::{
-    access::{
-        Access,
-        summary::{fingerprint, set},
-    },
+    access::Access,
     config::{Config, history::spelled},
 };
 

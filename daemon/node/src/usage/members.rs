@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use jiff::Timestamp;
 use ringd_rpc::{
     frames::{Request, Response},
     peers::{Class, PeerError},
@@ -47,6 +48,7 @@ pub(crate) enum Question {
     History(versions::report::Question),
     /// Entries of the journals, in base64.
     Authors(String),
+    Tokens,
 }
 
 pub(crate) struct Answers<T> {
@@ -136,6 +138,7 @@ async fn ask_one(
                     | Question::Limits(_)
                     | Question::History(_)
                     | Question::Authors(_)
+                    | Question::Tokens
             ) =>
         {
             Err(Absence::TooOld)
@@ -187,6 +190,9 @@ async fn report(node: SharedNode, question: Question) -> Option<String> {
             let keeping = spawn_blocking(move || versions::authors::keep(&running.store, &frames));
             return serde_json::to_string(&keeping.await.ok()?).ok();
         }
+        Question::Tokens => {
+            return serde_json::to_string(&node.access.token_list(Timestamp::now())).ok();
+        }
         Question::Top(_) | Question::PastTop(_) => top,
         Question::Sizes { .. } => sizes,
         Question::Locks { .. } => locks,
@@ -211,7 +217,8 @@ fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Opti
         Question::Limits(_)
         | Question::LoadScript(_)
         | Question::Scripts
-        | Question::Authors(_) => return None,
+        | Question::Authors(_)
+        | Question::Tokens => return None,
         Question::History(question) => {
             serde_json::to_string(&versions::report::answer(&node.running()?.store, question)?)
         }

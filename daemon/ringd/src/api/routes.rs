@@ -19,4 +19,5 @@ pub mod procedure;
 pub mod ring;
 pub mod status;
 pub mod survey_cache;
+pub mod tokens;
 pub mod usage;

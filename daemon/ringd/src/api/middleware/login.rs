@@ -337,6 +337,8 @@ mod tests {
                     ("/healthz" | "/readyz", _) => vec![Right::None],
                     ("/api/v1/watch" | "/api/v1/versions", _) => vec![Right::Read],
                     _ if is_data => vec![Right::Read, Right::Write],
+                    // it shows the prefixes of other clients
+                    ("/api/v1/tokens", _) => vec![Right::Operate],
                     // probes change nothing
                     ("/api/v1/admin/paths", _) | (_, &Method::GET) => vec![Right::Observe],
                     _ => vec![Right::Operate],

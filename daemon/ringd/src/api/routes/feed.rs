@@ -87,13 +87,15 @@ pub async fn connect(
             let permit = extensions.remove::<Permit>();
             let _open = node.metrics.feed_guard();
             let events = node.events.subscribe();
+            let token = permit.as_ref().and_then(|permit| permit.token());
+            let _uses_token = token.map(|token| token.last_use.open_stream());
             let feed = Feed {
                 socket,
                 session: Session::default(),
                 node,
                 events,
                 client: extensions.get().cloned(),
-                revoked: match permit.as_ref().and_then(|permit| permit.token()) {
+                revoked: match token {
                     Some(token) => token.revoked.clone(),
                     None => CancellationToken::new(),
                 },

@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use axum::http::Extensions;
-use ringd_node::Node;
+use ringd_node::{Node, access::last_use::OpenStream};
 use ringd_replication::watch::{Digest, Lag, Subject, Watcher, Watches};
 use ringmaster_shared::error::ErrorCode;
 use serde_json::json;
@@ -60,6 +60,7 @@ pub fn too_large() -> ApiError {
 
 pub struct Interruptions {
     revoked: Option<CancellationToken>,
+    _uses_token: Option<OpenStream>,
     client: Option<SendingHalf>,
 }
 
@@ -68,6 +69,7 @@ impl Interruptions {
         let token = request.get::<Permit>().and_then(Permit::token);
         Self {
             revoked: token.map(|token| token.revoked.clone()),
+            _uses_token: token.map(|token| token.last_use.open_stream()),
             client: request.get().cloned(),
         }
     }
