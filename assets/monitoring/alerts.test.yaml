@@ -329,6 +329,30 @@ tests:
               summary: a would not start correctly with the files on its disk
               runbook: runbook.md#a-node-would-not-start-again
 
+  - name: a node returns with a revoked token
+    interval: 1m
+    input_series:
+      - series: 'ringd_uniform_info{job="ringd", instance="a", setting="tokens", fingerprint="new"}'
+        values: '1x30'
+      - series: 'ringd_uniform_info{job="ringd", instance="b", setting="tokens", fingerprint="old"}'
+        values: '1x15 stale'
+      - series: 'ringd_uniform_info{job="ringd", instance="b", setting="tokens", fingerprint="new"}'
+        values: '_x16 1x14'
+      - series: 'ringd_uniform_info{job="ringd", instance="a", setting="gossip_keys", fingerprint="k"}'
+        values: '1x30'
+      - series: 'ringd_uniform_info{job="ringd-other", instance="c", setting="gossip_keys", fingerprint="l"}'
+        values: '1x30'
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RingdNodesDiffer}
+      - eval_time: 11m
+        alertname: RingdNodesDiffer
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringd, setting: tokens}
+            exp_annotations:
+              summary: the nodes of ringd differ in tokens
+              runbook: runbook.md#nodes-differ-in-tokens-or-settings
+      - {eval_time: 18m, alertname: RingdNodesDiffer}
+
   - name: an upgrade that was interrupted
     interval: 4m
     input_series:

@@ -181,6 +181,15 @@ groups:
           summary: "{{ $labels.instance }} would not start correctly with the files on its disk"
           runbook: runbook.md#a-node-would-not-start-again
 
+      # A node that missed a revocation still accepts the token. A deploy or a rolling restart takes minutes.
+      - alert: RingdNodesDiffer
+        expr: count by (job, setting) (count by (job, setting, fingerprint) (ringd_uniform_info)) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the nodes of {{ $labels.job }} differ in {{ $labels.setting }}"
+          runbook: runbook.md#nodes-differ-in-tokens-or-settings
+
       # A rolling upgrade takes minutes; one that was interrupted stays as it is.
       - alert: RingdBuildsDiffer
         expr: count by (job) (count by (job, version, commit) (ringd_build_info)) > 1

@@ -22,6 +22,7 @@ use ringmaster_shared::{
         membership::GossipStatus,
     },
     member::Lifecycle,
+    summary::fingerprint,
 };
 
 use super::{
@@ -60,6 +61,7 @@ impl Collector for Scrape {
         self.http(rows)?;
         self.state(rows, gossip)?;
         self.credentials(rows)?;
+        self.settings(rows)?;
         self.expiries(rows)?;
         self.sums(rows)?;
         self.watches(rows)?;
@@ -226,6 +228,14 @@ impl Scrape {
         let tokens = access.expiring_tokens.iter().map(|token| ([("token", token.name.as_str())], unix_s(token.expires)));
         let help = "When a token expires, Unix time; only in its last week, and afterwards while clients send it";
         rows.metric("token_expiry_seconds", help, None, &Gauges(tokens.collect()))
+    }
+
+    #[rustfmt::skip]
+    fn settings(&self, rows: &mut Rows) -> fmt::Result {
+        let node = &self.status.node;
+        let uniform = node.uniform.iter().map(|(name, value)| ([("setting", name.clone()), ("fingerprint", fingerprint(value.as_bytes()))], 1));
+        let help = "The tokens, CAs, gossip keys and settings that must be equal on all nodes; always 1";
+        rows.metric("uniform_info", help, None, &Gauges(uniform.collect()))
     }
 
     #[rustfmt::skip]
