@@ -1,4 +1,4 @@
-//! What nodes and consoles run with: certificates, tokens, the directories of `init` and `install`, and Kubernetes pods.
+//! What nodes and consoles run with: certificates, tokens, the files of `init`, `install` and `deploy`, and Kubernetes pods.
 //!
 //! Only [`kubernetes`] asks a cluster. No command replaces a secret that exists, or a file that the operator has changed.
 
@@ -9,6 +9,7 @@ pub mod init;
 pub mod install;
 pub mod kubernetes;
 mod layout;
+mod revisions;
 mod settings;
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@
 //! - Nothing is deleted: the directory of a removed node is renamed.
 
 mod secrets;
+mod shared_settings;
 mod templates;
 
 use std::{
@@ -19,28 +20,26 @@ use ringmaster_pki::Credentials;
 use ringmaster_shared::id::NodeId;
 use serde::Serialize;
 
-use self::secrets::{ADMIN_TOKEN, Secrets};
+use self::secrets::Secrets;
 use super::{
     certificate::Issued,
     certificates::{self, CA, CERTIFICATE, KEY, PRIVATE_DIR},
     cluster_file::{Change, ClusterFile, Machine},
     layout::{
-        BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, KEYRING, MANIFEST, Manifest, PRIVATE, RINGD,
-        RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
+        ADMIN_TOKEN, BACKUP_TOKEN, CLUSTER, CONFIG, CONSOLE, CONSOLE_TOKEN, KEYRING, MANIFEST,
+        Manifest, NODES, PRIVATE, RINGD, RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
     },
     read, refuse,
-    settings::Values,
+    revisions::{self, Revisions},
+    settings::{self, Settings, Values},
+    tokens,
     trial::Trial,
     unused_name,
     update::{self, Outcome, Update},
 };
 use crate::staged::{self, cannot};
 
-const CLUSTER: &str = "cluster.toml";
-const NODES: &str = "nodes";
 const REMOVED: &str = "removed";
-/// For a machine that has the console and no node.
-const CONSOLE: &str = "console";
 /// For a directory whose name cannot be that of a cluster.
 const NAME_DEFAULT: &str = "ring";
 
@@ -73,6 +72,9 @@ pub struct Report {
     pub removed: Vec<Removed>,
     /// Copies and settings that the operator has changed, and that were left as they are.
     pub kept: Vec<Outcome>,
+    /// Lines for `settings.toml`: the settings that the new nodes lack, although all others have them.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub unshared_settings: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -111,6 +113,17 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     cluster_before_and_after(request)?;
     PRIVATE_DIR.create_dir(dir)?;
     let _lock = staged::lock(dir)?;
+    run_locked(request, None, now)
+}
+
+/// For a caller that has locked the directory. `tokens` replaces its tokens file, unless the run is refused.
+pub(super) fn run_locked(
+    request: &Request,
+    tokens: Option<&[u8]>,
+    now: Timestamp,
+) -> anyhow::Result<Report> {
+    let dir = &request.dir;
+    let (shared, mut revisions) = (shared_settings::read(dir)?, Revisions::read(dir)?);
     let (old, new) = cluster_before_and_after(request)?;
     let created = old.nodes.is_empty();
     if created {
@@ -120,7 +133,8 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     }
     let run = Run {
         request,
-        secrets: Secrets::read(dir)?,
+        secrets: Secrets::read(dir, tokens)?,
+        shared,
         old: &old,
         new: &new,
         now,
@@ -173,17 +187,34 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
         nodes: Vec::new(),
         removed: Vec::new(),
         kept: Vec::new(),
+        unshared_settings: unshared_settings(&nodes)?,
     };
+    if let Some(tokens) = tokens {
+        staged::replace(&dir.join(TOKENS), tokens, tokens::RIGHTS)?;
+    }
+    shared_settings::create_if_missing(dir)?;
     for id in old.nodes.keys().filter(|id| !new.nodes.contains_key(id)) {
         report.removed.push(set_aside(dir, id)?);
     }
     for node in nodes {
-        let node = node.apply(&run.secrets.ca, &mut report.kept)?;
-        write_manifest(&node.directory, Some(&node.node_id), new.serial)?;
-        report.nodes.push(node);
+        report
+            .nodes
+            .push(node.apply(&run.secrets.ca, &mut report.kept)?);
     }
     apply(console, &mut report.kept)?;
-    write_manifest(&report.console, None, new.serial)?;
+    let mut manifest = Manifest {
+        node_id: None,
+        serial: new.serial,
+        checksum: Some(revisions::checksum(dir, new.nodes.keys())?),
+    };
+    // first, so that no machine can get a revision that is not listed
+    revisions.add(&manifest);
+    revisions.write(dir)?;
+    write_manifest(&report.console, &manifest)?;
+    for node in &report.nodes {
+        manifest.node_id = Some(node.node_id.clone());
+        write_manifest(&node.directory, &manifest)?;
+    }
     apply(own, &mut report.kept)?;
     update::remember(&dir.join(CLUSTER), new.text()?.as_bytes())?;
     Ok(report)
@@ -195,7 +226,7 @@ pub fn has_cluster(dir: &Path) -> bool {
 }
 
 /// New files of root would lock the owner of the directory out.
-fn ensure_own(dir: &Path) -> anyhow::Result<()> {
+pub(super) fn ensure_own(dir: &Path) -> anyhow::Result<()> {
     match fs::metadata(dir).map(|found| found.uid()) {
         Ok(owner @ 1..) if rustix::process::geteuid().is_root() => refuse(format!(
             "{} belongs to user {owner}; run the command as that user, not as root",
@@ -205,12 +236,20 @@ fn ensure_own(dir: &Path) -> anyhow::Result<()> {
     }
 }
 
-fn write_manifest(dir: &Path, node_id: Option<&NodeId>, serial: i64) -> anyhow::Result<()> {
-    let manifest = Manifest {
-        node_id: node_id.cloned(),
-        serial,
+fn write_manifest(dir: &Path, manifest: &Manifest) -> anyhow::Result<()> {
+    update::remember(&dir.join(MANIFEST), toml::to_string(manifest)?.as_bytes())
+}
+
+/// They are not copied: a script that appends its own section to each new file would duplicate it.
+fn unshared_settings(nodes: &[NodePlan]) -> anyhow::Result<String> {
+    let values = |node: &NodePlan| Ok(Settings::parse(&node.planned(SETTINGS)?)?.values);
+    let is_new = |node: &&NodePlan| node.report.state == State::New;
+    let Some(new) = nodes.iter().find(is_new) else {
+        return Ok(String::new());
     };
-    update::remember(&dir.join(MANIFEST), toml::to_string(&manifest)?.as_bytes())
+    let others = nodes.iter().filter(|node| !is_new(node)).map(values);
+    let others = others.collect::<anyhow::Result<Vec<_>>>()?;
+    settings::text_of(&shared_settings::lacking(&values(new)?, &others))
 }
 
 fn cluster_before_and_after(request: &Request) -> anyhow::Result<(ClusterFile, ClusterFile)> {
@@ -285,6 +324,7 @@ fn apply(update: Update, kept: &mut Vec<Outcome>) -> anyhow::Result<()> {
 struct Run<'a> {
     request: &'a Request,
     secrets: Secrets,
+    shared: Values,
     old: &'a ClusterFile,
     new: &'a ClusterFile,
     now: Timestamp,
@@ -305,6 +345,7 @@ impl Run<'_> {
         let mut ringd = Update::of(&dir, PRIVATE_DIR, false)?;
         let settings = templates::node(self.new, id, machine);
         ringd.merge(SETTINGS, settings.as_bytes(), PRIVATE, |_, _| Values::new())?;
+        ringd.inherit(SETTINGS, &self.shared, PRIVATE)?;
         ringd.copy(TOKENS, &self.secrets.tokens, PRIVATE)?;
         ringd.copy(KEYRING, &self.secrets.keyring, PRIVATE)?;
         ringd.copy(TLS_CA, &self.secrets.ca, PRIVATE)?;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use ringmaster_pki::pem;
 use ringmaster_shared::id::NodeId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     certificates::CA,
@@ -39,7 +39,8 @@ pub struct Request {
     pub ringd: Option<PathBuf>,
 }
 
-#[derive(Debug, Serialize)]
+/// `deploy` reads it from the console of each machine, which may be of another release.
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Report {
     /// `None` for the directory of the console.
     pub node_id: Option<NodeId>,
@@ -56,7 +57,9 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
     let _lock = staged::lock(&etc)?;
     let install = Install { request, etc };
     let manifest = install.source("", MANIFEST)?;
-    let Manifest { node_id, serial } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
+    let Manifest {
+        node_id, serial, ..
+    } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
     let before = update::read_settings(&install.etc.join(RINGD).join(SETTINGS));
     let (mut updates, mut is_first) = (Vec::new(), false);
     if let Some(id) = &node_id {
@@ -104,6 +107,13 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
 
 fn parse_manifest(content: &[u8], path: &Path) -> anyhow::Result<Manifest> {
     toml::from_slice(content).with_context(|| cannot("read", path))
+}
+
+/// Whether two files of trusted CAs belong to one cluster.
+pub(super) fn share_a_ca(one: &[u8], other: &[u8]) -> bool {
+    let [one, other] = [one, other].map(|file| pem::certificates(file).unwrap_or_default());
+    one.iter()
+        .any(|ca| other.iter().any(|other| other.der() == ca.der()))
 }
 
 /// For settings that `install` has not written: the values that count as unchanged at the source, and so stay.
@@ -210,12 +220,7 @@ impl Install<'_> {
         let Some(own) = read(&path)?.filter(|_| !self.request.overwrite) else {
             return Ok(());
         };
-        let cas = |file: &[u8]| pem::certificates(file).unwrap_or_default();
-        let new = cas(&self.source(dir, name)?);
-        if cas(&own)
-            .iter()
-            .any(|ca| new.iter().any(|new| new.der() == ca.der()))
-        {
+        if share_a_ca(&own, &self.source(dir, name)?) {
             return Ok(());
         }
         refuse(format!(

@@ -3,10 +3,20 @@
 use ringmaster_shared::id::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::certificates::CA;
 use crate::staged::Rights;
+
+/// At the top of the directory of `init`: the list of nodes, and the settings of all of them.
+pub const CLUSTER: &str = "cluster.toml";
+pub const SHARED_SETTINGS: &str = "settings.toml";
+/// Has a directory for each node.
+pub const NODES: &str = "nodes";
+/// For a machine that has the console and no node.
+pub const CONSOLE: &str = "console";
 
 pub const KEYRING: &str = "keyring";
 pub const TOKENS: &str = "tokens.toml";
+pub const ADMIN_TOKEN: &str = "admin.token";
 pub const CONSOLE_TOKEN: &str = "console.token";
 pub const BACKUP_TOKEN: &str = "backup.token";
 
@@ -22,6 +32,15 @@ pub const OF_RINGD: [&str; 5] = [TOKENS, KEYRING, TLS_CA, "tls/tls.crt", "tls/tl
 pub const RINGMASTER: &str = "ringmaster";
 pub const CONFIG: &str = "config.toml";
 
+/// The files that `install` takes from the directory of a node, apart from the manifest.
+pub fn files_of_node() -> impl Iterator<Item = String> {
+    let of_ringd = OF_RINGD.into_iter().chain([SETTINGS]);
+    let of_console = [CA, CONSOLE_TOKEN, BACKUP_TOKEN, CONFIG];
+    of_ringd
+        .map(|name| format!("{RINGD}/{name}"))
+        .chain(of_console.map(|name| format!("{RINGMASTER}/{name}")))
+}
+
 /// For the files of `init`, most of which are secret.
 pub const PRIVATE: Rights = Rights::AtMost(0o600);
 
@@ -34,4 +53,6 @@ pub struct Manifest {
     pub node_id: Option<NodeId>,
     /// Grows with each run of `init` that changes a file.
     pub serial: i64,
+    /// Of the files of all nodes: two copies of the directory can reach the same serial. Absent from 0.7.0 and earlier.
+    pub checksum: Option<String>,
 }

@@ -80,6 +80,35 @@ impl Settings {
         merged.content = self.bytes();
         Ok(merged)
     }
+
+    /// Takes the `shared` values, which were `base` before. A value of the file's own wins, and is no conflict.
+    pub fn inherit(mut self, base: &Values, shared: &Values) -> anyhow::Result<Merged> {
+        let mut merged = Merged::default();
+        for key in base.keys().chain(shared.keys()).collect::<BTreeSet<_>>() {
+            let (own, wanted, name) = (self.values.get(key), shared.get(key), key.join("."));
+            if own == wanted {
+                continue;
+            }
+            if own.is_none() || own == base.get(key) {
+                let done = set(self.document.as_table_mut(), key, wanted);
+                done.with_context(|| format!("cannot set {name}"))?;
+                merged.changed.push(name);
+            } else if wanted.is_some() {
+                merged.kept.push(name);
+            }
+        }
+        merged.content = self.bytes();
+        Ok(merged)
+    }
+}
+
+/// The text of a file with these values.
+pub fn text_of(values: &Values) -> anyhow::Result<String> {
+    let mut document = DocumentMut::new();
+    for (key, value) in values {
+        set(document.as_table_mut(), key, Some(value))?;
+    }
+    Ok(document.to_string())
 }
 
 /// Of a setting outside all tables.

@@ -2,6 +2,8 @@
 
 mod examples;
 mod properties;
+mod revisions;
+mod shared_settings;
 
 use std::{
     collections::BTreeMap,

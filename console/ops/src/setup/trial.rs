@@ -70,7 +70,7 @@ impl Trial<'_> {
         let origin = if self.is_on_machine {
             ", merged from this machine's and the copied ones"
         } else {
-            ""
+            ", including the values of settings.toml"
         };
         refuse(format!(
             "the node could not start with its files{origin}. {} reports: {why}",

@@ -16,12 +16,12 @@ use std::{
 };
 
 use anyhow::Context;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     layout::PRIVATE,
     read,
-    settings::{Settings, Values},
+    settings::{self, Settings, Values},
     sha256, unused_name,
 };
 use crate::staged::{self, Rights, cannot};
@@ -30,16 +30,16 @@ use crate::staged::{self, Rights, cannot};
 const CHECKSUMS: &str = ".checksums";
 
 /// What happened to a file, unless it was up to date.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
     pub path: PathBuf,
     #[serde(flatten)]
     pub action: Action,
     /// In a file of settings, those that were changed.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed: Vec<String>,
     /// In a file of settings, those that differ from the source and stay.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ impl Outcome {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum Action {
     Created,
@@ -176,6 +176,41 @@ impl Update {
             changed: merged.changed,
             kept: merged.kept,
         };
+        self.plan(outcome, merged.content, rights)
+    }
+
+    /// After [`Self::merge`], adds the values that this file shares with other directories.
+    ///
+    /// They are remembered apart from its source, because earlier releases delete the values that only the source has.
+    pub fn inherit(&mut self, name: &str, shared: &Values, rights: Rights) -> anyhow::Result<()> {
+        let (path, last) = (
+            self.dir.join(name),
+            self.dir.join(format!(".{name}.shared")),
+        );
+        let base = read_settings(&last)?.map(|base| base.values);
+        if base.is_none() && shared.is_empty() {
+            return Ok(());
+        }
+        self.sources.push((last, settings::text_of(shared)?.into()));
+        let merged = Settings::parse(&self.planned(name)?)?
+            .inherit(&base.unwrap_or_default(), shared)
+            .with_context(|| cannot("change", &path))?;
+        let planned = self.steps.iter().position(|(file, ..)| file.path == path);
+        let mut outcome = match planned {
+            Some(at) => self.steps.remove(at).0,
+            None if merged.changed.is_empty() && merged.kept.is_empty() => return Ok(()),
+            None => Outcome {
+                path,
+                action: Action::Kept,
+                changed: Vec::new(),
+                kept: Vec::new(),
+            },
+        };
+        if outcome.action == Action::Kept && !merged.changed.is_empty() {
+            outcome.action = Action::Updated;
+        }
+        outcome.changed.extend(merged.changed);
+        outcome.kept.extend(merged.kept);
         self.plan(outcome, merged.content, rights)
     }
 

@@ -11,17 +11,18 @@ use crate::{
     setup::{
         Refused,
         certificates::{self, CA, CA_KEY},
-        layout::{BACKUP_TOKEN, CONSOLE_TOKEN, KEYRING, PRIVATE, TOKENS},
+        layout::{
+            ADMIN_TOKEN, BACKUP_TOKEN, CONSOLE_TOKEN, KEYRING, PRIVATE, SHARED_SETTINGS, TOKENS,
+        },
         read, refuse,
         tokens::{self, Grant},
     },
     staged::{self, cannot},
 };
 
-pub const ADMIN_TOKEN: &str = "admin.token";
 const METRICS_TOKEN: &str = "metrics.token";
-/// What a directory may hold before its first run: the secrets of a company, or of a cluster that exists.
-const BROUGHT: [&str; 8] = [
+/// What a directory may hold before its first run: the secrets of a company or of a cluster that exists, and settings.
+const BROUGHT: [&str; 9] = [
     CA,
     CA_KEY,
     KEYRING,
@@ -30,6 +31,7 @@ const BROUGHT: [&str; 8] = [
     CONSOLE_TOKEN,
     BACKUP_TOKEN,
     METRICS_TOKEN,
+    SHARED_SETTINGS,
 ];
 
 /// What the machines get copies of.
@@ -42,8 +44,8 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    /// A missing one is not created again: the running nodes would refuse it.
-    pub fn read(dir: &Path) -> anyhow::Result<Self> {
+    /// A missing one is not created again: the running nodes would refuse it. `tokens` stands in for that file.
+    pub fn read(dir: &Path, tokens: Option<&[u8]>) -> anyhow::Result<Self> {
         let file = |name: &str| {
             let path = dir.join(name);
             match read(&path)? {
@@ -57,7 +59,7 @@ impl Secrets {
         let secrets = Self {
             ca: file(CA)?,
             keyring: file(KEYRING)?,
-            tokens: file(TOKENS)?,
+            tokens: tokens.map_or_else(|| file(TOKENS), |new| Ok(new.to_vec()))?,
             console_token: file(CONSOLE_TOKEN)?,
             backup_token: file(BACKUP_TOKEN)?,
         };
@@ -76,8 +78,8 @@ impl Secrets {
             let token = text::decode(&token).with_context(|| cannot("read", &path))?;
             if !tokens::accepts(&known, token.trim()) {
                 return refuse(format!(
-                    "the nodes would refuse {}, because {} does not have its hash. Write a token of `ringmaster \
-                     token create` into it",
+                    "the nodes would refuse {0}, because {1} does not have its hash. Write a token of `ringmaster \
+                     token create --file {1}` into it",
                     path.display(),
                     list.display()
                 ));

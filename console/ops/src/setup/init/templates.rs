@@ -20,6 +20,23 @@ tokens_file = "/etc/ringd/tokens.toml"
 keyring_file = "/etc/ringd/keyring"
 "#;
 
+/// All that [`node`] may write.
+pub const NODE_KEYS: [&str; 13] = [
+    "node_id",
+    "bind",
+    "port",
+    "redis_port",
+    "advertise",
+    "allowed_hosts",
+    "zone",
+    "replication_factor",
+    "seed_nodes",
+    "data_dir",
+    "tls_dir",
+    "tokens_file",
+    "gossip.keyring_file",
+];
+
 pub fn node(cluster: &ClusterFile, id: &NodeId, machine: &Machine) -> String {
     let advertise = machine.bind().is_unspecified().then(|| machine.address());
     let hosts: Vec<&str> = machine.allowed_hosts().collect();
