@@ -7,6 +7,7 @@ mod client;
 mod console;
 mod contract;
 mod deferred;
+mod deploy;
 mod discovery;
 mod faults;
 mod guide;

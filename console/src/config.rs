@@ -11,7 +11,7 @@ use clap::CommandFactory;
 use ringmaster_client::admin::Access;
 use ringmaster_shared::variables;
 
-use crate::cli::args::{Cli, Common, FENCE_VARIABLE, LOCK_VARIABLE};
+use crate::cli::args::{Cli, Common, FENCE_VARIABLE, LOCK_VARIABLE, SSH_VARIABLE};
 pub use background::Background;
 use background::ThemeChoice;
 use clusters::{Clusters, NameColor, NamedCluster};
@@ -122,6 +122,7 @@ pub fn unknown_variables() -> Vec<String> {
         let is_known = known.contains(&name)
             || name == LOCK_VARIABLE
             || name == FENCE_VARIABLE
+            || name == SSH_VARIABLE
             || variables::is_service_link(name, &value.to_string_lossy());
         (!is_known)
             .then(|| variables::unknown_variable_warning(name, PREFIX, known.iter().copied()))

@@ -47,7 +47,7 @@ const WITHOUT_IT: &str =
     "remove replace join rebalance ring limit keyring enable-databases lock kubernetes";
 /// These send their requests to endpoints or to no node. A few also read the members' clocks, with their cluster IDs.
 const NOT_TO_MEMBERS: &str = "top du open get list put renew del history revert watch backup verify restore export import \
-                              adopt demo init install cert token completions man";
+                              adopt demo init deploy install cert token completions man";
 
 struct Site {
     cluster: Cluster,

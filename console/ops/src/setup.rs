@@ -1,10 +1,11 @@
 //! What nodes and consoles run with: certificates, tokens, the files of `init`, `install` and `deploy`, and Kubernetes pods.
 //!
-//! Only [`kubernetes`] asks a cluster. No command replaces a secret that exists, or a file that the operator has changed.
+//! Only [`deploy`] and [`kubernetes`] ask a cluster. No command replaces a secret that exists, or a file that the operator has changed.
 
 pub mod certificate;
 pub mod certificates;
 pub mod cluster_file;
+pub mod deploy;
 pub mod init;
 pub mod install;
 pub mod kubernetes;

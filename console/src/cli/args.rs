@@ -7,6 +7,7 @@ mod cluster;
 mod common;
 pub mod completion;
 mod data;
+mod deploy;
 mod groups;
 mod history;
 mod kubernetes;
@@ -42,6 +43,7 @@ use common::Purpose;
 pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
+pub use deploy::{DeployArgs, MachinesArgs, SSH_VARIABLE};
 pub use history::{HistoryArgs, RevertArgs};
 pub use kubernetes::{KubernetesVerb, UpdateArgs};
 pub use limit::{LimitVerb, seconds as limit_seconds};
@@ -49,7 +51,7 @@ pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartA
 pub use prefix::Prefix;
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
-pub use token::TokenVerb;
+pub use token::{RevokeArgs, TokenArgs, TokenVerb};
 pub use top::{DuArgs, TopArgs};
 pub use values::{OutputArgs, ttl};
 
@@ -104,10 +106,18 @@ impl Cli {
             (true, false) => cli.common.cluster = None,
             (false, _) => {}
         }
+        let deploys = matches!(&cli.verb, Some(Verb::Deploy(_)))
+            || matches!(&cli.verb, Some(Verb::Token(verb)) if verb.deploys());
+        if deploys && (is_flag("endpoints") || is_flag("cluster")) {
+            let why =
+                "this command changes the cluster of --dir, and takes no --endpoint or --cluster";
+            return Err(refused(why.to_owned()));
+        }
         let purpose = match &cli.verb {
             None => Purpose::Dashboard,
             Some(Verb::Batch(BatchVerb::Top(top))) if top.opens_dashboard() => Purpose::Dashboard,
             Some(Verb::Batch(verb)) if !verb.is_local() => Purpose::Verb,
+            Some(Verb::Token(TokenVerb::List(_))) => Purpose::Verb,
             Some(_) => Purpose::Local,
         };
         let common = &mut cli.common;
@@ -307,11 +317,12 @@ pub enum Verb {
     #[command(flatten)]
     Batch(BatchVerb),
     Init(InitArgs),
+    Deploy(DeployArgs),
     Install(InstallArgs),
     /// Create the certificates with which nodes use TLS
     #[command(subcommand)]
     Cert(CertVerb),
-    /// Create the tokens that authenticate clients
+    /// Create, list and revoke the tokens that authenticate clients
     #[command(subcommand)]
     Token(TokenVerb),
     /// The steps that the Helm chart runs in pods
@@ -408,6 +419,9 @@ pub enum BatchVerb {
     /// Manage the keys that encrypt gossip
     #[command(subcommand, alias = "keys")]
     Keyring(KeyringVerb),
+    /// `token list`, the only one of its group that uses the endpoints.
+    #[command(skip)]
+    ListTokens(OutputArgs),
 }
 
 impl BatchVerb {

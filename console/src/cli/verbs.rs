@@ -12,6 +12,7 @@ mod change;
 mod check;
 mod databases;
 mod del;
+pub mod deploy;
 mod doctor;
 mod du;
 mod events;
@@ -174,6 +175,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Doctor(args) => reads(doctor::run(client, args)),
         V::Top(args) => reads(top::run(client, args)).warns_of_split(),
         V::Limit(verb) => changes_if(verb.order().is_some(), limit::run(client, verb)),
+        V::ListTokens(args) => reads(token::list::run(client, args)).warns_of_split(),
         V::Du(args) => reads(du::run(client, args)).warns_of_split(),
         V::Events(args) => reads(events::run(client, args)),
         V::Logs(args) => reads(logs::run(client, args)),

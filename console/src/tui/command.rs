@@ -142,6 +142,7 @@ pub fn parse(line: &str) -> Result<Command, String> {
         "siblings" => Command::Siblings,
         "limit" => Command::Clients,
         "locks" => Command::Locks,
+        "tokens" => Command::Subcommand(Subcommand::of(["token", "list"])),
         "peak" => Command::Peak,
         "unlimit" => Command::Unlimit(rest.parse().map_err(|_| format!("usage: {}", spec.usage))?),
         "cluster" => Command::Switch(needed(rest)?),
@@ -242,6 +243,10 @@ mod tests {
             ("get user:42", get("user:42")),
             ("GET 'a b'", get("a b")),
             ("Q", Command::Quit),
+            (
+                "tokens",
+                Command::Subcommand(Subcommand::of(["token", "list"])),
+            ),
             ("put k -5", put("k", "-5")),
             (
                 "put k {\"a\": \"it's\"} --ttl 30s",

@@ -4,6 +4,7 @@ mod examples;
 mod properties;
 mod revisions;
 mod shared_settings;
+mod tokens;
 
 use std::{
     collections::BTreeMap,

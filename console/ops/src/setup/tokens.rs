@@ -1,4 +1,4 @@
-//! Creates tokens. The tokens file gets the hash of a token, and keeps all else that is in it, byte for byte.
+//! Creates and revokes tokens. The tokens file gets or loses the hash of a token, and keeps all else that is in it, byte for byte.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -9,10 +9,14 @@ use ring::digest::{SHA256, digest};
 use ringmaster_shared::{
     text,
     tokens_file::{self, Entry, PREFIX},
+    variables::nearest,
 };
 use serde::Serialize;
 
-use super::{read, refuse, sha256};
+use super::{
+    layout::{ADMIN_TOKEN, BACKUP_TOKEN, CLUSTER, CONSOLE_TOKEN},
+    read, refuse, sha256,
+};
 use crate::staged::{self, Rights};
 
 /// The file holds only hashes.
@@ -56,25 +60,88 @@ struct Table {
     expires: Option<toml::Value>,
 }
 
+/// One edit of a tokens file.
+#[derive(Clone, Copy)]
+pub enum Edit<'a> {
+    Add {
+        token: &'a str,
+        grant: &'a Grant,
+    },
+    /// By its name.
+    Remove(&'a str),
+}
+
+impl Edit<'_> {
+    pub fn apply(self, file: &Path) -> anyhow::Result<()> {
+        let _lock = staged::lock(staged::parent(&staged::target_of(file)?))?;
+        staged::replace(file, &self.planned(file)?, RIGHTS)
+    }
+
+    /// The content of the file after this edit.
+    pub(super) fn planned(self, file: &Path) -> anyhow::Result<Vec<u8>> {
+        let (old, shown) = (read(file)?.unwrap_or_default(), file.display());
+        let text = text::decode(&old).with_context(|| shown.to_string())?;
+        let tables = tokens_file::tables(text).with_context(|| shown.to_string())?;
+        match self {
+            Self::Add {
+                grant: Grant { name, .. },
+                ..
+            } if tables.contains_key(name) => refuse(format!(
+                "{shown} already has the token {name}. To replace it, create another one under a new name, and \
+                 revoke {name} when no client uses it"
+            )),
+            Self::Add { token, grant } => with_entry(&old, token, grant),
+            Self::Remove(name) if !tables.contains_key(name) => {
+                let similar = nearest(name, tables.keys());
+                let hint =
+                    similar.map_or(String::new(), |other| format!("; did you mean {other}?"));
+                refuse(format!("{shown} has no token {name}{hint}"))
+            }
+            Self::Remove(name) if tables.len() == 1 => refuse(format!(
+                "{name} is the last token of {shown}, and a node ignores a file without one; create another first"
+            )),
+            Self::Remove(name) => {
+                let new = without_entry(&old, name)?;
+                ensure_consoles_keep_access(file, &old, &new)?;
+                Ok(new)
+            }
+        }
+    }
+}
+
 /// Adds a new token to a tokens file, and returns the token.
 pub fn create(file: &Path, grant: &Grant) -> anyhow::Result<String> {
-    let _lock = staged::lock(staged::parent(&staged::target_of(file)?))?;
-    let old = read(file)?.unwrap_or_default();
-    let (shown, name) = (file.display(), &grant.name);
-    let text = text::decode(&old).with_context(|| shown.to_string())?;
-    let tables = tokens_file::tables(text).with_context(|| shown.to_string())?;
-    if tables.contains_key(name) {
-        return refuse(format!(
-            "{shown} already has the token {name}. To replace it, create another one under a new name, and \
-             remove the table of {name} when no client uses it"
-        ));
-    }
     let token = generate();
-    staged::replace(file, &with_entry(&old, &token, grant)?, RIGHTS)?;
+    Edit::Add {
+        token: &token,
+        grant,
+    }
+    .apply(file)?;
     Ok(token)
 }
 
-pub(crate) fn generate() -> String {
+/// Refuses to revoke a token that `init` gives to the consoles, if the file is in its directory.
+fn ensure_consoles_keep_access(file: &Path, old: &[u8], new: &[u8]) -> anyhow::Result<()> {
+    let dir = staged::parent(file);
+    if !dir.join(CLUSTER).exists() {
+        return Ok(());
+    }
+    // an invalid file may become valid by this edit
+    let [old, new] = [old, new].map(|content| entries(content).unwrap_or_default());
+    for path in [ADMIN_TOKEN, CONSOLE_TOKEN, BACKUP_TOKEN].map(|name| dir.join(name)) {
+        let held = read(&path)?.unwrap_or_default();
+        let held = text::decode(&held).unwrap_or_default().trim();
+        if accepts(&old, held) && !accepts(&new, held) {
+            return refuse(format!(
+                "{} holds that token; replace it there first, as \"New secrets\" in docs/operations/deploy.md describes",
+                path.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub fn generate() -> String {
     token(rand::random())
 }
 
@@ -116,6 +183,34 @@ pub(crate) fn with_entry(old: &[u8], token: &str, grant: &Grant) -> anyhow::Resu
     Ok([old, added.as_bytes()].concat())
 }
 
+/// The file without the lines of one token, and the blank line before them. Lines with only a comment stay.
+fn without_entry(old: &[u8], name: &str) -> anyhow::Result<Vec<u8>> {
+    let text = text::decode(old)?;
+    // the message of the parser would quote the file
+    let document = toml_edit::Document::parse(text).ok();
+    let entry = document.as_ref().and_then(|all| all.get_key_value(name));
+    let (key, table) = entry.with_context(|| format!("cannot find the lines of {name}"))?;
+    let fields = table.as_table().into_iter().flatten();
+    let spans = fields.map(|(_, value)| value.span());
+    let inline = table.as_value().and_then(toml_edit::Value::span);
+    let spans: Vec<_> = spans.chain([key.span(), inline]).flatten().collect();
+    let (mut kept, mut start) = (Vec::<&str>::new(), 0);
+    for line in text.split_inclusive('\n') {
+        let end = start + line.len();
+        if spans
+            .iter()
+            .any(|span| span.start < end && start < span.end)
+        {
+            kept.pop_if(|before| before.trim().is_empty());
+        } else {
+            kept.push(line);
+        }
+        start = end;
+    }
+    let byte_order_mark = &old[..old.len() - text.len()];
+    Ok([byte_order_mark, kept.concat().as_bytes()].concat())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,6 +239,26 @@ mod tests {
             file,
             format!("[alice]\nsha256 = \"{hash}\"\noperate = true\n")
         );
+    }
+
+    #[test]
+    fn a_removal_takes_only_the_lines_of_that_token_however_it_is_written() {
+        for (old, new) in [
+            ("[a]\nx = 1\n\n[shop]\nx = 2\n", "[a]\nx = 1\n"),
+            (
+                "# ours\n[shop]  # web\nread = [\n  'a',\n\n  'b',\n]\nx = 2\n\n# [shop]\n[shop-2]\nx = 1",
+                "# ours\n\n# [shop]\n[shop-2]\nx = 1",
+            ),
+            (
+                "\u{feff}['shop']\r\nx = 2\r\n[a]\r\nx = '[shop]'\r\n",
+                "\u{feff}[a]\r\nx = '[shop]'\r\n",
+            ),
+            ("shop = { x = [\n2] }\na = { x = 1 }\n", "a = { x = 1 }\n"),
+            ("shop.x = 2\na.x = 1\nshop.y = 3\n", "a.x = 1\n"),
+        ] {
+            let removed = without_entry(old.as_bytes(), "shop").expect(old);
+            assert_eq!(String::from_utf8_lossy(&removed), new);
+        }
     }
 
     #[test]

@@ -14,7 +14,8 @@ use super::{
 /// Write the files of a cluster with TLS and tokens: a finished directory for each node
 ///
 /// The first run creates the CA, the tokens and the gossip key. Later runs keep them, and add a node, give a node another
-/// machine, or remove one. Each run prints what to copy where; it contacts no machine.
+/// machine, or remove one. It contacts no machine: `deploy` brings the files there, or you copy them. The settings in
+/// DIR/settings.toml apply to all nodes.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:\n  \
     ringmaster init node-1=10.0.0.1 node-2=10.0.0.2 node-3=10.0.0.3\n  \

@@ -4,19 +4,40 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use jiff::civil::Date;
-use ringmaster_shared::time;
+use ringmaster_shared::{time, tokens_file::PREFIX};
+
+use super::{deploy::MachinesArgs, values::OutputArgs};
 
 use super::prefix::Prefix;
 
 const NAME_MAX: usize = 64;
 
-/// Tokens files are local; no cluster is needed.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TokenVerb {
-    /// Print a new token, and add its hash and its permissions to a tokens file.
+    /// Print a new token, and make it valid on all members, as `deploy` does
     ///
-    /// The token is printed only once. Without permissions it can read the status, members, ring, events, log and metrics.
+    /// The token is printed only once, and a file that receives it is made private. Without permissions it can read the
+    /// status, members, ring, events, log and metrics. With --file, only that file gets its hash and its permissions.
+    #[command(after_help = "Example:\n  ringmaster token create shop --write shop: > shop.token")]
     Create(TokenArgs),
+    /// List the tokens of the members, with their permissions and last use; exit 1 if a member does not report
+    #[command(visible_alias = "ls")]
+    List(OutputArgs),
+    /// Remove a token from all members, as `deploy` does
+    ///
+    /// After exit code 0, every member refuses the token, also on open connections. Otherwise it names the members that
+    /// may still accept it, and you can repeat it. With --file, it only removes the token from that file.
+    Revoke(RevokeArgs),
+}
+
+impl TokenVerb {
+    pub fn deploys(&self) -> bool {
+        matches!(
+            self,
+            Self::Create(TokenArgs { file: None, .. })
+                | Self::Revoke(RevokeArgs { file: None, .. })
+        )
+    }
 }
 
 #[derive(Debug, Clone, Args)]
@@ -36,9 +57,35 @@ pub struct TokenArgs {
     /// The last day on which the token is valid, in UTC: YYYY-MM-DD
     #[arg(long, value_name = "DATE", value_parser = time::date)]
     pub expires: Option<Date>,
-    /// The tokens file; created if it does not exist
-    #[arg(long, value_name = "FILE", value_parser = super::paths::destination())]
-    pub file: PathBuf,
+    /// Only edit this tokens file, which is created if it does not exist
+    #[arg(long, value_name = "FILE", value_parser = super::paths::destination(), conflicts_with_all = ["dir", "overwrite"])]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub machines: MachinesArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct RevokeArgs {
+    /// Its name, as `token list` shows it
+    // checked later, because the parser would repeat a token that was given in its place
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Only edit this tokens file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "overwrite", "output"])]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub machines: MachinesArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+impl RevokeArgs {
+    pub fn name(&self) -> Result<String, String> {
+        if self.name.trim().starts_with(PREFIX) {
+            return Err("give the name of the token, not the token; `ringmaster token list` shows the names".to_owned());
+        }
+        name(&self.name)
+    }
 }
 
 fn name(text: &str) -> Result<String, String> {

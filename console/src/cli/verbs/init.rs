@@ -1,4 +1,4 @@
-//! `ringmaster init`: writes the files of a cluster, and prints what to copy where.
+//! `ringmaster init`: writes the files of a cluster, and prints how they get to the machines.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use ringmaster_ops::{
     },
 };
 
-use super::install::kept;
+use super::{deploy::command, install::kept};
 use crate::{
     cli::{
         args::InitArgs,
@@ -120,7 +120,21 @@ fn lines(done: &Report) -> Vec<String> {
         }
     };
     step(
-        "Copy each directory to its machine:",
+        "Add these settings to settings.toml in that directory; all other nodes have them, and a new one lacks them:",
+        done.unshared_settings
+            .lines()
+            .filter(|line| !line.is_empty())
+            .map(str::to_owned)
+            .collect(),
+    );
+    let title = if new.is_empty() {
+        "Update the machines over ssh:"
+    } else {
+        "Install the two packages on each new machine. This brings the files over ssh, and prints how to start a node:"
+    };
+    step(title, vec![command("deploy", &done.dir)]);
+    step(
+        "Or do it by hand. Copy each directory to its machine:",
         new.iter().chain(&updated).copied().map(copy).collect(),
     );
     if !new.is_empty() {

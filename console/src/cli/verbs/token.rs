@@ -1,31 +1,49 @@
-//! `ringmaster token`: creates the tokens of clients. A token is printed once and stored nowhere.
+//! `ringmaster token`: creates and revokes the tokens of clients. A token is printed once and stored nowhere.
 
+pub(super) mod list;
+
+use std::{path::Path, process::ExitCode};
+
+use anyhow::Context;
 use jiff::{Timestamp, tz::TimeZone};
 use ringmaster_ops::{
+    format::{plural, shell_word},
     setup::{
+        deploy::{NodeReport, Report},
         init,
-        tokens::{self, Grant},
+        tokens::{self, Edit, Grant},
+        update::Action,
     },
     staged,
 };
+use ringmaster_shared::list::with_commas;
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 
+use super::deploy::{self, REPEAT, cluster_command, command, next_steps, node_lines};
 use crate::{
     cli::{
-        args::TokenVerb,
-        error::{CliError, Result},
+        args::{BatchVerb, Common, RevokeArgs, TokenArgs, TokenVerb},
+        error::{CliError, Result, end},
     },
     exit::{self, Exit},
     output::{self, print_lines, report},
 };
 
-pub fn run(verb: &TokenVerb) -> Result<Exit> {
-    let TokenVerb::Create(args) = verb;
+pub async fn run(common: &Common, verb: TokenVerb) -> ExitCode {
+    match verb {
+        TokenVerb::Create(args) => end(create(common, &args).await, false),
+        TokenVerb::List(args) => super::run(common, &BatchVerb::ListTokens(args)).await,
+        TokenVerb::Revoke(args) => end(revoke(common, &args).await, true),
+    }
+}
+
+async fn create(common: &Common, args: &TokenArgs) -> Result<Exit> {
     let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
     if let Some(expires) = args.expires.filter(|day| *day < today) {
         let why = format!("--expires {expires} is in the past; today is {today} in UTC");
         return Err(CliError::usage(why));
     }
-    let (file, name) = (args.file.display(), &args.name);
+    let name = &args.name;
     let grant = Grant {
         name: name.clone(),
         operate: args.operate,
@@ -41,22 +59,138 @@ pub fn run(verb: &TokenVerb) -> Result<Exit> {
             );
         }
     }
-    let is_new = !args.file.exists();
-    let token = tokens::create(&args.file, &grant).map_err(CliError::of_setup)?;
-    print_lines([token]);
+    if let Some(file) = &args.file {
+        return add_to_file(file, &grant);
+    }
+    let (token, dir) = (tokens::generate(), &args.machines.dir);
+    make_output_private()?;
+    let edit = Edit::Add {
+        token: &token,
+        grant: &grant,
+    };
+    let undo = command(&format!("token revoke {name}"), dir);
+    let done = deploy::deploy(common, &args.machines, Some(edit), || print(&token, &undo)).await?;
+    let (valid, others) = split(&done, NodeReport::may_have_other_tokens);
+    let all = plural(valid.len() + others.len(), "member");
+    let verdict = format!(
+        "{name} is valid on {} of {all}; the token is not shown again",
+        valid.len()
+    );
+    let retry = format!("run: {}", command("deploy", dir));
+    for line in [
+        other_changes(&done),
+        vec![verdict],
+        next_steps(&done, dir, &retry),
+    ]
+    .concat()
+    {
+        report!("{line}");
+    }
+    Ok(exit::ok_if(others.is_empty()))
+}
+
+fn add_to_file(file: &Path, grant: &Grant) -> Result<Exit> {
+    let (name, shown) = (&grant.name, file.display());
+    let new = if file.exists() { "" } else { "the new file " };
+    let token = tokens::create(file, grant).map_err(CliError::of_setup)?;
+    let undo = format!(
+        "ringmaster token revoke {name} --file={}",
+        shell_word(&shown.to_string())
+    );
+    print(&token, &undo)?;
+    report!(
+        "added {name} to {new}{shown}; {}. The token is not shown again",
+        way_to_nodes(file)
+    );
+    Ok(exit::OK)
+}
+
+fn print(token: &str, undo: &str) -> Result<()> {
+    print_lines([token.to_owned()]);
     if output::cut_off().is_some() || output::is_closed() {
         return Err(CliError::failed(format!(
-            "the token was not printed; remove the table of {name} from {file}, and create it again"
+            "the token was not printed; run `{undo}`, and create it again"
         )));
     }
-    let next = if init::has_cluster(staged::parent(&args.file)) {
-        "`ringmaster init` prints how it gets to the nodes"
+    Ok(())
+}
+
+/// The shell creates the file of `> shop.token` with the umask, which usually lets all users read it.
+fn make_output_private() -> anyhow::Result<()> {
+    let out = std::io::stdout();
+    let mode = fstat(&out).context("cannot use standard output")?.st_mode;
+    if FileType::from_raw_mode(mode).is_file() && mode & 0o077 != 0 {
+        fchmod(&out, Mode::from_raw_mode(mode & 0o700)).context(
+            "other users could read the token in the output file, and its mode cannot be changed",
+        )?;
+    }
+    Ok(())
+}
+
+async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
+    let (name, dir) = (args.name().map_err(CliError::usage)?, &args.machines.dir);
+    let edit = Edit::Remove(&name);
+    if let Some(file) = &args.file {
+        edit.apply(file).map_err(CliError::of_setup)?;
+        let next = way_to_nodes(file);
+        report!(
+            "removed {name} from {}; {next}. Until then they accept the token",
+            file.display()
+        );
+        return Ok(exit::OK);
+    }
+    let block = cluster_command(
+        &format!("limit add --token-name={name} --rate 0 --for 24h"),
+        dir,
+    );
+    let block = format!("to block it for a day, unless it may operate: {block}");
+    let done = deploy::deploy(common, &args.machines, Some(edit), || Ok(())).await;
+    if let Err(CliError::Stopped(exit::UNREACHABLE, _)) = &done {
+        report!("all members may still accept {name}; {block}");
+    }
+    let done = done?;
+    let (refusing, others) = split(&done, NodeReport::may_accept_revoked_tokens);
+    let mut lines = other_changes(&done);
+    let all = plural(refusing.len() + others.len(), "member");
+    lines.push(format!("{name} is revoked on {} of {all}", refusing.len()));
+    if !others.is_empty() {
+        lines.extend([
+            format!("{} may still accept it", with_commas(&others)),
+            block,
+        ]);
+    }
+    lines.extend(next_steps(&done, dir, REPEAT));
+    args.output.output.print(&done, lines)?;
+    Ok(exit::ok_if(others.is_empty()))
+}
+
+/// The members on which the change holds, and the nodes for which it is in doubt.
+fn split(done: &Report, is_in_doubt: fn(&NodeReport) -> bool) -> (Vec<&str>, Vec<&str>) {
+    let (mut certain, mut in_doubt) = (Vec::new(), Vec::new());
+    for node in &done.nodes {
+        if is_in_doubt(node) {
+            in_doubt.push(node.node_id.as_str());
+        } else if node.is_member {
+            certain.push(node.node_id.as_str());
+        }
+    }
+    (certain, in_doubt)
+}
+
+/// The machines also get whatever else has changed in the directory.
+fn other_changes(done: &Report) -> Vec<String> {
+    node_lines(done, |file| {
+        file.action != Action::Updated || !file.path.ends_with("tokens.toml")
+    })
+}
+
+fn way_to_nodes(file: &Path) -> String {
+    let dir = staged::parent(file);
+    if init::has_cluster(dir) {
+        format!("`{}` brings it to the nodes", command("deploy", dir))
     } else {
-        "copy the file to all nodes"
-    };
-    let new = if is_new { "the new file " } else { "" };
-    report!("added {name} to {new}{file}; {next}. The token is not shown again");
-    Ok(exit::OK)
+        "copy the file to all nodes".to_owned()
+    }
 }
 
 #[cfg(test)]

@@ -52,6 +52,7 @@ pub static SPECS: &[Spec] = &[
     spec(&["peak", "spike"], [":peak", "show the clients and keys of the last hour's peak", ""], Follow::Nothing, Needs::Nothing),
     spec(&["limit"], [":limit", "slow or block a client that floods the cluster", "limit add"], Follow::Nothing, Needs::Operate),
     spec(&["unlimit"], [":unlimit NUMBER", "remove a limit, counted as Top lists them", ""], Follow::Text, Needs::Operate),
+    spec(&["tokens"], [":tokens", "list the tokens, with their permissions and last use", "token list"], Follow::Nothing, Needs::Nothing),
     spec(&["locks", "unlock"], [":locks", "show or release locks", "list --locks"], Follow::Nothing, Needs::Nothing),
     spec(&["history"], [":history [KEY|FOLDER]", "show who changed keys, and undo it", "history"], Follow::Text, Needs::Nothing),
     spec(&["revert"], [":revert KEY|--prefix P", "undo the latest change or series, or all --before TIME", "revert"], Follow::Text, Needs::Write),

@@ -1,0 +1,207 @@
+//! `deploy`: runs `init`, and then `install` on the machine of each node, over ssh.
+//!
+//! - A copy of the directory that lacks the changes of another copy is refused before any write.
+//! - A machine that fails does not keep the others from their update.
+//! - A node counts as updated only when it reports the new tokens itself. No node is started or restarted.
+
+mod machine;
+mod members;
+mod report;
+mod ssh;
+
+use std::{collections::BTreeMap, fs::File, path::PathBuf};
+
+use anyhow::Context;
+use futures_util::{StreamExt, stream};
+use jiff::Timestamp;
+use ringmaster_client::{Client, admin::Access};
+use ringmaster_shared::{id::NodeId, list::with_commas, tokens_file};
+use thiserror::Error;
+
+use self::machine::Found;
+pub use self::{
+    report::{NodeReport, Report, State},
+    ssh::Ssh,
+};
+use super::{
+    certificate::DAYS_DEFAULT,
+    certificates::CA,
+    cluster_file::{Change, ClusterFile},
+    init,
+    layout::{CLUSTER, CONFIG, CONSOLE_TOKEN, NODES, TOKENS},
+    read, refuse,
+    revisions::Revisions,
+    tokens::{self, Edit},
+    update,
+};
+use crate::staged::{self, cannot};
+
+/// Below the number of logins at which the sshd of a jump host begins to drop connections.
+const MACHINES_AT_ONCE: usize = 8;
+/// The names of the revoked tokens, one in each line. They distinguish a repeated revocation from a misspelt name.
+const REVOKED: &str = ".revoked";
+
+#[derive(Debug, Clone)]
+pub struct Request {
+    pub dir: PathBuf,
+    pub ssh: Ssh,
+    /// Replace the files of another copy of the directory, and those that were changed on a machine.
+    pub overwrite: bool,
+    /// The daemon's binary, which tests the planned files.
+    pub ringd: Option<PathBuf>,
+}
+
+/// Nothing was changed. It has the reason for each node.
+#[derive(Debug, Error)]
+#[error("no machine can be updated; nothing was changed")]
+pub struct NoMachine(pub BTreeMap<NodeId, String>);
+
+/// The directory of a cluster, which no other command changes until this is dropped.
+pub struct Directory<'a> {
+    request: &'a Request,
+    cluster: ClusterFile,
+    _lock: File,
+}
+
+/// The directory is up to date, and the machines are unchanged.
+pub struct Prepared<'a> {
+    directory: Directory<'a>,
+    found: BTreeMap<NodeId, Result<Found, String>>,
+    pub init: init::Report,
+}
+
+impl<'a> Directory<'a> {
+    pub fn open(request: &'a Request) -> anyhow::Result<Self> {
+        let (dir, path) = (&request.dir, request.dir.join(CLUSTER));
+        if !init::has_cluster(dir) {
+            return refuse(format!(
+                "{} has no cluster; name the directory of `ringmaster init` with --dir",
+                dir.display()
+            ));
+        }
+        init::ensure_own(dir)?;
+        let lock = staged::lock(dir)?;
+        let cluster = ClusterFile::parse(&read(&path)?.unwrap_or_default());
+        Ok(Self {
+            request,
+            cluster: cluster.with_context(|| cannot("read", &path))?,
+            _lock: lock,
+        })
+    }
+
+    /// The config file for the console on this machine, and the name of the cluster in it.
+    pub fn config(&self) -> (PathBuf, &str) {
+        (self.request.dir.join(CONFIG), &self.cluster.name)
+    }
+
+    /// Every updated node accepts this token, and it cannot be revoked.
+    pub fn access(&self) -> Access {
+        Access {
+            ca_file: Some(self.request.dir.join(CA)),
+            https: true,
+            token_file: Some(self.request.dir.join(CONSOLE_TOKEN)),
+        }
+    }
+
+    /// Inspects the machines, edits the tokens, and runs `init`. A refusal changes nothing.
+    pub async fn prepare(self, edit: Option<Edit<'_>>) -> anyhow::Result<Prepared<'a>> {
+        let Request { dir, ssh, .. } = self.request;
+        let revoked = read(&dir.join(REVOKED))?.unwrap_or_default();
+        let revoked = String::from_utf8_lossy(&revoked);
+        let was_revoked = |name: &str| revoked.lines().any(|line| line == name);
+        let tokens = match edit {
+            Some(Edit::Remove(name)) if was_revoked(name) && !self.has_token(name)? => None,
+            Some(edit) => Some(edit.planned(&dir.join(TOKENS))?),
+            None => None,
+        };
+
+        let ca = read(&dir.join(CA))?.unwrap_or_default();
+        let inspect =
+            async |id: &NodeId| machine::inspect(ssh, &self.cluster.nodes[id].host, id, &ca).await;
+        let found = self.on_each_machine(inspect).await;
+        if found.values().all(Result::is_err) {
+            let reasons = found
+                .into_iter()
+                .filter_map(|(id, found)| Some((id, found.err()?)));
+            return Err(NoMachine(reasons.collect()).into());
+        }
+        self.ensure_current(&found)?;
+
+        let request = init::Request {
+            dir: dir.clone(),
+            change: Change::default(),
+            single: false,
+            renew: false,
+            days: DAYS_DEFAULT,
+            ringd: self.request.ringd.clone(),
+        };
+        let init = init::run_locked(&request, tokens.as_deref(), Timestamp::now())?;
+        if let Some(Edit::Remove(name)) = edit
+            && !was_revoked(name)
+        {
+            update::remember(&dir.join(REVOKED), format!("{revoked}{name}\n").as_bytes())?;
+        }
+        Ok(Prepared {
+            directory: self,
+            found,
+            init,
+        })
+    }
+
+    /// Refuses if a machine has files that this copy of the directory did not write.
+    fn ensure_current(
+        &self,
+        found: &BTreeMap<NodeId, Result<Found, String>>,
+    ) -> anyhow::Result<()> {
+        let revisions = Revisions::read(&self.request.dir)?;
+        let foreign = found.iter().filter_map(|(id, found)| {
+            let manifest = found.as_ref().ok()?.manifest.as_ref()?;
+            (!revisions.include(manifest)).then_some(id)
+        });
+        let foreign = with_commas(foreign);
+        if foreign.is_empty() || self.request.overwrite {
+            return Ok(());
+        }
+        refuse(format!(
+            "another copy of {} has updated {foreign}, and this one lacks those changes, so it could bring back a \
+             revoked token. Get that copy, and make your change there; or use --overwrite, which discards its changes",
+            self.request.dir.display()
+        ))
+    }
+
+    fn tokens(&self) -> anyhow::Result<Vec<tokens_file::Entry>> {
+        let path = self.request.dir.join(TOKENS);
+        tokens::entries(&read(&path)?.unwrap_or_default()).with_context(|| cannot("read", &path))
+    }
+
+    fn has_token(&self, name: &str) -> anyhow::Result<bool> {
+        Ok(self.tokens()?.iter().any(|entry| entry.name == name))
+    }
+
+    async fn on_each_machine<T>(&self, work: impl AsyncFn(&NodeId) -> T) -> BTreeMap<NodeId, T> {
+        let work = &work;
+        let each = self.cluster.nodes.keys();
+        let each = each.map(|id| async move { (id.clone(), work(id).await) });
+        stream::iter(each)
+            .buffer_unordered(MACHINES_AT_ONCE)
+            .collect()
+            .await
+    }
+}
+
+impl Prepared<'_> {
+    /// Installs the files on the machines, and waits until their nodes report the tokens through `client`.
+    pub async fn finish(self, client: &Client) -> anyhow::Result<Report> {
+        let Directory {
+            request, cluster, ..
+        } = &self.directory;
+        let expected = tokens_file::summary(&self.directory.tokens()?);
+        let install = async |id: &NodeId| {
+            let found = self.found[id].as_ref().map_err(String::clone)?;
+            let source = request.dir.join(NODES).join(id.as_str());
+            machine::install(request, &cluster.nodes[id], found, &source).await
+        };
+        let machines = self.directory.on_each_machine(install).await;
+        Ok(members::confirm(client, &machines, &expected, request.ssh.timeout).await)
+    }
+}

@@ -1,0 +1,149 @@
+//! The two scripts that `deploy` runs on a machine: one inspects it, and one installs the files of its node.
+//!
+//! They need only a POSIX shell, `base64`, `flock` and the console of any release that has `install`.
+//! Apart from constants, a script has only base64, so no name or content can become a command.
+
+use std::path::Path;
+
+use anyhow::Context;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use ringmaster_shared::id::NodeId;
+
+use super::{
+    Request,
+    ssh::{Reported, Ssh},
+};
+use crate::setup::{
+    cluster_file::Machine,
+    install,
+    layout::{MANIFEST, Manifest, files_of_node},
+    read,
+};
+
+const PRELUDE: &str = r#"
+umask 077
+PATH=$PATH:/usr/local/bin
+manifest=/etc/ringmaster/.machine.toml
+encoded() { [ ! -e "$1" ] || base64 <"$1" | tr -d '\n'; }
+fail() { echo "$1" >&2; exit 1; }
+"#;
+
+const INSPECT: &str = r#"
+command -v ringmaster >/dev/null || fail "ringmaster is not installed; install the packages first"
+report manifest "$(encoded $manifest)"
+report ca "$(encoded /etc/ringd/tls/ca.crt)"
+report sudo "${SUDO_UID:+yes}"
+"#;
+
+/// Only root can write to `/run`, and it is in memory. The next run removes a copy that SIGKILL has left there.
+const BEFORE_FILES: &str = r#"
+copy=/run/ringmaster-deploy
+exec 9>$copy.lock
+flock 9
+[ "$(encoded $manifest)" = "$inspected" ] || fail "another command has updated the machine meanwhile"
+trap 'rm -rf $copy' EXIT
+trap 'exit 1' HUP INT PIPE TERM
+rm -rf $copy
+mkdir -p $copy/ringd/tls $copy/ringmaster
+"#;
+
+/// Without the reload, a node still loads its files within 20 s.
+const AFTER_FILES: &str = r#"
+ringmaster install $copy --output json $flags >$copy/report
+report installed "$(encoded $copy/report)"
+service=$(systemctl is-active ringd 2>/dev/null || :)
+[ "$service" != active ] || systemctl reload ringd || :
+report service "$service"
+"#;
+
+/// A machine before its update.
+pub(super) struct Found {
+    /// Of its last `install`.
+    pub manifest: Option<Manifest>,
+    manifest_file: Vec<u8>,
+    needs_sudo: bool,
+}
+
+/// A machine after its update.
+pub(super) struct Updated {
+    /// At which its node should run.
+    pub address: String,
+    pub installed: install::Report,
+    /// The command that starts its node, if the service does not run.
+    pub start: Option<String>,
+}
+
+/// Fails for the machine of another node or cluster, which `--overwrite` must not take over. `ca` is that of this cluster.
+pub(super) async fn inspect(
+    ssh: &Ssh,
+    host: &str,
+    id: &NodeId,
+    ca: &[u8],
+) -> Result<Found, String> {
+    const IF_MEANT: &str =
+        "check the address, or copy the files by hand and run `ringmaster install --overwrite`";
+    let reported = ssh.run(host, &[PRELUDE, INSPECT].concat()).await?;
+    let (manifest_file, own_ca) = (file(&reported, "manifest")?, file(&reported, "ca")?);
+    if !own_ca.is_empty() && !install::share_a_ca(&own_ca, ca) {
+        return Err(format!("{host} belongs to another cluster; {IF_MEANT}"));
+    }
+    // `install` refuses a damaged manifest, unless it may overwrite it
+    let manifest: Option<Manifest> = toml::from_slice(&manifest_file).ok();
+    let own_id = manifest.as_ref().and_then(|own| own.node_id.as_ref());
+    if let Some(other) = own_id.filter(|own| *own != id) {
+        return Err(format!("{host} has the files of {other}; {IF_MEANT}"));
+    }
+    Ok(Found {
+        manifest,
+        manifest_file,
+        needs_sudo: reported.get("sudo").is_some_and(|used| !used.is_empty()),
+    })
+}
+
+/// Installs the directory `source`, unless the machine has changed since it was `found`.
+pub(super) async fn install(
+    request: &Request,
+    machine: &Machine,
+    found: &Found,
+    source: &Path,
+) -> Result<Updated, String> {
+    let script =
+        install_script(found, source, request.overwrite).map_err(|why| format!("{why:#}"))?;
+    let reported = request.ssh.run(&machine.host, &script).await?;
+    let installed: install::Report = serde_json::from_slice(&file(&reported, "installed")?)
+        .map_err(|why| format!("cannot read the report of `ringmaster install`: {why}"))?;
+    let service = reported.get("service").map(String::as_str);
+    let is_stopped = installed.is_first || matches!(service, Some("inactive" | "failed"));
+    let sudo = if found.needs_sudo { "sudo " } else { "" };
+    let start = format!("{sudo}systemctl enable --now ringd");
+    Ok(Updated {
+        address: machine.address(),
+        installed,
+        start: is_stopped.then(|| request.ssh.command_line(&machine.host, &start)),
+    })
+}
+
+fn install_script(found: &Found, source: &Path, overwrite: bool) -> anyhow::Result<String> {
+    let inspected = STANDARD.encode(&found.manifest_file);
+    let flags = if overwrite { "--overwrite" } else { "" };
+    let mut parts = vec![format!(
+        "{PRELUDE}inspected={inspected} flags={flags}{BEFORE_FILES}"
+    )];
+    for name in files_of_node().chain([MANIFEST.to_owned()]) {
+        let path = source.join(&name);
+        let content = read(&path)?.with_context(|| format!("{} is missing", path.display()))?;
+        let content = STANDARD.encode(content);
+        parts.push(format!(
+            "base64 -d >$copy/{name} <<'END_OF_FILE'\n{content}\nEND_OF_FILE\n"
+        ));
+    }
+    Ok(parts.concat() + AFTER_FILES)
+}
+
+/// A file that a script has reported; empty if the machine lacks it.
+fn file(reported: &Reported, name: &str) -> Result<Vec<u8>, String> {
+    let content = reported
+        .get(name)
+        .and_then(|text| STANDARD.decode(text).ok());
+    content.ok_or_else(|| format!("the output of the machine lacks its report \"{name}\""))
+}

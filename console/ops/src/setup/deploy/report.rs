@@ -1,0 +1,156 @@
+//! What `deploy` has achieved on each node, and what is left to the operator. Pure.
+
+use ringmaster_shared::{
+    id::NodeId,
+    settings::{self, TakesEffect},
+};
+use serde::Serialize;
+
+use crate::setup::update::Outcome;
+
+/// A smaller ring has no quorum without a member, so it has no rolling restart.
+const ROLLING_MEMBERS_MIN: usize = 3;
+
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// The nodes of the directory, and all other members.
+    pub nodes: Vec<NodeReport>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct NodeReport {
+    pub node_id: NodeId,
+    /// Also true if no node has responded, and so the members are unknown.
+    pub is_member: bool,
+    #[serde(flatten)]
+    pub state: State,
+    /// Its machine had no settings of this node.
+    pub is_first: bool,
+    /// The files of its machine that were not up to date.
+    pub files: Vec<Outcome>,
+    /// The settings that it applies only at its next start.
+    pub pending_settings: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum State {
+    /// Its machine has the files, and it reports the tokens of the directory.
+    Confirmed {
+        /// False while it also serves clients without a valid token.
+        enforces_tokens: bool,
+    },
+    /// Its machine has the files, and it does not run there.
+    Stopped {
+        start: String,
+        /// The address of its previous machine, if it still runs there.
+        runs_at: Option<String>,
+    },
+    /// Its machine has the files, but it does not report the tokens of the directory.
+    Unconfirmed { reason: String },
+    /// Its machine may lack the files.
+    Missed { reason: String },
+}
+
+impl NodeReport {
+    /// Whether a client may find other tokens there than the directory has. A new node reads them at its start.
+    pub fn may_have_other_tokens(&self) -> bool {
+        match &self.state {
+            State::Confirmed { .. } => false,
+            State::Stopped { runs_at, .. } => self.is_member || runs_at.is_some(),
+            State::Unconfirmed { .. } | State::Missed { .. } => true,
+        }
+    }
+
+    pub fn may_accept_revoked_tokens(&self) -> bool {
+        self.may_have_other_tokens()
+            || self.state
+                == State::Confirmed {
+                    enforces_tokens: false,
+                }
+    }
+}
+
+impl Report {
+    /// Every machine has its files, and every running node uses their tokens.
+    pub fn is_complete(&self) -> bool {
+        let mut states = self.nodes.iter().map(|node| &node.state);
+        states.all(|state| matches!(state, State::Confirmed { .. } | State::Stopped { .. }))
+    }
+
+    /// The subcommands that apply the pending settings; `doctor` if no restart does.
+    pub fn restarts(&self) -> Vec<String> {
+        let pending = self
+            .nodes
+            .iter()
+            .filter(|node| !node.pending_settings.is_empty());
+        let keys = pending.clone().flat_map(|node| &node.pending_settings);
+        let rules: Vec<TakesEffect> = keys
+            .map(|key| match settings::find(key) {
+                // a wrong address cuts the paths that a rolling restart needs
+                _ if key == "advertise" => TakesEffect::Alone,
+                Some(setting) => setting.takes_effect,
+                None => TakesEffect::AnyRestart,
+            })
+            .collect();
+        let members = self.nodes.iter().filter(|node| node.is_member).count();
+        if rules
+            .iter()
+            .any(|rule| !matches!(rule, TakesEffect::AnyRestart | TakesEffect::Alone))
+        {
+            vec!["doctor".to_owned()]
+        } else if rules.is_empty()
+            || rules.contains(&TakesEffect::Alone)
+            || members < ROLLING_MEMBERS_MIN
+        {
+            pending
+                .map(|node| format!("restart {} --yes", node.node_id))
+                .collect()
+        } else {
+            vec!["restart --rolling --yes".to_owned()]
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use test_base::ids::id;
+
+    use super::*;
+
+    #[test]
+    fn the_restart_follows_the_settings_and_the_size_of_the_ring() {
+        for (members, pending, restarts) in [
+            (3, "", ""),
+            (3, "limits.value_bytes", "restart --rolling --yes"),
+            (3, "of_a_later_release", "restart --rolling --yes"),
+            (2, "limits.value_bytes", "restart n0 --yes"),
+            (3, "log_level port", "restart n0 --yes"),
+            (3, "advertise", "restart n0 --yes"),
+            (3, "log_level data_dir", "doctor"),
+        ] {
+            let node = |number| NodeReport {
+                node_id: id(&format!("n{number}")),
+                is_member: true,
+                state: State::Confirmed {
+                    enforces_tokens: true,
+                },
+                is_first: false,
+                files: Vec::new(),
+                pending_settings: pending
+                    .split_whitespace()
+                    .filter(|_| number == 0)
+                    .map(str::to_owned)
+                    .collect(),
+            };
+            let report = Report {
+                nodes: (0..members).map(node).collect(),
+            };
+            assert_eq!(
+                report.restarts().join("; "),
+                restarts,
+                "{members} {pending}"
+            );
+        }
+    }
+}

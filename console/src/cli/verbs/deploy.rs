@@ -1,0 +1,247 @@
+//! `ringmaster deploy`: updates all machines, and prints what happened on each and what is left to do.
+
+use std::{env, fs, path::Path, pin::pin};
+
+use futures_util::StreamExt;
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    collect::connect,
+    format::{plural, shell_word},
+    setup::{
+        deploy::{Directory, NoMachine, NodeReport, Report, Request, Ssh, State},
+        tokens::Edit,
+        update::{Action, Outcome},
+    },
+};
+use ringmaster_shared::{id::NodeId, list::with_commas};
+
+use super::install::kept;
+use crate::{
+    cli::{
+        args::{Common, DeployArgs, MachinesArgs},
+        error::{CliError, Result},
+    },
+    config::clusters,
+    demo::daemon,
+    exit::{self, Exit},
+    output::report,
+    signals,
+};
+
+pub(super) const REPEAT: &str = "repeat this command";
+
+pub async fn run(common: &Common, args: &DeployArgs) -> Result<Exit> {
+    let done = deploy(common, &args.machines, None, || Ok(())).await?;
+    let is_confirmed = |node: &&NodeReport| matches!(node.state, State::Confirmed { .. });
+    let confirmed = done.nodes.iter().filter(is_confirmed).count();
+    let mut lines = node_lines(&done, |_| true);
+    lines.push(format!(
+        "tokens confirmed by {confirmed} of {}",
+        plural(done.nodes.len(), "node")
+    ));
+    lines.extend(next_steps(&done, &args.machines.dir, REPEAT));
+    args.output.output.print(&done, lines)?;
+    Ok(exit::ok_if(done.is_complete()))
+}
+
+/// `when_prepared` runs when the directory has the edit, and no machine has it yet.
+pub(super) async fn deploy(
+    common: &Common,
+    args: &MachinesArgs,
+    edit: Option<Edit<'_>>,
+    when_prepared: impl FnOnce() -> Result<()>,
+) -> Result<Report> {
+    let request = Request {
+        dir: args.dir.clone(),
+        ssh: Ssh {
+            program: args.ssh.program.clone(),
+            arguments: args.ssh.arguments.clone(),
+            timeout: args.timeout,
+        },
+        overwrite: args.overwrite,
+        ringd: daemon::find().ok(),
+    };
+    let directory = Directory::open(&request).map_err(CliError::of_setup)?;
+    let client = client(common, &directory)?;
+    let mut interrupts = pin!(signals::interrupts()?);
+    let prepared = tokio::select! {
+        prepared = directory.prepare(edit) => prepared.map_err(not_prepared)?,
+        _ = interrupts.next() => return Err(CliError::interrupted()),
+    };
+    when_prepared()?;
+    for file in &prepared.init.kept {
+        report!("{}", kept(file));
+    }
+    if prepared.init.console_changed {
+        report!(
+            "on a backup server, install {} again by hand",
+            prepared.init.console.display()
+        );
+    }
+    tokio::select! {
+        done = prepared.finish(&client) => Ok(done?),
+        _ = interrupts.next() => {
+            report!("some machines may lack the change; `{}` does the rest", command("deploy", &args.dir));
+            Err(CliError::interrupted())
+        }
+    }
+}
+
+/// For the endpoints in the directory's own config file, whichever cluster the environment names.
+fn client(common: &Common, directory: &Directory) -> Result<Client> {
+    let (file, name) = directory.config();
+    if let Some(other) = common.cluster.as_ref().filter(|named| *named != name) {
+        return Err(CliError::usage(format!(
+            "RINGMASTER_CLUSTER names {other}, but --dir has the cluster {name}; correct one of them"
+        )));
+    }
+    let config = clusters::load(Some(&file))?;
+    let renamed = || config.clusters.get(config.default.as_ref()?);
+    let Some(cluster) = config.clusters.get(name).or_else(renamed) else {
+        return Err(CliError::refused(format!(
+            "{} lacks the cluster {name}",
+            file.display()
+        )));
+    };
+    if common.refuses_changes() || cluster.read_only {
+        return Err(CliError::refused(
+            "this cluster is read-only, by --read-only or by the config file",
+        ));
+    }
+    connect::client(&cluster.endpoints, &directory.access()).map_err(CliError::usage)
+}
+
+fn not_prepared(error: anyhow::Error) -> CliError {
+    let Some(NoMachine(reasons)) = error.downcast_ref() else {
+        return CliError::of_setup(error);
+    };
+    for line in grouped(reasons.iter().map(|(id, why)| (id, why.clone()))) {
+        report!("{line}");
+    }
+    CliError::Stopped(exit::UNREACHABLE, error.to_string())
+}
+
+/// What happened on each node. `is_news` selects the written files to name.
+pub(super) fn node_lines(done: &Report, is_news: fn(&Outcome) -> bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    for node in &done.nodes {
+        let news = node
+            .files
+            .iter()
+            .filter(|file| file.is_written() && is_news(file));
+        let news = with_commas(news.map(what_changed));
+        let updated = if node.is_first {
+            Some("files installed".to_owned())
+        } else {
+            (!news.is_empty()).then(|| format!("updated {news}"))
+        };
+        let own = node
+            .files
+            .iter()
+            .filter(|file| !file.is_written() || !file.kept.is_empty());
+        let texts = updated
+            .into_iter()
+            .chain(own.map(kept))
+            .chain(remark(&node.state));
+        lines.extend(texts.map(|text| (&node.node_id, text)));
+    }
+    grouped(lines)
+}
+
+fn remark(state: &State) -> Option<String> {
+    Some(match state {
+        State::Confirmed {
+            enforces_tokens: true,
+        } => return None,
+        State::Confirmed { .. } => {
+            "accepts clients without a valid token, because of enforce_access = false".to_owned()
+        }
+        State::Stopped { runs_at: None, .. } => "not running".to_owned(),
+        State::Stopped {
+            runs_at: Some(at), ..
+        } => format!("still runs at {at}"),
+        State::Unconfirmed { reason } => format!("not confirmed: {reason}"),
+        State::Missed { reason } => format!("not updated: {reason}"),
+    })
+}
+
+fn what_changed(file: &Outcome) -> String {
+    let path = file.path.display();
+    match (&file.action, &file.changed[..]) {
+        (Action::Overwritten { saved_as }, _) => {
+            format!("{path} (the old file is {})", saved_as.display())
+        }
+        (_, []) => path.to_string(),
+        (_, settings) => with_commas(settings),
+    }
+}
+
+/// One line for each text, with the nodes that have it.
+fn grouped<'a>(lines: impl IntoIterator<Item = (&'a NodeId, String)>) -> Vec<String> {
+    let mut groups: Vec<(Vec<&NodeId>, String)> = Vec::new();
+    for (id, text) in lines {
+        match groups.iter_mut().find(|(_, known)| *known == text) {
+            Some((ids, _)) => ids.push(id),
+            None => groups.push((vec![id], text)),
+        }
+    }
+    groups
+        .into_iter()
+        .map(|(ids, text)| format!("{}: {text}", with_commas(ids)))
+        .collect()
+}
+
+/// The commands that the operator still has to run. `retry` says how to reach the nodes that were missed.
+pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for NodeReport { node_id, state, .. } in &done.nodes {
+        lines.extend(match state {
+            State::Stopped {
+                start,
+                runs_at: None,
+            } => Some(format!("start {node_id} with: {start}")),
+            State::Stopped {
+                start,
+                runs_at: Some(at),
+            } => Some(format!(
+                "stop {node_id} at {at} for good, and only then start it with: {start}"
+            )),
+            _ => None,
+        });
+    }
+    if !done.is_complete() {
+        lines.push(format!("correct that, and then {retry}"));
+    }
+    let restarts = done.restarts().into_iter();
+    lines.extend(restarts.map(|restart| {
+        format!(
+            "apply the settings with: {}",
+            cluster_command(&restart, dir)
+        )
+    }));
+    lines
+}
+
+/// The command line of a subcommand that takes `--dir`.
+pub(super) fn command(subcommand: &str, dir: &Path) -> String {
+    if dir == Path::new("ring") {
+        return format!("ringmaster {subcommand}");
+    }
+    format!(
+        "ringmaster {subcommand} --dir={}",
+        shell_word(&dir.to_string_lossy())
+    )
+}
+
+/// The command line of a subcommand that asks the cluster of `dir`.
+pub(super) fn cluster_command(subcommand: &str, dir: &Path) -> String {
+    let file = dir.join("config.toml");
+    let usual = env::var_os("RINGMASTER_CONFIG").and_then(|path| fs::canonicalize(path).ok());
+    if usual.is_some() && usual == fs::canonicalize(&file).ok() {
+        return format!("ringmaster {subcommand}");
+    }
+    format!(
+        "ringmaster {subcommand} --config={}",
+        shell_word(&file.to_string_lossy())
+    )
+}

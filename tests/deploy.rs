@@ -1,0 +1,6 @@
+//! `deploy` and the subcommands of `token`, on machines with a real sshd: as root, and with sudo.
+
+mod machines;
+mod settings;
+mod site;
+mod tokens;
