@@ -34,7 +34,7 @@ pub struct MachinesArgs {
     #[arg(long, value_name = "COMMAND", env = SSH_VARIABLE, default_value = "ssh", value_parser = command)]
     pub ssh: SshCommand,
     /// How long to wait for each step on a machine, and for the nodes to report the tokens
-    #[arg(long, value_name = "TIME", value_parser = time::seconds, default_value = "30s")]
+    #[arg(long, value_name = "DURATION", value_parser = time::seconds, default_value = "30s")]
     pub timeout: Duration,
     /// Also replace what another copy of the directory has installed, or what was changed on a machine; each replaced
     /// file is saved as NAME.old

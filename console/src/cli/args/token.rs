@@ -6,9 +6,7 @@ use clap::{Args, Subcommand};
 use jiff::civil::Date;
 use ringmaster_shared::{time, tokens_file::PREFIX};
 
-use super::{deploy::MachinesArgs, values::OutputArgs};
-
-use super::prefix::Prefix;
+use super::{deploy::MachinesArgs, prefix::Prefix, values::OutputArgs};
 
 const NAME_MAX: usize = 64;
 
