@@ -78,7 +78,7 @@ async fn secrets_are_in_no_argument_list_or_log_and_no_copy_stays() {
             "{strace} {}",
             site.path(&format!("trace-{number}")).display()
         );
-        site.boot_with(number, programs(), &Vec::from_iter(wrapper.split(' ')))
+        site.boot_with(number, programs(), &wrapper.split(' ').collect::<Vec<_>>())
             .await;
     }
     let create = format!("{strace} trace-0 ringmaster token create shop > shop.token");

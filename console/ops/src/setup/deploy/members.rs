@@ -192,3 +192,87 @@ impl Case<'_> {
             .collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ringmaster_shared::api::health::AccessStatus;
+
+    use super::*;
+    use crate::{
+        fixture::procedure::{id, no_answer, snapshot},
+        format::word,
+        setup::install,
+    };
+
+    /// The state of `c`, and whether it may accept a revoked token. `facts` say how it differs from an updated member.
+    fn judge(facts: &str) -> (String, bool) {
+        let has = |fact: &str| facts.split(' ').any(|given| given == fact);
+        let mut answers = snapshot(&["a", "c"], &[5, 5]).answers;
+        for view in answers.iter_mut().flat_map(|answer| &mut answer.view) {
+            let tokens = if has("old") { "old" } else { "new" };
+            view.status
+                .node
+                .uniform
+                .insert("tokens".to_owned(), tokens.to_owned());
+            view.status.access = Some(AccessStatus {
+                enforced: !has("open"),
+                ..AccessStatus::default()
+            });
+            view.members
+                .cluster_members
+                .retain(|node, _| *node != id("c") || !has("forgotten"));
+            view.ring
+                .nodes
+                .retain(|node| node.id != id("c") || !has("outside"));
+        }
+        if has("silent") {
+            answers[1].view = Err(no_answer());
+        }
+        let machine = Updated {
+            address: if has("moved") { "d:1" } else { "c:1" }.to_owned(),
+            installed: install::Report {
+                node_id: None,
+                is_first: false,
+                needs_restart: false,
+                files: Vec::new(),
+            },
+            start: has("inactive").then(String::new),
+        };
+        let machine = if has("missed") {
+            Err(String::new())
+        } else {
+            Ok(machine)
+        };
+        let case = Case {
+            machines: &Machines::from_iter((!has("unlisted")).then_some((id("c"), machine))),
+            tokens: "new",
+            snapshot: Ok(&Snapshot::of(answers)),
+        };
+        let node = case.report().nodes.pop().expect("a node");
+        assert_eq!(node.node_id, id("c"), "{facts}");
+        let state = serde_json::to_value(&node.state).expect("JSON");
+        (word(&state["state"]), node.may_accept_revoked_tokens())
+    }
+
+    #[test]
+    fn only_an_updated_machine_with_a_node_that_reports_the_tokens_is_certain() {
+        for (facts, state, is_in_doubt) in [
+            ("", "confirmed", false),
+            ("open", "confirmed", true),
+            ("old", "unconfirmed", true),
+            ("silent", "unconfirmed", true),
+            ("missed", "missed", true),
+            ("unlisted", "missed", true),
+            ("unlisted silent forgotten", "missed", true),
+            ("unlisted silent outside", "missed", true),
+            ("inactive", "confirmed", false),
+            ("inactive silent", "unconfirmed", true),
+            ("inactive silent forgotten", "stopped", true),
+            ("inactive silent forgotten outside", "stopped", false),
+            ("inactive moved", "stopped", true),
+            ("inactive moved old", "unconfirmed", true),
+        ] {
+            assert_eq!(judge(facts), (state.to_owned(), is_in_doubt), "{facts}");
+        }
+    }
+}
