@@ -171,10 +171,10 @@ impl Series {
                     part = Some(Part {
                         last: version.at,
                         other: None,
-                    })
+                    });
                 }
                 Some(part) if !is_own && version.at < part.last => {
-                    part.other = part.other.max(Some(version.at))
+                    part.other = part.other.max(Some(version.at));
                 }
                 _ => {}
             }
