@@ -116,10 +116,10 @@ fn tokens_expire(case: &Case) -> Option<Finding> {
         .explain("A client with an expired token gets 401.")
         .evidence(lines.iter().skip(1).cloned())
         .advise(
-            "Create a token under a new name (`ringmaster token create`), copy the tokens file to \
-             all nodes, and give the token to the client.",
+            "Create a token under a new name (`ringmaster token create`), and give it to the client. \
+             Then revoke the old one (`ringmaster token revoke`).",
         )
-        .advise("Then remove the table of the old token from the file, on all nodes.");
+        .advise("If you edit the tokens file with --file, copy it to all nodes after each step.");
     Some(finding.since(reports.iter().map(|(_, problem)| problem.since).min()))
 }
 

@@ -98,7 +98,7 @@ fn tokens(values: &Values) -> Finding {
             "Each node has its own tokens file. A token that was removed elsewhere still works on \
              a node that has it, and a new one fails on a node that lacks it.",
         )
-        .advise("Decide which tokens file is right, and copy it to all nodes.")
+        .advise("For a cluster of `init`, run `ringmaster deploy`. Otherwise decide which tokens file is right, and copy it to all nodes.")
         .advise("They load it within 20 seconds, without a restart.")
 }
 
