@@ -271,8 +271,7 @@ impl Cell {
         // the doctor watches a new cluster for some seconds
         if self.column == Column::StartFromStandby {
             let doctor = ringmaster(&[self.node().address()], &["doctor", "-o", "json"]).await;
-            let is_named = doctor.out.contains("SETTINGS_NOT_APPLIED");
-            assert_eq!(is_named, self.row != Row::Seeds, "{doctor:?}");
+            assert!(doctor.out.contains("SETTINGS_NOT_APPLIED"), "{doctor:?}");
         }
     }
 
