@@ -354,9 +354,10 @@ async fn an_incomplete_history_shows_neither_equality_nor_a_total() {
     }
     run(&all, "put c:half:b 3").await;
     for (prefix, why) in [
-        ("c:web:", "may still differ"),
-        ("app:", "may still differ"),
-        ("c:half:", "at least 1 key"),
+        // its authors may reach the journal after the eviction, and then the key is known
+        ("c:web:", &["may still differ", "at least 1 key"][..]),
+        ("app:", &["may still differ"]),
+        ("c:half:", &["at least 1 key", "at least 2 keys"]),
     ] {
         let line = format!("revert --prefix {prefix} --to {time} --incomplete");
         let preview = succeeds(&all, &words(&line)).await;
@@ -364,7 +365,8 @@ async fn an_incomplete_history_shows_neither_equality_nor_a_total() {
         assert_eq!(applied.code, Some(4), "{applied:?}");
         for ended in [preview, applied] {
             assert!(
-                ended.err.contains(why) && !ended.err.contains("nothing differs"),
+                why.iter().any(|why| ended.err.contains(why))
+                    && !ended.err.contains("nothing differs"),
                 "{ended:?}"
             );
         }

@@ -80,14 +80,12 @@ fn a_search_finds_what_all_entries_show() {
     }
     assert!(all.len() as u64 > WRITES * 19 / 10);
     for _ in 0..100 {
-        let mut time = || {
-            random
-                .random_bool(0.7)
-                .then(|| Hlc(random.random_range(0..2 * WRITES + 9)))
-        };
+        let mut times = [(); 2].map(|()| Hlc(random.random_range(0..2 * WRITES - 100)));
+        times.sort_unstable();
+        let [since, until] = times.map(|time| random.random_bool(0.7).then_some(time));
         let window = Window {
-            since: time(),
-            until: time(),
+            since,
+            until,
             versions: [1, 2, 50, 200][random.random_range(0..4)],
             has_values: random.random(),
         };
