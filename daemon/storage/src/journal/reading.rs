@@ -28,7 +28,7 @@ const IDLE: Duration = Duration::from_secs(300);
 /// An index of all keys costs about as much as so many of one key.
 const NARROW_MAX: u32 = 8;
 /// So much of a segment is in memory at a time.
-const PART_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 8 << 20 };
+const PART_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 2 << 20 };
 /// Most frames take one read of this size.
 const FRAME_BYTES: usize = 512;
 
