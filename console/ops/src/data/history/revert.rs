@@ -35,7 +35,7 @@ const WRITES_AT_ONCE: usize = 32;
 const BATCH_STEPS: usize = 256;
 const BATCH_BYTES: usize = 4 << 20;
 /// A key could be written, deleted and collected after its check. So a step that waits longer checks its key again.
-const CHECK_LASTS: Duration = Duration::from_secs(1);
+const CHECK_LASTS: Duration = Duration::from_secs(5);
 /// A key that has more versions since a series began takes further queries.
 const SERIES_VERSIONS: usize = 16;
 /// How long a request is repeated.
