@@ -46,7 +46,7 @@ async fn change(
             }
             None => (
                 "/api/v1/batch/delete",
-                json!({"entries": Vec::from_iter(keys.iter().map(|key| json!({"key": key})))}),
+                json!({"entries": keys.iter().map(|key| json!({"key": key})).collect::<Vec<_>>()}),
             ),
         };
         let (api, headers) = (cluster.api(0), [("user-agent", agent)]);
@@ -101,7 +101,10 @@ async fn one_command_undoes_the_latest_change_of_a_key() {
         .lines()
         .skip(1)
         .filter_map(|row| row.split_whitespace().nth(1));
-    assert_eq!(Vec::from_iter(kinds), ["unchanged", "changed", "created"]);
+    assert_eq!(
+        kinds.collect::<Vec<_>>(),
+        ["unchanged", "changed", "created"]
+    );
     assert_eq!(paste(&cluster, &listing, "--before").await.code, Some(0));
     assert_eq!(value(&all, key).await, 1);
     succeeds(&all, &["revert", key]).await;

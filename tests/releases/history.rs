@@ -92,7 +92,7 @@ async fn latest_release_and_this_one_read_the_journals_of_each_other() {
     cluster.form(3).await;
     let all = endpoints(&cluster);
     let run = async |node: usize, line: &str| {
-        succeeds(&all[node..=node], &Vec::from_iter(line.split(' '))).await
+        succeeds(&all[node..=node], &line.split(' ').collect::<Vec<_>>()).await
     };
     run(0, "put c:secret hunter2 --consistency all").await;
     run(0, "history c:secret --purge --yes").await;
