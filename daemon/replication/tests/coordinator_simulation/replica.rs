@@ -67,6 +67,18 @@ pub fn needs_while_growing(epoch: u64) -> Needs {
     }
 }
 
+/// While the other two leave replica 0 alone with the key. It scans one of them at epoch 1.
+pub fn needs_while_shrinking(epoch: u64) -> Needs {
+    match epoch {
+        0 => needs(),
+        1 => Needs {
+            read: needs().read,
+            write: needs_while_growing(1).write,
+        },
+        _ => needs_while_growing(0),
+    }
+}
+
 /// The watermark that refuses what was issued up to this millisecond; none for 0.
 pub fn end_of(ms: u64) -> Hlc {
     Hlc::from_parts(ms, if ms == 0 { 0 } else { u16::MAX })

@@ -8,8 +8,10 @@ use ringmaster_shared::{
 };
 
 use super::{
-    super::replica::{Answer, Refusal, index_of, needs, needs_while_growing, node_id},
-    scenario::{Known, Op, Program, When},
+    super::replica::{
+        Answer, Refusal, index_of, needs, needs_while_growing, needs_while_shrinking, node_id,
+    },
+    scenario::{Known, Op, Program, Ring, When},
     updates::chain_of,
     verdict::{Call, Effect, Outcome, Report, Requires, Times, WriteId},
 };
@@ -168,10 +170,10 @@ impl Turn<'_> {
     }
 
     fn needs(&self) -> Needs {
-        if self.program.ring_grows {
-            needs_while_growing(self.client.epoch)
-        } else {
-            needs()
+        match self.program.ring {
+            Ring::Stays => needs(),
+            Ring::Grows => needs_while_growing(self.client.epoch),
+            Ring::Shrinks => needs_while_shrinking(self.client.epoch),
         }
     }
 

@@ -11,6 +11,7 @@ mod client;
 mod commits;
 mod expiry;
 mod failed_writes;
+mod lowering;
 mod mixed;
 mod scenario;
 mod search;

@@ -82,9 +82,18 @@ pub struct Program {
     /// Of the values that it writes.
     pub deadline: Option<u64>,
     pub reports_fences: bool,
-    /// See [`Faults::ring_changes`].
-    pub ring_grows: bool,
+    pub ring: Ring,
     pub initial: Record,
+}
+
+/// How the replicas of the key change in a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ring {
+    Stays,
+    /// The key begins on replica 0 alone, and the other two join it.
+    Grows,
+    /// It ends on replica 0 alone.
+    Shrinks,
 }
 
 /// How often each fault may occur in a run. Requests and answers may always be late or lost.
@@ -105,7 +114,7 @@ pub struct Faults {
     pub collections: u8,
     /// The disk of a replica fills up.
     pub full_disks: u8,
-    /// The key begins on replica 0 alone, and the other two join it.
+    /// The ring [grows](Ring::Grows), unless the scenario [lowers its factor](Scenario::lowered_to_one).
     pub ring_changes: u8,
 }
 
@@ -119,6 +128,7 @@ pub struct Scenario {
     pub read_only: usize,
     /// So many have collected the tombstones of other keys, at the time when the run begins.
     pub with_watermark: usize,
+    pub ring_shrinks: bool,
 }
 
 impl Scenario {
@@ -130,6 +140,7 @@ impl Scenario {
             faults: Faults::default(),
             read_only: 0,
             with_watermark: 0,
+            ring_shrinks: false,
         }
     }
 
@@ -159,7 +170,7 @@ impl Scenario {
             tie: self.programs.len() as u64,
             clock_lead: 0,
             later: 0,
-            ring_grows: false,
+            ring: Ring::Stays,
             time: 0,
             deadline: None,
             reports_fences: self.promise == Promise::Fenced,
@@ -207,6 +218,12 @@ impl Scenario {
     pub fn through(mut self, replica: usize) -> Self {
         self.last().node = replica;
         self
+    }
+
+    /// The replication factor goes from three to one.
+    pub fn lowered_to_one(mut self) -> Self {
+        self.ring_shrinks = true;
+        self.with(|faults| faults.ring_changes = 1)
     }
 
     pub fn in_every_order(self) -> Self {

@@ -26,7 +26,7 @@ use test_base::bound::Bound;
 use super::{
     super::replica::{REPLICAS, Replica, broken_connection},
     client::{Client, write_of},
-    scenario::{CLIENTS_MAX, Faults, Scenario, UNLIMITED},
+    scenario::{CLIENTS_MAX, Faults, Ring, Scenario, UNLIMITED},
     steps::{ClientInput, Id, Permutation, Steps},
     verdict::{History, Outcome, WriteId},
 };
@@ -87,6 +87,7 @@ enum Event {
 struct Search {
     steps: Steps,
     faults: Faults,
+    ring: Ring,
     is_symmetric: bool,
 }
 
@@ -309,13 +310,13 @@ impl Search {
                     .id(Replica::wiped(at, replica.epoch + 1));
                 next.push((Event::Fault("replica 0 is wiped"), state));
             }
-            let gains = state.unfilled & (1 << at) != 0 && self.epoch(state) == 1;
-            for from in replica
-                .recovers_from
-                .iter()
-                .copied()
-                .chain(gains.then_some(0))
-            {
+            let is_due = state.unfilled & (1 << at) != 0 && self.epoch(state) == 1;
+            let scans: &[usize] = match self.ring {
+                Ring::Grows if is_due => &[0],
+                Ring::Shrinks if is_due => &[1, 2],
+                _ => &[],
+            };
+            for &from in replica.recovers_from.iter().chain(scans) {
                 for source in self
                     .steps
                     .reachable(state.replicas[from], &silent[from])
@@ -336,12 +337,18 @@ impl Search {
         self.steps.replicas.get(state.replicas[0]).epoch
     }
 
-    /// The next epoch of the ring change. Every operation of the earlier one needs replica 0, and learns it there.
+    /// The next epoch of the ring change. Operations learn it at replica 0. The last one stands for the step in which
+    /// reads need both quorums too, so the replicas that are dropped have settled it.
     fn ring_change(&mut self, state: &State, silent: &[Id], next: &mut Vec<(Event, State)>) {
         let is_last = self.epoch(state) == 1;
         if state.faults_left.ring_changes > 0 && (!is_last || state.unfilled == 0) {
             for mut state in self.changed(state, 0, silent, |replica| replica.epoch += 1) {
                 state.faults_left.ring_changes -= u8::from(is_last);
+                for dropped in (1..REPLICAS).filter(|_| is_last && self.ring == Ring::Shrinks) {
+                    let settle = |replica: &mut Replica| replica.epoch = 2;
+                    state.replicas[dropped] =
+                        self.steps.change_replica(state.replicas[dropped], settle);
+                }
                 next.push((Event::Fault("the ring change takes a step"), state));
             }
         }
@@ -411,9 +418,9 @@ impl Search {
             return Ok(next);
         }
         let reachable = [0, 1, 2].map(|at| self.steps.reachable(state.replicas[at], &silent[at]));
-        let quorums: &[_] = match state.faults_left.ring_changes {
-            0 => &[(0, 1), (0, 2), (1, 2)],
-            _ => &[(0, 0)],
+        let quorums: &[_] = match (self.ring, state.faults_left.ring_changes) {
+            (Ring::Grows, 1..) | (Ring::Shrinks, 0) => &[(0, 0)],
+            _ => &[(0, 1), (0, 2), (1, 2)],
         };
         for &(first, second) in quorums {
             for a in reachable[first].iter() {
@@ -556,18 +563,23 @@ pub fn search(scenario: Scenario) -> Searched {
         faults,
         read_only,
         with_watermark,
+        ring_shrinks,
     } = scenario;
-    let ring_grows = faults.ring_changes > 0;
+    let (ring, unfilled) = match faults.ring_changes {
+        0 => (Ring::Stays, 0),
+        _ if ring_shrinks => (Ring::Shrinks, 0b001),
+        _ => (Ring::Grows, 0b110),
+    };
     for program in &mut programs {
-        program.ring_grows = ring_grows;
+        program.ring = ring;
     }
     let is_symmetric =
-        faults.wipes == 0 && !ring_grows && programs.iter().all(|p| p.node >= REPLICAS);
+        faults.wipes == 0 && ring == Ring::Stays && programs.iter().all(|p| p.node >= REPLICAS);
     let mut steps = Steps::new(programs);
     let first = State {
         clients: std::array::from_fn(|n| steps.clients.id((n, Client::new(&initial)))),
         replicas: std::array::from_fn(|at| {
-            let held = (at == 0 || !ring_grows).then(|| initial.clone());
+            let held = (at == 0 || ring != Ring::Grows).then(|| initial.clone());
             let mut replica = Replica::holding(held.unwrap_or_default());
             replica.is_read_only = at < read_only;
             replica.watermark = if at < with_watermark { WATERMARK } else { 0 };
@@ -578,12 +590,13 @@ pub fn search(scenario: Scenario) -> Searched {
         faults_left: faults,
         collection: Collection::Idle,
         watermark: WATERMARK,
-        unfilled: if ring_grows { 0b110 } else { 0 },
+        unfilled,
         turn: None,
     };
     let mut search = Search {
         steps,
         faults,
+        ring,
         is_symmetric,
     };
     let mut visited = FxHashSet::default();

@@ -4,6 +4,9 @@
 //! its own vote the coordinator sends `Commit`, and a peer that has accepted that ballot stores its record. Disks hold
 //! only what `Store` could have brought, and the ballot counts the same votes.
 //!
+//! There is none while the key's replicas change. A peer may then have copied the proposal although it has promised a
+//! later ballot, and would take that copy for its vote.
+//!
 //! `Propose` and `Store` have the same answers. So a peer gets `Store` only after its vote, and only if its commit failed.
 
 use ringd_base::failpoints::broken;
@@ -47,7 +50,9 @@ impl WriteOperation {
             self.replicas.needs.write.is_met_by(&both) || broken("commit-quorum")
         };
         let committing: Nodes = votes.waiting().iter().filter(is_quorum).cloned().collect();
+        let is_moving = self.replicas.needs.write.groups.len() > 1 && !broken("commit-in-change");
         if !has_accepted
+            || is_moving
             || committing.is_empty()
             || ballot.round > self.replicas.commits_early_up_to
         {
