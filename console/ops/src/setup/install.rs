@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use ringmaster_pki::pem;
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{id::NodeId, settings::TakesEffect};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -61,9 +61,10 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         node_id, serial, ..
     } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
     let before = update::read_settings(&install.etc.join(RINGD).join(SETTINGS));
-    let (mut updates, mut is_first) = (Vec::new(), false);
+    let (mut updates, mut is_first, mut old_values) = (Vec::new(), false, Values::new());
     if let Some(id) = &node_id {
         let before = before?;
+        old_values.extend(before.iter().flat_map(|file| file.values.clone()));
         let own_id = before.as_ref().and_then(Settings::node_id);
         is_first = own_id != Some(id.as_str());
         updates.push(install.plan_node(id, own_id)?);
@@ -92,17 +93,34 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         files.extend(update.apply()?);
     }
     update::remember(&last, &manifest)?;
-    let settings = files.iter().filter(|file| file.path.ends_with(SETTINGS));
-    let needs_restart = !is_first
-        && settings
-            .flat_map(|file| &file.changed)
-            .any(|name| name != SEEDS);
+    let settings = files.iter().find(|file| file.path.ends_with(SETTINGS));
+    let mut needs_restart = false;
+    if let Some(file) = settings.filter(|_| !is_first) {
+        let new_values = update::read_settings(&file.path)?
+            .map(|file| file.values)
+            .unwrap_or_default();
+        needs_restart = file
+            .changed
+            .iter()
+            .any(|name| takes_a_restart(name, [&old_values, &new_values]));
+    }
     Ok(Report {
         node_id,
         is_first,
         needs_restart,
         files,
     })
+}
+
+/// Whether a running node would differ after a restart, because of this setting in the old and the new file.
+fn takes_a_restart(name: &str, files: [&Values; 2]) -> bool {
+    let setting = ringmaster_shared::settings::find(name);
+    let [old, new] = files.map(|values| match values.get(&key(name)) {
+        Some(toml::Value::String(text)) => Some(text.clone()),
+        Some(other) => Some(other.to_string()),
+        None => setting?.default.map(str::to_owned),
+    });
+    old != new && name != SEEDS && setting.is_none_or(|s| s.takes_effect != TakesEffect::Founding)
 }
 
 fn parse_manifest(content: &[u8], path: &Path) -> anyhow::Result<Manifest> {
