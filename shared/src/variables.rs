@@ -1,4 +1,4 @@
-//! Environment variables that look like settings: misspelt ones, and those that Kubernetes sets.
+//! Misspelt names, and the environment variables that Kubernetes sets.
 
 /// Minimum Jaro-Winkler similarity of a suggestion.
 const MIN_SIMILARITY: f64 = 0.8;
@@ -13,6 +13,15 @@ pub fn nearest<T: AsRef<str>>(misspelt: &str, names: impl IntoIterator<Item = T>
     nearest
         .filter(|(similarity, _)| *similarity >= MIN_SIMILARITY)
         .map(|(_, name)| name)
+}
+
+/// Whether a user who typed this word probably meant the flag or subcommand `name`: it has a slip of the finger, or is
+/// its beginning. Words of other tools are often similar, but mean something else.
+pub fn is_slip(typed: &str, name: &str) -> bool {
+    let [typed, name] = [typed, name].map(|word| word.trim_start_matches('-'));
+    let slips = if name.len() < 8 { 1 } else { 2 };
+    let is_close = strsim::damerau_levenshtein(typed, name) <= slips;
+    (is_close && typed.get(..1) == name.get(..1)) || (typed.len() >= 3 && name.starts_with(typed))
 }
 
 /// Whether Kubernetes sets this variable for a service: `RINGD_PORT=tcp://10.0.0.9:8081`,

@@ -9,6 +9,7 @@ pub mod completion;
 mod data;
 mod deploy;
 mod groups;
+mod guesses;
 mod history;
 mod kubernetes;
 mod limit;
@@ -26,8 +27,7 @@ mod values;
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{
-    ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand,
-    error::{ContextKind, ContextValue, ErrorKind},
+    ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind,
     parser::ValueSource,
 };
 use clap_complete::Shell;
@@ -87,7 +87,7 @@ impl Cli {
     /// Parses the command line and the environment; exits if they are invalid.
     pub fn read() -> Self {
         let cli = Self::parsed().and_then(Self::checked);
-        cli.unwrap_or_else(|error| without_passwords(with_harmless_tips(error)).exit())
+        cli.unwrap_or_else(|error| without_passwords(error).exit())
     }
 
     fn parsed() -> Result<Self, clap::Error> {
@@ -159,25 +159,19 @@ fn matches_of(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
         Err(ErrorKind::DisplayHelp) => {
             groups::with_groups(Cli::command()).try_get_matches_from(words)
         }
-        Err(
-            ErrorKind::InvalidSubcommand
-            | ErrorKind::MissingSubcommand
-            | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
-        ) if words.iter().any(|word| word == "keys") => {
-            Err(Cli::command().error(ErrorKind::InvalidSubcommand, WHICH_KEYS))
-        }
-        _ => parsed,
+        Ok(_) => parsed,
+        Err(_) => match guesses::translated(words) {
+            Some(words) => matches_of(&words),
+            None => parsed.map_err(|error| guesses::with_tip(error, words)),
+        },
     }
 }
 
-const WHICH_KEYS: &str = "say which keys:\n  \
-    ringmaster list [PREFIX]  the keys that the cluster stores\n  \
-    ringmaster keyring        the keys that encrypt gossip";
-
 /// Options with a value that may stand before the verb.
-const BEFORE_VERB: [&str; 8] = [
+const BEFORE_VERB: [&str; 9] = [
     "-e",
     "--endpoint",
+    "--endpoints",
     "--ca-file",
     "--cluster",
     "--config",
@@ -206,6 +200,12 @@ fn with_format_after_verb(mut words: Vec<OsString>) -> Vec<OsString> {
                 1
             };
         } else {
+            let is_group = || {
+                Cli::command()
+                    .find_subcommand(&word)
+                    .is_some_and(clap::Command::is_subcommand_required_set)
+            };
+            at += usize::from(!format.is_empty() && at + 1 < words.len() && is_group());
             words.splice(at + 1..=at, format);
             return words;
         }
@@ -224,8 +224,10 @@ fn overridden_endpoints(words: &[OsString], used: &[String]) -> Option<String> {
             .then(|| words.next())
             .flatten();
         let list = match &*word {
-            "-e" | "--endpoint" => value.as_deref(),
-            word => word.strip_prefix("--endpoint=").or(word.strip_prefix("-e")),
+            "-e" | "--endpoint" | "--endpoints" => value.as_deref(),
+            word => ["--endpoint=", "--endpoints=", "-e"]
+                .iter()
+                .find_map(|flag| word.strip_prefix(flag)),
         };
         let given = list
             .into_iter()
@@ -243,34 +245,6 @@ const HOW_TO_RESTART: &str = "say how to restart:\n  \
     NODE       only this node\n  \
     --rolling  one node after the other, while the cluster serves\n  \
     --clean    all nodes at once; requests wait meanwhile";
-
-/// The verbs that change nothing. Only these are offered after a typo.
-const HARMLESS: [&str; 24] = [
-    "status",
-    "members",
-    "nodes",
-    "ring",
-    "quorum",
-    "check",
-    "doctor",
-    "top",
-    "du",
-    "wait",
-    "get",
-    "list",
-    "watch",
-    "events",
-    "logs",
-    "bundle",
-    "open",
-    "backup",
-    "verify",
-    "export",
-    "help",
-    "demo",
-    "completions",
-    "man",
-];
 
 /// An error repeats the wrong argument, or its part between two commas.
 fn without_passwords(error: clap::Error) -> clap::Error {
@@ -295,21 +269,6 @@ fn without_passwords(error: clap::Error) -> clap::Error {
         return error;
     }
     clap::Error::raw(error.kind(), masked.trim_start_matches("error: "))
-}
-
-fn with_harmless_tips(mut error: clap::Error) -> clap::Error {
-    let tip = ContextKind::SuggestedSubcommand;
-    let names = match error.remove(tip) {
-        Some(ContextValue::Strings(names)) => names,
-        Some(ContextValue::String(name)) => vec![name],
-        _ => return error,
-    };
-    let names = names.into_iter();
-    let harmless: Vec<String> = names.filter(|n| HARMLESS.contains(&n.as_str())).collect();
-    if !harmless.is_empty() {
-        error.insert(tip, ContextValue::Strings(harmless));
-    }
-    error
 }
 
 #[derive(Debug, Clone, Subcommand)]

@@ -26,6 +26,7 @@ pub struct Common {
     /// A node to connect to, host:port; repeat it or separate several by commas
     #[arg(
         long = "endpoint",
+        alias = "endpoints",
         short = 'e',
         global = true,
         value_name = "HOST:PORT",

@@ -41,7 +41,7 @@ pub struct EventsArgs {
     #[arg(long, short = 'f')]
     pub follow: bool,
     /// Begin with at most this many of the latest lines, or events in JSON [default: 100, or all with --since]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, alias = "tail", value_name = "NUMBER")]
     pub limit: Option<usize>,
     /// Only events since this time: an age such as 2h, or a time such as 14:07:30Z or 15:07:30+01:00
     #[arg(long, value_name = "TIME")]
@@ -59,7 +59,7 @@ pub struct LogsArgs {
     #[arg(long, short = 'f')]
     pub follow: bool,
     /// Begin with at most this many of the latest lines; each node sends up to 1000
-    #[arg(long, value_name = "NUMBER", default_value_t = 100)]
+    #[arg(long, alias = "tail", value_name = "NUMBER", default_value_t = 100)]
     pub limit: usize,
     #[command(flatten)]
     pub output: OutputArgs,

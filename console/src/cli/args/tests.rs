@@ -33,45 +33,16 @@ fn the_format_may_stand_before_the_verb() {
 }
 
 #[test]
-fn keys_leads_to_both_of_its_meanings() {
-    let parse = |line: &str| matches_of(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
-    for line in ["r keys", "r keys user:", "r keys -e a:1"] {
-        let error = parse(line).expect_err(line);
-        assert!(error.to_string().contains(WHICH_KEYS), "{error}");
-        assert_eq!(error.exit_code(), 2);
-    }
-    assert!(parse("r keys list").is_ok());
-}
-
-#[test]
 fn the_definition_is_valid() {
     Cli::command().debug_assert();
 }
 
 #[test]
-fn a_typo_is_never_led_to_a_verb_that_changes_something() {
-    let told = |line: &str| with_harmless_tips(parse(line).expect_err(line)).to_string();
-    for line in [
-        "rmove node-1",
-        "leav node-1",
-        "adpt",
-        "dell k",
-        "putt k v",
-        "drian n",
-    ] {
-        let told = told(&format!("ringmaster {line}"));
-        assert!(!told.contains("similar"), "{told}");
-    }
-    assert!(told("ringmaster stats").contains("status"));
-    for verb in Cli::command().get_subcommands() {
-        let name = verb.get_name();
-        let changes = ["put", "del", "repair", "refill", "adopt", "keyring"];
-        assert!(!(changes.contains(&name) && HARMLESS.contains(&name)));
-    }
-    let restart = told("ringmaster restart");
+fn a_restart_without_a_way_lists_them() {
+    let told = parse("ringmaster restart").expect_err("no way").to_string();
     assert!(
-        restart.contains("--rolling") && restart.contains("--clean"),
-        "{restart}"
+        told.contains("--rolling") && told.contains("--clean"),
+        "{told}"
     );
 }
 

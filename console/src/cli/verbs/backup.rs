@@ -1,6 +1,6 @@
 //! `ringmaster backup`: saves all keys of a cluster, and removes old backups.
 
-use ringmaster_client::Client;
+use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_ops::{
     data::{
         archive::{Backup, Catalog},
@@ -23,7 +23,14 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
         incomplete: args.incomplete,
         new_baseline: args.new_baseline,
     };
-    let Created { backup, suspicion } = backup::create(client, &catalog, options, OBSERVER).await?;
+    let created = backup::create(client, &catalog, options, OBSERVER).await;
+    let Created { backup, suspicion } = created.map_err(|error| {
+        let is_forbidden = |cause: &ClientError| cause.status() == Some(403);
+        if error.chain().filter_map(|cause| cause.downcast_ref()).any(is_forbidden) {
+            return error.context("a backup needs a token that reads all keys; `ringmaster export PREFIX` saves one prefix");
+        }
+        error
+    })?;
     print(&backup, args.output.output)?;
     if let Some(gaps) = backup.manifest.gaps() {
         report!("{} is incomplete: {gaps}", backup.path.display());

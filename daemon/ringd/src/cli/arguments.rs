@@ -11,6 +11,8 @@ use clap_complete::Shell;
 use ringd_base::failure::Failure;
 use ringd_node::config::settings::{SETTINGS, Setting};
 
+use ringmaster_shared::variables::is_slip;
+
 use crate::exec::CHECK;
 
 const LONG_VERSION: &str = concat!(
@@ -52,6 +54,17 @@ const SALVAGE: &str = "salvage";
 const COMPLETIONS: &str = "completions";
 /// Not in the help.
 const EXIT_WITH_PARENT: &str = "exit-with-parent";
+
+/// What users of etcd, Consul and Redis type, and the flags that do it here.
+#[rustfmt::skip]
+const FLAGS_OF_OTHER_TOOLS: [(&str, &str); 6] = [
+    ("--id --name --node --node-name", "--node-id"),
+    ("--seeds --peer --peers --retry-join --initial-cluster --replicaof", "--seed-nodes"),
+    ("--listen --address --addr --host --client --http-port --listen-client-urls --listen-peer-urls", "--bind and --port"),
+    ("--advertise-addr --advertise-client-urls --initial-advertise-peer-urls", "--advertise"),
+    ("--dir --datadir", "--data-dir"),
+    ("--replicas", "--replication-factor"),
+];
 
 const HELP_WIDTH: usize = 100;
 
@@ -242,8 +255,15 @@ fn sentence(error: &clap::Error) -> String {
         .unwrap_or_default();
     let what = match error.kind() {
         ErrorKind::UnknownArgument if flag.starts_with('-') => {
-            let near = text(ContextKind::SuggestedArg).map(|s| format!(", did you mean {s}?"));
+            let mut known = FLAGS_OF_OTHER_TOOLS.iter();
+            let known = known.find(|(theirs, _)| theirs.split(' ').any(|name| name == flag));
+            let near = text(ContextKind::SuggestedArg).filter(|near| is_slip(&flag, near));
+            let near = known.map(|(_, ours)| (*ours).to_owned()).or(near);
+            let near = near.map(|s| format!(", did you mean {s}?"));
             format!("unknown flag {flag}{}", near.unwrap_or_default())
+        }
+        ErrorKind::UnknownArgument if ["version", "help", CHECK].contains(&&*flag) => {
+            format!("{flag:?} is not a flag, did you mean --{flag}?")
         }
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand => {
             format!("{flag:?} is not a flag; ringd takes only flags")
@@ -331,7 +351,11 @@ mod tests {
 
     #[test]
     fn misuse_is_one_sentence() {
-        let cases: [(&[&str], &str); 6] = [
+        let cases: [(&[&str], &str); 10] = [
+            (&["--id=a"], "unknown flag --id, did you mean --node-id?"),
+            (&["--seed=a:1"], "did you mean --seed-node?"),
+            (&["--dev"], "unknown flag --dev (see"),
+            (&["version"], "did you mean --version?"),
             (&["--prot=1"], "unknown flag --prot, did you mean --port?"),
             (&["-x"], "unknown flag -x"),
             (&["start"], "\"start\" is not a flag"),
@@ -348,6 +372,15 @@ mod tests {
             assert!(text.contains(wants), "{text:?} must say {wants:?}");
             assert!(!text.contains('\n') && text.ends_with("(see ringd --help)"));
             assert_eq!(error.exit_code(), 2);
+        }
+    }
+
+    #[test]
+    fn the_flags_of_other_tools_lead_to_flags_that_exist() {
+        let exists = |flag: &str| FLAG_NAMES.iter().any(|name| flag == format!("--{name}"));
+        for (theirs, ours) in FLAGS_OF_OTHER_TOOLS {
+            assert!(!theirs.split(' ').any(exists), "{theirs}");
+            assert!(ours.split(" and ").all(exists), "{ours}");
         }
     }
 

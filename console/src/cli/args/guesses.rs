@@ -1,0 +1,337 @@
+//! What users type from the habits of etcdctl, consul, redis-cli and kubectl, and typing errors.
+//!
+//! Only a command line that is refused comes here. A guess that reads may work; any other gets a tip. No tip names a
+//! subcommand that deletes keys or changes the ring.
+
+use std::ffi::OsString;
+
+use clap::{
+    CommandFactory,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
+use ringmaster_shared::variables::is_slip;
+
+use super::{BEFORE_VERB, Cli};
+
+/// The first words of a guess, separated by `|`, and the subcommand that reads the same.
+#[rustfmt::skip]
+const TRANSLATIONS: [(&str, &str); 7] = [
+    ("health|endpoint health|alarm list", "check"),
+    ("info|ping|cluster-info|cluster info|cluster status|endpoint status", "status"),
+    ("member list|member ls|members list|node list|node ls|nodes list|cluster nodes|catalog nodes|operator raft list-peers", "members"),
+    ("kv get", "get"),
+    ("kv list|kv ls", "list"),
+    ("user list|acl token list|tokens", "token list"),
+    ("version", "--version"),
+];
+
+const MEMBERSHIP: &str = "`ringmaster members` lists the nodes, `ringmaster doctor` has the steps for a dead one, and \
+    `ringmaster --help` the ring changes";
+
+/// The first words of a guess, and its tip. The first row that fits counts.
+#[rustfmt::skip]
+const SUBCOMMAND_TIPS: [(&str, &str); 19] = [
+    ("keys", "`ringmaster list [PREFIX]` has the keys that the cluster stores, and `ringmaster keyring --help` those that encrypt gossip"),
+    ("scan|dbsize|search|find|grep", "`ringmaster list [PREFIX]` lists keys, `ringmaster list --contains TEXT` searches values, and `ringmaster du` counts them"),
+    ("ttl|pttl", "`ringmaster get KEY --output json` shows the deadline as expires_at"),
+    ("expire|setex|lease", "`ringmaster put KEY VALUE --ttl 30s` stores a value that expires, and `ringmaster renew KEY --ttl 30s` extends it"),
+    ("kv put|create|apply|edit|mset", "`ringmaster put KEY VALUE` writes a key; `ringmaster sync --help` explains how to write a directory of files"),
+    ("mget|exists|cat|read|show", "`ringmaster get KEY` reads one key or several"),
+    ("kv export|dump", "`ringmaster export` prints keys and values"),
+    ("cp|copy|mv|move|rename|diff|make-mirror", "`ringmaster sync --help` explains how to compare and copy a prefix"),
+    ("snapshot|save|bgsave", "`ringmaster backup DIR` saves all keys, and `ringmaster verify DIR` reads them again"),
+    ("txn|multi|cas|setnx", "there are no transactions over several keys; `ringmaster put --help` has the conditions for one"),
+    ("incr|decr|incrby|hset|hget|hgetall|zadd|eval", "Redis commands go to the Redis port of a node (ringd --redis-port), for example with redis-cli"),
+    ("monitor|subscribe|tail", "`ringmaster watch --prefix PREFIX` follows keys, `ringmaster top` requests, and `ringmaster logs --follow` the nodes"),
+    ("elect|campaign|session", "`ringmaster lock NAME --ttl 30s -- COMMAND` runs a command in one place at a time"),
+    ("user|role|auth|acl|login", "clients authenticate with tokens: see `ringmaster token --help`"),
+    ("member|node|cluster|endpoint|force-leave|scale|describe|operator", MEMBERSHIP),
+    ("defrag|compact|compaction", "nodes compact their stores automatically; `ringmaster jobs` shows that work"),
+    ("undo|rollback|audit|blame", "`ringmaster history KEY` shows who changed a key, and how to undo it"),
+    ("dashboard|ui|tui|console", "`ringmaster` without a subcommand opens the dashboard"),
+    ("kv|agent|server|serve", "keys need no group, as in `ringmaster get KEY`; a node is the binary ringd, and `ringmaster demo` starts three"),
+];
+
+/// The subcommands (empty for all), the flags that they refuse, and the tip. The first row that fits counts.
+#[rustfmt::skip]
+const FLAG_TIPS: [(&str, &str, &str); 15] = [
+    ("get", "--prefix|--recurse|--recursive|--from-key|-r", "`ringmaster list PREFIX --values` prints keys with their values"),
+    ("get|list|ls", "--keys-only|--keys", "`ringmaster list PREFIX` prints only keys"),
+    ("get", "--print-value-only", "`ringmaster get KEY` prints only the value, and with --raw its bytes"),
+    ("get", "--rev|--revision|--version|--at", "`ringmaster history KEY` shows earlier versions"),
+    ("get|list|ls", "--watch|--follow|-f", "`ringmaster watch KEY` follows a key, and `ringmaster watch --prefix PREFIX` several"),
+    ("put|set", "--lease|--ex|--expire|--expires", "--ttl 30s lets the value expire"),
+    ("put|set", "--cas|--nx|--modify-index|--prev-kv", "--if-match CONTEXT and --if-absent make the write conditional"),
+    ("del|rm|delete|list|ls|watch", "--recurse|--recursive|-r|--all", "--prefix PREFIX selects all keys that begin with it"),
+    ("logs|log|events", "-n|--lines", "--limit NUMBER chooses how many lines"),
+    ("", "-w|--write-out|--format|--json", "--output json prints JSON"),
+    ("", "--host|--port|-p|--addr|--http-addr|--server|--url", "--endpoint HOST:PORT chooses the node"),
+    ("", "--cacert|--ca|--ca-cert|--tls", "--ca-file FILE turns on TLS"),
+    ("", "--token|--user|--password", "--token-file FILE sends a token"),
+    ("", "--context", "--cluster NAME chooses a cluster of the config file"),
+    ("", "--dry-run", "a subcommand that takes --yes only shows its plan without it"),
+];
+
+/// The subcommands that change nothing. Only these are offered after a typo.
+const HARMLESS: [&str; 25] = [
+    "status",
+    "members",
+    "nodes",
+    "ring",
+    "quorum",
+    "check",
+    "doctor",
+    "top",
+    "du",
+    "wait",
+    "get",
+    "list",
+    "watch",
+    "history",
+    "events",
+    "logs",
+    "bundle",
+    "open",
+    "backup",
+    "verify",
+    "export",
+    "help",
+    "demo",
+    "completions",
+    "man",
+];
+
+/// Where the subcommand begins.
+fn start(words: &[OsString]) -> usize {
+    let mut at = 1;
+    while let Some(option) = words
+        .get(at)
+        .map(|word| word.to_string_lossy())
+        .filter(|word| word.starts_with('-'))
+    {
+        at += 1 + usize::from(BEFORE_VERB.contains(&&*option));
+    }
+    at.min(words.len())
+}
+
+/// The number of words of the guess with which `words` begin.
+fn leading(guesses: &str, words: &[OsString]) -> Option<usize> {
+    guesses.split('|').find_map(|guess| {
+        let count = guess.split(' ').count();
+        let mut pairs = guess.split(' ').zip(words.get(..count)?);
+        pairs
+            .all(|(wanted, word)| word.eq_ignore_ascii_case(wanted))
+            .then_some(count)
+    })
+}
+
+/// The command line that reads what the guess would.
+pub(super) fn translated(words: &[OsString]) -> Option<Vec<OsString>> {
+    let (before, mut rest) = (&words[..start(words)], words[start(words)..].to_vec());
+    // `--output` before a guess of two words has been moved between them
+    let is_format = |word: &OsString| word == "-o" || word == "--output";
+    if rest.len() > 3 && is_format(&rest[1]) {
+        rest[1..].rotate_left(2);
+    }
+    let mut rows = TRANSLATIONS.iter();
+    let (count, ours) = rows.find_map(|(guesses, ours)| Some((leading(guesses, &rest)?, ours)))?;
+    rest.splice(..count, ours.split(' ').map(OsString::from));
+    Some([before, &rest].concat())
+}
+
+/// Replaces the tips of clap, which compares only the spelling.
+pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
+    let words = &words[start(words)..];
+    let text = |kind| {
+        error
+            .get(kind)
+            .map(ContextValue::to_string)
+            .unwrap_or_default()
+    };
+    let (typed, similar, tip) = match error.kind() {
+        ErrorKind::InvalidSubcommand
+        | ErrorKind::MissingSubcommand
+        | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            let tip = SUBCOMMAND_TIPS
+                .iter()
+                .find(|(guesses, _)| leading(guesses, words).is_some());
+            (
+                text(ContextKind::InvalidSubcommand),
+                ContextKind::SuggestedSubcommand,
+                tip.map(|(_, tip)| *tip),
+            )
+        }
+        ErrorKind::UnknownArgument => {
+            let flag = text(ContextKind::InvalidArg);
+            let tip = flag_tip(words, &flag);
+            (flag, ContextKind::SuggestedArg, tip)
+        }
+        _ => return error,
+    };
+    let mut names = match error.remove(similar) {
+        Some(ContextValue::Strings(names)) => names,
+        Some(ContextValue::String(name)) => vec![name],
+        _ => Vec::new(),
+    };
+    names.retain(|name| {
+        is_slip(&typed, name) && (name.starts_with('-') || HARMLESS.contains(&name.as_str()))
+    });
+    match tip {
+        // `keys` is also a name of `keyring`, whose help clap would print
+        Some(tip) if error.kind() != ErrorKind::UnknownArgument => {
+            let what = format!("unrecognized subcommand '{}'", words[0].to_string_lossy());
+            return Cli::command().error(
+                ErrorKind::InvalidSubcommand,
+                format!("{what}\n\n  tip: {tip}"),
+            );
+        }
+        Some(tip) => {
+            error.insert(
+                ContextKind::Suggested,
+                ContextValue::StyledStrs(vec![tip.into()]),
+            );
+        }
+        None if !names.is_empty() => {
+            error.insert(similar, ContextValue::Strings(names));
+        }
+        None => {}
+    }
+    error
+}
+
+fn flag_tip(words: &[OsString], flag: &str) -> Option<&'static str> {
+    if leading("lock|watch", words).is_some() && !flag.starts_with('-') {
+        return Some("put -- before the command, as in `ringmaster lock NAME -- COMMAND`");
+    }
+    let mut rows = FLAG_TIPS.iter();
+    let found = rows.find(|(subcommands, flags, _)| {
+        (subcommands.is_empty() || leading(subcommands, words).is_some())
+            && flags.split('|').any(|known| known == flag)
+    });
+    found.map(|(.., tip)| *tip)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::{matches_of, with_format_after_verb},
+        *,
+    };
+
+    /// The subcommand that runs, or the message.
+    fn outcome(line: &str) -> Result<String, String> {
+        let words = format!("ringmaster {line}");
+        let matches = matches_of(&with_format_after_verb(
+            words.split_whitespace().map(OsString::from).collect(),
+        ));
+        let matches = matches.map_err(|error| error.to_string())?;
+        Ok(matches.subcommand_name().unwrap_or_default().to_owned())
+    }
+
+    #[test]
+    fn a_guess_that_reads_works() {
+        for (guesses, ours) in TRANSLATIONS {
+            let name = ours.split(' ').next().expect("a word");
+            assert!(HARMLESS.contains(&name) || ["token list", "--version"].contains(&ours));
+            for guess in guesses.split('|') {
+                let key = if ours == "get" { "k" } else { "" };
+                for options in ["", "--endpoints a:1 -o json"] {
+                    match outcome(&format!("{options} {guess} {key}")) {
+                        Ok(ran) => assert_eq!(ran, name),
+                        Err(text) => assert!(
+                            guess == "version" && text.contains("commit"),
+                            "{guess}: {text}"
+                        ),
+                    }
+                }
+            }
+        }
+        for line in [
+            "logs --tail 5",
+            "events --tail=5",
+            "status --endpoints a:1",
+            "keys list",
+            "-o json token list",
+        ] {
+            assert!(outcome(line).is_ok(), "{line}");
+        }
+    }
+
+    #[test]
+    fn every_other_guess_gets_its_tip() {
+        let mut lines = vec![("lock k echo hi".to_owned(), "put -- before")];
+        for (guesses, tip) in SUBCOMMAND_TIPS {
+            lines.extend(guesses.split('|').map(|guess| (format!("{guess} x"), tip)));
+        }
+        for (subcommands, flags, tip) in FLAG_TIPS {
+            let subcommand = subcommands
+                .split('|')
+                .find(|name| !name.is_empty())
+                .unwrap_or("status");
+            lines.extend(
+                flags
+                    .split('|')
+                    .map(|flag| (format!("{subcommand} {flag} x"), tip)),
+            );
+        }
+        for (line, tip) in lines {
+            let told = outcome(&line).expect_err(&line);
+            assert!(
+                told.contains(tip) && told.matches("tip:").count() == 1,
+                "{line}: {told}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_commands_of_the_tips_run_and_neither_delete_nor_change_the_ring() {
+        let tips = SUBCOMMAND_TIPS
+            .map(|(_, tip)| tip)
+            .into_iter()
+            .chain(FLAG_TIPS.map(|(.., tip)| tip));
+        for command in tips.flat_map(|tip| tip.split('`').skip(1).step_by(2)) {
+            let line = command
+                .strip_prefix("ringmaster")
+                .expect(command)
+                .replace(['[', ']'], "");
+            match outcome(&line) {
+                Ok(ran) => assert!(
+                    HARMLESS.contains(&&*ran)
+                        || ["", "put", "renew", "lock", "jobs"].contains(&&*ran),
+                    "{line}"
+                ),
+                Err(text) => assert!(
+                    line.ends_with("--help") && !text.starts_with("error"),
+                    "{line}: {text}"
+                ),
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_slip_gets_a_similar_name_and_never_one_that_changes_something() {
+        for line in [
+            "rmove n",
+            "remov n",
+            "leav n",
+            "adpt",
+            "dell k",
+            "putt k v",
+            "drian n",
+            "replica 5",
+            "wipe",
+            "list --read",
+        ] {
+            let told = outcome(line).expect_err(line);
+            assert_eq!(told.contains("similar"), line == "list --read", "{told}");
+        }
+        for (line, meant) in [
+            ("stats", "'status'"),
+            ("histroy", "'history'"),
+            ("logs --folow", "'--follow'"),
+        ] {
+            let told = outcome(line).expect_err(line);
+            assert!(told.contains(meant), "{told}");
+        }
+    }
+}
