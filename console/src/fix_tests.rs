@@ -112,9 +112,9 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
         } else {
             ProcedureKind::RollingRestart
         })),
-        BatchVerb::Change(verb) => Command::Change(verb.into_parts().0),
+        BatchVerb::Change(verb) => Command::Change(verb.into_parts().0.expect("a change")),
         BatchVerb::Ring(args) => match args.verb? {
-            RingVerb::Plan(plan) => Command::Change(plan.into_parts().0),
+            RingVerb::Plan(plan) => Command::Change(plan.into_parts().0.expect("a change")),
             RingVerb::Apply(_) => return None,
         },
         BatchVerb::Drain(args) => {

@@ -15,6 +15,11 @@ pub fn quorum_size(replication_factor: usize, members: usize) -> usize {
     replication_factor.min(members) / 2 + 1
 }
 
+/// How many of so many replicas may be down while the others are a quorum.
+pub fn spare_replicas(replicas: usize) -> usize {
+    replicas.saturating_sub(quorum_size(replicas, replicas))
+}
+
 /// Replicas of which `need` must respond.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaGroup {

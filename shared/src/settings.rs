@@ -270,7 +270,7 @@ pub static SETTINGS: &[Setting] = &[
         Some("3"),
         "Replicas of each key; used only when this node founds a cluster",
     )
-    .remark("1 to 9; it cannot be changed later"),
+    .remark("1 to 9; `ringmaster replicas` changes that of a running cluster"),
     setting(
         ACCESS,
         "tls_dir",

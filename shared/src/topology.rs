@@ -25,6 +25,7 @@ use crate::{
 
 /// Replicas per partition, if the cluster has enough members.
 pub const REPLICATION_FACTOR_DEFAULT: u8 = 3;
+pub const REPLICATION_FACTOR_MAX: u8 = 9;
 /// Maximum number of voters on the next topology.
 pub const VOTERS_MAX: usize = 7;
 
@@ -63,6 +64,20 @@ pub enum ChangeKind {
     Replace,
     /// Balances the partitions over the same members and their zones.
     Rebalance,
+    /// Changes the replication factor. Responses and events show it as `rebalance`, with `replicas`.
+    // Nodes before 0.8.0 cannot decode it, so they never take part: they would not bootstrap a shorter row.
+    Replicas,
+}
+
+impl ChangeKind {
+    /// As clients see it. Released ones would refuse a whole response with an unknown kind.
+    #[must_use]
+    pub fn public(self) -> Self {
+        match self {
+            Self::Replicas => Self::Rebalance,
+            released => released,
+        }
+    }
 }
 
 /// A running change.
@@ -81,6 +96,15 @@ pub struct Transition {
 }
 
 impl Transition {
+    /// The replication factor after the change, if that changes. Until the end, the topology has the old one.
+    pub fn new_factor(&self) -> Option<u8> {
+        let row = self
+            .target
+            .first()
+            .filter(|_| self.kind == ChangeKind::Replicas)?;
+        u8::try_from(row.len()).ok()
+    }
+
     /// Whether the replicas that remain in a row bootstrap it again, because its length changes from `old` to `new`.
     /// A write that is on a majority of a row need not be on a majority of a shorter one.
     ///
@@ -169,6 +193,12 @@ impl Topology {
             accepts_format_6: format >= RecordFormat::Six,
             ..self
         }
+    }
+
+    /// The replication factor after the running change.
+    pub fn next_factor(&self) -> u8 {
+        let new = self.transition.as_ref().and_then(Transition::new_factor);
+        new.unwrap_or(self.replication_factor)
     }
 
     pub fn partition_count(&self) -> u16 {
@@ -390,9 +420,10 @@ impl Topology {
             || std::iter::once(&self.table).chain(self.transition.as_ref().map(|t| &t.target));
         let members = self.members.len();
         let sorted = self.members.windows(2).all(|w| w[0].id < w[1].id);
+        let longest = self.replication_factor.max(self.next_factor());
         let rows_ok = tables().flatten().all(|row| {
             !row.is_empty()
-                && row.len() <= usize::from(self.replication_factor)
+                && row.len() <= usize::from(longest)
                 && row.iter().all(|i| usize::from(*i) < members)
                 && row.iter().enumerate().all(|(at, i)| !row[..at].contains(i))
         });

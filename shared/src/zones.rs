@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    quorum::quorum_size,
+    quorum::spare_replicas,
     topology::{RingMember, Table},
 };
 
@@ -23,22 +23,27 @@ pub fn partitions_lost_with_zone<'a>(
             *in_zone.entry(zone).or_default() += 1;
         }
         for (zone, count) in in_zone {
-            let is_lost = count > spare(replicas.len());
+            let is_lost = count > spare_replicas(replicas.len());
             *lost.entry(zone).or_default() += u16::from(is_lost);
         }
     }
     lost
 }
 
-/// Replicas that may be down while the others are a quorum.
-fn spare(replicas: usize) -> usize {
-    replicas.saturating_sub(quorum_size(replicas, replicas))
+/// Whether these members can hold so many replicas in a way that the loss of one zone costs no quorum.
+pub fn can_spread<'a>(members: impl IntoIterator<Item = &'a RingMember>, replicas: usize) -> bool {
+    let mut in_zone: BTreeMap<&str, usize> = BTreeMap::new();
+    for member in members {
+        *in_zone.entry(&member.zone).or_default() += 1;
+    }
+    let places = in_zone.values().map(|n| spare_replicas(replicas).min(*n));
+    places.sum::<usize>() >= replicas
 }
 
 /// How many zones are needed, so that the loss of one costs no quorum. `None`: no number is enough, because each
 /// replica is needed.
 pub fn zones_needed(replicas: usize) -> Option<usize> {
-    let spare = spare(replicas);
+    let spare = spare_replicas(replicas);
     (spare > 0).then(|| replicas.div_ceil(spare))
 }
 

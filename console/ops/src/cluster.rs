@@ -22,6 +22,7 @@ mod natural;
 pub mod paths;
 pub mod quorum;
 pub mod reach;
+pub mod replicas;
 pub mod restart;
 mod roster;
 mod series;
@@ -408,6 +409,12 @@ impl Cluster {
     /// How many partitions can be read, but not written.
     pub fn read_only_partitions(&self) -> u16 {
         self.reach().map_or(0, |reach| reach.read_only_partitions())
+    }
+
+    pub fn replication(&self) -> Option<replicas::Replication> {
+        self.ring
+            .as_ref()
+            .map(|ring| replicas::Replication::of(&ring.value))
     }
 
     /// Set if the ring has fewer members than each key should have replicas.

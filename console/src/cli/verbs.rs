@@ -37,6 +37,7 @@ mod quorum;
 mod refill;
 mod renew;
 mod repair;
+mod replicas;
 mod restart;
 mod restore;
 mod revert;
@@ -214,10 +215,10 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Resume(args) => changes(orders::resume(client, args)),
         V::Standby(args) => changes_if(args.yes, orders::standby(client, args)),
         V::Start(args) => changes(orders::start(client, args)),
-        V::Change(verb) => {
-            let (wanted, flags) = verb.clone().into_parts();
-            changes_if(flags.yes, change::run(client, wanted, flags))
-        }
+        V::Change(verb) => match verb.clone().into_parts() {
+            (Some(wanted), flags) => changes_if(flags.yes, change::run(client, wanted, flags)),
+            (None, flags) => reads(replicas::run(client, flags)),
+        },
         V::Adopt(args) => changes_if(args.yes, adopt::run(client, args)),
         V::Repair(args) if args.wait => changes(repair::run(client, args)).interruptible(),
         V::Repair(args) => changes(repair::run(client, args)),

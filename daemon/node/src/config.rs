@@ -30,7 +30,9 @@ use ringd_base::{duration, failure::Failure};
 use ringd_gossip::{GossipConfig, Lifeguard, encryption::Verify};
 use ringd_replication::watch::WatchLimits;
 use ringd_storage::journal::JournalConfig;
-use ringmaster_shared::{api::health::ConfigFileStatus, id::NodeId};
+use ringmaster_shared::{
+    api::health::ConfigFileStatus, id::NodeId, topology::REPLICATION_FACTOR_MAX,
+};
 use tracing::Level;
 
 use service::Service;
@@ -259,12 +261,17 @@ impl Config {
             adopt: layers.required("adopt", boolean)?,
             existing_cluster: layers.required("existing_cluster", boolean)?,
             wait_after_leave: layers.required("wait_after_leave", boolean)?,
-            replication_factor: layers.required("replication_factor", |t| whole(t, 1, 9))? as u8,
+            replication_factor: layers.required("replication_factor", |t| {
+                whole(t, 1, REPLICATION_FACTOR_MAX.into())
+            })? as u8,
             is_factor_given: !layers.all(&["replication_factor"]).is_empty(),
             join: layers.required("join", |t| match t.to_ascii_lowercase().as_str() {
                 "auto" => Ok(JoinMode::Auto),
                 "manual" => Ok(JoinMode::Manual),
-                _ => Err("a way to join is auto or manual".into()),
+                _ => Err(
+                    "a way to join is auto or manual; the address of a node to join is --seed-node"
+                        .into(),
+                ),
             })?,
             gossip: gossip(layers)?,
             encryption: SecrecyConfig {

@@ -44,11 +44,12 @@ pub fn describe_change(
         .transition
         .as_ref()
         .is_some_and(|t| t.kind == ChangeKind::Rebalance);
-    if joined.is_empty() && left.is_empty() && moved == 0 && !rebalanced {
+    let replicas = Some(next.replication_factor).filter(|new| *new != before.replication_factor);
+    if joined.is_empty() && left.is_empty() && moved == 0 && !rebalanced && replicas.is_none() {
         return Some(members_updated(before, next));
     }
     let took = took.map_or_else(String::new, |t| format!(" in {:.1} s", t.as_secs_f64()));
-    let (kind, summary) = outcome(before, &joined, &left);
+    let (kind, summary) = outcome(before, &joined, &left, replicas);
     let update = RingUpdate {
         epoch: next.epoch,
         kind: Some(kind),
@@ -57,6 +58,7 @@ pub fn describe_change(
         leaving: left,
         updated: Vec::new(),
         partitions: Some(moved),
+        replicas,
     };
     let rest = format!(", {} moved{took}", plural(moved, "partition"));
     Some(news(Details::RingChanged, update, &rest))
@@ -88,7 +90,8 @@ fn started(before: &Topology, next: &Topology, change: &Transition) -> Option<Ep
 fn update_of(next: &Topology, change: &Transition, summary: String) -> RingUpdate {
     RingUpdate {
         epoch: next.epoch,
-        kind: Some(change.kind),
+        kind: Some(change.kind.public()),
+        replicas: change.new_factor(),
         summary,
         joining: change.joining.clone(),
         leaving: change.leaving.clone(),
@@ -109,6 +112,7 @@ pub fn intent(change: &Transition) -> String {
             names(leaving)
         ),
         ChangeKind::Rebalance => "the ring is being rebalanced".to_owned(),
+        ChangeKind::Replicas => format!("each key gets {}", new_replicas(change)),
     }
 }
 
@@ -121,14 +125,30 @@ fn named(change: &Transition) -> String {
         ChangeKind::Remove => format!("the removal of {leaving}"),
         ChangeKind::Replace => format!("the replacement of {leaving} by {joining}"),
         ChangeKind::Rebalance => "the rebalancing".to_owned(),
+        ChangeKind::Replicas => format!("the change to {}", new_replicas(change)),
     }
 }
 
+fn new_replicas(change: &Transition) -> String {
+    plural(change.new_factor().unwrap_or(0), "replica")
+}
+
 /// `node-4 joined`, from the difference between the members.
-fn outcome(before: &Topology, joined: &[NodeId], left: &[NodeId]) -> (ChangeKind, String) {
+fn outcome(
+    before: &Topology,
+    joined: &[NodeId],
+    left: &[NodeId],
+    new_factor: Option<u8>,
+) -> (ChangeKind, String) {
     let kind = before.transition.as_ref().map(|t| t.kind);
     match (kind, joined, left) {
-        (_, [], []) => (ChangeKind::Rebalance, "the ring was rebalanced".to_owned()),
+        (_, [], []) => {
+            let summary = new_factor.map(|count| format!("the replication factor is {count}"));
+            (
+                ChangeKind::Rebalance,
+                summary.unwrap_or_else(|| "the ring was rebalanced".to_owned()),
+            )
+        }
         (Some(kind @ ChangeKind::Replace), [new], [old]) => (kind, format!("{new} replaced {old}")),
         (Some(kind @ ChangeKind::Remove), [], left) => {
             (kind, sentence(left, "was removed", "were removed"))

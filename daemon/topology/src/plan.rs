@@ -4,6 +4,7 @@
 //! applied through another: [`resume`] makes it again and refuses if the result differs. `change` commits
 //! it, `transition` drives the steps after that.
 
+mod replicas;
 mod risks;
 #[cfg(test)]
 mod tests;
@@ -149,6 +150,7 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
         plan_id: PlanToken::of(topology, next.as_ref(), change).to_text(),
         base_epoch: topology.epoch,
         change: change.clone(),
+        replication_factor: Some(topology.replication_factor),
         summary: summary(input, change, next.as_ref(), total),
         partitions_moved: transition::moving(shown).count(),
         bytes_moved: bytes(input, total),
@@ -256,6 +258,7 @@ fn draft(input: &PlanInput<'_>, change: &Change) -> Result<Topology, String> {
             }
             Ok(next)
         }
+        Change::Replicas { count } => replicas::draft(input, *count),
         Change::Cancel {} => match &ring.transition {
             Some(under_way) => Ok(steps::reverted(ring, under_way)),
             None => Err("no change is under way, so there is nothing to cancel".into()),
@@ -360,6 +363,9 @@ fn summary(
     let Some(next) = next else {
         return "no change to apply".to_owned();
     };
+    if let Change::Replicas { .. } = change {
+        return replicas::summary(input, next, copied);
+    }
     let Some(transition) = &next.transition else {
         let under_way = input.topology.transition.as_ref();
         let what = under_way.map_or_else(String::new, |t| format!(" ({})", epoch_event::intent(t)));

@@ -41,6 +41,20 @@ pub fn rebalancing(topology: &Topology) -> Topology {
     begun(topology, ChangeKind::Rebalance, placement, vec![], vec![])
 }
 
+/// Gives each partition `count` replicas. It is a single epoch if there are too few members for either number.
+pub fn with_factor(topology: &Topology, count: u8) -> Topology {
+    let after = Topology {
+        epoch: topology.epoch + 1,
+        replication_factor: count,
+        ..topology.clone()
+    };
+    if topology.members.len() <= usize::from(count.min(topology.replication_factor)) {
+        return after;
+    }
+    let placement = placement::plan(&after, &topology.members);
+    begun(topology, ChangeKind::Replicas, placement, vec![], vec![])
+}
+
 fn begun(
     topology: &Topology,
     kind: ChangeKind,
@@ -75,9 +89,12 @@ pub fn reading_both(topology: &Topology, transition: &Transition) -> Topology {
     }
 }
 
-/// The new table, without the leaving members.
+/// The new table and replication factor, without the leaving members.
 pub fn finished(topology: &Topology, transition: &Transition) -> Topology {
-    settled(topology, &transition.target, &transition.leaving)
+    Topology {
+        replication_factor: topology.next_factor(),
+        ..settled(topology, &transition.target, &transition.leaving)
+    }
 }
 
 /// The old table, without the joining members.

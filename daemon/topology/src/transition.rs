@@ -375,7 +375,7 @@ fn last_step(now: &Situation<'_>) -> LastStep {
 
 /// Whether the intact new replicas of a partition together hold every acknowledged write. Writes during
 /// the change are on a quorum of the new replicas. Earlier writes are on a quorum of the old ones, and on
-/// each replica that gained the partition.
+/// each replica that gained the partition. With a lower replication factor, they are on a quorum of the new ones too.
 fn hold_all(now: &Situation<'_>, old: Vec<NodeId>, target: Vec<NodeId>) -> bool {
     let intact: BTreeSet<NodeId> = target
         .iter()
@@ -383,8 +383,10 @@ fn hold_all(now: &Situation<'_>, old: Vec<NodeId>, target: Vec<NodeId>) -> bool 
         .cloned()
         .collect();
     let one_gained = intact.iter().any(|id| !old.contains(id));
+    let is_lowered = now.topology.next_factor() < now.topology.replication_factor;
     let lacks = |id: &NodeId| !intact.contains(id);
-    !lacking_form_quorum(target, lacks) && (one_gained || !lacking_form_quorum(old, lacks))
+    !lacking_form_quorum(target, lacks)
+        && (one_gained || is_lowered || !lacking_form_quorum(old, lacks))
 }
 
 /// Whether the replicas that lack data form a quorum: then a write may have been on them alone.

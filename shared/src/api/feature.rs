@@ -79,6 +79,8 @@ features! {
     BATCH_SORTED_SETS: "post /api/v1/batch/put .entries .raw =zset", "store sorted sets";
     DATABASES: "post /api/v1/admin/redis-databases", "keep Redis databases apart";
     FORCED_CHANGE: "post /api/v1/ring/apply .force", "apply a plan that lacks disk space";
+    REPLICAS: "post /api/v1/ring/plan .change .type =replicas", "change the replication factor";
+    REPLICA_COUNT: "post /api/v1/ring/plan .change .count", "change the replication factor";
     EXPIRING_RECORDS: "get /api/v1/records ?expiring", "store values that expire";
 }
 

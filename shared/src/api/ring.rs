@@ -39,6 +39,7 @@ pub struct RingSummary {
     pub physical_nodes: usize,
     /// Number of replicas of all partitions.
     pub virtual_nodes: usize,
+    /// The replication factor; while it changes, the higher of the old and the new one.
     pub replicas: u8,
     pub partitions: u16,
     /// Start and primary of each partition, in ring order.
@@ -85,6 +86,21 @@ pub struct TransitionInfo {
     /// Number of partitions whose replicas change.
     pub moving: usize,
     pub target: Table,
+    /// The replication factor afterwards, if the change sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u8>,
+}
+
+impl RingResponse {
+    /// The factor that is in force. It changes with the last epoch of a ring change.
+    pub fn replication_factor(&self) -> u8 {
+        let new = self.transition.as_ref().and_then(|t| t.replicas);
+        let old = self
+            .table
+            .first()
+            .filter(|_| new == Some(self.ring.replicas));
+        old.map_or(self.ring.replicas, |row| row.len() as u8)
+    }
 }
 
 pub fn ring_response(topology: &Topology) -> RingResponse {
@@ -115,7 +131,8 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
         ring: RingSummary {
             physical_nodes: topology.settled_members().count(),
             virtual_nodes: places,
-            replicas: topology.replication_factor,
+            // released consoles refuse a table with longer rows
+            replicas: topology.replication_factor.max(topology.next_factor()),
             partitions,
             ring: ring.collect(),
         },
@@ -124,7 +141,8 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
         digest: format!("{:016x}", topology.digest()),
         table: topology.table.clone(),
         transition: topology.transition.as_ref().map(|t| TransitionInfo {
-            kind: t.kind,
+            kind: t.kind.public(),
+            replicas: t.new_factor(),
             step: t.step,
             joining: t.joining.clone(),
             leaving: t.leaving.clone(),
@@ -153,11 +171,11 @@ pub fn topology_from_response(ring: &RingResponse, cluster_id: &ClusterId) -> Op
     let topology = Topology {
         cluster_id: cluster_id.clone(),
         epoch: ring.epoch,
-        replication_factor: ring.ring.replicas,
+        replication_factor: ring.replication_factor(),
         members: ring.nodes.iter().map(member).collect(),
         table: ring.table.clone(),
         transition: ring.transition.as_ref().map(|t| Transition {
-            kind: t.kind,
+            kind: t.replicas.map_or(t.kind, |_| ChangeKind::Replicas),
             step: t.step,
             joining: t.joining.clone(),
             leaving: t.leaving.clone(),
@@ -200,6 +218,11 @@ pub enum Change {
     },
     /// Balance the partitions over the current members and their zones.
     Rebalance {},
+    /// Set the replication factor: give each key so many replicas.
+    Replicas {
+        #[schema(minimum = 1, maximum = 9)]
+        count: u8,
+    },
     /// Abort the running change and keep the current table.
     Cancel {},
 }
@@ -218,6 +241,9 @@ pub struct PlanResponse {
     pub plan_id: String,
     pub base_epoch: Epoch,
     pub change: Change,
+    /// The replication factor before the change. Nodes before 0.8.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication_factor: Option<u8>,
     /// One sentence.
     pub summary: String,
     /// Number of partitions whose replicas change.
@@ -273,7 +299,8 @@ impl PlanResponse {
     }
 }
 
-fn is_before_0_8(version: &str) -> bool {
+/// Whether a node of this version neither bootstraps a shorter row, nor knows a change of the replication factor.
+pub fn is_before_0_8(version: &str) -> bool {
     let mut numbers = version.split('.').map(str::parse::<u32>);
     matches!(
         (numbers.next(), numbers.next()),
@@ -375,5 +402,37 @@ mod tests {
             ..answer
         };
         assert_eq!(topology_from_response(&bare, &cluster), None);
+    }
+
+    #[test]
+    fn a_new_factor_is_a_rebalance_that_released_consoles_accept() {
+        let cluster = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
+        let member = |n: u16| RingMember {
+            id: NodeId::new(&format!("n{n}")).expect("valid"),
+            address: format!("n{n}:1"),
+            zone: "z".into(),
+        };
+        // the last ring has fewer members than its factor
+        for (factor, old, new) in [(3, 3, 5), (5, 5, 3), (7, 5, 3)] {
+            let table = |length| vec![(0..length).collect(); 4];
+            let topology = Topology {
+                members: (0..5).map(member).collect(),
+                table: table(old),
+                transition: Some(Transition {
+                    kind: ChangeKind::Replicas,
+                    step: Step::Filling,
+                    joining: vec![],
+                    leaving: vec![],
+                    target: table(new),
+                }),
+                ..Topology::initial(cluster.clone(), member(0), factor, 4)
+            };
+            let mut answer = ring_response(&topology);
+            assert_eq!(topology_from_response(&answer, &cluster), Some(topology));
+            let change = answer.transition.as_mut().expect("under way");
+            let replicas = change.replicas.take().map(u16::from);
+            assert_eq!((change.kind, replicas), (ChangeKind::Rebalance, Some(new)));
+            assert!(topology_from_response(&answer, &cluster).is_some());
+        }
     }
 }

@@ -146,6 +146,9 @@ pub struct RingUpdate {
     /// Partitions whose replicas change. Absent without a `kind`, and after an abort.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<usize>,
+    /// The replication factor that the change sets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u8>,
 }
 
 impl RingUpdate {

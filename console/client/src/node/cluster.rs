@@ -170,9 +170,12 @@ impl Node<'_> {
         let body = PlanRequest {
             change: change.clone(),
         };
-        self.with_timeout(PATIENT_TIMEOUT)
-            .post("/api/v1/ring/plan", &body)
-            .await
+        let patient = self.with_timeout(PATIENT_TIMEOUT);
+        let response = patient.post("/api/v1/ring/plan", &body).await;
+        match change {
+            Change::Replicas { .. } => self.using(Feature::REPLICAS, response).await,
+            _ => response,
+        }
     }
 
     /// Applies a plan; 409 if the ring has changed since it was made. `force` overrides missing disk space.

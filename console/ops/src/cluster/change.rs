@@ -13,7 +13,10 @@ use ringmaster_shared::{
 };
 use strum::IntoStaticStr;
 
-use crate::cluster::{Cluster, sees_only_itself};
+use crate::{
+    cluster::{Cluster, replicas::Replication, sees_only_itself},
+    format::plural,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -23,16 +26,18 @@ pub enum ChangeVerb {
     Remove,
     Replace,
     Rebalance,
+    Replicas,
     Cancel,
 }
 
 impl ChangeVerb {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Join,
         Self::Leave,
         Self::Remove,
         Self::Replace,
         Self::Rebalance,
+        Self::Replicas,
         Self::Cancel,
     ];
 
@@ -43,6 +48,7 @@ impl ChangeVerb {
             Change::Remove { .. } => Self::Remove,
             Change::Replace { .. } => Self::Replace,
             Change::Rebalance {} => Self::Rebalance,
+            Change::Replicas { .. } => Self::Replicas,
             Change::Cancel {} => Self::Cancel,
         }
     }
@@ -54,6 +60,7 @@ impl ChangeVerb {
             Self::Remove => "Remove a dead node",
             Self::Replace => "Replace a dead node",
             Self::Rebalance => "Rebalance",
+            Self::Replicas => "Replicas of each key",
             Self::Cancel => "Cancel the ring change",
         }
     }
@@ -85,6 +92,10 @@ impl ChangeVerb {
             Self::Rebalance => {
                 "Spreads the partitions evenly over the same members and their zones, with the \
                  fewest moves. Reads and writes continue."
+            }
+            Self::Replicas => {
+                "Changes the replication factor. With 3 replicas one node may fail, with 5 two. More \
+                 replicas take more disk space and more work for each write. Reads and writes continue."
             }
             Self::Cancel => {
                 "Cancels the ring change that is under way; the current ring stays as it is. Data \
@@ -125,6 +136,13 @@ pub fn choices(verb: ChangeVerb, cluster: &Cluster) -> Vec<Change> {
             pairs.collect()
         }
         ChangeVerb::Rebalance if cluster.ring.is_some() => vec![Change::Rebalance {}],
+        ChangeVerb::Replicas => {
+            let counts = cluster
+                .replication()
+                .into_iter()
+                .flat_map(Replication::alternatives);
+            counts.map(|count| Change::Replicas { count }).collect()
+        }
         ChangeVerb::Cancel if transition(cluster).is_some() => vec![Change::Cancel {}],
         ChangeVerb::Rebalance | ChangeVerb::Cancel => Vec::new(),
     }
@@ -156,6 +174,11 @@ pub fn nothing_for(verb: ChangeVerb, cluster: &Cluster) -> String {
             "there is no candidate; start one with --join manual"
         }
         ChangeVerb::Rebalance => "the ring is not known yet",
+        ChangeVerb::Replicas => {
+            let now = cluster.replication().map_or(0, |now| now.replicas);
+            let safer = if now < 3 { 3 } else { 5 };
+            return format!("each key has {now}; {safer} replicas need {safer} members");
+        }
         ChangeVerb::Cancel => "no ring change is under way",
     };
     text.to_owned()
@@ -217,14 +240,18 @@ pub fn words(change: &Change) -> String {
         Change::Remove { node } => format!("{node} is removed"),
         Change::Replace { dead, with } => format!("{with} replaces {dead}"),
         Change::Rebalance {} => "the members are rebalanced".to_owned(),
+        Change::Replicas { count } => {
+            format!("each key gets {}", plural((*count).into(), "replica"))
+        }
         Change::Cancel {} => "the ring change is cancelled".to_owned(),
     }
 }
 
 /// What the operator has to type to apply the change; `None` if Enter is enough, because the change can
-/// be undone and removes nothing.
-pub fn word_to_type(change: &Change) -> Option<String> {
+/// be undone and removes nothing. `factor`: the replication factor before the change.
+pub fn word_to_type(change: &Change, factor: Option<u8>) -> Option<String> {
     match change {
+        Change::Replicas { count } => (Some(*count) < factor).then(|| count.to_string()),
         Change::Leave { node } | Change::Remove { node } => Some(node.to_string()),
         Change::Replace { dead, .. } => Some(dead.to_string()),
         Change::Join { .. } | Change::Rebalance {} | Change::Cancel {} => None,
@@ -245,7 +272,10 @@ pub fn seen(transition: &TransitionInfo) -> Change {
             },
             None => Change::Remove { node: dead },
         },
-        (ChangeKind::Rebalance, _) => Change::Rebalance {},
+        (ChangeKind::Rebalance, _) => match transition.replicas {
+            Some(count) => Change::Replicas { count },
+            None => Change::Rebalance {},
+        },
         _ => Change::Join { nodes: joining() },
     }
 }
@@ -304,7 +334,7 @@ mod tests {
     #[test]
     fn removals_are_confirmed_by_typing() {
         let node = id("n");
-        let typed = |change| word_to_type(&change);
+        let typed = |change| word_to_type(&change, Some(3));
         assert_eq!(
             typed(Change::Leave { node: node.clone() }).as_deref(),
             Some("n")
@@ -319,5 +349,7 @@ mod tests {
             Some("n")
         );
         assert_eq!(typed(Change::Rebalance {}), None);
+        assert_eq!(typed(Change::Replicas { count: 5 }), None);
+        assert_eq!(typed(Change::Replicas { count: 1 }).as_deref(), Some("1"));
     }
 }

@@ -251,6 +251,17 @@ impl<'a> Reach<'a> {
         found
     }
 
+    /// Whether all members serve and reach each other, and no ring change is under way.
+    pub fn is_untroubled(&self) -> bool {
+        let has_trouble =
+            !(self.read_only.is_empty() && self.drained.is_empty() && self.silent.is_empty());
+        let counts = self.counts();
+        !has_trouble
+            && self.views.len() == 1
+            && self.topology.transition.is_none()
+            && counts.all_replicas == counts.total
+    }
+
     /// What would happen if `nodes` stopped. A silent member may run or may have just ended; the worse case counts.
     pub fn effect_of_stop(&self, nodes: &[NodeId]) -> StopEffect {
         let if_running = self.effect_if_all_run(nodes);

@@ -140,7 +140,10 @@ fn how_to_apply(case: &Case, finding: Finding, files: &Files) -> Finding {
         && !any_needs(TakesEffect::Alone)
         && any_needs(TakesEffect::Founding)
     {
-        return finding.advise("The replication factor of a cluster cannot change; set it back.");
+        return finding.advise(
+            "No restart changes the replication factor of a cluster. Set it back, or upgrade all nodes and use \
+             `ringmaster replicas`.",
+        );
     }
     if !files.iter().any(|(id, _)| case.is_in_ring(id)) {
         return finding.advise(

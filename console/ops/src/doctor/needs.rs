@@ -37,6 +37,8 @@ pub enum OperationKind {
     /// Also a replacement.
     Remove,
     Rebalance,
+    /// Changes the replication factor.
+    Replicas,
 }
 
 /// A condition on the cluster, or on the nodes that an operation depends on.
@@ -169,6 +171,14 @@ impl OperationKind {
                 Quorum,
             ],
             Self::Rebalance => &[OpenPaths, ReceiversRun, NoRingChange, Answers, NotInStandby],
+            Self::Replicas => &[
+                OpenPaths,
+                ReceiversRun,
+                NoRingChange,
+                SeenAlive,
+                NotInStandby,
+                Quorum,
+            ],
         }
     }
 
@@ -187,7 +197,8 @@ impl OperationKind {
             | Self::TakeOver
             | Self::Leave
             | Self::Remove
-            | Self::Rebalance => None,
+            | Self::Rebalance
+            | Self::Replicas => None,
         }
     }
 }

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     id::NodeId,
     member::{Lifecycle, MemberStatus},
     quorum::quorum_size,
-    zones::{partitions_lost_with_zone, zones_needed},
+    zones::{can_spread, partitions_lost_with_zone, zones_needed},
 };
 
 use super::{
@@ -207,14 +207,17 @@ fn loss_of_a_zone(case: &Case) -> Option<Finding> {
     let (zone, most) = costly().max_by_key(|(_, lost)| **lost)?;
     let partitions = |n: u16| format::plural(n.into(), "partition");
     let title = format!("The loss of zone {zone} would stop {}", partitions(*most));
-    let finding = if lost.len() >= needed {
+    let finding = if can_spread(&ring.members, replicas) {
         let how =
             "Spread the replicas over the zones, once all members serve (shows the plan first):";
         Finding::warning(Code::ZoneLossStops, title)
             .advise(how)
             .step(case.run(Operation::Rebalance))
     } else {
-        let more = format::plural(needed - lost.len(), "more zone");
+        let more = match needed.saturating_sub(lost.len()) {
+            0 => "the smaller zones".to_owned(),
+            missing => format::plural(missing, "more zone"),
+        };
         let how = format!("Start nodes in {more}, with --zone; they join automatically.");
         Finding::info(Code::ZoneLossStops, title).advise(how)
     };

@@ -16,7 +16,6 @@ use super::{
 use crate::format::names;
 
 const PORT_DEFAULT: u16 = 8081;
-const REPLICATION_FACTOR_DEFAULT: u8 = 3;
 const HEAD: &str = "# The nodes of this cluster. `ringmaster init` writes this file; change it through that command.\n";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,18 +142,7 @@ impl ClusterFile {
     pub fn changed(&self, change: &Change) -> anyhow::Result<Self> {
         ensure_distinct(change.nodes.iter().map(|node| &node.id))?;
         let mut new = self.clone();
-        if let Some(factor) = change.replication_factor {
-            if self.nodes.is_empty() {
-                new.replication_factor = Some(factor);
-            } else if factor
-                != self
-                    .replication_factor
-                    .unwrap_or(REPLICATION_FACTOR_DEFAULT)
-            {
-                let why = "the replication factor of a cluster cannot be changed; leave out --replication-factor";
-                return refuse(why.to_owned());
-            }
-        }
+        new.replication_factor = change.replication_factor.or(self.replication_factor);
         new.redis_port = change
             .redis_port
             .or(self.redis_port)

@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Read and write keys", &["get", "list", "put", "renew", "del", "history", "revert", "watch", "lock"]),
     ("Back up and restore", &["backup", "verify", "restore", "export", "import"]),
     ("Restart and drain nodes", &["restart", "drain", "resume", "standby", "start"]),
-    ("Change the ring, and recover", &["join", "leave", "remove", "replace", "rebalance", "adopt", "repair", "refill", "enable-databases"]),
+    ("Change the ring, and recover", &["join", "leave", "remove", "replace", "rebalance", "replicas", "adopt", "repair", "refill", "enable-databases"]),
     ("Set up a cluster", &["demo", "init", "deploy", "install", "cert", "token", "keyring", "kubernetes"]),
     ("Shell and manual", &["completions", "man"]),
 ];

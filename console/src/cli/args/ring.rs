@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
-use ringmaster_shared::{api::ring::Change, id::NodeId, time};
+use clap::{Args, Subcommand, builder::RangedI64ValueParser, value_parser};
+use ringmaster_shared::{api::ring::Change, id::NodeId, time, topology::REPLICATION_FACTOR_MAX};
 
 use super::values::{OutputArgs, WAIT};
+
+pub(super) fn replication_factor() -> RangedI64ValueParser<u8> {
+    value_parser!(u8).range(1..=i64::from(REPLICATION_FACTOR_MAX))
+}
 
 /// Ring changes. As verbs they show the plan, and with --yes apply it and wait; `ring plan` only shows
 /// it.
@@ -46,17 +50,30 @@ pub enum ChangeVerb<F: Args> {
         #[command(flatten)]
         flags: F,
     },
+    /// Show or change the number of replicas of each key (the replication factor)
+    Replicas {
+        /// 1 to 9. With 3 replicas one node may fail, with 5 two
+        #[arg(value_name = "NUMBER", value_parser = replication_factor())]
+        count: Option<u8>,
+        #[command(flatten)]
+        flags: F,
+    },
 }
 
 impl<F: Args> ChangeVerb<F> {
-    pub fn into_parts(self) -> (Change, F) {
-        match self {
+    /// `replicas` without a number is no change.
+    pub fn into_parts(self) -> (Option<Change>, F) {
+        let (change, flags) = match self {
             Self::Join { nodes, flags } => (Change::Join { nodes }, flags),
             Self::Leave { node, flags } => (Change::Leave { node }, flags),
             Self::Remove { node, flags } => (Change::Remove { node }, flags),
             Self::Replace { dead, with, flags } => (Change::Replace { dead, with }, flags),
             Self::Rebalance { flags } => (Change::Rebalance {}, flags),
-        }
+            Self::Replicas { count, flags } => {
+                return (count.map(|count| Change::Replicas { count }), flags);
+            }
+        };
+        (Some(change), flags)
     }
 }
 
@@ -107,10 +124,10 @@ pub enum PlanVerb {
 }
 
 impl PlanVerb {
-    pub fn into_parts(self) -> (Change, OutputArgs) {
+    pub fn into_parts(self) -> (Option<Change>, OutputArgs) {
         match self {
             Self::Change(verb) => verb.into_parts(),
-            Self::Cancel { output } => (Change::Cancel {}, output),
+            Self::Cancel { output } => (Some(Change::Cancel {}), output),
         }
     }
 }

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, value_parser};
+use clap::Args;
 use ringmaster_ops::setup::{certificate::DAYS_DEFAULT, cluster_file::NamedNode};
 use ringmaster_shared::id::NodeId;
 
 use super::{
     cert::node_hosts,
+    ring::replication_factor,
     values::{OutputArgs, days},
 };
 
@@ -39,8 +40,8 @@ pub struct InitArgs {
     /// Lifetime of the certificates that this run issues, days; none is valid longer than the CA
     #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = days)]
     pub days: u32,
-    /// Replicas of each key in a new cluster; without it, 3
-    #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u8).range(1..=9))]
+    /// Replicas of each key when the nodes found their cluster; at first 3. `replicas` changes a running one
+    #[arg(long, value_name = "NUMBER", value_parser = replication_factor())]
     pub replication_factor: Option<u8>,
     /// Port for Redis clients on every node, such as 6379. Later runs keep it; 0 turns it off
     #[arg(long, value_name = "PORT")]

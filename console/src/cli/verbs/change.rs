@@ -46,7 +46,7 @@ struct Outcome {
 
 /// `ring plan`: shows the plan; exit code 0 if it can be applied.
 pub async fn plan(client: &Client, change: &Change, output: Output) -> Result<Exit> {
-    let (plan, _) = change::plan(client, change).await?;
+    let (plan, _) = planned(client, change).await?;
     let mut lines = lines(&plan);
     if plan.obstacles.is_empty() {
         lines.push(format!(
@@ -56,6 +56,17 @@ pub async fn plan(client: &Client, change: &Change, output: Output) -> Result<Ex
     }
     output.print(&plan, lines)?;
     Ok(verdict(&plan))
+}
+
+/// A node that does not know the change is an obstacle like any member of its release.
+async fn planned(client: &Client, change: &Change) -> Result<(PlanResponse, Client)> {
+    change::plan(client, change).await.map_err(|error| {
+        if error.is_unsupported() {
+            CliError::refused(error)
+        } else {
+            error.into()
+        }
+    })
 }
 
 fn verdict(plan: &PlanResponse) -> Exit {
@@ -90,7 +101,7 @@ pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<E
     let output = flags.output.output;
     let mut attempt = 1;
     let (plan, planner, applied) = loop {
-        let (mut plan, planner) = change::plan(client, &change).await?;
+        let (mut plan, planner) = planned(client, &change).await?;
         // nodes that report no such obstacle may not know the field
         let force = flags.force && !plan.overridable.is_empty();
         if force {
@@ -100,7 +111,7 @@ pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<E
         output.lines(lines(&plan));
         if !flags.yes || !plan.obstacles.is_empty() {
             output.json(&plan)?;
-            if plan.change == (Change::Rebalance {}) && plan.partitions_moved == 0 {
+            if is_in_force(&plan) {
                 plan.obstacles.iter().for_each(|why| report!("{why}"));
                 return Ok(exit::OK);
             }
@@ -126,6 +137,16 @@ pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<E
     Ok(ended(&outcome, &applied.change, output))
 }
 
+/// Whether the ring is as the change would make it, so that a script may repeat the command.
+fn is_in_force(plan: &PlanResponse) -> bool {
+    plan.partitions_moved == 0
+        && match plan.change {
+            Change::Rebalance {} => true,
+            Change::Replicas { count } => plan.replication_factor == Some(count),
+            _ => false,
+        }
+}
+
 fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
     if outcome.ok {
         output.lines([outcome.message.clone()]);
@@ -136,6 +157,12 @@ fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
             report!(
                 "if {node} is a seed, take it out of the settings of all nodes; for a cluster of `init`: \
                  ringmaster init --remove {node}"
+            );
+        }
+        if let Change::Replicas { count } = change {
+            report!(
+                "if all disks are lost, the nodes found a cluster with their setting replication_factor; for a cluster \
+                 of `init`, set it with: ringmaster init --replication-factor={count}"
             );
         }
     } else {

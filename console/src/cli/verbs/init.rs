@@ -45,6 +45,12 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
     for file in &done.kept {
         report!("{}", kept(file));
     }
+    if let Some(count) = args.replication_factor.filter(|_| !done.created) {
+        report!(
+            "--replication-factor counts only when the nodes found a cluster; a running one changes with: ringmaster \
+             replicas {count}"
+        );
+    }
     let ports = done.nodes.iter().map(|node| node.machine.port);
     if let Some(port) = ports
         .chain(args.redis_port)

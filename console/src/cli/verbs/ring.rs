@@ -7,7 +7,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::api::ring::LocateResponse;
 
-use super::change;
+use super::{change, replicas};
 use crate::{
     cli::{
         args::{RingArgs, RingVerb},
@@ -31,6 +31,7 @@ pub async fn run(client: &Client, args: &RingArgs) -> Result<Exit> {
         (Some(_), Some(_)) => Err(CliError::usage("ring plan and ring apply take no key")),
         (Some(RingVerb::Plan(verb)), None) => {
             let (change, after) = verb.clone().into_parts();
+            let change = change.ok_or_else(|| CliError::usage(replicas::NEEDS_NUMBER))?;
             change::plan(client, &change, format(after.output)).await
         }
         (Some(RingVerb::Apply(args)), None) => {

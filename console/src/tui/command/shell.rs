@@ -3,6 +3,7 @@
 use clap::{FromArgMatches, Subcommand as _, parser::ValueSource};
 use ringmaster_client::history::Keys;
 use ringmaster_ops::{
+    cluster::change::ChangeVerb,
     data::{lifetime::Lifetime, value::value_of},
     operations::{
         order::NodeOrder,
@@ -185,7 +186,10 @@ fn of_verb(verb: BatchVerb) -> Result<Command, String> {
             args.nodes,
         ),
         BatchVerb::Start(args) => Command::Order(args.order(), args.nodes),
-        BatchVerb::Change(verb) => Command::Change(verb.into_parts().0),
+        BatchVerb::Change(verb) => {
+            let change = verb.into_parts().0;
+            change.map_or(Command::Choose(ChangeVerb::Replicas), Command::Change)
+        }
         _ => return Err("this command works only in a shell".to_owned()),
     })
 }

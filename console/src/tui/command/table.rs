@@ -73,6 +73,7 @@ pub static SPECS: &[Spec] = &[
     spec(&["remove"], [":remove [NODE]", "plan to remove a dead node", "remove"], Follow::Nodes, Needs::Operate),
     spec(&["replace"], [":replace [DEAD WITH]", "plan to replace a dead node", "replace"], Follow::Nodes, Needs::Operate),
     spec(&["rebalance"], [":rebalance", "plan to rebalance the members", "rebalance"], Follow::Nothing, Needs::Operate),
+    spec(&["replicas"], [":replicas [NUMBER]", "plan to change the replication factor", "replicas"], Follow::Text, Needs::Operate),
     spec(&["cancel"], [":cancel", "plan to cancel the current ring change", "ring plan cancel"], Follow::Nothing, Needs::Operate),
     spec(&["endpoint", "connect"], [":endpoint HOST:PORT", "add an endpoint, such as a new node that has not joined", ""], Follow::Text, Needs::Nothing),
     spec(&["cluster"], [":cluster NAME", "show another cluster of the config file", ""], Follow::Clusters, Needs::Nothing),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use ringd_base::failure::Failure;
-use ringmaster_shared::api::health::ConfigFileStatus;
+use ringmaster_shared::{api::health::ConfigFileStatus, settings::TakesEffect};
 
 use super::{
     environment::Environment,
@@ -174,6 +174,7 @@ impl Layers {
             let default = || Some(comparable(setting, setting.default?.to_owned()));
             let is_edited = value(&now).or_else(default) != value(&file.layer).or_else(default);
             match stronger {
+                None if setting.takes_effect == TakesEffect::Founding => {}
                 None if is_edited => status.changed.push(key.to_owned()),
                 // a seed is often given by hand, for one start
                 Some(layer)

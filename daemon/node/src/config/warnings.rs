@@ -107,13 +107,16 @@ fn address(config: &Config) -> Option<String> {
     })
 }
 
-/// `in_use` is the replication factor of the cluster.
+/// `in_use` is the replication factor of the cluster. No restart applies the setting, so an edit counts at once.
 pub fn replication_factor(config: &Config, in_use: u8) -> Option<String> {
+    let edited = config.file().filter(|file| file.has_changed());
+    let edited = edited.and_then(|_| config.reloaded().ok());
+    let config = edited.as_ref().unwrap_or(config);
     let wanted = config.replication_factor;
     (config.is_factor_given && wanted != in_use).then(|| {
         format!(
-            "replication_factor is set to {wanted}, but the cluster was founded with {in_use}, which cannot \
-             change; to get {wanted} replicas, restore a backup into a new cluster"
+            "replication_factor is set to {wanted}, but the cluster has {in_use}; set it to {in_use}, which needs no \
+             restart in a config file, or change the cluster with `ringmaster replicas {wanted}`"
         )
     })
 }
@@ -153,6 +156,6 @@ mod tests {
         let three = config(&[("node_id", "a"), ("replication_factor", "3")]).expect("valid");
         assert_eq!(replication_factor(&three, 3), None);
         let warning = replication_factor(&three, 1).expect("it differs");
-        assert!(warning.contains("set to 3") && warning.contains("with 1"));
+        assert!(warning.contains("set to 3") && warning.contains("has 1"));
     }
 }

@@ -10,10 +10,10 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
     quorum::ReplicaGroup,
     topology::{Table, Topology},
-    zones::{partitions_lost_with_zone, zones_needed},
+    zones::{can_spread, partitions_lost_with_zone, zones_needed},
 };
 
-use super::{PlanInput, bytes, copies};
+use super::{PlanInput, bytes, copies, replicas};
 use crate::transition::{moving, needed};
 
 /// Copying more bytes than this is reported as a risk.
@@ -109,9 +109,13 @@ fn without_quorum(
 
 /// The most important first.
 pub(super) fn risks(input: &PlanInput<'_>, change: &Change, next: &Topology) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut found = match change {
+        Change::Cancel {} => risks_of_cancelling(input),
+        Change::Replicas { .. } => replicas::risks(next),
+        _ => Vec::new(),
+    };
     let Some(transition) = &next.transition else {
-        return risks_of_cancelling(input);
+        return found;
     };
     let before = input.topology.members.len();
     let after = next.members.len() - transition.leaving.len();
@@ -186,9 +190,11 @@ fn loss_of_a_zone(base: &Topology, next: &Topology, target: &Table) -> Option<St
         return None;
     }
     let replicas = target.first().map_or(0, Vec::len);
-    let is_enough = zones_needed(replicas).is_some_and(|needed| after.len() >= needed);
-    let cure = if is_enough {
+    let staying = next.members.iter().filter(|m| !next.is_leaving(&m.id));
+    let cure = if can_spread(staying, replicas) {
         "a rebalance can spread the replicas once all members serve"
+    } else if zones_needed(replicas).is_some_and(|needed| after.len() >= needed) {
+        "the other zones have too few nodes for the replicas"
     } else {
         "there are too few zones for the replicas"
     };

@@ -464,3 +464,137 @@ fn a_shrink_copies_or_names_its_risk() {
     four.members[2].version = "0.7.0".into();
     assert!(!names(&four.plan(&leave("a")), "upgrade"), "no row shrinks");
 }
+
+const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+fn replicas(count: u8) -> Change {
+    Change::Replicas { count }
+}
+
+impl Case {
+    fn after(&self, change: &Change) -> Self {
+        let mut case = self.under_way(change);
+        if let Some(transition) = &case.ring.transition {
+            case.ring = steps::finished(&case.ring, transition);
+        }
+        assert!(case.ring.is_well_formed());
+        case
+    }
+}
+
+#[test]
+fn a_new_factor_names_copies_space_quorum_and_failures() {
+    let three = Case::new(&FIVE);
+    let up = three.plan(&replicas(5)).response;
+    assert_eq!(
+        up.summary,
+        "each key gets 5 replicas, not 3: 32 copies are made (about 53.3 kB); then a request needs 3 replicas, and 2 \
+         nodes may fail"
+    );
+    assert!(
+        matches!(&up.risks[..], [one] if one.contains("round trip")),
+        "{up:?}"
+    );
+    assert_eq!(
+        three
+            .under_way(&replicas(5))
+            .after(&Change::Cancel {})
+            .ring
+            .replication_factor,
+        3
+    );
+
+    let five = three.after(&replicas(5));
+    let down = five.plan(&replicas(3)).response;
+    assert_eq!(
+        down.summary,
+        "each key gets 3 replicas, not 5: 32 copies are dropped (about 32.0 kB); then a request needs 2 replicas, and 1 \
+         node may fail"
+    );
+    assert_eq!(
+        down.risks[0],
+        "afterwards 1 node may fail or restart, not 2"
+    );
+    assert!(five.plan(&replicas(4)).response.risks[1].contains("prefer an odd number"));
+    assert!(five.plan(&replicas(1)).response.risks[0].contains("single disk"));
+}
+
+#[test]
+fn each_factor_gives_a_balanced_ring_from_each_other() {
+    for (old, new) in (1..=5).flat_map(|old| (1..=5).map(move |new| (old, new))) {
+        let mut case = Case::new(&FIVE);
+        for count in [old, new] {
+            if count != case.ring.replication_factor {
+                case = case.after(&replicas(count));
+            }
+        }
+        assert!(
+            case.ring
+                .table
+                .iter()
+                .all(|row| row.len() == usize::from(new))
+        );
+        assert!(
+            case.obstacle(&Change::Rebalance {})
+                .contains("nothing to move")
+        );
+    }
+}
+
+#[test]
+fn a_factor_that_changes_no_row_is_one_epoch() {
+    let mut three = Case::new(&FIVE[..3]);
+    three.ring.replication_factor = 5;
+    let plan = three.plan(&replicas(3));
+    assert_eq!(
+        plan.response.summary,
+        "the replication factor changes from 5 to 3; each key keeps its 3 replicas"
+    );
+    let next = plan.next.expect("possible");
+    assert_eq!(
+        (next.epoch, next.replication_factor, next.transition),
+        (6, 3, None)
+    );
+}
+
+#[test]
+fn a_new_factor_needs_enough_members_that_all_run_this_release() {
+    let mut mixed = Case::new(&FIVE);
+    mixed.members[1].version = "0.7.0".into();
+    for (case, count, want) in [
+        (Case::new(&FIVE), 0, "1 to 9"),
+        (Case::new(&FIVE), 10, "1 to 9"),
+        (Case::new(&FIVE), 3, "is 3 already"),
+        (Case::new(&FIVE[..3]), 5, "first add 2 nodes"),
+        (Case::new(&FIVE[..4]).candidate("e"), 5, "first add 1 node"),
+        (Case::new(&FIVE).dead("c"), 1, "c is dead"),
+        (
+            Case::new(&FIVE).under_way(&replicas(5)),
+            3,
+            "under way (each key gets 5 replicas)",
+        ),
+        (mixed, 5, "first upgrade b"),
+    ] {
+        let why = case.obstacle(&replicas(count));
+        assert!(why.contains(want), "{count}: {why}");
+    }
+}
+
+#[test]
+fn a_zone_with_most_members_is_a_risk_that_no_rebalance_removes() {
+    let mut case = Case::new(&FIVE);
+    for (member, zone) in case.ring.members.iter_mut().zip(["x", "x", "x", "y", "z"]) {
+        member.zone = zone.into();
+    }
+    let risks = case
+        .after(&Change::Rebalance {})
+        .plan(&replicas(5))
+        .response
+        .risks;
+    assert!(
+        risks
+            .iter()
+            .any(|risk| risk.ends_with("too few nodes for the replicas")),
+        "{risks:?}"
+    );
+}

@@ -347,6 +347,27 @@ fn a_shrink_from_five_does_not_wait_for_one_dead_replica() {
 }
 
 #[test]
+fn a_lower_factor_holds_from_the_last_epoch_unless_a_remaining_quorum_lost_its_data() {
+    for (old, new, survived) in [(3, 1, 0), (5, 3, 1)] {
+        let mut case = Case::new(&["a", "b", "c", "d", "e"], None);
+        case.topology.replication_factor = old;
+        case.topology.table = vec![(0..old.into()).collect()];
+        case.topology = steps::with_factor(&case.topology, new);
+        case.all_answer(true);
+        case.topology = case.proposed(ChangePurpose::ReadFromBoth);
+        assert_eq!(case.topology.replication_factor, old);
+        case.all_answer(true);
+        let remaining = case.topology.target_replicas(0).expect("it changes");
+        for id in &remaining[..survived] {
+            case.answer(id.as_str(), case.topology.epoch, false);
+        }
+        assert_eq!(case.proposed(ChangePurpose::Finish).replication_factor, new);
+        case.answer(remaining[survived].as_str(), case.topology.epoch, false);
+        assert_eq!(case.proposed(ChangePurpose::Revert).replication_factor, old);
+    }
+}
+
+#[test]
 fn a_join_is_aborted_if_the_joining_node_stays_down() {
     for step in [Step::Filling, Step::Dual] {
         let mut case = Case::in_step(&["a", "c"], "b", step);

@@ -28,9 +28,14 @@ enum Kind {
     Replace,
     Rebalance,
     Cancel,
+    /// From three replicas to five.
+    Raise,
+    /// From five to three.
+    Lower,
+    LowerToOne,
 }
 
-const KINDS: [Kind; 8] = [
+const KINDS: [Kind; 11] = [
     Kind::Join,
     Kind::JoinTwo,
     Kind::Leave,
@@ -39,6 +44,9 @@ const KINDS: [Kind; 8] = [
     Kind::Replace,
     Kind::Rebalance,
     Kind::Cancel,
+    Kind::Raise,
+    Kind::Lower,
+    Kind::LowerToOne,
 ];
 
 /// The node that crashes.
@@ -98,8 +106,10 @@ struct Run {
 impl Kind {
     fn nodes(self) -> &'static [&'static str] {
         match self {
-            Self::LeaveToTwo => &["n1", "n2", "n3"],
-            Self::Remove | Self::Rebalance => &["n1", "n2", "n3", "n4", "n5"],
+            Self::LeaveToTwo | Self::LowerToOne => &["n1", "n2", "n3"],
+            Self::Remove | Self::Rebalance | Self::Raise | Self::Lower => {
+                &["n1", "n2", "n3", "n4", "n5"]
+            }
             _ => &["n1", "n2", "n3", "n4"],
         }
     }
@@ -122,6 +132,9 @@ impl Kind {
                 with: id("n9"),
             }),
             Self::Rebalance => Some(Change::Rebalance {}),
+            Self::Raise => Some(Change::Replicas { count: 5 }),
+            Self::Lower => Some(Change::Replicas { count: 3 }),
+            Self::LowerToOne => Some(Change::Replicas { count: 1 }),
         }
     }
 }
@@ -147,6 +160,18 @@ impl Run {
             cluster.start(name);
         }
         cluster.until_settled_with(kind.nodes().len(), SOON).await;
+        if kind == Kind::Lower {
+            assert!(
+                cluster
+                    .order(&id("n1"), &Change::Replicas { count: 5 })
+                    .await
+            );
+            for name in kind.nodes() {
+                cluster
+                    .until(name, SOON, |t| t.replication_factor == 5)
+                    .await;
+            }
+        }
         let mut clients = JoinSet::new();
         cluster.lose_messages(seed, 0.08);
         for partition in 0..PARTITIONS {
@@ -188,7 +213,12 @@ impl Run {
                 self.cluster.until("n1", END, zoned).await;
                 self.cluster.until("n2", END, zoned).await;
             }
-            Kind::Leave | Kind::LeaveToTwo | Kind::Cancel => {}
+            Kind::Leave
+            | Kind::LeaveToTwo
+            | Kind::Cancel
+            | Kind::Raise
+            | Kind::Lower
+            | Kind::LowerToOne => {}
         }
         if let Some(change) = kind.change() {
             self.order(&change).await;
@@ -424,6 +454,8 @@ async fn run(scenario: Scenario) -> Checks {
             "a member stopped"
         );
     }
+    let length = usize::from(ring.replication_factor).min(ring.members.len());
+    assert!(ring.table.iter().all(|row| row.len() == length), "{ring:?}");
     assert!(run.cluster.lost() > 0, "no message was lost");
     checks
 }
@@ -492,7 +524,17 @@ fn removals_and_replacements_survive_every_crash() {
 
 #[test]
 fn rebalancing_and_cancelling_survive_every_crash() {
-    campaign(&KINDS[6..], &[Loss::Nothing]);
+    campaign(&KINDS[6..8], &[Loss::Nothing]);
+}
+
+#[test]
+fn a_new_replication_factor_survives_every_crash() {
+    campaign(&KINDS[8..], &[Loss::Nothing]);
+}
+
+#[test]
+fn a_new_replication_factor_survives_the_loss_of_a_data_directory() {
+    campaign(&[Kind::Raise, Kind::Lower], &[Loss::DataDirectory]);
 }
 
 #[test]

@@ -30,8 +30,14 @@ const THREE_TO_TWO: Rows = Rows {
 
 #[test]
 fn a_row_of_another_length_has_the_write_on_a_majority() {
-    // 1 and 2, 2 and 3, 3 and 4 replicas, each in both directions
-    for (short, long) in [(0b0001, 0b1001), (0b0110, 0b0111), (0b0111, 0b1111)] {
+    // 1 and 2, 2 and 3, 3 and 4, 1 and 3, 2 and 4 replicas, each in both directions
+    for (short, long) in [
+        (0b0001, 0b1001),
+        (0b0110, 0b0111),
+        (0b0111, 0b1111),
+        (0b0001, 0b0111),
+        (0b0110, 0b1111),
+    ] {
         for (old, new) in [(short, long), (long, short)] {
             let model = TransitionModel::new(Rows { old, new }, Fault::None);
             let checker = model.checker().threads(THREADS).spawn_dfs().join();

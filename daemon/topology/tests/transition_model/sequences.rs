@@ -1,4 +1,5 @@
-//! Every sequence of joins, leaves, removals, replacements and lost stores, for one row of up to six replicas.
+//! Every sequence of joins, leaves, removals, replacements, replication factors and lost stores, for one row of up to
+//! six replicas.
 //!
 //! One write begins on a bare majority, and no repair spreads it. It stands for a promise or a proposal too, which the
 //! same scan copies. The real [`steps`] and [`decide`] make each change, with any set of replicas that are bootstrapped
@@ -40,6 +41,7 @@ enum Event {
 struct Search {
     remaining_replicas_scan: bool,
     loses_stores: bool,
+    changes_factor: bool,
 }
 
 impl Row {
@@ -70,6 +72,20 @@ impl Row {
                 changes.push(steps::without_member(&ring, ChangeKind::Remove, &gone, &[]));
                 changes.push(steps::replacing(&ring, &gone, &member(NAMES[LENGTH_MAX])));
             }
+        }
+        changes
+    }
+
+    /// The first step to each other replication factor. Lowering drops the holders, or the others.
+    fn new_factors(self) -> Vec<Topology> {
+        let mut ring = topology(5, &NAMES[..LENGTH_MAX]);
+        ring.replication_factor = self.length as u8;
+        let row = 0..self.length as u16;
+        let mut changes = Vec::new();
+        for row in [row.clone().collect(), row.rev().collect()] {
+            ring.table = vec![row];
+            let counts = (1..=LENGTH_MAX).filter(|count| *count != self.length);
+            changes.extend(counts.map(|count| steps::with_factor(&ring, count as u8)));
         }
         changes
     }
@@ -131,6 +147,7 @@ impl Search {
         };
         let holds = |id: &&NodeId| old[..row.holders].contains(id) || has_scanned(id);
         let kind = filling.transition.as_ref()?.kind;
+        assert!(kind != ChangeKind::Replicas || usize::from(done.replication_factor) == new.len());
         let next = Row {
             length: new.len(),
             holders: new.iter().filter(holds).count(),
@@ -141,7 +158,11 @@ impl Search {
 
     fn successors(self, row: Row) -> Vec<(Event, Row)> {
         let mut found = Vec::new();
-        for filling in row.changes() {
+        let new_factors = row
+            .new_factors()
+            .into_iter()
+            .filter(|_| self.changes_factor);
+        for filling in row.changes().into_iter().chain(new_factors) {
             let late = (0..1 << NAMES.len()).map(names_of);
             found.extend(late.filter_map(|late| self.after_change(row, &filling, &late)));
         }
@@ -185,6 +206,7 @@ fn no_sequence_of_ring_changes_loses_a_write() {
     let search = Search {
         remaining_replicas_scan: true,
         loses_stores: true,
+        changes_factor: true,
     };
     let found: Vec<_> = (1..=LENGTH_MAX)
         .filter_map(|n| Some((n, search.counterexample(n)?)))
@@ -197,10 +219,27 @@ fn two_leaves_lose_a_write_unless_the_remaining_replicas_scan() {
     let search = Search {
         remaining_replicas_scan: false,
         loses_stores: false,
+        changes_factor: false,
     };
     let leave = Event::Change(ChangeKind::Leave);
     assert_eq!(search.counterexample(3), Some(vec![(leave, 2), (leave, 1)]));
     assert_eq!(search.counterexample(5), Some(vec![(leave, 4), (leave, 3)]));
+}
+
+#[test]
+fn a_lower_factor_loses_a_write_unless_the_remaining_replicas_scan() {
+    let search = Search {
+        remaining_replicas_scan: false,
+        loses_stores: false,
+        changes_factor: true,
+    };
+    for length in [3, 5] {
+        let events = search.counterexample(length).expect("a loss");
+        assert!(
+            matches!(events[..], [(Event::Change(ChangeKind::Replicas), _)]),
+            "{events:?}"
+        );
+    }
 }
 
 #[test]
@@ -214,6 +253,7 @@ fn only_a_bootstrapped_row_of_two_survives_a_lost_store() {
         let search = Search {
             remaining_replicas_scan,
             loses_stores: true,
+            changes_factor: true,
         };
         let mut pairs = search
             .successors(three)

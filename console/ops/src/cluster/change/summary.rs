@@ -3,7 +3,11 @@
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use super::{ChangeVerb, choices, list, members, nothing_for};
-use crate::{cluster::Cluster, format};
+use crate::{
+    cluster::{Cluster, replicas::tolerated},
+    doctor::needs::{OperationKind, Request},
+    format,
+};
 
 /// The nodes that the verb can apply to, or why it cannot.
 pub fn summary(verb: ChangeVerb, cluster: &Cluster) -> String {
@@ -28,6 +32,14 @@ pub fn summary(verb: ChangeVerb, cluster: &Cluster) -> String {
             };
         }
         Change::Rebalance {} => "spread partitions evenly over the members".to_owned(),
+        Change::Replicas { count } => {
+            let now = cluster.replication().map_or(0, |now| now.replicas);
+            let then = members(cluster, |_| true).len().min((*count).into());
+            return format!(
+                "each key has {now}; with {then}, {} may fail",
+                tolerated(then)
+            );
+        }
         Change::Cancel {} => "a change is in progress".to_owned(),
     };
     match others.len() {
@@ -47,6 +59,10 @@ fn obstacle(verb: ChangeVerb, cluster: &Cluster) -> Option<String> {
     if voters.iter().filter(answers).count() < needed {
         let voters = format::plural(voters.len(), "voter");
         return Some(format!("a ring change needs {needed} of {voters}"));
+    }
+    if verb == ChangeVerb::Replicas {
+        let request = Request::new(OperationKind::Replicas, []);
+        return request.unmet(cluster).next().map(|unmet| unmet.why);
     }
     let lost = cluster.partition_counts()?.unavailable;
     let partitions = format::plural(lost.into(), "partition");

@@ -1,7 +1,7 @@
 //! The progress of a ring change, derived only from the ring. Pure.
 //!
-//! A committed change is done when the ring has the planned members, or for a rebalance the planned
-//! table. It is aborted when the ring has moved on without them.
+//! A committed change is done when the ring has the planned members or replication factor, or for a rebalance the
+//! planned table. It is aborted when the ring has moved on without them.
 
 use ringmaster_shared::{
     api::ring::{Change, PlanResponse, RingResponse},
@@ -85,7 +85,8 @@ impl Watch {
             Change::Join { nodes } => nodes.iter().any(|n| t.joining.contains(n)),
             Change::Leave { node } | Change::Remove { node } => t.leaving.contains(node),
             Change::Replace { dead, with } => t.leaving.contains(dead) || t.joining.contains(with),
-            Change::Rebalance {} => t.kind == ChangeKind::Rebalance,
+            Change::Rebalance {} => t.kind == ChangeKind::Rebalance && t.replicas.is_none(),
+            Change::Replicas { count } => t.replicas == Some(*count),
             // a cancel is done as soon as there is a newer epoch
             Change::Cancel {} => ring.epoch == self.epoch,
         };
@@ -109,6 +110,7 @@ impl Watch {
             Change::Leave { node } | Change::Remove { node } => gone(node),
             Change::Replace { dead, with } => gone(dead) && settled(with),
             Change::Rebalance {} => self.is_balanced(ring),
+            Change::Replicas { count } => ring.replication_factor() == *count,
             Change::Cancel {} => true,
         }
     }
@@ -231,6 +233,19 @@ mod tests {
         let mut new = old.clone();
         new.table = old.transition.clone().expect("under way").target;
         walk(&Change::Rebalance {}, &old, &new, &old);
+
+        for count in [1, 4] {
+            let mut old = begun(ChangeKind::Replicas, &[], &[]);
+            let target = vec![(0..count.into()).collect(); 256];
+            old.transition
+                .as_mut()
+                .expect("under way")
+                .target
+                .clone_from(&target);
+            let mut new = old.clone();
+            (new.table, new.replication_factor) = (target, count);
+            walk(&Change::Replicas { count }, &old, &new, &old);
+        }
     }
 
     #[test]

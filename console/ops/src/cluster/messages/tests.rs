@@ -78,6 +78,7 @@ fn ring_messages_name_their_kind_and_members() {
                 leaving: leaving.split_whitespace().map(id).collect(),
                 updated: Vec::new(),
                 partitions,
+                replicas: None,
             };
             let message = format!("epoch 7: {summary}, {rest}");
             assert_eq!(fields(code, &message), json!(expected));

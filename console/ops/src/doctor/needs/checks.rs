@@ -119,7 +119,7 @@ impl<'a> Question<'a> {
     /// The nodes that the operation depends on.
     fn scope(&self) -> Vec<NodeId> {
         match self.request.kind {
-            OperationKind::RollingRestart | OperationKind::Rebalance => {
+            OperationKind::RollingRestart | OperationKind::Rebalance | OperationKind::Replicas => {
                 self.cluster.ring_members().cloned().collect()
             }
             _ => self.request.nodes.clone(),

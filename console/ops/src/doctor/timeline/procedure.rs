@@ -149,6 +149,7 @@ fn changed_ring(thread: &Thread, changed: &Occurrence, present: &Present) -> Sum
         ref summary,
         ref joining,
         ref leaving,
+        replicas,
         ..
     }) = changed.ring_update()
     else {
@@ -156,6 +157,7 @@ fn changed_ring(thread: &Thread, changed: &Occurrence, present: &Present) -> Sum
     };
     let is_join = kind == ChangeKind::Join && leaving.is_empty();
     let (outcome, verb) = match kind {
+        ChangeKind::Rebalance if replicas.is_some() => (summary.as_str(), "changed"),
         ChangeKind::Rebalance => ("Rebalance", "moved"),
         ChangeKind::Leave => (summary.as_str(), "handed over"),
         _ => (summary.as_str(), "copied"),

@@ -78,6 +78,7 @@ fn obstacle(snapshot: &Snapshot, change: &Change, receivers: Vec<NodeId>) -> Opt
         Change::Join { nodes } => (OperationKind::Join, nodes),
         Change::Leave { node } => (OperationKind::Leave, vec![node]),
         Change::Rebalance {} => (OperationKind::Rebalance, Vec::new()),
+        Change::Replicas { .. } => (OperationKind::Replicas, Vec::new()),
     };
     let foreign = snapshot.foreign(nodes.iter().filter(|_| kind == OperationKind::Leave));
     let (request, cluster) = (

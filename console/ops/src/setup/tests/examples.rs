@@ -154,10 +154,27 @@ fn names_ports_and_zones_reach_the_machine_and_stay_when_a_node_is_named_again()
     site.init(&[(1, 8)], &[]).expect("moved");
     site.refuses("bind in ", || site.install(NODE_1, false));
     site.refuses("node-2 has none", || site.init(&[(2, 2)], &[]));
-    request.change.replication_factor = Some(3);
-    site.refuses("cannot be changed", || {
-        init::run(&request, Timestamp::now())
-    });
+}
+
+#[test]
+fn a_new_replication_factor_or_a_default_that_is_spelled_out_needs_no_restart() {
+    let site = Site::new();
+    site.init(&[(1, 1)], &[]).expect("created");
+    site.install(NODE_1, false).expect("installed");
+    let mut request = site.request(&[], &[]);
+    request.change.replication_factor = Some(5);
+    init::run(&request, Timestamp::now()).expect("changed");
+    site.append(
+        "ring/nodes/node-1/ringd/ringd.toml",
+        "[storage]\ntombstone_grace = '10m'\n",
+    );
+    assert!(
+        !site
+            .install(NODE_1, false)
+            .expect("installed")
+            .needs_restart
+    );
+    assert_eq!(settings(&site, SETTINGS)["replication_factor"], 5.into());
 }
 
 #[test]

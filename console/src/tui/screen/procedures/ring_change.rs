@@ -212,7 +212,8 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     let mut effects = vec![shown.summary.clone()];
     effects.extend(shown.risks.iter().cloned());
     let title = ChangeVerb::of(&planned.change).title().to_owned();
-    let expected = change::word_to_type(&planned.change).unwrap_or_default();
+    let expected =
+        change::word_to_type(&planned.change, shown.replication_factor).unwrap_or_default();
     let action = ConfirmAction::Change(planned.change, Box::new(shown.clone()));
     ctx.confirm = Some(Confirm::new(action, title, effects, &expected));
 }

@@ -71,6 +71,7 @@ fn it_is_refused_if_a_member_is_missing_changing_or_foreign() {
                     joining: vec![],
                     leaving: vec![],
                     moving: 1,
+                    replicas: None,
                     target: v.ring.table.clone(),
                 });
             },

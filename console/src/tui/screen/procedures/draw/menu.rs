@@ -8,6 +8,7 @@ use ratatui::{
 use ringmaster_ops::{
     cluster::{
         change::{self, ChangeVerb, summary},
+        replicas::tolerated,
         state_since,
     },
     format,
@@ -235,13 +236,19 @@ fn nodes_of(change: &Change) -> Vec<&NodeId> {
         Change::Join { nodes } => nodes.iter().collect(),
         Change::Leave { node } | Change::Remove { node } => vec![node],
         Change::Replace { dead, with } => vec![dead, with],
-        Change::Rebalance {} | Change::Cancel {} => vec![],
+        Change::Rebalance {} | Change::Replicas { .. } | Change::Cancel {} => vec![],
     }
 }
 
 /// State, partitions and zone of the nodes in a change.
 fn facts(view: &View, change: &Change) -> String {
     let ring = view.cluster.ring.as_ref();
+    if let (Change::Replicas { count }, Some(now)) = (change, view.cluster.replication()) {
+        return format!(
+            "   {} may fail",
+            tolerated(now.members.min((*count).into()))
+        );
+    }
     let mut facts = String::new();
     for id in nodes_of(change) {
         let info = view.cluster.member(id);
