@@ -8,12 +8,13 @@ use ringmaster_ops::{
     cluster::{
         Cluster, natural,
         reach::{Fingerprint, Reach, StopEffect},
+        replicas::tolerated,
     },
     format,
 };
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
-    quorum::{PartitionHealth, quorum_size},
+    quorum::{PartitionHealth, quorum_size, spare_replicas},
     topology::Table,
 };
 
@@ -103,6 +104,8 @@ pub struct RingView {
     pub parts: Vec<Part>,
     /// Partitions that can be read, but not written.
     pub read_only: usize,
+    /// See [`Reach::is_untroubled`].
+    is_untroubled: bool,
     /// See [`Reach::cut_off`].
     pub(super) cut_off: Vec<NodeId>,
     pub(super) shared_parts: SharedParts,
@@ -136,6 +139,7 @@ impl RingView {
         let mut ring = Self {
             shared_parts: SharedParts::of(&names),
             read_only: reach.read_only_partitions().into(),
+            is_untroubled: reach.is_untroubled(),
             cut_off: reach.cut_off().into_keys().collect(),
             ..Self::default()
         };
@@ -294,6 +298,14 @@ impl RingView {
         if self.has_zones() { &self.zones } else { &[] }
     }
 
+    /// If each member may stop, how many may together: `any 2 nodes`. Beside any trouble, only one is certain.
+    pub fn any_nodes(&self) -> String {
+        match spare_replicas(self.copies()) {
+            2.. if self.is_untroubled => tolerated(self.copies()),
+            _ => "any one node".to_owned(),
+        }
+    }
+
     /// What may fail without harm to any key: `any one node`, `only node-4 and node-6`.
     pub fn may_fail(&self) -> String {
         let safe: Vec<&NodeId> = self
@@ -315,8 +327,8 @@ impl RingView {
             0 if is_whole || self.worst() == Copies::NoQuorum => "no node".to_owned(),
             0 => "no other node".to_owned(),
             all if all == up && !is_whole => "any one other node".to_owned(),
-            all if all == up && zones_may => "any one node, or one whole zone".to_owned(),
-            all if all == up => "any one node".to_owned(),
+            all if all == up && zones_may => format!("{}, or one whole zone", self.any_nodes()),
+            all if all == up => self.any_nodes(),
             1..=2 => format!("only {}", format::names(&safe)),
             some => match self.shown_zones().iter().find(is_the_safe_part) {
                 Some(zone) => format!("only nodes of zone {}", zone.name),

@@ -156,7 +156,8 @@ pub fn answer(view: &View, room: usize) -> (Line<'static>, String) {
                 (true, false) => "Not every zone may: some keys need more than one of its nodes.",
                 (false, _) => "Every key has a copy to spare.",
             };
-            (said("Any one node may stop.", Tone::Good), reason)
+            let answer = format!("{} may stop.", format::capitalised(&ring.any_nodes()));
+            (said(&answer, Tone::Good), reason)
         }
         _ if ring.members.iter().any(|m| m.stop.leaves_only_drained) => {
             (only(view, &safe, up, room), "Only one node is not drained.")

@@ -9,7 +9,10 @@ use ratatui::{
     text::{Line, Span},
     widgets::{Block, Widget},
 };
-use ringmaster_ops::format;
+use ringmaster_ops::{
+    cluster::replicas::{Replication, tolerated},
+    format,
+};
 
 use super::stop::{self, Stop};
 use crate::tui::{
@@ -178,7 +181,10 @@ impl Tiles {
             let copies = format::plural_of(ring.copies(), "copy", "copies");
             format!("{copies} of each key · {} must answer", ring.quorum())
         };
+        let safer = view.cluster.replication().and_then(Replication::safer);
+        let safer = safer.map(|n| format!(":replicas {n} lets {} fail", tolerated(n.into())));
         let panel = Panel::new("What may fail now?").figure(figure);
+        let panel = panel.note(safer.unwrap_or_default());
         let panel = panel.keys(if is_focused { KEYS } else { &[] });
         let inside = panel
             .focused(is_focused)

@@ -41,6 +41,10 @@ fn the_headline_names_the_node_and_the_share_of_the_keys() {
         "partly down: node-1 and node-2 are dead. 11% of keys cannot be read or written.",
     );
     let mut five = shapes::cluster(5, 1, 5, "node");
+    says(
+        &five,
+        "healthy: All keys have 5 copies. Any 2 nodes may fail.",
+    );
     shapes::kill(&mut five, &[0]);
     says(
         &five,
