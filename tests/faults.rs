@@ -24,6 +24,7 @@ mod mixed_writes;
 mod partition;
 mod progress;
 mod recipes;
+mod replicas;
 mod resurrection;
 mod returning;
 mod salvage;

@@ -11,6 +11,7 @@ mod formats;
 mod history;
 mod lock;
 mod redis;
+mod replicas;
 mod scripts;
 mod shrinking;
 mod upgrade;

@@ -9,7 +9,7 @@ use test_support::{
 use super::history::{cluster, words};
 
 /// Each subcommand that asks every member, and its exit code without one.
-const FOR_ALL_MEMBERS: [(&str, i32); 20] = [
+const FOR_ALL_MEMBERS: [(&str, i32); 21] = [
     ("history c:k --purge --yes", 1),
     ("history c:k --purge --keep-current --yes", 1),
     ("limit add --agent a --rate 1", 0),
@@ -26,6 +26,7 @@ const FOR_ALL_MEMBERS: [(&str, i32); 20] = [
     ("repair", 1),
     ("repair --wait", 1),
     ("keyring list", 1),
+    ("replicas 1 --yes", 4),
     ("start", 1),
     ("members", 1),
     ("check", 1),

@@ -384,6 +384,18 @@ async fn a_campaign_of_shrinking_rings_without_repair() {
         .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_campaign_of_replication_factors_without_repair() {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_BREAK", "no-repair");
+    let mut campaign = Campaign::new("replicas", cluster, &[Fault::Replicas]).await;
+    campaign
+        .run(0, 1, async |campaign, enough| {
+            campaign.mixed_round(false, enough).await;
+        })
+        .await;
+}
+
 #[tokio::test]
 async fn kill_cycles() {
     let cycles = setting("RINGD_KILL_CYCLES").unwrap_or(KILL_CYCLES) as usize;

@@ -171,6 +171,11 @@ impl Table {
         self
     }
 
+    async fn with_replicas(self, count: &str) -> Self {
+        succeeds(&endpoints(&self.cluster), &["replicas", count, "--yes"]).await;
+        self
+    }
+
     fn with_console_clock(mut self, offset: &str) -> Self {
         require("faketime");
         self.environment.push(("CONSOLE_CLOCK", offset.to_owned()));
@@ -197,6 +202,8 @@ refuses_nothing! {
     console_clock_fast: Table::calm().await.with_console_clock("+2h");
     console_clock_slow: Table::calm().await.with_console_clock("-2h");
     after_a_rolling_restart: restarted().await;
+    five_replicas_and_two_nodes_down: raised().await.with_node_down().await;
+    lowered_to_one_replica: Table::calm().await.with_replicas("1").await;
     a_large_neighbouring_database: with_neighbour().await;
     a_node_of_the_latest_release: mixed().await;
 }
@@ -208,6 +215,20 @@ async fn restarted() -> Table {
         &["restart", "--rolling", "--yes"],
     )
     .await;
+    table
+}
+
+/// With one of its five nodes down.
+async fn raised() -> Table {
+    let mut cluster = empty();
+    cluster.form(5).await;
+    let mut table = Table::of(cluster)
+        .await
+        .prepared()
+        .await
+        .with_replicas("5")
+        .await;
+    table.cluster.nodes[4].stop().await;
     table
 }
 

@@ -46,6 +46,7 @@ enum Row {
     Backup,
     ReReplication,
     Join,
+    Replicas,
     Memory,
 }
 
@@ -105,6 +106,7 @@ pub async fn run(
                 (Row::Backup, Some(large)) => large.backup().await,
                 (Row::ReReplication, Some(large)) => large.re_replication().await,
                 (Row::Join, Some(large)) => large.join().await,
+                (Row::Replicas, Some(large)) => large.replicas().await,
                 (Row::Memory, Some(large)) => large.memory().await,
                 (_, None) => unreachable!("the large cluster was loaded above"),
             };

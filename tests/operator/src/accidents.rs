@@ -264,7 +264,9 @@ impl Operator {
             });
             machine.lacks_data &= !(is_whole && view.ring.nodes.len() > 1);
         }
-        let is_replicated = |ring: &RingResponse| ring.nodes.len() > 1 && has_other(ring);
+        let is_replicated = |ring: &RingResponse| {
+            ring.nodes.len() > 1 && has_other(ring) && ring.replication_factor() > 1
+        };
         let has_replica = views.of(n).map_or_else(
             || views.all().all(|(_, v)| is_replicated(&v.ring)) && views.all().count() > 0,
             |view| is_replicated(&view.ring),

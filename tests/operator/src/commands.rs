@@ -91,6 +91,7 @@ impl Line {
             "remove",
             "replace",
             "rebalance",
+            "replicas",
             "refill",
             "import",
             "restore",
@@ -145,6 +146,8 @@ impl Operator {
             Subcommand::Repair | Subcommand::EnableDatabases | Subcommand::Rebalance => {
                 subcommand.to_string()
             }
+            Subcommand::ReplicasUp => "replicas 5".to_owned(),
+            Subcommand::ReplicasDown => "replicas 1".to_owned(),
             Subcommand::RestartDismiss => "restart --dismiss".to_owned(),
             Subcommand::RestartFinish => "restart --finish".to_owned(),
             Subcommand::RestartAbort => "restart --abort".to_owned(),
@@ -260,6 +263,11 @@ impl Operator {
             ("join", ids) => ids.iter().find_map(|id| in_a_ring(id, true)),
             ("leave" | "remove", [id]) => in_a_ring(id, false),
             ("replace", [dead, with]) => in_a_ring(dead, false).or_else(|| in_a_ring(with, true)),
+            ("replicas", [count]) => {
+                let mut factors = after.all().map(|(_, view)| view.ring.replication_factor());
+                (!factors.any(|factor| factor.to_string() == *count))
+                    .then(|| "no ring has that factor".to_owned())
+            }
             ("adopt", _) => {
                 let (losing, into) = (line.value_of("--endpoints")?, line.value_of("--into")?);
                 let is_at = |list: &str, n| list.split(',').any(|at| at == self.site.address(n));

@@ -8,11 +8,14 @@ use crate::story::{Accident, At, Step, Story, Subcommand};
 const STEPS_MAX: usize = 6;
 
 /// The standing states that are more than one accident to node-2 of three. Node-1 is the seed of the others.
-const FURTHER_STATES: [&str; 10] = [
+const FURTHER_STATES: [&str; 13] = [
     "1",
     "2",
     "3",
     "5",
+    "5 replicas-up",
+    "5 replicas-up kill:2 kill:3",
+    "3 replicas-down",
     "3 drain:2",
     "3 standby:2",
     "3 leave:1",

@@ -83,6 +83,10 @@ pub enum Subcommand {
     RestartAbort,
     Refill,
     Rebalance,
+    /// `replicas 5`
+    ReplicasUp,
+    /// `replicas 1`
+    ReplicasDown,
     Resume,
     Start,
     StartSeed,

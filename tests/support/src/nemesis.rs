@@ -6,6 +6,7 @@
 mod clean_restart;
 mod clocks;
 mod merge;
+mod replicas;
 mod shrink;
 mod storage;
 mod strand;
@@ -81,13 +82,15 @@ pub enum Fault {
     /// A minority misses writes, and the others leave or are removed in turn. Then new nodes join. It needs a cluster
     /// without repair, so it is not in [`ALL`].
     Shrink,
+    /// The replication factor changes, and changes back. Most of these changes meet another fault.
+    Replicas,
     /// Another cluster merges into this one, while its clients renew keys.
     Merge,
     /// Its plain writes stay on one replica, which returns after later elections.
     Strand(Way),
 }
 
-pub const ALL: [Fault; 26] = [
+pub const ALL: [Fault; 27] = [
     Fault::Kill,
     Fault::KillTwice,
     Fault::Pause,
@@ -108,6 +111,7 @@ pub const ALL: [Fault; 26] = [
     Fault::Compaction,
     Fault::Join,
     Fault::Ring,
+    Fault::Replicas,
     Fault::Merge,
     Fault::Strand(Way::Isolated),
     Fault::Strand(Way::Killed),
@@ -265,6 +269,7 @@ impl Nemesis {
             Fault::Merge => self.merge(cluster, clients, mixed).await,
             Fault::Strand(way) => self.strand(cluster, victim, way, mixed).await,
             Fault::Shrink => self.shrink(cluster, clients).await,
+            Fault::Replicas => self.replicas(cluster, clients).await,
             Fault::Join => self.join(cluster, clients).await,
             Fault::Ring => self.ring(cluster, clients).await,
         };

@@ -22,6 +22,8 @@ pub struct Job {
     nodes: usize,
     /// `None` without clients.
     before: Option<Figures>,
+    /// Requests cost more after the job, so only the rate afterwards is the baseline.
+    has_lasting_cost: bool,
 }
 
 pub fn print_header(setup: Setup) {
@@ -57,11 +59,17 @@ impl Job {
             keys,
             nodes,
             before: None,
+            has_lasting_cost: false,
         };
         if !rig.setup.is_idle {
             job.before = Some(job.clients_alone(rig).await?);
         }
         Ok(job)
+    }
+
+    pub fn with_lasting_cost(mut self) -> Self {
+        self.has_lasting_cost = true;
+        self
     }
 
     pub async fn follow(
@@ -89,13 +97,18 @@ impl Job {
 
         let rates = [before, &during, &after].map(Figures::per_second);
         let steal = [before, &during, &after].map(Figures::steal_percent);
+        let baseline = if self.has_lasting_cost {
+            rates[2]
+        } else {
+            f64::midpoint(rates[0], rates[2])
+        };
         let mut alone = before.clone();
         alone.add(after);
         let mut failed = during.failed.clone();
         failed.add(&alone.failed);
         println!(
             "{name:<16} {keys:>9} {:>10.0} % {:>9.0} {:>9.0} {:>9.0} {:>6.1} {:>7.2} {:>9.2} {:>6} {:>4.0} %{}{}",
-            100.0 * rates[1] / f64::midpoint(rates[0], rates[2]),
+            100.0 * rates[1] / baseline,
             rates[0],
             rates[1],
             rates[2],

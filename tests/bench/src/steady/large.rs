@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use futures_util::future::try_join_all;
 use ringmaster_shared::member::Lifecycle;
 use test_support::{
     cluster::agreement,
@@ -14,9 +15,9 @@ use test_support::{
 
 use super::{
     Setup,
-    job::{Job, WINDOW},
+    job::{END_LIMIT, Job, WINDOW},
     outage,
-    rig::{self, LAST, Rig},
+    rig::{self, CLIENT_KEYS, LAST, Rig, wait_for},
 };
 use crate::{
     client::Target,
@@ -170,6 +171,41 @@ impl<'a> Large<'a> {
         let has_started = async || Ok(rig.storage(new).await?.key_count > 0);
         let has_ended = async || Ok(agreement(&apis).await.is_ok());
         job.follow(rig, has_started, has_ended).await
+    }
+
+    pub async fn replicas(&mut self) -> anyhow::Result<()> {
+        const RAISED: usize = 5;
+        while self.rig.cluster.nodes.len() < RAISED {
+            let seed = self.rig.cluster.seed(0);
+            self.rig.cluster.add(&seed).await;
+        }
+        let (rig, apis) = (&self.rig, self.rig.cluster.apis());
+        let agree = async || Ok(agreement(&apis).await.is_ok());
+        wait_for("five members", END_LIMIT, agree).await?;
+        // they drop the partitions that have moved
+        let have_dropped = async || {
+            let stored = try_join_all((0..RAISED).map(|node| rig.storage(node))).await?;
+            let stored: u64 = stored.iter().map(|storage| storage.key_count).sum();
+            Ok(stored <= NODES as u64 * (self.keys + CLIENT_KEYS))
+        };
+        wait_for("three copies of each key", END_LIMIT, have_dropped).await?;
+        rig.rest().await;
+        let job = Job::expect(rig, "3 to 5 replicas", self.keys, RAISED).await?;
+        let ringmaster = rig.setup.ringd.with_file_name("ringmaster");
+        let arguments = ["replicas", "5", "--yes", "--timeout=1h"];
+        let mut child = spawn_with(&ringmaster, &endpoints(&rig.cluster), &arguments, &[]);
+        let has_started = async || Ok(apis[0].ring().await?.transition.is_some());
+        let has_ended = async || {
+            let status = child.try_wait()?;
+            ensure!(
+                status.is_none_or(|status| status.success()),
+                "ringmaster replicas: {status:?}"
+            );
+            Ok(status.is_some())
+        };
+        job.with_lasting_cost()
+            .follow(rig, has_started, has_ended)
+            .await
     }
 
     pub async fn memory(&mut self) -> anyhow::Result<()> {
