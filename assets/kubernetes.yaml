@@ -3,7 +3,7 @@
 # Clients use https://ringd:8081. For Redis clients, remove both "#redis " below.
 # Generated from the chart by assets/package/manifest.
 ---
-# Evictions take one node at a time: every key keeps two of its three replicas.
+# Evictions take one node at a time: every key keeps its quorum, with three replicas or more.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -3,7 +3,7 @@
 {{- include "ringd.check" . }}
 {{- $env := dict }}
 {{- range .Values.env }}{{ $_ := set $env .name true }}{{ end }}
-# Evictions take one node at a time: every key keeps two of its three replicas.
+# Evictions take one node at a time: every key keeps its quorum, with three replicas or more.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
