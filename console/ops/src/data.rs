@@ -1,9 +1,10 @@
-//! Work on the users' keys: backups, imports, deletes, history, locks and watches.
+//! Work on the users' keys: backups, imports, syncs, searches, deletes, history, locks and watches.
 
 pub mod archive;
 pub mod backup;
 pub mod bulk;
 pub mod delete;
+pub mod diff;
 pub mod history;
 pub mod key_lines;
 pub mod lifetime;

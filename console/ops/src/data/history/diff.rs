@@ -1,55 +1,16 @@
-//! What one change did to the value of its key, line by line. JSON has a line for each field, and so has a hash.
-
-use std::time::Duration;
+//! What one change did to the value of its key.
 
 use ringmaster_client::{
     admin::Content,
     history::{ChangeKind, KeyVersion},
 };
-use ringmaster_shared::json_text::pretty;
-use similar::{ChangeTag, TextDiff};
 
 use super::{Change, time_text};
-use crate::format;
-
-/// Unchanged lines around a changed one.
-const CONTEXT: usize = 3;
-/// After this time, the rest of a large value is shown as replaced.
-const PATIENCE: Duration = Duration::from_millis(200);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mark {
-    Same,
-    Removed,
-    Added,
-    /// No line of a value.
-    Note,
-}
-
-impl Mark {
-    pub fn sign(self) -> char {
-        match self {
-            Self::Same => ' ',
-            Self::Removed => '-',
-            Self::Added => '+',
-            Self::Note => '#',
-        }
-    }
-}
+use crate::data::diff::{self, Mark};
 
 fn text(version: &KeyVersion) -> Option<String> {
-    Some(
-        match Content::of(version.value.clone()?, version.raw.unwrap_or_default()) {
-            Content::Raw(bytes) => String::from_utf8(bytes).unwrap_or_else(|binary| {
-                let lines = binary.as_bytes().chunks(32).map(format::hex);
-                lines.collect::<Vec<_>>().join("\n")
-            }),
-            Content::Json(json) | Content::Collection(_, json) => {
-                let lines = json.contents().filter(|text| text.contains('\n'));
-                lines.unwrap_or_else(|| pretty(json.as_str()))
-            }
-        },
-    )
+    let content = Content::of(version.value.clone()?, version.raw.unwrap_or_default());
+    Some(diff::text(&content))
 }
 
 /// The lines may contain control characters.
@@ -83,30 +44,6 @@ pub fn lines(change: &Change) -> Vec<(Mark, String)> {
         ),
     ];
     let notes = notes.into_iter().filter(|(applies, _)| *applies);
-    let mut lines: Vec<_> = notes.map(|(_, note)| (Mark::Note, note)).collect();
-    let [old, new] = texts.each_ref().map(|text| {
-        text.iter()
-            .flat_map(|text| text.split('\n'))
-            .collect::<Vec<_>>()
-    });
-    let diff = TextDiff::configure()
-        .timeout(PATIENCE)
-        .diff_slices(&old, &new);
-    for (n, group) in diff.grouped_ops(CONTEXT).iter().enumerate() {
-        lines.extend((n > 0).then(|| (Mark::Note, "…".to_owned())));
-        lines.extend(
-            group
-                .iter()
-                .flat_map(|op| diff.iter_changes(op))
-                .map(|line| {
-                    let mark = match line.tag() {
-                        ChangeTag::Equal => Mark::Same,
-                        ChangeTag::Delete => Mark::Removed,
-                        ChangeTag::Insert => Mark::Added,
-                    };
-                    (mark, line.value().to_owned())
-                }),
-        );
-    }
-    lines
+    let notes = notes.map(|(_, note)| (Mark::Note, note));
+    notes.chain(diff::lines(&texts)).collect()
 }

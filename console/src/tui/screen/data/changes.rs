@@ -1,9 +1,9 @@
 //! The history of the selected key or folder, in place of the browser, and the reverts that begin there.
 
 use ringmaster_client::history::Keys;
-use ringmaster_ops::data::history::{
-    Change, Changes, Wanted,
-    diff::{self, Mark},
+use ringmaster_ops::data::{
+    diff::Mark,
+    history::{Change, Changes, Wanted, diff},
 };
 
 use crate::tui::{

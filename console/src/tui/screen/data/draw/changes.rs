@@ -3,7 +3,10 @@
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_client::history::{ChangeKind, Keys};
 use ringmaster_ops::{
-    data::history::{self, Change, diff::Mark, time_text},
+    data::{
+        diff::Mark,
+        history::{self, Change, time_text},
+    },
     format,
 };
 
