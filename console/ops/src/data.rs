@@ -9,6 +9,7 @@ pub mod history;
 pub mod key_lines;
 pub mod lifetime;
 pub mod lock;
+pub mod search;
 pub mod siblings;
 pub mod value;
 pub mod watch;

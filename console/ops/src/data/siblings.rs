@@ -105,10 +105,7 @@ async fn scan(
     mut each: impl FnMut(Page) -> bool,
 ) -> anyhow::Result<()> {
     let cluster = Cluster::connect(client, notice).await?.cluster;
-    let extent = Extent {
-        prefix: prefix.to_owned(),
-        incomplete: false,
-    };
+    let extent = Extent::of(prefix);
     let (out, mut pages) = mpsc::channel(1);
     // the reading ends when this drops the receiver
     let consume = async move {

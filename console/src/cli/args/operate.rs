@@ -1,6 +1,6 @@
 //! Verbs that list keys and events, and that operate single nodes.
 
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use ringmaster_ops::operations::order::{HOLD_SECONDS, NodeOrder};
 use ringmaster_shared::{
     id::NodeId,
@@ -31,6 +31,12 @@ pub struct ListArgs {
     /// Only keys with several different values, as after a merge; reads all values with the prefix
     #[arg(long, conflicts_with_all = ["locks", "delimiter", "cursor"])]
     pub siblings: bool,
+    /// Print after each key a tab and its value as JSON; with --output json, the lines of `export`
+    #[arg(long, conflicts_with_all = ["locks", "siblings", "delimiter", "cursor"])]
+    pub values: bool,
+    /// Only keys whose value contains this text, in the same case; with --output json, one document per line
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new(), conflicts_with_all = ["locks", "siblings", "delimiter", "cursor"])]
+    pub contains: Option<String>,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -1,4 +1,4 @@
-//! `ringmaster list`: the keys and folders with a prefix, page by page; or the locks, or the keys with siblings, among them.
+//! `ringmaster list`: the keys and folders with a prefix, page by page; or their values, locks or siblings.
 
 use anyhow::Context;
 use ringmaster_client::{
@@ -8,15 +8,16 @@ use ringmaster_client::{
 use ringmaster_ops::{
     cluster::locks::Held,
     collect::{connect, holders},
-    data::siblings,
-    format::key_line,
+    data::{archive::Entry, search, siblings},
+    format::{key_line, printable},
 };
 use ringmaster_shared::api::data::ListResponse;
+use serde_json::json;
 
 use crate::{
     cli::{args::ListArgs, error::Result, long_work::OBSERVER, table::Table},
     exit::{self, Exit},
-    output::{Output, is_closed, print_text, report},
+    output::{Output, is_closed, notice, print_text, report},
 };
 
 pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
@@ -27,6 +28,9 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
         return with_siblings(client, args).await;
     }
     let client = client.with_timeout(PATIENT_TIMEOUT);
+    if args.values || args.contains.is_some() {
+        return with_values(&client, args).await;
+    }
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut cursor = args.cursor.clone();
     let (mut keys, mut folders) = (Vec::new(), Vec::new());
@@ -62,9 +66,9 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
             break;
         }
     }
-    let mut document = serde_json::json!({"keys": keys, "cursor": cursor});
+    let mut document = json!({"keys": keys, "cursor": cursor});
     if !args.delimiter.is_empty() {
-        document["folders"] = serde_json::json!(folders);
+        document["folders"] = json!(folders);
     }
     if is_partial {
         document["partial"] = true.into();
@@ -100,6 +104,31 @@ fn limit(args: &ListArgs) -> usize {
     usize::try_from(args.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX)
 }
 
+async fn with_values(client: &Client, args: &ListArgs) -> Result<Exit> {
+    // without retries, so that an outage or a wrong token fails at once
+    client.read(|node| node.keys(&args.prefix, 1, None)).await?;
+    let mut left = limit(args);
+    let print = |entry: &Entry| {
+        let key = key_line(&entry.key);
+        match (args.output.output, args.values) {
+            (Output::Json, true) => print_text(&(entry.to_line()? + "\n")),
+            (Output::Json, false) => print_text(&format!("{}\n", json!({"key": entry.key}))),
+            (Output::Table, false) => print_text(&format!("{key}\n")),
+            (Output::Table, true) => {
+                for value in &entry.values {
+                    let value = printable(search::one_line(&value.content).as_str());
+                    print_text(&format!("{key}\t{value}\n"));
+                }
+            }
+        }
+        left -= 1;
+        Ok(left > 0 && !is_closed())
+    };
+    let text = args.contains.as_deref();
+    search::entries(client, &args.prefix, text, notice, print).await?;
+    Ok(exit::OK)
+}
+
 async fn with_siblings(client: &Client, args: &ListArgs) -> Result<Exit> {
     let keys = siblings::list(client, &args.prefix, limit(args), OBSERVER).await;
     let keys = keys.context("cannot list the keys that have siblings")?;
@@ -109,7 +138,7 @@ async fn with_siblings(client: &Client, args: &ListArgs) -> Result<Exit> {
             print_text(&format!("{}\n", key_line(key)));
         }
     }
-    output.json(&serde_json::json!({"keys": keys}))?;
+    output.json(&json!({"keys": keys}))?;
     Ok(exit::OK)
 }
 
@@ -117,7 +146,7 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     let found = holders::list(client, &args.prefix, args.cursor.clone(), limit(args)).await?;
     note_hidden_locks(client, &args.prefix).await;
     let locks = found.iter().map(held_json);
-    let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
+    let document = json!({"locks": locks.collect::<Vec<_>>()});
     let table = Table::of(&found)
         .left("LOCK", |lock| key_line(&lock.key))
         .left("HOLDER", |lock| &lock.claim.holder)
@@ -144,7 +173,7 @@ pub(super) fn held_json(held: &Held) -> serde_json::Value {
 }
 
 pub(super) fn lock_json((key, lock): &(String, Claim)) -> serde_json::Value {
-    serde_json::json!({
+    json!({
         "key": key, "holder": lock.holder, "pid": lock.pid,
         "command": lock.command, "since": lock.since,
     })
@@ -156,7 +185,6 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use fake_node::{FakeNode, ok};
-    use serde_json::json;
 
     use super::*;
 

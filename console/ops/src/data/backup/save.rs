@@ -5,10 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use jiff::Timestamp;
 use ringmaster_client::Client;
-use tokio::{
-    sync::mpsc,
-    task::{block_in_place, spawn_blocking},
-};
+use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{
     observer::Observer,
@@ -64,7 +61,11 @@ pub async fn create(
             }
             anyhow::Ok(true)
         };
-        read(&cluster, "", options.incomplete, save).await?;
+        let extent = Extent {
+            incomplete: options.incomplete,
+            ..Extent::default()
+        };
+        cluster.each_page(extent, save).await?;
         drop(meter);
         // the nodes may have been merged into another cluster, with other keys
         if cluster.is_still(&id).await? {
@@ -89,32 +90,8 @@ pub async fn export(
         Ok(block_in_place(|| write(&text)))
     };
     let cluster = Cluster::connect(client, observer.notice).await?.cluster;
-    let exported = read(&cluster, prefix, false, each).await;
+    let exported = cluster.each_page(Extent::of(prefix), each).await;
     exported.context("the export is incomplete")
-}
-
-/// Passes all pages to `each`, until it returns false.
-async fn read(
-    cluster: &Cluster,
-    prefix: &str,
-    incomplete: bool,
-    mut each: impl AsyncFnMut(Page) -> anyhow::Result<bool>,
-) -> anyhow::Result<()> {
-    let prefix = prefix.to_owned();
-    let extent = Extent { prefix, incomplete };
-    let (out, mut pages) = mpsc::channel(1);
-    let consume = async {
-        while let Some(page) = pages.recv().await {
-            if !each(page).await? {
-                break;
-            }
-        }
-        drop(pages);
-        Ok(())
-    };
-    // an error of `each` ends the reading
-    tokio::try_join!(consume, cluster.read_all(extent, out))?;
-    Ok(())
 }
 
 /// Keeps the latest `keep` good backups of the cluster, beginning with the regular backup `new`.

@@ -33,6 +33,17 @@ pub struct Extent {
     pub prefix: String,
     /// Leave out what cannot be read, and say so, instead of failing.
     pub incomplete: bool,
+    /// In byte order also without a prefix, which is slower.
+    pub sorted: bool,
+}
+
+impl Extent {
+    pub fn of(prefix: &str) -> Self {
+        Self {
+            prefix: prefix.to_owned(),
+            ..Self::default()
+        }
+    }
 }
 
 /// Entries on their way, or why some are missing.
@@ -66,9 +77,30 @@ enum Route {
 }
 
 impl Cluster {
+    /// Passes all pages to `each`, until it returns false.
+    pub async fn each_page(
+        &self,
+        extent: Extent,
+        mut each: impl AsyncFnMut(Page) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<()> {
+        let (out, mut pages) = mpsc::channel(1);
+        let consume = async {
+            while let Some(page) = pages.recv().await {
+                if !each(page).await? {
+                    break;
+                }
+            }
+            drop(pages);
+            Ok(())
+        };
+        // an error of `each` ends the reading
+        tokio::try_join!(consume, self.read_all(extent, out))?;
+        Ok(())
+    }
+
     /// Sends all entries to `out`, until its receiver is gone.
     pub async fn read_all(&self, extent: Extent, out: mpsc::Sender<Page>) -> anyhow::Result<()> {
-        if !extent.prefix.is_empty() {
+        if extent.sorted || !extent.prefix.is_empty() {
             return self.by_key(&extent, |_| true, usize::MAX, &out).await;
         }
         match self.route().await? {
@@ -343,8 +375,8 @@ mod tests {
             ..Cluster::new(&client, |_| {})
         };
         let extent = Extent {
-            prefix: "app".to_owned(),
             incomplete: true,
+            ..Extent::of("app")
         };
         let (out, mut pages) = mpsc::channel(10);
         cluster.read_all(extent, out).await.expect("read");
