@@ -18,6 +18,8 @@ pub const USAGE: Exit = Exit(2);
 pub const UNREACHABLE: Exit = Exit(3);
 /// A precondition does not hold; nothing was done.
 pub const REFUSED: Exit = Exit(4);
+/// `sync --check` has found a difference.
+pub const DRIFT: Exit = Exit(5);
 /// Ctrl-C, as shells count it.
 pub const INTERRUPTED: Exit = Exit(130);
 

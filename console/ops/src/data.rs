@@ -11,5 +11,6 @@ pub mod lifetime;
 pub mod lock;
 pub mod search;
 pub mod siblings;
+pub mod sync;
 pub mod value;
 pub mod watch;

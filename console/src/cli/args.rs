@@ -20,6 +20,7 @@ mod prefix;
 mod reference;
 mod ring;
 mod setup;
+mod sync;
 mod token;
 mod top;
 mod values;
@@ -51,6 +52,7 @@ pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartA
 pub use prefix::Prefix;
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
+pub use sync::SyncArgs;
 pub use token::{RevokeArgs, TokenArgs, TokenVerb};
 pub use top::{DuArgs, TopArgs};
 pub use values::{OutputArgs, ttl};
@@ -74,6 +76,7 @@ pub use values::{OutputArgs, ttl};
         2  invalid command line\n  \
         3  no endpoint answered, nothing was done\n  \
         4  refused: a precondition does not hold, nothing was done\n  \
+        5  sync --check has found a difference\n  \
         130  interrupted"
 )]
 pub struct Cli {
@@ -345,6 +348,7 @@ pub enum BatchVerb {
     Del(DelArgs),
     History(HistoryArgs),
     Revert(Box<RevertArgs>),
+    Sync(SyncArgs),
     Watch(WatchArgs),
     Lock(LockArgs),
     Backup(BackupArgs),

@@ -43,6 +43,7 @@ mod restore;
 mod revert;
 mod ring;
 mod status;
+mod sync;
 #[cfg(test)]
 mod tests;
 pub mod token;
@@ -157,6 +158,7 @@ fn is_procedure(verb: &BatchVerb) -> bool {
         | V::Revert(_)
         | V::Import(_) => true,
         V::Del(args) => args.prefix.is_some(),
+        V::Sync(args) => args.yes,
         _ => false,
     }
 }
@@ -199,6 +201,10 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
             .or_plans()
             .refuses_split()
             .ends_at_a_signal(false),
+        V::Sync(args) if args.check => reads(sync::run(client, common, args)).interruptible(),
+        V::Sync(args) => changes_if(args.yes, sync::run(client, common, args))
+            .or_plans()
+            .interruptible(),
         V::Watch(args) => reads(watch::run(client, args)).refuses_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),

@@ -21,6 +21,7 @@ use ringmaster_shared::api::health::StatusResponse;
 pub use clock::{Clock, cluster_time};
 pub use connecting::Connected;
 pub use reading::{Extent, Found, Page};
+pub(crate) use restoring::hash;
 pub use restoring::{Saved, Tally};
 
 /// Requests in flight.

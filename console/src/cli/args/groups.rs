@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Inspect the cluster", &["status", "members", "ring", "quorum", "jobs", "events", "logs", "wait"]),
     ("Find problems", &["doctor", "check", "top", "limit", "du", "bundle", "open"]),
-    ("Read and write keys", &["get", "list", "put", "renew", "del", "history", "revert", "watch", "lock"]),
+    ("Read and write keys", &["get", "list", "put", "renew", "del", "history", "revert", "sync", "watch", "lock"]),
     ("Back up and restore", &["backup", "verify", "restore", "export", "import"]),
     ("Restart and drain nodes", &["restart", "drain", "resume", "standby", "start"]),
     ("Change the ring, and recover", &["join", "leave", "remove", "replace", "rebalance", "replicas", "adopt", "repair", "refill", "enable-databases"]),

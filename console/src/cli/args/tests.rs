@@ -114,6 +114,7 @@ fn lines_are_parsed_or_refused() {
         "ringmaster restore /backup/ring --prefix user: --overwrite --yes",
         "ringmaster export user:",
         "ringmaster import - --yes",
+        "ringmaster sync --prefix a/ --from-cluster test --from-prefix b/ --check",
     ] {
         assert!(parse(good).is_ok(), "{good}");
     }
@@ -155,6 +156,11 @@ fn lines_are_parsed_or_refused() {
         "ringmaster cert create --dir certs node-1=db:8081",
         "ringmaster --endpoint nowhere",
         "ringmaster list --siblings --locks",
+        "ringmaster list --values --delimiter /",
+        "ringmaster sync --prefix a/",
+        "ringmaster sync --prefix a/ --from-dir d --from-cluster test",
+        "ringmaster sync --prefix a/ --from-prefix b/ --raw",
+        "ringmaster sync --prefix a/ --from-dir d --check --yes",
         "ringmaster top --limit 0",
         "ringmaster du --limit 1001",
         "ringmaster open",

@@ -1,6 +1,9 @@
 //! `ringmaster restore`: counts the differences between a backup and the cluster, and with `--yes` writes the keys.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use jiff::Timestamp;
 use ringmaster_client::Client;
@@ -8,7 +11,7 @@ use ringmaster_ops::{
     data::{
         archive::{Backup, Choice, Input, is_in_future},
         backup::{
-            restore::{DeadlinesRefused, Plan, Restore},
+            restore::{DeadlinesRefused, Mismatch, MismatchKind, Plan, Restore},
             undo, verify,
         },
         bulk::{Cluster, Connected, Tally},
@@ -42,6 +45,7 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
         compare_all: true,
         delete: args.delete,
         skip_expiring: args.skip_expiring,
+        only_compares: false,
     };
     if let Some(why) = plan.refusal(&choice, &cluster.id) {
         return Err(CliError::refused(why));
@@ -54,8 +58,16 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
     if args.yes {
         apply(client, &restore, undo_dir.as_deref(), output).await?;
     } else if args.list {
-        let each = |difference: &str, key: &str| print_key(difference, key, output);
+        let each = |Mismatch { kind, key, .. }: Mismatch| match kind {
+            MismatchKind::Missing => print_key("missing", key, output),
+            MismatchKind::Differs => print_key("differ", key, output),
+            MismatchKind::New => print_key("new", key, output),
+            MismatchKind::Locked => {}
+        };
         let difference = restore.preview(each).await?;
+        for key in &difference.left_alone.locks {
+            print_key("lock", key, output);
+        }
         difference.ensure_allowed()?;
         fail_if_refused(&difference.left_alone, "would be")?;
     } else {
@@ -128,7 +140,7 @@ pub(super) async fn preview(
     undo_dir: Option<&Path>,
     output: Output,
 ) -> Result<()> {
-    let (plan, difference) = (&restore.plan, restore.preview(|_, _| {}).await?);
+    let (plan, difference) = (&restore.plan, restore.preview(|_| {}).await?);
     let (equal, missing) = (difference.equal, difference.missing);
     let (differ, new) = (difference.differ, difference.new);
     let count = format::count;
@@ -152,7 +164,7 @@ pub(super) async fn preview(
     }
     output.print(&document, lines)?;
     difference.ensure_allowed()?;
-    report_locks(left_alone, "it will leave");
+    report_locks(&left_alone.locks, "it will leave");
     if output == Output::Json {
         return fail_if_refused(left_alone, "would be");
     }
@@ -193,12 +205,8 @@ pub(super) async fn apply(
 ) -> Result<()> {
     let prepared = restore.prepare(undo_dir).await?;
     let undo = prepared.undo.backup.as_ref().map(|undo| &undo.path);
-    // before the first change, as the way back matters most after a failure
     if let Some(undo) = undo {
-        let undo = format::shell_word(&undo.to_string_lossy());
-        let endpoints = format::shell_word(&client.endpoints().join(","));
-        let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
-        report!("to go back: ringmaster restore {undo} --overwrite --yes {flags}");
+        report_undo(client, undo);
     }
     let (plan, tally) = (&restore.plan, restore.apply(&prepared).await?);
     let document = json!({
@@ -229,7 +237,7 @@ pub(super) async fn apply(
         let changed = format::plural(tally.changed as usize, "key");
         report!("left {changed} alone that clients changed in the meantime");
     }
-    report_locks(&tally, "left");
+    report_locks(&tally.locks, "left");
     fail_if_refused(
         &tally,
         if tally.refused.len() == 1 {
@@ -249,24 +257,37 @@ fn skipped(plan: &Plan) -> &'static str {
     }
 }
 
-fn report_locks(tally: &Tally, verb: &str) {
-    if tally.locks.is_empty() {
-        return;
+/// Belongs before the first change, because the command matters most after a failure.
+pub(super) fn report_undo(client: &Client, undo: &Path) {
+    let undo = format::shell_word(&undo.to_string_lossy());
+    let endpoints = format::shell_word(&client.endpoints().join(","));
+    let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
+    report!("to go back: ringmaster restore {undo} --overwrite --yes {flags}");
+}
+
+pub(super) fn report_locks(locks: &BTreeSet<String>, verb: &str) {
+    if !locks.is_empty() {
+        let (count, named) = (format::plural(locks.len(), "lock"), named(locks));
+        report!("{verb} {count} alone, because locks belong to running processes: {named}");
     }
-    let named = tally.locks.iter().take(NAMED);
+}
+
+/// The first of the keys.
+pub(super) fn named(keys: &BTreeSet<String>) -> String {
+    let named = keys.iter().take(NAMED);
     let mut named: Vec<String> = named.map(|key| format::shell_word(key)).collect();
-    named.extend((tally.locks.len() > NAMED).then(|| "more with --output json".to_owned()));
-    report!(
-        "{verb} {} alone, because locks belong to running processes: {}",
-        format::plural(tally.locks.len(), "lock"),
-        named.join(", ")
-    );
+    named.extend((keys.len() > NAMED).then(|| "more with --output json".to_owned()));
+    named.join(", ")
+}
+
+pub(super) fn report_refused(reasons: &[String]) {
+    for why in reasons.iter().take(NAMED) {
+        report!("refused {why}");
+    }
 }
 
 fn fail_if_refused(tally: &Tally, verb: &str) -> Result<()> {
-    for why in tally.refused.iter().take(NAMED) {
-        report!("refused {why}");
-    }
+    report_refused(&tally.refused);
     if tally.refused.is_empty() {
         return Ok(());
     }

@@ -274,14 +274,18 @@ impl Pairs<'_> {
     }
 }
 
+/// Whether it has control characters that no text has. Binary data may be valid UTF-8.
+pub fn is_binary(bytes: &[u8]) -> bool {
+    (bytes.iter()).any(|byte| *byte < b' ' && !b"\t\n\r".contains(byte))
+}
+
 /// JSON if it is valid, else text, else raw bytes.
-fn content(bytes: Vec<u8>) -> Content {
+pub fn content(bytes: Vec<u8>) -> Content {
     let text = match String::from_utf8(bytes) {
         Ok(text) => text,
         Err(other) => return Content::Raw(other.into_bytes()),
     };
-    // binary data may be valid UTF-8
-    if text.contains(|c: char| c < ' ' && !"\t\n\r".contains(c)) {
+    if is_binary(text.as_bytes()) {
         return Content::Raw(text.into_bytes());
     }
     if let Ok(Some(json)) = JsonText::parse(text.trim_ascii()) {

@@ -1,4 +1,4 @@
-//! What `import` and `restore` read: a backup, or a file of one of the known formats.
+//! What `import`, `restore` and `sync` read: a backup, or a copy of entries from elsewhere.
 
 use std::{
     collections::HashSet,
@@ -125,13 +125,35 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
 pub(super) fn collect(
     read: impl FnOnce(&mut dyn FnMut(Entry) -> anyhow::Result<()>) -> anyhow::Result<Skipped>,
 ) -> anyhow::Result<(Input, Skipped)> {
-    let file = tempfile::tempfile()
-        .context("cannot create a file in the directory for temporary files (TMPDIR)")?;
-    let mut out = GzEncoder::new(file, Compression::fast());
-    let (mut keys, mut has_deadlines, mut has_collections) = (0, false, false);
-    let mut known = HashSet::new();
-    let mut add = |entry: Entry| {
-        let is_new = Key::new(&entry.key).map_or(true, |key| known.insert(key.hash()));
+    let mut copier = Copier::new()?;
+    let skipped = read(&mut |entry| copier.add(&entry))?;
+    Ok((copier.finish()?, skipped))
+}
+
+/// Checks entries, and writes them to an [`Input::Copy`].
+pub struct Copier {
+    out: GzEncoder<File>,
+    known: HashSet<u64>,
+    keys: u64,
+    has_deadlines: bool,
+    has_collections: bool,
+}
+
+impl Copier {
+    pub fn new() -> anyhow::Result<Self> {
+        let file = tempfile::tempfile()
+            .context("cannot create a file in the directory for temporary files (TMPDIR)")?;
+        Ok(Self {
+            out: GzEncoder::new(file, Compression::fast()),
+            known: HashSet::new(),
+            keys: 0,
+            has_deadlines: false,
+            has_collections: false,
+        })
+    }
+
+    pub fn add(&mut self, entry: &Entry) -> anyhow::Result<()> {
+        let is_new = Key::new(&entry.key).map_or(true, |key| self.known.insert(key.hash()));
         ensure!(is_new, "{:?} occurs twice", entry.key);
         let mut deadlines = entry.values.iter().filter_map(|value| value.expires_at);
         if let Some(unset) =
@@ -143,21 +165,21 @@ pub(super) fn collect(
                 entry.key
             );
         }
-        keys += 1;
-        has_deadlines |= entry.has_deadline();
-        has_collections |= entry.has_collection();
-        let written = writeln!(out, "{}", entry.to_line()?);
+        self.keys += 1;
+        self.has_deadlines |= entry.has_deadline();
+        self.has_collections |= entry.has_collection();
+        let written = self.out.write_all((entry.to_line()? + "\n").as_bytes());
         written.context("cannot write to the directory for temporary files (TMPDIR)")
-    };
-    let skipped = read(&mut add)?;
-    let file = out.finish()?;
-    let input = Input::Copy {
-        file,
-        keys,
-        has_deadlines,
-        has_collections,
-    };
-    Ok((input, skipped))
+    }
+
+    pub fn finish(self) -> anyhow::Result<Input> {
+        Ok(Input::Copy {
+            file: self.out.finish()?,
+            keys: self.keys,
+            has_deadlines: self.has_deadlines,
+            has_collections: self.has_collections,
+        })
+    }
 }
 
 /// Refuses what is not JSON in UTF-8, with the way to a file that is.

@@ -63,6 +63,11 @@ pub fn is_partial(name: &str) -> bool {
     name.strip_suffix(PARTIAL).and_then(Kind::parse).is_some()
 }
 
+/// Whether an undo backup, finished or not, has such a name.
+pub fn is_undo_name(name: &str) -> bool {
+    is_partial(name) || matches!(Kind::parse(name), Some((Kind::Undo, _)))
+}
+
 /// Whether `dir` has room for a backup of any kind that is named after `time`.
 pub fn is_free(dir: &Path, time: Timestamp) -> bool {
     let names = Kind::iter().map(|kind| kind.name(time));

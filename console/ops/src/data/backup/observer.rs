@@ -13,7 +13,7 @@ pub type Meter = Box<dyn FnMut(u64, Option<f64>)>;
 
 impl Observer {
     /// Begins a step of `total` keys.
-    pub(super) fn counting(self, what: &'static str, total: u64) -> impl FnMut(u64) {
+    pub(crate) fn counting(self, what: &'static str, total: u64) -> impl FnMut(u64) {
         let mut meter = (self.begin)(what);
         move |keys| meter(keys, Some(keys as f64 / total.max(1) as f64))
     }

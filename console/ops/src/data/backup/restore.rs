@@ -20,7 +20,10 @@ use ringmaster_shared::{
 };
 use tokio::task::spawn_blocking;
 
-pub use self::{compare::Difference, deadlines::DeadlinesRefused};
+pub use self::{
+    compare::{Difference, Mismatch, MismatchKind, Obstacle},
+    deadlines::DeadlinesRefused,
+};
 use super::{
     observer::Observer,
     save::verify,
@@ -44,6 +47,8 @@ pub struct Plan {
     pub delete: bool,
     /// Treat every value with a deadline as due.
     pub skip_expiring: bool,
+    /// No run follows, so the preview does not check whether the token and the disks allow one.
+    pub only_compares: bool,
 }
 
 impl Plan {
@@ -153,11 +158,11 @@ impl Restore {
         self.plan.delete || (self.plan.overwrite && self.undone.is_some())
     }
 
-    /// Changes nothing. `each` gets "missing", "differ", "new" or "lock", and the key.
-    pub async fn preview(&self, each: impl Fn(&str, &str)) -> anyhow::Result<Difference> {
-        let mut difference = self.compare(&each, None).await?;
+    /// Changes nothing.
+    pub async fn preview(&self, mut each: impl FnMut(Mismatch)) -> anyhow::Result<Difference> {
+        let mut difference = self.compare(&mut each, None).await?;
         let writes = difference.missing > 0 || (self.plan.overwrite && difference.differ > 0);
-        if writes && difference.obstacle.is_none() {
+        if writes && difference.obstacle.is_none() && !self.plan.only_compares {
             difference.obstacle = self.cluster.lost_write_quorum().await;
         }
         Ok(difference)
@@ -168,11 +173,9 @@ impl Restore {
         let Some(dir) = undo_dir else {
             return Ok(Prepared::default());
         };
-        let mut recorder = Recorder::new(dir, self.id.clone());
-        let difference = self.compare(&|_, _| {}, Some(&mut recorder)).await?;
-        difference.ensure_allowed()?;
+        let (undo, difference) = self.record(dir, |_| {}).await?;
         Ok(Prepared {
-            undo: recorder.finish()?,
+            undo,
             // the writes find the refused and the due keys again
             left_alone: Tally {
                 expired: 0,
@@ -180,6 +183,18 @@ impl Restore {
                 ..difference.left_alone
             },
         })
+    }
+
+    /// Compares, and writes the undo backup into `dir`.
+    pub(crate) async fn record(
+        &self,
+        dir: &Path,
+        mut each: impl FnMut(Mismatch),
+    ) -> anyhow::Result<(Undo, Difference)> {
+        let mut recorder = Recorder::new(dir, self.id.clone());
+        let difference = self.compare(&mut each, Some(&mut recorder)).await?;
+        difference.ensure_allowed()?;
+        Ok((recorder.finish()?, difference))
     }
 
     pub async fn apply(&self, prepared: &Prepared) -> anyhow::Result<Tally> {
@@ -198,14 +213,25 @@ impl Restore {
 
     /// Writes what is absent, and replaces what is saved.
     async fn write(&self, saved: &Saved) -> anyhow::Result<Tally> {
-        let mut progress = self.observer.counting("restored", self.input.keys());
+        let progress = self.observer.counting("restored", self.input.keys());
+        self.write_some(saved, |_| true, progress).await
+    }
+
+    /// Like [`Self::write`], for the keys that `is_chosen` accepts.
+    pub(crate) async fn write_some(
+        &self,
+        saved: &Saved,
+        is_chosen: impl Fn(&str) -> bool,
+        mut progress: impl FnMut(u64),
+    ) -> anyhow::Result<Tally> {
         let (mut tally, mut done) = (Tally::default(), 0);
-        let writes =
-            batches(self.input.entries()?, &self.plan.prefix).map_ok(|entries| async move {
-                let count = entries.len() as u64;
-                let written = self.cluster.restore(&self.id, entries, saved, self.clock);
-                anyhow::Ok((count, written.await?))
-            });
+        let entries = self.input.entries()?;
+        let entries = entries.filter(|read| read.as_ref().map_or(true, |e| is_chosen(&e.key)));
+        let writes = batches(entries, &self.plan.prefix).map_ok(|entries| async move {
+            let count = entries.len() as u64;
+            let written = self.cluster.restore(&self.id, entries, saved, self.clock);
+            anyhow::Ok((count, written.await?))
+        });
         let mut writes = pin!(writes.try_buffered(AT_ONCE));
         while let Some((count, written)) = writes.try_next().await? {
             done += count;
@@ -216,7 +242,7 @@ impl Restore {
     }
 
     /// Deletes the saved keys that the input does not have.
-    async fn delete(&self, undo: &Backup, saved: &Saved) -> anyhow::Result<Tally> {
+    pub(crate) async fn delete(&self, undo: &Backup, saved: &Saved) -> anyhow::Result<Tally> {
         let hash = |entry: &Entry| Key::new(&entry.key).map_or(0, |key| key.hash());
         let known = self
             .input

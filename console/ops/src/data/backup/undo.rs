@@ -34,6 +34,13 @@ pub fn directory(named: Option<&Path>, usual: &Path) -> anyhow::Result<PathBuf> 
     found.context(NO_ROOM)
 }
 
+/// Like [`directory`], for a command that has no usual one.
+pub fn named_or_state_directory(named: Option<&Path>) -> anyhow::Result<PathBuf> {
+    let dir = named.map(Path::to_owned).or_else(state_directory);
+    let dir = dir.context("neither HOME nor XDG_STATE_HOME is set");
+    dir.and_then(|dir| writable(&dir)).context(NO_ROOM)
+}
+
 /// The absolute path, if this process can create `dir` or write to it.
 fn writable(dir: &Path) -> anyhow::Result<PathBuf> {
     let dir = path::absolute(dir)?;
@@ -95,7 +102,7 @@ pub(super) struct Recorder<'a> {
 pub struct Undo {
     /// `None` if the restore changes nothing, or only adds keys.
     pub backup: Option<Backup>,
-    pub(super) saved: Saved,
+    pub(crate) saved: Saved,
 }
 
 impl<'a> Recorder<'a> {

@@ -8,11 +8,12 @@ use ringmaster_shared::{
     api::{data::BATCH_MAX, expiry::TTL_MAX},
     key::Key,
 };
+use thiserror::Error;
 
 use super::{Restore, batches};
 use crate::{
     data::{
-        archive::{self, Backup, Entry},
+        archive::{self, Backup, Entry, Value},
         backup::{
             is_lock,
             undo::{self, Recorder},
@@ -43,15 +44,42 @@ impl Difference {
     /// Fails if the token or the disks would not allow the run.
     pub fn ensure_allowed(&self) -> anyhow::Result<()> {
         match &self.obstacle {
-            Some(why) => bail!("{why}"),
+            Some(why) => bail!(Obstacle(why.clone())),
             None => Ok(()),
         }
     }
 }
 
+/// The token or the disks do not allow the run. Nothing was written.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct Obstacle(String);
+
+/// A key that is not the same in the input and in the cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct Mismatch<'a> {
+    pub kind: MismatchKind,
+    pub key: &'a str,
+    /// Its values in the cluster.
+    pub found: &'a [Value],
+    /// Its values in the input.
+    pub wanted: &'a [Value],
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MismatchKind {
+    /// Only the input has it.
+    Missing,
+    Differs,
+    /// Only the cluster has it.
+    New,
+    /// The input has a value, and the cluster a lock.
+    Locked,
+}
+
 struct Comparison<'a, 'dir> {
     restore: &'a Restore,
-    each: &'a dyn Fn(&str, &str),
+    each: &'a mut dyn FnMut(Mismatch),
     recorder: Option<&'a mut Recorder<'dir>>,
     difference: Difference,
     /// Keys that the run writes or deletes, and whose permission is not checked yet.
@@ -61,7 +89,7 @@ struct Comparison<'a, 'dir> {
 impl Restore {
     pub(super) async fn compare(
         &self,
-        each: &dyn Fn(&str, &str),
+        each: &mut dyn FnMut(Mismatch),
         recorder: Option<&mut Recorder<'_>>,
     ) -> anyhow::Result<Difference> {
         let needs_new = self.plan.compare_all && (self.deletes() || recorder.is_none());
@@ -79,9 +107,6 @@ impl Restore {
                 Some(undone) => comparison.added_keys(undone).await?,
                 None => comparison.unknown_keys(&known).await?,
             }
-        }
-        for key in &comparison.difference.left_alone.locks {
-            each("lock", key);
         }
         Ok(comparison.difference)
     }
@@ -149,7 +174,10 @@ impl Comparison<'_, '_> {
     /// A token may write some prefixes and only read others, so every key counts.
     async fn check_permission(&mut self) {
         let keys = std::mem::take(&mut self.changed);
-        if self.difference.obstacle.is_none() {
+        if self.difference.obstacle.is_none()
+            && !keys.is_empty()
+            && !self.restore.plan.only_compares
+        {
             self.difference.obstacle = self.restore.cluster.denied_write(&keys).await;
         }
     }
@@ -157,6 +185,15 @@ impl Comparison<'_, '_> {
     fn entry(&mut self, entry: Entry, found: Found) -> anyhow::Result<()> {
         let (difference, overwrites) = (&mut self.difference, self.restore.plan.overwrite);
         let now = self.restore.clock.now();
+        let mut report = |kind, found: &[Value]| {
+            let (key, wanted) = (&entry.key, &entry.values);
+            (self.each)(Mismatch {
+                kind,
+                key,
+                found,
+                wanted,
+            });
+        };
         let old = match found {
             Found::Unreadable(why) => bail!("cannot read {:?}: {why}", entry.key),
             Found::Values(values, _) if entry.is_same(&values, now) => {
@@ -164,12 +201,13 @@ impl Comparison<'_, '_> {
                 return Ok(());
             }
             Found::Values(values, _) if is_lock(&entry.key, &values) => {
+                report(MismatchKind::Locked, &values);
                 difference.left_alone.locks.insert(entry.key);
                 return Ok(());
             }
             Found::Values(values, context) => {
                 difference.differ += 1;
-                (self.each)("differ", &entry.key);
+                report(MismatchKind::Differs, &values);
                 if !overwrites {
                     return Ok(());
                 }
@@ -177,7 +215,7 @@ impl Comparison<'_, '_> {
             }
             Found::Nothing(_) => {
                 difference.missing += 1;
-                (self.each)("missing", &entry.key);
+                report(MismatchKind::Missing, &[]);
                 None
             }
         };
@@ -233,24 +271,29 @@ impl Comparison<'_, '_> {
 
     fn new_key(&mut self, key: String, found: Found) -> anyhow::Result<()> {
         let (difference, deletes) = (&mut self.difference, self.restore.deletes());
-        match found {
+        let (values, context) = match found {
             Found::Nothing(_) => return Ok(()),
             Found::Unreadable(why) if deletes => bail!("cannot read {key:?}: {why}"),
+            Found::Unreadable(_) => Default::default(),
             Found::Values(values, _) if is_lock(&key, &values) => {
                 difference.left_alone.locks.extend(deletes.then_some(key));
                 return Ok(());
             }
-            Found::Values(values, context) if deletes => {
-                self.changed.push(key.clone());
-                if let Some(recorder) = &mut self.recorder {
-                    let key = key.clone();
-                    recorder.save(&Entry { key, values }, &context)?;
-                }
-            }
-            Found::Values(..) | Found::Unreadable(_) => {}
-        }
+            Found::Values(values, context) => (values, context),
+        };
         *difference.new.get_or_insert(0) += 1;
-        (self.each)("new", &key);
+        (self.each)(Mismatch {
+            kind: MismatchKind::New,
+            key: &key,
+            found: &values,
+            wanted: &[],
+        });
+        if deletes {
+            self.changed.push(key.clone());
+            if let Some(recorder) = &mut self.recorder {
+                recorder.save(&Entry { key, values }, &context)?;
+            }
+        }
         Ok(())
     }
 }

@@ -1,0 +1,151 @@
+//! The files of a directory as the names of keys and their values.
+//!
+//! Only hidden names and undo backups are skipped. Any other file that gives no value is an error, because a sync would
+//! take its absence for a delete.
+
+use std::{
+    fs::{self, File},
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, bail, ensure};
+use ringmaster_client::admin::Content;
+use unicode_normalization::UnicodeNormalization;
+
+use super::{Refused, file_value};
+use crate::data::archive::is_undo_name;
+
+/// Indented JSON may be several times as large as its value.
+const FILE_MIB_MAX: u64 = 16;
+
+/// Gets the part of a key after the prefix, its value, and the path of its file for messages.
+type Each<'a> = dyn FnMut(&str, Content, &str) -> anyhow::Result<()> + 'a;
+
+/// Passes the files below `dir` to `each`, in the byte order of their keys.
+pub(super) fn read(dir: &Path, raw: bool, each: &mut Each) -> anyhow::Result<()> {
+    let root = at(dir, dir.canonicalize())?;
+    let mut walk = Walk {
+        root,
+        raw,
+        each,
+        ancestors: Vec::new(),
+    };
+    walk.directory(dir, "")
+}
+
+/// Turns an error into a refusal that names the file.
+fn at<T>(path: &Path, result: Result<T, impl Into<anyhow::Error>>) -> Result<T, Refused> {
+    result.map_err(|why| Refused(format!("{path:?}: {:#}", why.into())))
+}
+
+struct Walk<'a, 'b> {
+    /// Without symlinks, like `ancestors`.
+    root: PathBuf,
+    raw: bool,
+    each: &'a mut Each<'b>,
+    /// The directories that are being read.
+    ancestors: Vec<PathBuf>,
+}
+
+/// An entry of a directory.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Child {
+    /// What it adds to the key. That of a directory ends with `/`.
+    part: Box<str>,
+    name: Box<str>,
+}
+
+impl Walk<'_, '_> {
+    fn directory(&mut self, dir: &Path, folder: &str) -> anyhow::Result<()> {
+        let real = at(dir, dir.canonicalize())?;
+        ensure!(
+            !self.ancestors.contains(&real),
+            Refused(format!("{dir:?}: the symlink forms a loop"))
+        );
+        self.ancestors.push(real);
+        for Child { part, name } in self.children(dir)? {
+            let (path, key) = (dir.join(&*name), format!("{folder}{part}"));
+            if part.ends_with('/') {
+                self.directory(&path, &key)?;
+            } else {
+                let value = at(&path, self.value(&path, &name))?;
+                (self.each)(&key, value, &format!("{path:?}"))?;
+            }
+        }
+        self.ancestors.pop();
+        Ok(())
+    }
+
+    fn children(&self, dir: &Path) -> Result<Vec<Child>, Refused> {
+        let mut children = Vec::new();
+        for entry in at(dir, fs::read_dir(dir))? {
+            let path = at(dir, entry)?.path();
+            children.extend(at(&path, self.child(&path))?);
+        }
+        children.sort_unstable();
+        if let Some([one, other]) = children.windows(2).find(|two| two[0].part == two[1].part) {
+            let (one, other) = (dir.join(&*one.name), dir.join(&*other.name));
+            return Err(Refused(format!(
+                "{one:?} and {other:?} give the same key; remove or rename one"
+            )));
+        }
+        Ok(children)
+    }
+
+    fn child(&self, path: &Path) -> anyhow::Result<Option<Child>> {
+        let name = path.file_name().unwrap_or_default();
+        if is_skipped(&name.to_string_lossy()) {
+            return Ok(None);
+        }
+        let name = name.to_str().context("its name is not UTF-8; rename it")?;
+        let mut found = path.symlink_metadata()?;
+        if found.is_symlink() {
+            self.check_symlink(path)?;
+            found = path.metadata()?;
+        }
+        let part = match (found.is_dir(), self.raw) {
+            (true, _) => format!("{name}/"),
+            _ if !found.is_file() => bail!("it is neither a regular file nor a directory"),
+            (false, true) => name.to_owned(),
+            (false, false) => file_value::stem(name).to_owned(),
+        };
+        // macOS may store an accent as a character of its own, but a keyboard gives the composed form
+        let part = if self.raw { part } else { part.nfc().collect() };
+        let (part, name) = (part.into(), name.into());
+        Ok(Some(Child { part, name }))
+    }
+
+    /// A symlink in a repository must not publish other files of the machine, such as the credentials in `.git/config`.
+    fn check_symlink(&self, path: &Path) -> anyhow::Result<()> {
+        let target = path.canonicalize().context("cannot follow the symlink")?;
+        let Ok(inside) = target.strip_prefix(&self.root) else {
+            bail!("the symlink leaves the directory, to {target:?}");
+        };
+        // Kubernetes keeps the files of a ConfigMap in a directory named `..TIME`
+        let mut names = inside.iter().map(|name| name.to_string_lossy());
+        ensure!(
+            names.all(|name| !is_skipped(&name) || name.starts_with("..")),
+            "the symlink leads to {target:?}, which is hidden or an undo backup"
+        );
+        Ok(())
+    }
+
+    fn value(&self, path: &Path, name: &str) -> anyhow::Result<Content> {
+        let (mut bytes, max) = (Vec::new(), FILE_MIB_MAX << 20);
+        File::open(path)?.take(max + 1).read_to_end(&mut bytes)?;
+        ensure!(
+            bytes.len() as u64 <= max,
+            "it is larger than {FILE_MIB_MAX} MiB, and no node stores such a value"
+        );
+        if self.raw {
+            return Ok(Content::Raw(bytes));
+        }
+        file_value::of(name, bytes)
+    }
+}
+
+/// `import` writes its undo backup into the working directory.
+fn is_skipped(name: &str) -> bool {
+    name.starts_with('.') || is_undo_name(name)
+}

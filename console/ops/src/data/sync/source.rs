@@ -1,0 +1,137 @@
+//! Reads the whole source of a sync into a temporary file, under the keys of the destination.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use anyhow::{Context, ensure};
+use ringmaster_client::Client;
+use ringmaster_shared::key::Key;
+use tokio::task::{block_in_place, spawn_blocking};
+
+use super::{Folder, Refused, files};
+use crate::data::{
+    archive::{Copier, Entry, Input, Value},
+    backup::{Observer, is_lock},
+    bulk::{Cluster, Connected, Extent, Page, value_limit},
+};
+
+#[derive(Debug, Clone)]
+pub enum Source {
+    Files {
+        dir: PathBuf,
+        /// Names and bytes stay exactly as they are.
+        raw: bool,
+    },
+    Keys {
+        /// Of the destination's cluster, or of another one.
+        client: Box<Client>,
+        folder: Folder,
+    },
+}
+
+/// Takes the values that the destination can store.
+struct Intake {
+    copier: Copier,
+    prefix: String,
+    value_bytes_max: usize,
+}
+
+impl Intake {
+    /// `name` follows the prefix, and `origin` names the source of the values in an error.
+    fn add(&mut self, name: &str, values: Vec<Value>, origin: &str) -> anyhow::Result<()> {
+        let key = format!("{}{name}", self.prefix);
+        let refused = |why: String| Refused(format!("{origin}: {why}"));
+        Key::new(&key).map_err(|why| refused(why.to_string()))?;
+        let sizes = values.iter().map(|value| value.content.stored_bytes());
+        let (bytes, max) = (sizes.max().unwrap_or(0), self.value_bytes_max);
+        ensure!(
+            bytes <= max,
+            refused(format!(
+                "the value has {bytes} bytes, and limits.value_bytes allows {max}"
+            ))
+        );
+        ensure!(
+            !is_lock(&key, &values),
+            refused(format!("{key:?} would be a lock that no process holds"))
+        );
+        self.copier.add(&Entry { key, values })
+    }
+}
+
+impl Source {
+    /// Also returns the locks of the source, which are left out.
+    pub(super) async fn read(
+        self,
+        destination: &Connected,
+        to: &Folder,
+        observer: Observer,
+    ) -> anyhow::Result<(Input, BTreeSet<String>)> {
+        let mut intake = Intake {
+            copier: Copier::new()?,
+            prefix: to.0.clone(),
+            value_bytes_max: value_limit(&destination.status).unwrap_or(usize::MAX),
+        };
+        let mut locks = BTreeSet::new();
+        let if_empty = match self {
+            Self::Files { dir, raw } => {
+                let if_empty = format!("{dir:?} has no files, apart from hidden ones");
+                let read = move || {
+                    files::read(&dir, raw, &mut |name, content, origin| {
+                        intake.add(name, vec![content.into()], origin)
+                    })
+                    .map(|()| intake)
+                };
+                intake = spawn_blocking(read).await??;
+                if_empty
+            }
+            Self::Keys { client, folder } => {
+                let (from, to) = (folder.0, &to.0);
+                let source = Cluster::connect(&client, observer.notice).await;
+                let source = source.context("cannot read the source")?;
+                let overlaps = from.starts_with(to) || to.starts_with(&from);
+                ensure!(
+                    !overlaps || source.id != destination.id,
+                    Refused(format!(
+                        "the source {from:?} and the destination {to:?} overlap in the same cluster"
+                    ))
+                );
+                locks = copy_keys(&source.cluster, &from, &mut intake, observer).await?;
+                format!("the source has no keys that begin with {from:?}, apart from locks")
+            }
+        };
+        let input = intake.copier.finish()?;
+        ensure!(
+            input.keys() > 0,
+            Refused(format!(
+                "{if_empty}; to delete all keys of a prefix, use `ringmaster del --prefix`"
+            ))
+        );
+        Ok((input, locks))
+    }
+}
+
+/// Returns the locks.
+async fn copy_keys(
+    cluster: &Cluster,
+    prefix: &str,
+    intake: &mut Intake,
+    observer: Observer,
+) -> anyhow::Result<BTreeSet<String>> {
+    let (mut meter, mut keys, mut locks) = ((observer.begin)("read"), 0, BTreeSet::new());
+    let each = async |page: Page| {
+        keys += page.entries.len() as u64;
+        meter(keys, None);
+        block_in_place(|| {
+            for Entry { key, values } in page.entries {
+                if is_lock(&key, &values) {
+                    locks.insert(key);
+                } else if let Some(name) = key.strip_prefix(prefix) {
+                    intake.add(name, values, &format!("{key:?}"))?;
+                }
+            }
+            Ok(true)
+        })
+    };
+    let read = cluster.each_page(Extent::of(prefix), each).await;
+    read.context("cannot read the source, so nothing was changed")?;
+    Ok(locks)
+}

@@ -1,0 +1,66 @@
+//! `sync`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{ArgGroup, Args};
+
+use super::{paths, prefix::Prefix, values::OutputArgs};
+use crate::config::clusters::{self, NamedCluster};
+
+/// Make the keys with a prefix equal to the files of a directory, or to another prefix.
+///
+/// It shows the plan, and changes keys only with --yes. An empty, unreadable or invalid source changes nothing.
+/// Locks are left alone, and an undo backup is written first. After an interruption, run it again.
+///
+/// The key of a file is the prefix and its relative path, without a final .json. Names that begin with a dot are
+/// skipped. A *.json file must be valid, and a *.bin file is stored as bytes. Any other file becomes JSON if it is
+/// valid JSON, else text, else bytes.
+#[derive(Debug, Clone, Args)]
+#[command(group(
+    ArgGroup::new("source").required(true).multiple(true).args(["from_dir", "from_prefix", "from_cluster"])
+))]
+pub struct SyncArgs {
+    /// The keys to change; it must end with / or :
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::any)]
+    pub prefix: Prefix,
+    /// Take the values from the files below this directory
+    #[arg(long, value_name = "DIR", value_parser = paths::source(), conflicts_with_all = ["from_prefix", "from_cluster"])]
+    pub from_dir: Option<PathBuf>,
+    /// Take the values from the keys with this prefix [default with --from-cluster: the same as --prefix]
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::any)]
+    pub from_prefix: Option<Prefix>,
+    /// Read those keys from this cluster of the config file, with its own CA and token
+    #[arg(long, value_name = "NAME")]
+    from_cluster: Option<String>,
+    /// Keep the names of the files exactly, and store their contents as raw bytes
+    #[arg(long, conflicts_with_all = ["from_prefix", "from_cluster"])]
+    pub raw: bool,
+    /// Also delete the keys that the source does not have
+    #[arg(long)]
+    pub delete: bool,
+    /// Also print how the values change; they may be secrets
+    #[arg(long)]
+    pub diff: bool,
+    /// Only compare, and exit 5 if there is a difference; the token needs only to read
+    #[arg(long, conflicts_with = "yes")]
+    pub check: bool,
+    /// Where to put the undo backup, undo-TIME [default: ~/.local/state/ringmaster]
+    #[arg(long, value_name = "DIR", value_parser = paths::destination())]
+    pub undo_dir: Option<PathBuf>,
+    /// Do it; without this only the plan is shown
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+impl SyncArgs {
+    /// As the config file describes it. The shared options are for the destination, and must not reach it.
+    pub fn source_cluster(&self, config: Option<&Path>) -> Result<Option<NamedCluster>, String> {
+        let Some(name) = &self.from_cluster else {
+            return Ok(None);
+        };
+        let config = clusters::load(config).map_err(|why| format!("{why:#}"))?;
+        clusters::find(&config.clusters, name).cloned().map(Some)
+    }
+}
