@@ -5,7 +5,7 @@ pub mod clusters;
 pub mod color;
 pub mod endpoint;
 
-use std::{env, ffi::OsString};
+use std::{env, ffi::OsString, path::PathBuf};
 
 use clap::CommandFactory;
 use ringmaster_client::admin::Access;
@@ -44,6 +44,8 @@ pub struct Settings {
     /// Shown then if there is no warning.
     pub suggested_command: Option<String>,
     pub clusters: Clusters,
+    /// `--config`, in which a subcommand looks up further clusters.
+    pub config: Option<PathBuf>,
     /// The name and colour of the cluster, if it was chosen by its name.
     pub name: Option<(String, NameColor)>,
     /// The dashboard opens on Top, narrowed to this prefix.
@@ -82,6 +84,7 @@ impl Settings {
             theme,
             warnings,
             clusters,
+            config: common.config.clone(),
             name: None,
             suggested_command: None,
             top: None,

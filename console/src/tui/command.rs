@@ -127,7 +127,7 @@ pub fn parse(line: &str) -> Result<Command, String> {
     };
     Ok(match spec.names[0] {
         verb @ ("get" | "put" | "del" | "drain" | "resume" | "standby" | "backup" | "restore"
-        | "revert") => shell::parse(verb, &needed(rest)?)?,
+        | "revert" | "sync") => shell::parse(verb, &needed(rest)?)?,
         "history" if rest.is_empty() => Command::WholeHistory,
         "locate" => Command::Locate(key(&needed(rest)?)?),
         "node" => Command::Node(NodeId::new(&needed(rest)?).map_err(|e| e.to_string())?),
@@ -355,6 +355,10 @@ mod tests {
             ("del --prefix a", "--prefix works only in a shell"),
             ("history k --purge", "--purge works only in a shell"),
             ("restore dir --yes", "--yes works only in a shell"),
+            (
+                "sync --prefix a/ --from-dir d --yes",
+                "--yes works only in a shell",
+            ),
             ("bundle -", "only a shell"),
             ("del a b", "one key"),
             ("put k 1e400", "the value cannot be stored"),

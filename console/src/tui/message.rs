@@ -163,6 +163,8 @@ pub struct Subcommand {
     pub applies_after: Option<String>,
     /// It changes a node and has no plan, so the operator confirms it before it runs.
     pub asks_first: bool,
+    /// Its token does not need the permission `operate`.
+    pub only_writes_keys: bool,
     /// It gets a file of the dashboard with this flag, to save its plan there or to apply it.
     pub plan_flag: Option<&'static str>,
 }

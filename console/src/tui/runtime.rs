@@ -319,8 +319,9 @@ impl Loop {
                 self.interrupt = Some(interrupt);
                 let plan = wanted.plan_flag.and_then(|flag| self.plan_for(flag));
                 let (link, sender) = (self.app.ctx.link.clone(), self.requests.sender.clone());
+                let config = self.settings.config.clone();
                 self.requests
-                    .spawn(|_| subcommand::run(wanted, link, plan, sender, interrupts));
+                    .spawn(|_| subcommand::run(wanted, link, config, plan, sender, interrupts));
             }
             Effect::Interrupt => self.interrupt.iter().for_each(|to| _ = to.try_send(())),
             Effect::Procedure(command) => self.command(command),

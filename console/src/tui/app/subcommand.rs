@@ -14,11 +14,7 @@ pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), Str
     // its output would cover the progress of a restart
     ctx.check_idle()?;
     ctx.link.target()?;
-    if subcommand.plan_flag.is_some() {
-        ctx.may_write()?;
-    } else if subcommand.applies_after.is_some() || subcommand.asks_first {
-        ctx.may_operate()?;
-    }
+    may_run(ctx, &subcommand)?;
     if subcommand.asks_first {
         let (line, at) = (
             subcommand.arguments.join(" "),
@@ -41,8 +37,18 @@ pub(super) fn begin(ctx: &mut Context, subcommand: Subcommand) -> Result<(), Str
     Ok(())
 }
 
+fn may_run(ctx: &Context, subcommand: &Subcommand) -> Result<(), String> {
+    if subcommand.plan_flag.is_some() || subcommand.only_writes_keys {
+        ctx.may_write()
+    } else if subcommand.applies_after.is_some() || subcommand.asks_first {
+        ctx.may_operate()
+    } else {
+        Ok(())
+    }
+}
+
 pub(super) fn apply(ctx: &mut Context, mut planned: Subcommand) -> Result<(), String> {
-    ctx.may_operate()?;
+    may_run(ctx, &planned)?;
     planned.asks_first = false;
     planned
         .arguments

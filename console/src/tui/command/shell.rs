@@ -21,7 +21,7 @@ use crate::{
 /// The flags that [`of_verb`] applies.
 const FLAGS: &str = "abort clean finish hold outdated reason rolling seed ttl";
 /// These run as they do in a shell, with all their flags.
-const SUBCOMMANDS: [&str; 4] = ["backup", "bundle", "restore", "revert"];
+const SUBCOMMANDS: [&str; 5] = ["backup", "bundle", "restore", "revert", "sync"];
 
 pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
     let mut words = if verb == "put" {
@@ -49,11 +49,13 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
         read(&arguments, |flag| !["yes", "plan", "apply"].contains(&flag))?;
         return Ok(Command::Subcommand(Subcommand::revert(arguments)));
     }
-    let asks =
-        matches!(read(&arguments, |flag| flag != "yes")?, BatchVerb::Restore(args) if !args.list);
+    let parsed = read(&arguments, |flag| !["yes", "check"].contains(&flag))?;
+    let only_writes_keys = matches!(parsed, BatchVerb::Sync(_));
+    let asks = only_writes_keys || matches!(parsed, BatchVerb::Restore(args) if !args.list);
     Ok(Command::Subcommand(Subcommand {
         arguments,
         applies_after: asks.then(|| verb.to_owned()),
+        only_writes_keys,
         ..Subcommand::default()
     }))
 }

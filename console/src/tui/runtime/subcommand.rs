@@ -42,6 +42,7 @@ impl Drop for Running {
 pub async fn run(
     subcommand: Subcommand,
     link: LinkView,
+    config: Option<PathBuf>,
     plan: Option<PathBuf>,
     sender: mpsc::Sender<Msg>,
     mut interrupts: mpsc::Receiver<()>,
@@ -49,7 +50,7 @@ pub async fn run(
     let ended = async {
         // one pipe for both streams keeps their lines in order
         let (output, input) = io::pipe()?;
-        let mut child = Running(start(&subcommand, &link, plan, input)?);
+        let mut child = Running(start(&subcommand, &link, config, plan, input)?);
         let mut printed = std::pin::pin!(forward(Receiver::from_owned_fd(output.into())?, &sender));
         loop {
             tokio::select! {
@@ -76,6 +77,7 @@ async fn forward(from: Receiver, to: &mpsc::Sender<Msg>) {
 fn start(
     subcommand: &Subcommand,
     link: &LinkView,
+    config: Option<PathBuf>,
     plan: Option<PathBuf>,
     pipe: PipeWriter,
 ) -> anyhow::Result<Child> {
@@ -100,6 +102,7 @@ fn start(
         .arg(format!("--endpoint={scheme}{endpoints}"))
         .args(arguments)
         .env_remove("RINGMASTER_CLUSTER")
+        .envs(config.map(|file| ("RINGMASTER_CONFIG", file)))
         .env(
             "RINGMASTER_CA_FILE",
             link.access.ca_file.clone().unwrap_or_default(),
