@@ -1,0 +1,81 @@
+"""Why a call failed, and whether its write may be stored."""
+
+import json
+import logging
+from typing import Any, Literal
+
+Outcome = Literal["none", "unknown", "stored"]
+
+log = logging.getLogger("ringmaster_client")
+
+
+class RingError(Exception):
+    """A call failed. Unless it is an `UnknownOutcomeError`, `outcome` says whether the write was stored."""
+
+    outcome: Outcome = "none"
+    code: str | None = None
+    """The node's error code, such as `PRECONDITION_FAILED`; `None` if no node responded."""
+    status: int | None = None
+    request_id: str | None = None
+    details: Any = None
+    temporary = False
+    """The cause may pass. Only `outcome` says whether a write is safe to repeat."""
+    _retry_after = 0.0
+    _is_timeout = False
+    _is_rejection = False
+    """The node refused the token, or the client refused the node's certificate."""
+
+
+class UnknownOutcomeError(RingError):
+    """The write may have taken effect, may do so later, or never will."""
+
+    outcome: Outcome = "unknown"
+
+
+class LockHeldError(RingError):
+    """Another process still held the lock when the timeout ended."""
+
+
+class LockLostError(RingError):
+    """The lock was lost before its `with` block ended."""
+
+
+def with_outcome(error: RingError, outcome: Outcome) -> RingError:
+    if outcome == error.outcome:
+        return error
+    if outcome == "unknown":
+        changed: RingError = UnknownOutcomeError(f"{error}; the write may still take effect")
+    else:
+        changed = RingError(str(error))
+    vars(changed).update(vars(error), outcome=outcome)
+    return changed
+
+
+def unreachable(address: str, cause: Exception) -> RingError:
+    error = RingError(f"{address}: {cause or type(cause).__name__}")
+    error.temporary, error._is_timeout = True, isinstance(cause, TimeoutError)
+    return error
+
+
+def of_response(address: str, status: int, body: bytes) -> tuple[RingError, Outcome]:
+    """The error for a response that is no result, and its outcome if the request was a write."""
+    try:
+        fields = json.loads(body)
+    except ValueError:
+        fields = None
+    outcome: Outcome
+    if isinstance(fields, dict) and isinstance(fields.get("code"), str) and "error" in fields:
+        error = RingError(f"{address}: {fields['error']}")
+        error.code, error.request_id, error.details = fields["code"], fields.get("request_id"), fields.get("details")
+        stated = error.details.get("outcome") if isinstance(error.details, dict) else None
+        if stated is None:
+            outcome = "unknown" if error.code == "INTERNAL" else "none"
+        else:
+            outcome = stated if stated in ("none", "stored") else "unknown"
+    else:
+        error = RingError(f"{address}: HTTP {status} is not the response of a ringd node")
+        outcome = "none" if 400 <= status < 500 else "unknown"
+    error.status = status
+    error.temporary = (status in (408, 429) or status >= 500) and error.code != "READ_ONLY"
+    error._is_rejection = status in (401, 403)
+    return error, outcome

@@ -1,0 +1,140 @@
+"""The requests for one key, and the steps of an update."""
+
+import copy
+from time import monotonic
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from . import _values
+from ._errors import RingError
+from ._failover import Backoff, Nodes
+from ._settings import Duration, seconds
+from ._transport import Request
+
+_KEY_BYTES = 1024
+
+
+def check_prefix(prefix: str) -> str:
+    if not isinstance(prefix, str):
+        raise TypeError(f"a key or prefix must be a str, not {type(prefix).__name__}")
+    if len(prefix.encode()) > _KEY_BYTES:
+        raise ValueError(f"a key or prefix has at most {_KEY_BYTES} bytes")
+    return prefix
+
+
+def check_key(key: str) -> str:
+    if not check_prefix(key):
+        raise ValueError("a key must not be empty")
+    return key
+
+
+def _target(key: str, if_match: str | None = None) -> tuple[str, dict[str, str]]:
+    path = "/api/v1/data/" + quote(check_key(key), safe="")
+    # lets the node notice a proxy that decodes the path
+    headers = {"X-Ring-Encoded-Slash": "1"} if "/" in key else {}
+    if if_match is not None:
+        headers["If-Match"] = if_match
+    return path, headers
+
+
+def get(key: str) -> Request:
+    return Request("read", "GET", *_target(key))
+
+
+def wait(key: str, context: str, limit: int) -> Request:
+    path, headers = _target(key)
+    return Request("read", "GET", f"{path}?wait={limit}", headers | {"If-None-Match": f'"{context}"'})
+
+
+def put(
+    key: str,
+    value: Any,
+    *,
+    ttl: Duration | None = None,
+    keep_ttl: bool = False,
+    if_match: str | None = None,
+    if_absent: bool = False,
+    context: str | None = None,
+) -> Request:
+    path, headers = _target(key, if_match)
+    headers["Content-Type"] = "application/json"
+    if if_absent:
+        headers["If-None-Match"] = "*"
+    fields = _values.encode(value)
+    if ttl is not None:
+        fields["ttl"] = seconds("ttl", ttl, least=1)
+    if keep_ttl:
+        fields["keep_ttl"] = True
+    if context is not None:
+        fields["context"] = context
+    return Request("write", "PUT", path, headers, _values.serialize(fields))
+
+
+def delete(key: str, if_match: str | None) -> Request:
+    return Request("write", "DELETE", *_target(key, if_match))
+
+
+def renew(key: str, ttl: Duration, if_match: str | None) -> Request:
+    path, headers = _target(key, if_match)
+    return Request("renewal", "POST", f"{path}/renew?ttl={seconds('ttl', ttl, least=1)}", headers)
+
+
+def read(nodes: Nodes, request: Request, backoff: Backoff | None = None) -> dict[str, Any]:
+    """The response to a read. For an absent key, that is the `details` of the 404, which have no `value`."""
+    try:
+        found: dict[str, Any] = nodes.call(request, backoff).body
+    except RingError as error:
+        if error.code != "KEY_NOT_FOUND":
+            raise
+        found = error.details
+    return found
+
+
+def list_page(nodes: Nodes, prefix: str, cursor: str | None) -> tuple[list[str], str | None]:
+    query = {"prefix": check_prefix(prefix), "limit": 1000} | ({"cursor": cursor} if cursor else {})
+    page = nodes.call(Request("read", "GET", f"/api/v1/data?{urlencode(query)}", expects="keys")).body
+    return page["keys"], page.get("cursor")
+
+
+def is_gone(error: RingError) -> bool:
+    """Whether the key lacks the version that the request named."""
+    return error.code in ("KEY_NOT_FOUND", "PRECONDITION_FAILED")
+
+
+class Update:
+    """Compare-and-set. The caller alternates `read` and `write` until `write` returns true."""
+
+    def __init__(self, nodes: Nodes, key: str, default: Any, ttl: Duration | None) -> None:
+        self._nodes, self._key, self._default = nodes, key, default
+        self._ttl = None if ttl is None else seconds("ttl", ttl, least=1)
+        self._backoff = Backoff(nodes.settings.retry_for, first=0.002, longest=0.05)
+        self._paused = monotonic()
+        self._found: dict[str, Any] = {}
+
+    def read(self) -> Any:
+        request = get(self._key)
+        request.parse = _values.parse_noting_loss
+        self._found = found = read(self._nodes, request)
+        if "value" not in found:
+            # the caller's function may modify its argument, and may run again
+            return copy.deepcopy(self._default)
+        if isinstance(found.get("raw"), str):
+            raise RingError(f"cannot update {self._key!r}: it is a Redis {found['raw']}, and would become JSON")
+        if "rounded" in found:
+            raise RingError(f"cannot update {self._key!r}: a float would round its number {found['rounded']}")
+        return _values.decode(found)
+
+    def write(self, value: Any) -> bool:
+        exists = "value" in self._found
+        ttl = None if exists else self._ttl
+        try:
+            self._nodes.call(put(self._key, value, ttl=ttl, keep_ttl=exists, if_match=self._found["context"]))
+        except RingError as error:
+            # only the pauses count, because a slow node is no sign of contention
+            self._backoff.deadline += monotonic() - self._paused
+            if error.code != "PRECONDITION_FAILED" or error.outcome != "none" or self._backoff.is_over():
+                raise
+            self._backoff.pause(self._nodes.scope)
+            self._paused = monotonic()
+            return False
+        return True

@@ -1,0 +1,200 @@
+"""Sends one request to one node, over pooled connections. It repeats nothing, and follows no redirect."""
+
+import contextlib
+import http.client
+import json
+import selectors
+import socket
+import ssl
+import threading
+from collections import defaultdict, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import Any, Literal
+
+from ._errors import RingError, of_response, unreachable, with_outcome
+from ._scope import Scope, current_scope
+from ._settings import VERSION, Endpoint, Settings
+
+FRESH = 1.0
+"""A restarting node closes a connection after 1.2 s without a request, so a write uses none that is older."""
+_IDLE_SECONDS = 10.0
+_IDLE_CONNECTIONS = 64
+_CONNECT_TIMEOUT = 5.0
+_RESPONSE_BYTES = 64 << 20
+_BROKEN = (OSError, http.client.HTTPException)
+# `select` fails for descriptors above 1023, and `epoll` needs a descriptor of its own
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+
+
+@dataclass(slots=True)
+class Request:
+    kind: Literal["read", "write", "renewal", "watch", "health"]
+    method: str
+    path: str
+    headers: dict[str, str] = field(default_factory=dict)
+    body: bytes | None = None
+    expects: str | None = "context"
+    """A field without which a 200 is not from a node."""
+    parse: Callable[[bytes], Any] = json.loads
+
+
+class Connection:
+    def __init__(self, endpoint: Endpoint, settings: Settings, timeout: float) -> None:
+        self.endpoint = endpoint
+        self.idle_since = 0.0
+        self.scopes: list[Scope] = []
+        self.socket = socket.create_connection((endpoint.host, endpoint.port), min(timeout, _CONNECT_TIMEOUT))
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if settings.tls:
+            self.socket = settings.tls.wrap_socket(self.socket, server_hostname=settings.server_name or endpoint.host)
+        self.http = http.client.HTTPConnection(endpoint.host, endpoint.port)
+        # it would reconnect without TLS
+        self.http.sock, self.http.auto_open = self.socket, 0
+
+    def is_open(self) -> bool:
+        with _Selector() as selector:
+            selector.register(self.socket, selectors.EVENT_READ)
+            return not selector.select(0)
+
+    def interrupt(self) -> None:
+        # `SSLSocket.shutdown` would also turn off TLS under the thread that is sending
+        with contextlib.suppress(OSError):
+            socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+
+    def leave_scopes(self) -> None:
+        while self.scopes:
+            self.scopes.pop().discard(self.interrupt)
+
+    def close(self) -> None:
+        self.leave_scopes()
+        # a forked child may have a copy of the descriptor
+        self.interrupt()
+        self.http.close()
+
+
+class Stream:
+    """The lines of a watch."""
+
+    def __init__(self, connection: Connection, response: http.client.HTTPResponse) -> None:
+        self.endpoint, self._connection, self._response = connection.endpoint, connection, response
+
+    def read_line(self, timeout: float) -> bytes:
+        try:
+            self._connection.socket.settimeout(timeout)
+            line = self._response.readline(_RESPONSE_BYTES)
+        except _BROKEN as cause:
+            raise unreachable(self.endpoint.address, cause) from cause
+        if len(line) == _RESPONSE_BYTES:
+            raise RingError(f"{self.endpoint.address}: an event is larger than 64 MiB")
+        if not line.endswith(b"\n"):
+            raise unreachable(self.endpoint.address, ConnectionError("connection closed"))
+        return line
+
+    def close(self) -> None:
+        self._connection.close()
+        self._response.close()
+
+
+@dataclass(slots=True)
+class Response:
+    body: Any
+    """The parsed JSON, or the `Stream` of a watch."""
+    sent: float
+    was_forwarded: bool = False
+
+
+class Transport:
+    """The connections of one client in one process."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._mutex = threading.Lock()
+        self._idle: defaultdict[Endpoint, deque[Connection]] = defaultdict(deque)
+        self.scope = Scope()
+
+    def close(self) -> None:
+        self.scope.cancel()
+        with self._mutex:
+            for idle in self._idle.values():
+                while idle:
+                    idle.pop().close()
+
+    def send(self, endpoint: Endpoint, request: Request, timeout: float) -> Response:
+        """`timeout` limits each silence of the node. Only a write or renewal fails with another outcome than `none`."""
+        token = self._settings.token
+        try:
+            return self._send(endpoint, request, timeout, token)
+        except RingError as error:
+            if error.status != 401 or not self._settings.replace_token(token):
+                raise
+        return self._send(endpoint, request, timeout, self._settings.token)
+
+    def _send(self, endpoint: Endpoint, request: Request, timeout: float, token: str | None) -> Response:
+        headers = {"User-Agent": f"ringmaster-client-python/{VERSION}", **request.headers}
+        if token:
+            headers["Authorization"] = f"Bearer {token}"
+        has_effect = request.kind in ("write", "renewal")
+        connection = self._connect(endpoint, timeout, FRESH if request.kind == "write" else _IDLE_SECONDS)
+        try:
+            for scope in filter(None, (self.scope, current_scope.get())):
+                scope.add(connection.interrupt)
+                connection.scopes.append(scope)
+            connection.socket.settimeout(timeout)
+            sent = monotonic()
+            # a node that refuses a large body closes the connection, and its response says why
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+                connection.http.request(request.method, endpoint.path + request.path, request.body, headers)
+            response = connection.http.getresponse()
+            if request.kind == "watch" and response.status == 200:
+                return Response(Stream(connection, response), sent)
+            with response:
+                body = response.read(_RESPONSE_BYTES)
+                if response.length or not response.isclosed():
+                    raise ConnectionError("the response is incomplete, or larger than 64 MiB")
+        except _BROKEN as cause:
+            connection.close()
+            raise with_outcome(unreachable(endpoint.address, cause), "unknown" if has_effect else "none") from cause
+        except BaseException:
+            connection.close()
+            raise
+        self._keep(connection, response.will_close)
+
+        if response.status == 200:
+            with contextlib.suppress(ValueError):
+                parsed = request.parse(body) if request.expects else {}
+                if isinstance(parsed, dict) and (not request.expects or request.expects in parsed):
+                    return Response(parsed, sent, "X-Ring-Coordinator" in response.headers)
+        error, outcome = of_response(endpoint.address, response.status, body)
+        retry_after = response.headers.get("Retry-After", "")
+        error._retry_after = float(retry_after) if retry_after.isdecimal() else 0
+        raise with_outcome(error, outcome if has_effect else "none")
+
+    def _connect(self, endpoint: Endpoint, timeout: float, longest_idle: float) -> Connection:
+        with self._mutex:
+            idle = self._idle[endpoint]
+            while idle:
+                connection = idle.pop()
+                if monotonic() - connection.idle_since < longest_idle and connection.is_open():
+                    return connection
+                connection.close()
+        self.scope.check()
+        try:
+            return Connection(endpoint, self._settings, timeout)
+        except OSError as cause:
+            error = unreachable(endpoint.address, cause)
+            if isinstance(cause, ssl.SSLCertVerificationError):
+                error.temporary, error._is_rejection = False, True
+            raise error from cause
+
+    def _keep(self, connection: Connection, will_close: bool) -> None:
+        connection.leave_scopes()
+        connection.idle_since = monotonic()
+        with self._mutex:
+            if will_close or self.scope.cancelled:
+                return connection.close()
+            idle = self._idle[connection.endpoint]
+            idle.append(connection)
+            while len(idle) > _IDLE_CONNECTIONS or connection.idle_since - idle[0].idle_since > _IDLE_SECONDS:
+                idle.popleft().close()

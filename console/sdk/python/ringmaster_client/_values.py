@@ -1,0 +1,70 @@
+"""Values, and their form in requests and responses."""
+
+import base64
+import json
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """What a read found."""
+
+    value: Any
+    """Parsed JSON, or `bytes`."""
+    context: str
+    """Identifies this version, for `if_match` or `context`."""
+    siblings: tuple[Any, ...] = ()
+    """The other values that were written concurrently; usually none."""
+    ttl: float | None = None
+    """The seconds until the value expires."""
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """The result of a write or renewal."""
+
+    context: str
+    ttl: float | None = None
+    fence: int | None = None
+    """The fencing token of a conditional write or renewal."""
+
+
+def encode(value: Any) -> dict[str, Any]:
+    """The fields of a request that hold this value."""
+    if isinstance(value, bytes | bytearray | memoryview):
+        return {"value": {"base64": base64.b64encode(value).decode()}, "raw": True}
+    return {"value": value}
+
+
+def serialize(fields: dict[str, Any]) -> bytes:
+    return json.dumps(fields, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def decode(version: dict[str, Any]) -> Any:
+    value = version["value"]
+    return base64.b64decode(value["base64"]) if version.get("raw") is True else value
+
+
+def entry(read: dict[str, Any]) -> Entry:
+    # the first sibling is the value itself, and one without a value is a delete
+    others = read.get("siblings", ())[1:]
+    return Entry(decode(read), read["context"], tuple(decode(s) for s in others if "value" in s), read.get("ttl"))
+
+
+def receipt(written: dict[str, Any]) -> Receipt:
+    return Receipt(written["context"], written.get("ttl"), written.get("fence"))
+
+
+def parse_noting_loss(body: bytes) -> Any:
+    """Like `json.loads`; the field `rounded` has a number that a `float` would change."""
+    rounded = []
+
+    def parse_float(text: str) -> float:
+        if Decimal(repr(float(text))) != Decimal(text):
+            rounded.append(text)
+        return float(text)
+
+    parsed = json.loads(body, parse_float=parse_float)
+    return parsed | {"rounded": rounded[0]} if rounded and isinstance(parsed, dict) else parsed
