@@ -1,0 +1,147 @@
+// The key of a lock, as `docs/using/locks.md` specifies it: what its values mean, and how it is acquired.
+
+import { randomBytes } from "node:crypto";
+import { basename } from "node:path";
+import { inspect } from "node:util";
+
+import { LockHeldError, RingError, ringError } from "./errors.js";
+import * as keys from "./keys.js";
+import { Backoff, now, sleep } from "./time.js";
+
+/** @import { Nodes } from "./failover.js" */
+/** @import { Request } from "./transport.js" */
+/** @typedef {{context: string, blockers: any[], isOwn: boolean, ttl?: number}} State */
+
+/** A waiter notices within this time that its node is paused. */
+const LONGEST_WAIT = 10;
+const CLAIM_FIELDS = ["holder", "pid", "command", "since", "id"];
+
+/** @param {any} value */
+const idOf = (value) => (CLAIM_FIELDS.every((field) => value?.[field] !== undefined) ? String(value.id) : undefined);
+
+/** @param {any} value */
+const isRelease = (value) => Array.isArray(value?.released_locks) && Object.keys(value).length === 1;
+
+/** One acquisition of a lock. Its random ID shows after an unknown outcome whether it has won. */
+export class Claim {
+  #id = randomBytes(8).toString("hex");
+  #holder;
+
+  /** @param {Nodes} nodes @param {string} key @param {number} ttl @param {string} holder */
+  constructor(nodes, key, ttl, holder) {
+    this.nodes = nodes;
+    this.key = key;
+    this.ttl = ttl;
+    this.#holder = holder;
+  }
+
+  /**
+   * Leaves time for another node within the TTL, if one is silent.
+   * @param {Request} request @param {AbortSignal} [signal]
+   */
+  send(request, signal, retryFor = this.nodes.settings.retryFor) {
+    const backoff = new Backoff(retryFor, 0.02, Math.min(1, this.ttl / 12));
+    return this.nodes.call(request, { signal, backoff, timeout: this.ttl / 3 });
+  }
+
+  /**
+   * `blockers` are the values that keep the lock from being free.
+   * @param {AbortSignal} [signal] @returns {Promise<State>}
+   */
+  async read(signal) {
+    const found = await keys.read(this.nodes, keys.get(this.key), signal);
+    const versions = /** @type {any[]} */ (found.siblings ?? [found]);
+    const values = versions.filter((version) => "value" in version).map((version) => version.value);
+    const released = values.filter(isRelease).flatMap((value) => value.released_locks.map(String));
+    let blockers = values.filter((value) => !isRelease(value) && !released.includes(idOf(value)));
+    // a delete that has won over a claim does not stop its holder
+    if (!("value" in found)) blockers = blockers.filter(idOf);
+    const isOwn = "value" in found && blockers.length > 0 && blockers.every((value) => idOf(value) === this.#id);
+    return { context: found.context, blockers, isOwn, ttl: found.ttl };
+  }
+
+  /**
+   * The response that has granted the lock, to a request sent less than a third of the TTL ago.
+   * @param {number} timeout @param {AbortSignal} [signal]
+   */
+  async acquire(timeout, signal) {
+    const deadline = now() + timeout;
+    let races = new Backoff();
+    /** The first unknown outcome since the lock was last seen with another holder. @type {RingError | undefined} */
+    let failure;
+    let failures = new Backoff();
+    for (;;) {
+      const state = await this.read(signal).catch((error) => {
+        throw error instanceof RingError ? (failure ?? error) : error;
+      });
+      if (state.blockers.length && !state.isOwn) {
+        [failure, races] = [undefined, new Backoff()];
+        await this.#wait(state, deadline, signal);
+        continue;
+      }
+      try {
+        const granted = await this.send(this.#requestFor(state), signal);
+        if (now() - granted.sent < this.ttl / 3) return granted;
+      } catch (thrown) {
+        const error = ringError(thrown);
+        if (!keys.isGone(error)) {
+          if (error.outcome === "none" || (failure && failures.isOver())) throw failure ?? error;
+          if (!failure) [failure, failures] = [error, new Backoff(this.nodes.settings.retryFor)];
+        }
+      }
+      await races.pause(signal, this.nodes.closed);
+    }
+  }
+
+  /** @param {State} state */
+  #requestFor({ isOwn, context }) {
+    if (isOwn) return keys.renew(this.key, this.ttl, { ifMatch: context });
+    const claim = {
+      holder: this.#holder,
+      pid: process.pid,
+      // the arguments may be secret
+      command: basename(process.argv[1] ?? process.argv0),
+      since: new Date().toISOString().replace(/\.\d+/, ""),
+      id: this.#id,
+    };
+    return keys.put(this.key, claim, { ttl: this.ttl, ifMatch: context });
+  }
+
+  /**
+   * Returns when the key may have changed, and at the latest when its value is due to expire.
+   * @param {State} state @param {number} deadline @param {AbortSignal} [signal]
+   */
+  async #wait(state, deadline, signal) {
+    const began = now();
+    if (began >= deadline) {
+      const value = state.blockers.at(-1);
+      const holder = idOf(value) ? `${value.holder} (pid ${value.pid})` : "a value that is no claim";
+      throw new LockHeldError(`the lock ${inspect(this.key)} is held by ${holder}`);
+    }
+    const limit = Math.min(deadline - began, Math.max(state.ttl ?? Infinity, 0.05), LONGEST_WAIT);
+    const context = await this.nodes.sendOnce(keys.wait(this.key, state.context, Math.ceil(limit)), limit, signal).then(
+      (response) => response.body.context,
+      (error) => (ringError(error).code === "KEY_NOT_FOUND" ? error.details.context : state.context),
+    );
+    // a node that drains or fails responds early
+    if (context === state.context) await sleep(began + Math.min(limit, 1) - now(), signal, this.nodes.closed);
+  }
+
+  /** Its condition makes the delete safe to repeat. @param {string} context */
+  async release(context) {
+    const backoff = new Backoff(this.nodes.settings.retryFor);
+    for (;;) {
+      try {
+        return void (await this.send(keys.remove(this.key, { ifMatch: context })));
+      } catch (thrown) {
+        const error = ringError(thrown);
+        if (error.outcome === "none" && !keys.isGone(error)) throw error;
+        const state = await this.read();
+        if (!state.isOwn) return;
+        if (backoff.isOver() && state.context === context) throw error;
+        context = state.context;
+      }
+      await backoff.pause(this.nodes.closed);
+    }
+  }
+}

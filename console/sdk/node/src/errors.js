@@ -1,0 +1,96 @@
+// Why a call failed, and whether its write may be stored.
+
+/** @import * as api from "../index.js" */
+
+/** @implements {api.RingError} */
+export class RingError extends Error {
+  /** @type {api.Outcome} */
+  outcome = "none";
+  /** @type {string | undefined} */
+  code;
+  /** @type {number | undefined} */
+  status;
+  /** @type {string | undefined} */
+  requestId;
+  /** @type {Record<string, any> | undefined} */
+  details;
+  temporary = false;
+
+  /** @override */
+  get name() {
+    return this.constructor.name;
+  }
+}
+
+export class UnknownOutcomeError extends RingError {}
+export class LockHeldError extends RingError {}
+export class LockLostError extends RingError {}
+
+/**
+ * What the choice of the next node needs beyond the public fields.
+ * `isRejection`: the node refused the token, or the client refused the node's certificate.
+ * @type {WeakMap<RingError, {retryAfter?: number, isTimeout?: boolean, isRejection?: boolean}>}
+ */
+export const hints = new WeakMap();
+
+/** @param {RingError} error @param {api.Outcome} outcome */
+export function withOutcome(error, outcome) {
+  if (outcome === error.outcome) return error;
+  const cause = "cause" in error ? { cause: error.cause } : {};
+  const changed =
+    outcome === "unknown"
+      ? new UnknownOutcomeError(`${error.message}; the write may still take effect`, cause)
+      : new RingError(error.message, cause);
+  hints.set(changed, hints.get(error) ?? {});
+  return Object.assign(changed, error, { outcome });
+}
+
+/** @param {string} address @param {NodeJS.ErrnoException} cause */
+export function unreachable(address, cause) {
+  const error = new RingError(`${address}: ${cause.message || cause.code}`, { cause });
+  error.temporary = true;
+  hints.set(error, { isTimeout: cause.code === "ETIMEDOUT" });
+  return error;
+}
+
+/**
+ * The error for a response that is no result, and its outcome if the request was a write.
+ * @param {string} address @param {number} status @param {string} body
+ * @returns {[RingError, api.Outcome]}
+ */
+export function ofResponse(address, status, body, retryAfter = 0) {
+  let fields;
+  try {
+    fields = JSON.parse(body);
+  } catch {
+    // the page of a proxy
+  }
+  let error, outcome;
+  if (typeof fields?.code === "string" && "error" in fields) {
+    error = new RingError(`${address}: ${fields.error}`);
+    Object.assign(error, { code: fields.code, requestId: fields.request_id, details: fields.details });
+    const stated = fields.details?.outcome ?? (fields.code === "INTERNAL" ? "unknown" : "none");
+    outcome = stated === "none" || stated === "stored" ? stated : "unknown";
+  } else {
+    error = new RingError(`${address}: HTTP ${status} is not the response of a ringd node`);
+    outcome = status >= 400 && status < 500 ? "none" : "unknown";
+  }
+  error.status = status;
+  error.temporary = (status === 408 || status === 429 || status >= 500) && error.code !== "READ_ONLY";
+  hints.set(error, { retryAfter, isRejection: status === 401 || status === 403 });
+  return [error, outcome];
+}
+
+/**
+ * Throws anything but a `RingError` again, such as the reason of an abort.
+ * @param {unknown} error
+ */
+export function ringError(error) {
+  if (error instanceof RingError) return error;
+  throw error;
+}
+
+/** For a failure in the background. @param {string} message */
+export function warn(message) {
+  process.emitWarning(message, "RingmasterWarning");
+}

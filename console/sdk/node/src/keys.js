@@ -1,0 +1,117 @@
+// The requests for one key, and updates.
+
+import { inspect } from "node:util";
+
+import { RingError, ringError } from "./errors.js";
+import { seconds } from "./settings.js";
+import { Backoff, now } from "./time.js";
+import { decode, encode, parseNotingLoss, serialize } from "./values.js";
+
+/** @import * as api from "../index.js" */
+/** @import { Nodes } from "./failover.js" */
+/** @import { Request } from "./transport.js" */
+
+const KEY_BYTES = 1024;
+
+/** @param {string} prefix */
+export function encodePrefix(prefix) {
+  if (typeof prefix !== "string") throw new TypeError(`a key or prefix must be a string, not ${inspect(prefix)}`);
+  if (Buffer.byteLength(prefix) > KEY_BYTES) throw new RangeError(`a key or prefix has at most ${KEY_BYTES} bytes`);
+  if (/\p{Surrogate}/u.test(prefix)) throw new TypeError(`${inspect(prefix)} has half of a surrogate pair`);
+  return encodeURIComponent(prefix);
+}
+
+/** @param {string} key */
+export function encodeKey(key) {
+  if (key === "") throw new RangeError("a key must not be empty");
+  return encodePrefix(key);
+}
+
+/**
+ * @param {Request["kind"]} kind @param {string} method @param {string} key @param {api.PutOptions} condition
+ * @returns {Request & {headers: Record<string, string>}}
+ */
+function request(kind, method, key, condition = {}, suffix = "") {
+  const path = `/api/v1/data/${encodeKey(key)}${suffix}`;
+  /** Lets the node notice a proxy that decodes the path. @type {Record<string, string>} */
+  const headers = key.includes("/") ? { "X-Ring-Encoded-Slash": "1" } : {};
+  if (condition.ifAbsent) headers["If-None-Match"] = "*";
+  if (typeof condition.ifMatch === "string") {
+    headers["If-Match"] = condition.ifMatch;
+  } else if ("ifMatch" in condition && !condition.ifAbsent) {
+    // `entry?.context` of an absent key must not turn into a plain write
+    throw new TypeError(`ifMatch must be a context, not ${inspect(condition.ifMatch)}; to create a key, use ifAbsent`);
+  }
+  return { kind, method, path, headers, expects: "context" };
+}
+
+/** @param {string} key */
+export const get = (key) => request("read", "GET", key);
+
+/** @param {string} key @param {api.ConditionOptions} condition */
+export const remove = (key, condition) => request("write", "DELETE", key, condition);
+
+/** @param {string} key @param {number} ttl @param {api.ConditionOptions} condition */
+export const renew = (key, ttl, condition) =>
+  request("renewal", "POST", key, condition, `/renew?ttl=${seconds("ttl", ttl, 1)}`);
+
+/** @param {string} key @param {string} context @param {number} limit */
+export function wait(key, context, limit) {
+  const read = request("read", "GET", key, {}, `?wait=${limit}`);
+  read.headers["If-None-Match"] = `"${context}"`;
+  return read;
+}
+
+/** @param {string} key @param {unknown} value @param {api.PutOptions} options */
+export function put(key, value, options) {
+  const { ttl, keepTtl, context } = options;
+  if (ttl !== undefined) seconds("ttl", ttl, 1);
+  const write = request("write", "PUT", key, options);
+  write.headers["Content-Type"] = "application/json";
+  write.body = serialize({ ...encode(value), ttl, keep_ttl: keepTtl || undefined, context });
+  return write;
+}
+
+/**
+ * The response to a read. For an absent key, that is the `details` of the 404, which have no `value`.
+ * @param {Nodes} nodes @param {Request} request @param {AbortSignal} [signal]
+ */
+export async function read(nodes, request, signal) {
+  try {
+    return (await nodes.call(request, { signal })).body;
+  } catch (error) {
+    if (ringError(error).code === "KEY_NOT_FOUND") return ringError(error).details;
+    throw error;
+  }
+}
+
+/** Whether the key lacks the version that the request named. @param {RingError} error */
+export const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_FAILED";
+
+/**
+ * @param {Nodes} nodes @param {string} key @param {(value: any) => any} change
+ * @param {api.CallOptions & {ttl?: number}} options
+ */
+export async function update(nodes, key, change, { ttl, signal }) {
+  const backoff = new Backoff(nodes.settings.retryFor, 0.002, 0.05);
+  for (;;) {
+    const began = now();
+    const found = await read(nodes, { ...get(key), parse: parseNotingLoss }, signal);
+    if (typeof found.raw === "string") {
+      throw new RingError(`cannot update ${inspect(key)}: it is a Redis ${found.raw}, and would become JSON`);
+    }
+    if (found.rounded) throw new RingError(`cannot update ${inspect(key)}: a number would round ${found.rounded}`);
+    const value = await change(decode(found));
+    const deadline = "value" in found ? { keepTtl: true } : { ttl };
+    try {
+      await nodes.call(put(key, value, { ifMatch: found.context, ...deadline }), { signal });
+      return value;
+    } catch (thrown) {
+      const error = ringError(thrown);
+      // only the pauses count, because a slow node is no sign of contention
+      backoff.deadline += now() - began;
+      if (error.code !== "PRECONDITION_FAILED" || error.outcome !== "none" || backoff.isOver()) throw error;
+    }
+    await backoff.pause(signal, nodes.closed);
+  }
+}

@@ -1,0 +1,167 @@
+// Sends one request to one node, over pooled connections. It repeats nothing, and follows no redirect.
+
+import http from "node:http";
+import https from "node:https";
+import { setImmediate } from "node:timers/promises";
+
+import { hints, ofResponse, RingError, unreachable, withOutcome } from "./errors.js";
+import { Lines, RESPONSE_BYTES } from "./lines.js";
+import { VERSION } from "./settings.js";
+import { now, SilenceTimer } from "./time.js";
+import { parse } from "./values.js";
+
+/** @import { Socket } from "node:net" */
+/** @import { Endpoint, Settings } from "./settings.js" */
+/**
+ * @typedef {object} Request
+ * @property {"read" | "write" | "renewal" | "watch" | "health"} kind
+ * @property {string} method
+ * @property {string} path
+ * @property {Record<string, string>} [headers]
+ * @property {string} [body]
+ * @property {string} [expects] a field without which a 200 is not from a node
+ * @property {(text: string) => any} [parse]
+ */
+/** @typedef {{body: any, sent: number, wasForwarded?: boolean}} Response the body of a watch is its `Lines` */
+
+/** A restarting node closes a connection after 1.2 s without a request, so a write uses none that is older. */
+export const FRESH = 1;
+const IDLE_SECONDS = 10;
+const CONNECT_TIMEOUT = 5;
+
+export class Transport {
+  #settings;
+  #agent;
+  /** @type {WeakMap<Socket, number>} */
+  #idleSince = new WeakMap();
+
+  /** @param {Settings} settings */
+  constructor(settings) {
+    this.#settings = settings;
+    const pool = { keepAlive: true, maxFreeSockets: 64, timeout: IDLE_SECONDS * 1000, autoSelectFamily: true };
+    this.#agent = settings.tls ? new https.Agent({ ...pool, ...settings.tls }) : new http.Agent(pool);
+  }
+
+  close() {
+    this.#agent.destroy();
+  }
+
+  /**
+   * `timeout` limits each silence of the node. Only a write or renewal fails with another outcome than `none`.
+   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {AbortSignal} [signal]
+   * @returns {Promise<Response>}
+   */
+  async send(endpoint, request, timeout, signal) {
+    if (request.kind === "write") {
+      // The event loop may have been blocked. It polls between these two, and so drops the closed connections.
+      await setImmediate();
+      await setImmediate();
+    }
+    for (let mayReplaceToken = true; ; ) {
+      const { token } = this.#settings;
+      try {
+        const response = await this.#exchange(endpoint, request, timeout, signal);
+        if (response) return response;
+      } catch (error) {
+        const isRejected = error instanceof RingError && error.status === 401;
+        if (!(isRejected && mayReplaceToken && this.#settings.replaceToken(token))) throw error;
+        mayReplaceToken = false;
+      }
+    }
+  }
+
+  /**
+   * Resolves to nothing if the pool's connection was unfit, and so nothing was sent.
+   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {AbortSignal} [signal]
+   * @returns {Promise<Response | undefined>}
+   */
+  #exchange(endpoint, request, timeout, signal) {
+    const { token, tls } = this.#settings;
+    /** @type {Record<string, string | number>} */
+    const headers = { "User-Agent": `ringmaster-client-node/${VERSION}`, ...request.headers };
+    if (token) headers.Authorization = `Bearer ${token}`;
+    const { host, port, address } = endpoint;
+    const path = endpoint.path + request.path;
+    const options = { agent: this.#agent, host, port, method: request.method, path, headers };
+    const hasEffect = request.kind === "write" || request.kind === "renewal";
+
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const outgoing = (tls ? https : http).request(options);
+      let sent = 0;
+      const finish = () => {
+        silence.stop();
+        signal?.removeEventListener("abort", abort);
+      };
+      const fail = (/** @type {Error} */ cause) => {
+        finish();
+        const error = unreachable(address, cause);
+        if (!sent && /** @type {any} */ (outgoing.socket)?.authorizationError) {
+          error.temporary = false;
+          hints.set(error, { isRejection: true });
+        }
+        reject(withOutcome(error, sent && hasEffect ? "unknown" : "none"));
+        outgoing.destroy();
+      };
+      const abort = () => fail(new Error("aborted", { cause: signal?.reason }));
+      let silence = new SilenceTimer(Math.min(timeout, CONNECT_TIMEOUT), fail);
+      const start = () => {
+        silence.stop();
+        if (outgoing.destroyed) return;
+        silence = new SilenceTimer(timeout, fail);
+        sent = now();
+        outgoing.end(request.body);
+      };
+      signal?.addEventListener("abort", abort);
+      outgoing.on("error", fail);
+
+      outgoing.on("socket", (socket) => {
+        if (!outgoing.reusedSocket) return void socket.once(tls ? "secureConnect" : "connect", start);
+        const idle = now() - (this.#idleSince.get(socket) ?? 0);
+        const isOpen = socket.readable && socket.writable;
+        if (isOpen && idle < (request.kind === "write" ? FRESH : IDLE_SECONDS)) return start();
+        finish();
+        resolve(undefined);
+        outgoing.destroy();
+      });
+
+      outgoing.on("response", (incoming) => {
+        const { socket } = incoming;
+        incoming.on("error", fail);
+        if (request.kind === "watch" && incoming.statusCode === 200) {
+          finish();
+          return resolve({ body: new Lines(endpoint, incoming), sent });
+        }
+        /** @type {Buffer[]} */
+        const chunks = [];
+        let bytes = 0;
+        incoming.on("data", (chunk) => {
+          silence.restart();
+          chunks.push(chunk);
+          if ((bytes += chunk.length) > RESPONSE_BYTES) fail(new Error("the response is larger than 64 MiB"));
+        });
+        incoming.on("end", () => {
+          finish();
+          this.#idleSince.set(socket, now());
+          const text = (chunks.length === 1 ? chunks[0] : Buffer.concat(chunks)).toString();
+          const body = incoming.statusCode === 200 && resultOf(request, text);
+          if (body) return resolve({ body, sent, wasForwarded: "x-ring-coordinator" in incoming.headers });
+          const retryAfter = Number(incoming.headers["retry-after"]) || 0;
+          const [error, outcome] = ofResponse(address, incoming.statusCode ?? 0, text, retryAfter);
+          reject(withOutcome(error, hasEffect ? outcome : "none"));
+        });
+      });
+    });
+  }
+}
+
+/** The body of a 200, unless it is not from a node. @param {Request} request @param {string} text */
+function resultOf({ expects, parse: parseText = parse }, text) {
+  if (!expects) return {};
+  try {
+    const body = parseText(text);
+    return expects in body ? body : undefined;
+  } catch {
+    return undefined;
+  }
+}

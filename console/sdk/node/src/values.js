@@ -1,0 +1,76 @@
+// Values, and their form in requests and responses. No integer is rounded, and nothing turns into `null` or `{}`.
+
+import { randomUUID } from "node:crypto";
+import { inspect } from "node:util";
+
+/** @import * as api from "../index.js" */
+
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** `JSON` cannot read or write a `bigint`, so one passes through it as a string that begins with this. */
+const BIGINT = `bigint-${randomUUID()}:`;
+const MARKED_BIGINT = new RegExp(`"${BIGINT}(-?\\d+)"`, "g");
+
+const isInteger = (/** @type {string} */ token) => /^-?\d+$/.test(token);
+
+/** @param {string} text @returns {any} */
+export function parse(text) {
+  if (!/\d{16}/.test(text)) return JSON.parse(text);
+  const marked = text.replace(STRING_OR_NUMBER, (token) =>
+    isInteger(token) && !Number.isSafeInteger(Number(token)) ? `"${BIGINT}${token}"` : token,
+  );
+  return JSON.parse(marked, (_, value) =>
+    typeof value === "string" && value.startsWith(BIGINT) ? BigInt(value.slice(BIGINT.length)) : value,
+  );
+}
+
+/** One text for all spellings of a decimal number, without its sign. @param {string} number */
+function canonical(number) {
+  const [, whole, fraction = "", exponent = "0"] = /(\d+)(?:\.(\d+))?(?:e(.+))?/i.exec(number) ?? [];
+  const digits = (whole + fraction).replace(/^0+/, "");
+  return digits && `${digits.replace(/0+$/, "")}e${Number(exponent) - fraction.length + digits.length}`;
+}
+
+/** Like `parse`; the field `rounded` has a number that a `number` would change. @param {string} text */
+export function parseNotingLoss(text) {
+  const decimals = (text.match(STRING_OR_NUMBER) ?? []).filter((token) => token[0] !== '"' && !isInteger(token));
+  return { ...parse(text), rounded: decimals.find((token) => canonical(token) !== canonical(String(Number(token)))) };
+}
+
+/** @param {object} fields */
+export function serialize(fields) {
+  const text = JSON.stringify(fields, function (name, value) {
+    const original = this[name];
+    const isBinary = ArrayBuffer.isView(original) || original instanceof ArrayBuffer;
+    const isLost = isBinary || [Map, Set, Promise, Function].some((type) => value instanceof type);
+    if (isLost || typeof value === "symbol" || (typeof value === "number" && !Number.isFinite(value))) {
+      throw new TypeError(`JSON cannot hold ${inspect(original, { depth: -1 })}`);
+    }
+    return typeof value === "bigint" ? BIGINT + value : value;
+  });
+  return text.replace(MARKED_BIGINT, "$1");
+}
+
+/** The fields of a request that hold this value. @param {unknown} value */
+export function encode(value) {
+  if (value === undefined) throw new TypeError("a value must not be undefined; use null, or delete the key");
+  if (value instanceof Uint8Array) return { value: { base64: Buffer.from(value).toString("base64") }, raw: true };
+  return { value };
+}
+
+/** @param {any} version */
+export function decode({ value, raw }) {
+  return raw === true ? Buffer.from(value.base64, "base64") : value;
+}
+
+/** @param {any} read @returns {api.Entry<any>} */
+export function entry(read) {
+  // the first sibling is the value itself, and one without a value is a delete
+  const others = /** @type {object[]} */ (read.siblings ?? []).slice(1);
+  const siblings = others.filter((sibling) => "value" in sibling).map(decode);
+  return { value: decode(read), context: read.context, siblings, ttl: read.ttl };
+}
+
+/** @param {{body: any}} written @returns {api.Receipt} */
+export function receipt({ body: { context, ttl, fence } }) {
+  return { context, ttl, fence };
+}
