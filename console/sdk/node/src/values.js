@@ -5,6 +5,8 @@ import { inspect } from "node:util";
 
 /** @import * as api from "../index.js" */
 
+/** More than the largest value in base64. */
+const BODY_BYTES = 6 << 20;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** `JSON` cannot read or write a `bigint`, so one passes through it as a string that begins with this. */
 const BIGINT = `bigint-${randomUUID()}:`;
@@ -47,7 +49,9 @@ export function serialize(fields) {
     }
     return typeof value === "bigint" ? BIGINT + value : value;
   });
-  return text.replace(MARKED_BIGINT, "$1");
+  const body = text.replace(MARKED_BIGINT, "$1");
+  if (Buffer.byteLength(body) <= BODY_BYTES) return body;
+  throw new RangeError("the value is too large: nodes accept 1 MiB by default, and 4 MiB at most");
 }
 
 /** The fields of a request that hold this value. @param {unknown} value */

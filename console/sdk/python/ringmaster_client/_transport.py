@@ -3,7 +3,7 @@
 import contextlib
 import http.client
 import json
-import selectors
+import select
 import socket
 import ssl
 import threading
@@ -24,8 +24,6 @@ _IDLE_CONNECTIONS = 64
 _CONNECT_TIMEOUT = 5.0
 _RESPONSE_BYTES = 64 << 20
 _BROKEN = (OSError, http.client.HTTPException)
-# `select` fails for descriptors above 1023, and `epoll` needs a descriptor of its own
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 
 
 @dataclass(slots=True)
@@ -54,9 +52,12 @@ class Connection:
         self.http.sock, self.http.auto_open = self.socket, 0
 
     def is_open(self) -> bool:
-        with _Selector() as selector:
-            selector.register(self.socket, selectors.EVENT_READ)
-            return not selector.select(0)
+        # Windows has only `select`, which elsewhere fails for descriptors above 1023
+        if not hasattr(select, "poll"):
+            return not select.select([self.socket], [], [], 0)[0]
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        return not poll.poll(0)
 
     def interrupt(self) -> None:
         # `SSLSocket.shutdown` would also turn off TLS under the thread that is sending
@@ -141,7 +142,8 @@ class Transport:
             for scope in filter(None, (self.scope, current_scope.get())):
                 scope.add(connection.interrupt)
                 connection.scopes.append(scope)
-            connection.socket.settimeout(timeout)
+            if connection.socket.gettimeout() != timeout:
+                connection.socket.settimeout(timeout)
             sent = monotonic()
             # a node that refuses a large body closes the connection, and its response says why
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):

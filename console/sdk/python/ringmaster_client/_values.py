@@ -6,6 +6,9 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
 
+_BODY_BYTES = 6 << 20
+"""More than the largest value in base64."""
+
 
 @dataclass(frozen=True, slots=True)
 class Entry:
@@ -39,7 +42,10 @@ def encode(value: Any) -> dict[str, Any]:
 
 
 def serialize(fields: dict[str, Any]) -> bytes:
-    return json.dumps(fields, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+    body = json.dumps(fields, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+    if len(body) > _BODY_BYTES:
+        raise ValueError("the value is too large: nodes accept 1 MiB by default, and 4 MiB at most")
+    return body
 
 
 def decode(version: dict[str, Any]) -> Any:
