@@ -66,6 +66,7 @@ struct Store {
 }
 
 impl Mixed {
+    /// Without `kinds`, it starts no client.
     pub fn start(crowd: &Clients, kinds: &[Kind], seed: u64) -> Self {
         let prefix = format!("mixed.{}.", crowd.shared.prefix);
         let store = Arc::new(Store {
@@ -79,7 +80,8 @@ impl Mixed {
         });
         let mut seeds = StdRng::seed_from_u64(seed);
         let mut clients = JoinSet::new();
-        for number in 0..CLIENTS {
+        let count = if kinds.is_empty() { 0 } else { CLIENTS };
+        for number in 0..count {
             clients.spawn(run(
                 store.clone(),
                 number,

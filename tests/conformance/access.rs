@@ -1,0 +1,58 @@
+//! TLS and tokens.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use test_support::{access::AccessFiles, cluster::Cluster};
+
+use crate::{
+    cases::open,
+    driver::{self, Language},
+};
+
+pub async fn tls_and_tokens(language: Language) {
+    let files = AccessFiles::create(1);
+    files.add_token("app", &["--write", "app/"]);
+    files.issue("other", 1);
+    let cluster = Cluster::start_secure(1, &files).await;
+    let endpoints = [format!("127.0.0.1:{}", cluster.nodes[0].port)];
+    let driver = driver::start(language);
+    let (ca, token_file) = (files.path("certs/ca.crt"), files.path("app.token"));
+    let token = fs::read_to_string(&token_file).expect("a token");
+    let put = |key: &str| json!({"key": key, "value": 1});
+    let client = async |settings: Value| open(&driver, &endpoints, settings).await;
+
+    let app = client(json!({"ca_file": ca, "token": token.trim()})).await;
+    app.ok("put", put("app/a")).await;
+    let map = app.create("live_map", json!({"key": "app/"})).await;
+    assert_eq!(map.ask("state").await["values"], json!({"app/a": 1}));
+    let lock = json!({"key": "app/lock", "ttl": 600});
+    app.create("lock", lock).await.ask("release").await;
+    assert!(app.fails("put", put("other")).await.is("NOT_ALLOWED"));
+
+    let other_ca = files.path("other/ca.crt");
+    for (settings, code) in [
+        (json!({}), Some("NOT_ALLOWED")),
+        (json!({"ca_file": ca}), Some("NOT_AUTHENTICATED")),
+        (
+            json!({"ca_file": other_ca, "token_file": token_file, "retry_for": 0}),
+            None,
+        ),
+    ] {
+        let failure = client(settings).await.fails("put", put("app/b")).await;
+        assert_eq!((failure.code.as_deref(), &*failure.outcome), (code, "none"));
+        assert!(!failure.message.contains(token.trim()));
+    }
+
+    let in_clear = json!({"endpoints": endpoints, "token": token.trim()});
+    let refusal = driver.fails("open", in_clear).await;
+    assert!(refusal.message.contains("TLS"), "{refusal:?}");
+
+    // a new token needs no new client
+    fs::write(&token_file, "revoked\n").expect("written");
+    let rotating = client(json!({"ca_file": ca, "token_file": token_file})).await;
+    let failure = rotating.fails("put", put("app/c")).await;
+    assert!(failure.is("NOT_AUTHENTICATED"), "{failure:?}");
+    fs::write(&token_file, &token).expect("written");
+    rotating.ok("put", put("app/c")).await;
+}

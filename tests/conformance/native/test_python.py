@@ -1,0 +1,205 @@
+"""What only the Python client has. `RINGMASTER_ENDPOINTS` names a node."""
+
+import asyncio
+import logging
+import os
+import subprocess
+import sys
+import threading
+import time
+import traceback
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+from ringmaster_client import AsyncClient, Client, LockHeldError, LockLostError, RingError
+from ringmaster_client._workers import Workers
+
+PATIENCE = 60
+logging.disable()
+
+
+def eventually(condition):
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, "the condition never held"
+        time.sleep(0.02)
+
+
+def fork(function):
+    if pid := os.fork():
+        return pid
+    try:
+        function()
+        os._exit(0)
+    except BaseException:
+        traceback.print_exc()
+        os._exit(1)
+
+
+class Synchronous(unittest.TestCase):
+    def setUp(self):
+        self.ring, self.key = self.enterContext(Client()), self.id()
+
+    def test_bad_input_is_refused_with_its_reason(self):
+        ring, key = self.ring, self.key
+        for error, reason, call in [
+            (ValueError, "host:port", lambda: Client("localhost")),
+            (ValueError, "host:port", lambda: Client("ftp://localhost:8081")),
+            (ValueError, "host:port", lambda: Client("localhost:8081/api/v1")),
+            (ValueError, "at least one", lambda: Client([])),
+            (TypeError, "cafile", lambda: Client(cafile="ca.crt")),
+            (ValueError, "CA file", lambda: Client(ca_file=__file__)),
+            (ValueError, "one token", lambda: Client("https://localhost", token="a\r\nb")),
+            (TypeError, "str", lambda: ring.get(b"key")),
+            (ValueError, "empty", lambda: ring.watch_key("")),
+            (TypeError, "set", lambda: ring.put(key, {1})),
+            (ValueError, "JSON", lambda: ring.put(key, [float("nan")])),
+            (ValueError, "too large", lambda: ring.put(key, "v" * (7 << 20))),
+            (ValueError, "header", lambda: ring.put(key, 1, if_match="a\r\nb")),
+            (RingError, "if-match", lambda: ring.put(key, 1, if_match="")),
+            (TypeError, "seconds", lambda: ring.lock(key, ttl="30s")),
+            (ValueError, "at least 1", lambda: ring.register(key, 1, ttl=0)),
+        ]:
+            with self.subTest(reason), self.assertRaisesRegex(error, reason):
+                call()
+        self.assertIsNone(ring.get(key))
+
+    def test_values_and_durations_have_python_types(self):
+        self.assertGreater(self.ring.put(self.key, [2**70], ttl=timedelta(hours=1)).ttl, 3000)
+        self.assertEqual(self.ring.get(self.key).value, [2**70])
+        largest = os.urandom(1 << 20)
+        self.ring.put(self.key, largest)
+        self.assertEqual(self.ring.get(self.key).value, largest)
+        with self.assertRaises(RingError) as caught:
+            self.ring.put(self.key, largest * 4)
+        self.assertEqual((caught.exception.code, caught.exception.outcome), ("TOO_LARGE", "none"))
+
+    def test_threads_and_forks_get_their_own_values(self):
+        def read_own(number):
+            self.ring.put(f"{self.key}/{number}", number)
+            for _ in range(100):
+                self.assertEqual(self.ring.get(f"{self.key}/{number}").value, number)
+
+        read_own(0)
+        children = [fork(lambda number=number: read_own(number)) for number in (1, 2, 3)]
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(read_own, (4, 5, 6)))
+        self.assertEqual([os.waitpid(child, 0)[1] for child in children], [0, 0, 0])
+
+    def test_a_child_follows_the_map_but_has_neither_lock_nor_registration(self):
+        ring, key = self.ring, self.key
+        live = ring.live_map(f"{key}/")
+        lock, registration = ring.lock(f"{key}.lock", ttl=600), ring.register(f"{key}.own", 1, ttl=600)
+
+        def child():
+            self.assertFalse(lock.held())
+            lock.release()
+            registration.close()
+            ring.put(f"{key}/a", 1)
+            eventually(lambda: live == {f"{key}/a": 1})
+            ring.close()
+
+        self.assertEqual(os.waitpid(fork(child), 0)[1], 0)
+        self.assertTrue(lock.held() and ring.get(f"{key}.lock") and ring.get(f"{key}.own"))
+        ring.put(f"{key}/a", 2)
+        eventually(lambda: live == {f"{key}/a": 2})
+
+    def test_a_with_block_releases_its_lock_and_reports_a_loss(self):
+        with self.assertRaises(ZeroDivisionError), self.ring.lock(self.key, ttl=600, holder="me") as lock:
+            self.assertFalse(lock.wait_lost(0.01))
+            with self.assertRaisesRegex(LockHeldError, "held by me"):
+                self.ring.lock(self.key, ttl=600, timeout=0.1)
+            raise ZeroDivisionError
+        self.assertFalse(lock.held() or self.ring.get(self.key))
+        with self.assertRaises(LockLostError), self.ring.lock(self.key, ttl=3) as lock:
+            self.ring.delete(self.key)
+            self.assertTrue(lock.wait_lost(PATIENCE))
+
+    def test_close_ends_everything(self):
+        ring, before = Client(), set(threading.enumerate())
+        ring.lock(f"{self.key}/lock", ttl=600)
+        ring.register(f"{self.key}/own", 1, ttl=600)
+        ring.live_map(self.key)
+        events = ring.watch(f"{self.key}.idle")
+        next(events)
+        with ThreadPoolExecutor() as threads:
+            watcher = threads.submit(list, events)
+            ring.close()
+            self.assertRegex(str(watcher.exception(PATIENCE)), "closed")
+        self.assertEqual(list(self.ring.list(self.key)), [])
+        eventually(lambda: set(threading.enumerate()) <= before)
+        self.assertRaisesRegex(RingError, "closed", ring.get, self.key)
+
+    def test_python_exits_with_an_open_lock_map_and_watch(self):
+        program = f"""
+import asyncio, ringmaster_client
+async def main():
+    ring = ringmaster_client.AsyncClient()
+    await ring.lock({self.key!r}, ttl=600)
+    await ring.live_map("idle")
+    async def watch():
+        async for _ in ring.watch("idle"):
+            started.set()
+    started = asyncio.Event()
+    task = asyncio.create_task(watch())
+    await started.wait()
+asyncio.new_event_loop().run_until_complete(main())
+"""
+        subprocess.run([sys.executable, "-Bc", program], check=True, timeout=PATIENCE, capture_output=True)
+
+
+class Asynchronous(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        self.ring, self.key = await self.enterAsyncContext(AsyncClient()), self.id()
+
+    async def test_a_blocked_event_loop_stops_no_renewal(self):
+        with Client() as other:
+            async with self.ring.lock(self.key, ttl=12) as lock:
+                fence = other.renew(self.key, 1).fence
+                expires = time.monotonic() + other.get(self.key).ttl
+                eventually(lambda: time.monotonic() + other.get(self.key).ttl > expires + 1)
+                self.assertTrue(lock.held() and lock.fence < fence)
+            self.assertIsNone(other.get(self.key))
+
+    async def test_a_cancelled_task_releases_its_lock_and_registration(self):
+        started = asyncio.Event()
+
+        async def work():
+            async with self.ring.register(f"{self.key}/own", 1, ttl=600), self.ring.lock(self.key, ttl=600) as lock:
+                started.set()
+                await lock.wait_lost()
+
+        task = asyncio.create_task(work())
+        await started.wait()
+        task.cancel()
+        await asyncio.wait([task])
+        self.assertEqual([key async for key in self.ring.list(self.key)], [])
+
+    async def test_a_lock_that_is_granted_to_a_cancelled_task_is_released(self):
+        with Client() as ring:
+            granted, cancelled = threading.Event(), threading.Event()
+
+            def acquire():
+                lock = ring.lock(self.key, ttl=600)
+                granted.set()
+                cancelled.wait()
+                return lock
+
+            task = asyncio.create_task(Workers(1).open(acquire))
+            await asyncio.to_thread(granted.wait)
+            task.cancel()
+            await asyncio.wait([task])
+            cancelled.set()
+            eventually(lambda: ring.get(self.key) is None)
+
+    async def test_more_calls_than_threads_may_wait_for_each_other(self):
+        async def change(value):
+            await self.ring.get(self.key)
+            return value + 1
+
+        updates = [self.ring.update(f"{self.key}/{number}", change, default=number) for number in range(100)]
+        self.assertEqual(await asyncio.wait_for(asyncio.gather(*updates), PATIENCE), list(range(1, 101)))
+
+
+unittest.main()

@@ -1,0 +1,14 @@
+"""A user's program for `mypy --strict`, which fails if a line with `type: ignore` has no error."""
+
+from ringmaster_client import AsyncClient, Client
+
+ring = Client(["localhost:8081"], timeout=5)
+length: int = ring.update("a", len, default=[])
+Client(cafile="ca.crt")  # type: ignore[call-arg]
+value = ring.get("a").value  # type: ignore[union-attr]
+
+
+async def lead(ring: AsyncClient) -> int:
+    await ring.get(7)  # type: ignore[arg-type]
+    async with ring.lock("leader", ttl=30) as lock:
+        return lock.fence
