@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use ringmaster_client::admin::NODE_NAME;
 use serde_json::{Value, json};
 use test_support::{access::AccessFiles, cluster::Cluster};
 
@@ -42,6 +43,15 @@ pub async fn tls_and_tokens(language: Language) {
         let failure = client(settings).await.fails("put", put("app/b")).await;
         assert_eq!((failure.code.as_deref(), &*failure.outcome), (code, "none"));
         assert!(!failure.message.contains(token.trim()));
+    }
+
+    // the Rust client has no such option, because it accepts every node of the CA
+    if language != Language::Rust {
+        let named = |name| json!({"ca_file": ca, "token_file": token_file, "server_name": name, "retry_for": 600});
+        client(named(NODE_NAME)).await.ok("put", put("app/a")).await;
+        let impostor = client(named("other.internal")).await;
+        let failure = impostor.fails("put", put("app/a")).await;
+        assert!(failure.message.contains("other.internal"), "{failure:?}");
     }
 
     let in_clear = json!({"endpoints": endpoints, "token": token.trim()});

@@ -186,7 +186,7 @@ async fn under_faults(
     progress.extend(locks::CONSOLES.map(|(name, _)| format!("{name} lock")));
 
     // a long run leaves most of the machine idle
-    let run = Run::new("history", if time.is_zero() { 2 } else { 8 });
+    let run = Run::new("history", if time.is_zero() { 2 } else { 14 });
     let (registers, locks) = (Registers::new(&run), Locks::new(&run, 3, 12));
     let maps = Maps::open(&run, &clients).await;
     let recorder = Arc::new(Recorder::new());

@@ -4,9 +4,7 @@ use std::{fs, path::PathBuf};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{
-    access::AccessFiles, binaries::workspace, cluster::Cluster, command::endpoints, process,
-};
+use test_support::{access::AccessFiles, binaries::workspace, cluster::Cluster, process};
 use tokio::process::Command;
 
 use crate::{
@@ -113,7 +111,8 @@ fn the_clients_have_the_version_of_the_workspace() {
 async fn the_examples_run_with_the_installed_packages() {
     let files = AccessFiles::create(1);
     let cluster = Cluster::start_secure(1, &files).await;
-    let mut project = Project::create(&endpoints(&cluster)).await;
+    let address = format!("127.0.0.1:{}", cluster.nodes[0].port);
+    let mut project = Project::create(std::slice::from_ref(&address)).await;
     for (variable, name) in [
         ("RINGMASTER_CA_FILE", "certs/ca.crt"),
         ("RINGMASTER_TOKEN_FILE", "admin.token"),
@@ -121,8 +120,6 @@ async fn the_examples_run_with_the_installed_packages() {
         let path = files.path(name).display().to_string();
         project.environment.push((variable, path));
     }
-    let address = format!("127.0.0.1:{}", cluster.nodes[0].port);
-    project.environment[0].1.clone_from(&address);
     for (page, language) in [
         ("README.md", "python"),
         ("docs/using/recipes.md", "python"),
@@ -130,9 +127,11 @@ async fn the_examples_run_with_the_installed_packages() {
         ("console/sdk/node/README.md", "js"),
     ] {
         for code in examples(page, language) {
-            project
-                .run(language, &code.replace("localhost:8081", &address))
-                .await;
+            let demo = ["localhost:8081", "localhost:8082", "localhost:8083"];
+            let code = demo
+                .iter()
+                .fold(code, |code, node| code.replace(node, &address));
+            project.run(language, &code).await;
         }
         // each page begins without keys
         let api = cluster.api(0);

@@ -65,8 +65,8 @@ pub enum Action {
     Replace(String),
     /// The node gets the request, and the client's connection is closed.
     DropResponse,
-    /// The node's response comes so much later.
-    Delay(Duration),
+    /// The body of the node's response takes so long, without any silence.
+    Trickle(Duration),
     /// The node gets the request twice, as from a library that retries.
     Repeat,
     /// No response, and the node gets nothing.
@@ -303,7 +303,14 @@ async fn carry_out(
     match &action {
         Action::Replace(response) => return client.write_all(response.as_bytes()).await,
         Action::DropResponse => return Err(io::ErrorKind::ConnectionAborted.into()),
-        Action::Delay(delay) => sleep(*delay).await,
+        Action::Trickle(time) => {
+            client.write_all(head.as_bytes()).await?;
+            for byte in &body {
+                sleep(*time / body.len() as u32).await;
+                client.write_u8(*byte).await?;
+            }
+            return Ok(());
+        }
         Action::Repeat => {
             // the backoff of that library
             sleep(Duration::from_millis(100)).await;

@@ -16,7 +16,7 @@ super::cases![
     a_silent_write_is_unknown_and_its_connection_is_closed,
     a_silent_node_gets_no_write,
     a_write_without_a_connection_stored_nothing,
-    a_rejected_token_is_tried_once_on_each_node,
+    a_token_that_every_node_rejects_fails_at_once,
     retries_end_with_the_error_of_a_node,
     a_renewal_is_repeated_after_an_unknown_outcome,
     // synchronous calls cannot be cancelled
@@ -172,21 +172,16 @@ async fn a_write_without_a_connection_stored_nothing(scene: &Scene) {
     }
 }
 
-async fn a_rejected_token_is_tried_once_on_each_node(scene: &Scene) {
+async fn a_token_that_every_node_rejects_fails_at_once(scene: &Scene) {
     for (status, code) in [(401, "NOT_AUTHENTICATED"), (403, "NOT_ALLOWED")] {
-        let rejection = error(status, code, "");
-        // no node can be late, and so count as unreachable
-        scene.relays.rule(move |request| match request.is_write() {
-            true => Action::Respond(rejection.clone()),
-            false => Action::Respond(response(200, "", "ok")),
-        });
+        let rejection = Action::Respond(error(status, code, ""));
+        scene.relays.always(Request::is_write, rejection);
+        // retries would outlast the test
         let client = scene.open(json!({"retry_for": 600})).await;
         let failure = client.fails("put", put(scene)).await;
         assert!(failure.is(code) && failure.outcome == "none", "{failure:?}");
         let writes = scene.relays.seen(Request::is_write);
-        let mut nodes: Vec<_> = writes.iter().map(|write| write.node).collect();
-        nodes.sort_unstable();
-        assert_eq!(nodes, [0, 1, 2]);
+        assert!((0..3).all(|node| writes.iter().any(|write| write.node == node)));
     }
 }
 

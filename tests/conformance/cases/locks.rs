@@ -22,7 +22,7 @@ super::cases![
     only_a_free_key_is_claimed,
     a_waiter_takes_over_from_a_dead_holder,
     a_claim_whose_response_is_lost_is_adopted,
-    a_claim_whose_response_is_slow_is_renewed_first,
+    a_slow_response_grants_no_lock,
     a_412_is_no_loss_while_the_claim_is_stored,
     a_lock_without_renewals_is_lost_for_good,
     a_replaced_lock_is_lost_and_its_release_deletes_nothing,
@@ -135,9 +135,9 @@ async fn a_claim_whose_response_is_lost_is_adopted(scene: &Scene) {
     assert_eq!(scene.relays.seen(Request::is_write).len(), 1);
 }
 
-async fn a_claim_whose_response_is_slow_is_renewed_first(scene: &Scene) {
-    // The claim has expired when the client hears of it.
-    let slow = Action::Delay(Duration::from_secs(8));
+async fn a_slow_response_grants_no_lock(scene: &Scene) {
+    // the claim has expired when the client has the whole response
+    let slow = Action::Trickle(Duration::from_secs(8));
     scene.relays.script(Request::is_write, [slow]);
     lock(scene, 6).await;
     assert!(scene.stored().await.is_some());

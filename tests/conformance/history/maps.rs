@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::join_all;
 use ringmaster_client::Client;
 use serde_json::{Map, Value, json};
-use test_support::wait::{GENEROUS, eventually};
+use test_support::wait::{GENEROUS, eventually, same};
 use tokio::time::sleep;
 
 use super::{Broken, Run, Violations};
@@ -100,7 +100,7 @@ impl<'a> Maps<'a> {
         for map in &self.maps {
             eventually("the map has the last step", GENEROUS, async || {
                 let found = values(map).await.remove(&latest);
-                test_support::wait::same("the step", &found, &Some(json!(last)))
+                same("the step", &found, &Some(json!(last)))
             })
             .await;
             let began = Instant::now();

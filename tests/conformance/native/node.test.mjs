@@ -33,6 +33,7 @@ test("bad input is refused with its reason", async ({ name: key }) => {
     [/empty/, () => ring.watchKey("")],
     [/undefined/, () => ring.put(key)],
     [/undefined/, () => ring.update(key, () => {})],
+    [/undefined/, () => ring.put(key, [undefined])],
     [/NaN/, () => ring.put(key, [NaN])],
     [/Map/, () => ring.put(key, new Map([[1, 2]]))],
     [/Promise/, () => ring.put(key, Promise.resolve(1))],

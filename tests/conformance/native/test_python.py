@@ -11,6 +11,7 @@ import traceback
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from itertools import islice
 
 from ringmaster_client import AsyncClient, Client, LockHeldError, LockLostError, RingError
 from ringmaster_client._workers import Workers
@@ -104,6 +105,17 @@ class Synchronous(unittest.TestCase):
         self.assertTrue(lock.held() and ring.get(f"{key}.lock") and ring.get(f"{key}.own"))
         ring.put(f"{key}/a", 2)
         eventually(lambda: live == {f"{key}/a": 2})
+
+    def test_parent_and_child_each_get_all_events_of_a_watch(self):
+        events = self.ring.watch_key(self.key)
+        next(event for event in events if event.type == "synced")
+        self.ring.put(self.key, 1)
+
+        def sees_the_write():
+            self.assertIn("put", (event.type for event in islice(events, 8)))
+
+        self.assertEqual(os.waitpid(fork(sees_the_write), 0)[1], 0)
+        sees_the_write()
 
     def test_a_with_block_releases_its_lock_and_reports_a_loss(self):
         with self.assertRaises(ZeroDivisionError), self.ring.lock(self.key, ttl=600, holder="me") as lock:

@@ -103,17 +103,14 @@ export class Client {
   /** @type {api.Client["withLock"]} */
   async withLock(key, options, work) {
     const lock = await this.lock(key, options);
-    const checkLoss = () => {
-      if (!lock.held() && lock.signal.reason instanceof LockLostError) throw lock.signal.reason;
-    };
     try {
       const result = await work(lock);
-      checkLoss();
+      if (!lock.held() && lock.signal.reason instanceof LockLostError) throw lock.signal.reason;
       return result;
     } catch (error) {
       // Node.js wraps the signal's reason in an `AbortError`
-      if (error instanceof Error && error.cause === lock.signal.reason) checkLoss();
-      throw error;
+      const isAbort = error instanceof Error && error.name === "AbortError";
+      throw isAbort && error.cause instanceof LockLostError ? error.cause : error;
     } finally {
       await lock.release();
     }

@@ -75,6 +75,7 @@ export class Nodes {
     let patience = endpoints.length > 1 && retryFor ? FIRST_PATIENCE : timeout;
     /** @type {Map<Endpoint, {error: RingError, notBefore: number}>} */
     const failures = new Map();
+    let refusal;
     let mayHaveEffect = false;
     for (;;) {
       for (const endpoint of [...endpoints.slice(this.#first), ...endpoints.slice(0, this.#first)]) {
@@ -100,8 +101,10 @@ export class Nodes {
       // a node that was slow in the first round may still accept the token
       const isHasty = hasTimeout && patience <= FIRST_PATIENCE && FIRST_PATIENCE < timeout;
       const reason = mostInformative(errors);
+      // a node's earlier reason says more than a closed port
+      if (reason.code || isRejection(reason)) refusal = reason;
       if (backoff.isOver() || (isRejection(reason) && !isHasty)) {
-        throw withOutcome(reason, mayHaveEffect ? "unknown" : "none");
+        throw withOutcome(refusal ?? reason, mayHaveEffect ? "unknown" : "none");
       }
       if (hasTimeout) patience *= 2;
       await backoff.pause(signal, this.closed);

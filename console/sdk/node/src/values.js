@@ -44,7 +44,8 @@ export function serialize(fields) {
     const original = this[name];
     const isBinary = ArrayBuffer.isView(original) || original instanceof ArrayBuffer;
     const isLost = isBinary || [Map, Set, Promise, Function].some((type) => value instanceof type);
-    if (isLost || typeof value === "symbol" || (typeof value === "number" && !Number.isFinite(value))) {
+    const isNull = typeof value === "number" ? !Number.isFinite(value) : value === undefined && Array.isArray(this);
+    if (isLost || isNull || typeof value === "symbol") {
       throw new TypeError(`JSON cannot hold ${inspect(original, { depth: -1 })}`);
     }
     return typeof value === "bigint" ? BIGINT + value : value;

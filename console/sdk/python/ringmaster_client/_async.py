@@ -21,7 +21,6 @@ from ._workers import Workers
 
 T = TypeVar("T")
 
-_calls = PerProcess(lambda: Workers(64))
 _waits = PerProcess(lambda: Workers(math.inf))
 """For watches and locks, which may block for ever, and so must not take the threads of other calls."""
 
@@ -103,10 +102,11 @@ class AsyncClient:
 
     def __init__(self, endpoints: str | Iterable[str] | None = None, **options: Unpack[Options]) -> None:
         self._client = Client(endpoints, **options)
+        self._calls = PerProcess(lambda: Workers(64))
 
     async def get(self, key: str) -> Entry | None:
         """Reads a key; `None` if it is absent."""
-        return await _calls.get().run(partial(self._client.get, key))
+        return await self._calls.get().run(partial(self._client.get, key))
 
     async def put(
         self,
@@ -124,15 +124,15 @@ class AsyncClient:
         request = _keys.put(
             key, value, ttl=ttl, keep_ttl=keep_ttl, if_match=if_match, if_absent=if_absent, context=context
         )
-        return _values.receipt((await _calls.get().run(partial(self._client._nodes.call, request))).body)
+        return _values.receipt((await self._calls.get().run(partial(self._client._nodes.call, request))).body)
 
     async def delete(self, key: str, *, if_match: str | None = None) -> Receipt:
         """Deletes a key."""
-        return await _calls.get().run(partial(self._client.delete, key, if_match=if_match))
+        return await self._calls.get().run(partial(self._client.delete, key, if_match=if_match))
 
     async def renew(self, key: str, ttl: Duration, *, if_match: str | None = None) -> Receipt:
         """Keeps a value that has a TTL for at least `ttl` more."""
-        return await _calls.get().run(partial(self._client.renew, key, ttl, if_match=if_match))
+        return await self._calls.get().run(partial(self._client.renew, key, ttl, if_match=if_match))
 
     @overload
     async def update(
@@ -148,17 +148,17 @@ class AsyncClient:
         """Replaces the value by `change(value)` atomically. `change` runs in the calling task, and may be async."""
         update = _keys.Update(self._client._nodes, key, default, ttl)
         while True:
-            value = change(await _calls.get().run(update.read))
+            value = change(await self._calls.get().run(update.read))
             if inspect.isawaitable(value):
                 value = await value
-            if await _calls.get().run(partial(update.write, value)):
+            if await self._calls.get().run(partial(update.write, value)):
                 return value
 
     async def list(self, prefix: str = "") -> AsyncIterator[str]:
         """Iterates over the keys with a prefix, in byte order."""
         cursor = None
         while True:
-            keys, cursor = await _calls.get().run(partial(_keys.list_page, self._client._nodes, prefix, cursor))
+            keys, cursor = await self._calls.get().run(partial(_keys.list_page, self._client._nodes, prefix, cursor))
             for key in keys:
                 yield key
             if not cursor:

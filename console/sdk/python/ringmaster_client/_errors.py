@@ -52,7 +52,7 @@ def with_outcome(error: RingError, outcome: Outcome) -> RingError:
 
 
 def unreachable(address: str, cause: Exception) -> RingError:
-    error = RingError(f"{address}: {cause or type(cause).__name__}")
+    error = RingError(f"{address}: {str(cause) or type(cause).__name__}")
     error.temporary, error._is_timeout = True, isinstance(cause, TimeoutError)
     return error
 

@@ -95,6 +95,7 @@ class Nodes:
         patience = _FIRST_PATIENCE if len(endpoints) > 1 and settings.retry_for else timeout
         failures: dict[Endpoint, RingError] = {}
         not_before: dict[Endpoint, float] = {}
+        refusal: RingError | None = None
         may_have_effect = False
         while True:
             first = self._first[0]
@@ -121,8 +122,10 @@ class Nodes:
             # a node that was slow in the first round may still accept the token
             is_hasty = patience <= _FIRST_PATIENCE < timeout and any(e._is_timeout for e in failures.values())
             reason = _most_informative(list(failures.values()))
+            # a node's earlier reason says more than a closed port
+            refusal = reason if reason.code or reason._is_rejection else refusal
             if backoff.is_over() or (reason._is_rejection and not is_hasty):
-                raise with_outcome(reason, "unknown" if may_have_effect else "none")
+                raise with_outcome(refusal or reason, "unknown" if may_have_effect else "none")
             if any(error._is_timeout for error in failures.values()):
                 patience *= 2
             backoff.pause(self.scope)

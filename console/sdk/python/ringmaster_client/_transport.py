@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import os
 import select
 import socket
 import ssl
@@ -41,6 +42,7 @@ class Request:
 class Connection:
     def __init__(self, endpoint: Endpoint, settings: Settings, timeout: float) -> None:
         self.endpoint = endpoint
+        self.pid = os.getpid()
         self.idle_since = 0.0
         self.scopes: list[Scope] = []
         self.socket = socket.create_connection((endpoint.host, endpoint.port), min(timeout, _CONNECT_TIMEOUT))
@@ -69,9 +71,10 @@ class Connection:
             self.scopes.pop().discard(self.interrupt)
 
     def close(self) -> None:
-        self.leave_scopes()
-        # a forked child may have a copy of the descriptor
-        self.interrupt()
+        if self.pid == os.getpid():
+            self.leave_scopes()
+            # a forked child may have a copy of the descriptor
+            self.interrupt()
         self.http.close()
 
 
@@ -83,6 +86,8 @@ class Stream:
 
     def read_line(self, timeout: float) -> bytes:
         try:
+            if self._connection.pid != os.getpid():
+                raise ConnectionError("the connection belongs to the parent process")
             self._connection.socket.settimeout(timeout)
             line = self._response.readline(_RESPONSE_BYTES)
         except _BROKEN as cause:
