@@ -37,6 +37,7 @@ mod silence;
 mod split;
 mod supervisor;
 mod suspend;
+mod sync;
 mod terminal;
 mod top;
 mod top_screen;

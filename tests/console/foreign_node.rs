@@ -46,7 +46,7 @@ const JUDGING: [&str; 6] = ["status", "members", "quorum", "doctor", "check", "w
 const WITHOUT_IT: &str =
     "remove replace join rebalance ring limit keyring enable-databases lock kubernetes";
 /// These send their requests to endpoints or to no node. A few also read the members' clocks, with their cluster IDs.
-const NOT_TO_MEMBERS: &str = "top du open get list put renew del history revert watch backup verify restore export import \
+const NOT_TO_MEMBERS: &str = "top du open get list put renew del history revert sync watch backup verify restore export import \
                               adopt demo init deploy install cert token completions man";
 
 struct Site {

@@ -61,7 +61,7 @@ async fn a_member_that_gossip_has_forgotten_is_named() {
 }
 
 /// Each subcommand whose node waits for other nodes.
-const WAITING: [&str; 19] = [
+const WAITING: [&str; 20] = [
     "get c:k",
     "get c:k c:other",
     "put c:put 1",
@@ -70,6 +70,7 @@ const WAITING: [&str; 19] = [
     "del --prefix c:",
     "list",
     "list --locks",
+    "list --values",
     "history c:k",
     "history --prefix c:",
     "history c:k --since 1s",

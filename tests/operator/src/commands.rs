@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The options of a command line that take a value.
-const VALUE_OPTIONS: [&str; 9] = [
+const VALUE_OPTIONS: [&str; 10] = [
     "--endpoint",
     "--endpoints",
     "--into",
@@ -20,9 +20,12 @@ const VALUE_OPTIONS: [&str; 9] = [
     "--share",
     "--prefix",
     "--rate",
+    "--from-dir",
 ];
 /// Written by `put`, `import` and `restore`, and deleted by `del` and `revert`.
 const KEY: &str = "by-console";
+/// The prefix of `sync`, whose only file is named [`KEY`].
+const SYNCED: &str = "synced:";
 
 /// The arguments of the console, from a story or from advice.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,6 +99,7 @@ impl Line {
             "import",
             "restore",
             "revert",
+            "sync",
             "enable-databases",
         ];
         self.operands()
@@ -137,6 +141,12 @@ impl Operator {
             Subcommand::Restore if !site.root.join("backups").exists() => return None,
             Subcommand::Restore => format!("restore backups --prefix {KEY}"),
             Subcommand::Revert => format!("revert {KEY} --to=2s --delete --incomplete"),
+            Subcommand::Sync => {
+                let dir = site.root.join("files");
+                std::fs::create_dir_all(&dir).expect("created");
+                std::fs::write(dir.join(KEY), "1\n").expect("written");
+                format!("sync --prefix {SYNCED} --from-dir files --delete")
+            }
             Subcommand::Bundle => {
                 let _ = std::fs::remove_file(site.root.join("bundle.json.gz"));
                 "bundle bundle.json.gz".to_owned()
@@ -299,14 +309,15 @@ impl Operator {
             {
                 None
             }
-            (name @ ("put" | "import" | "del" | "revert"), _) => {
+            (name @ ("put" | "import" | "del" | "revert" | "sync"), _) => {
+                let key = format!("{}{KEY}", if name == "sync" { SYNCED } else { "" });
                 let is_present =
-                    matches!(name, "put" | "import") || printed.contains("restored 1 key");
+                    matches!(name, "put" | "import" | "sync") || printed.contains("restored 1 key");
                 for (n, _) in after.all() {
                     if self
                         .site
                         .api(n)
-                        .value(KEY)
+                        .value(&key)
                         .await
                         .is_ok_and(|value| value.is_some() == is_present)
                     {

@@ -73,6 +73,7 @@ pub enum Subcommand {
     Backup,
     Restore,
     Revert,
+    Sync,
     Bundle,
     Limit,
     Jobs,

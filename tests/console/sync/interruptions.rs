@@ -1,0 +1,139 @@
+//! A sync that is interrupted, that meets other clients, or whose source fails.
+
+use serde_json::json;
+use test_support::{
+    command::{endpoints, interrupt, wait},
+    wait::GENEROUS,
+};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Child,
+    time::timeout,
+};
+
+use super::{Site, gate::Gate};
+
+const WRITE: &str = "POST /api/v1/batch/put";
+const SYNC: &str = "ringmaster sync --prefix to/ --from-prefix from/ --delete --yes";
+
+impl Site {
+    /// Starts a command, and returns when it has sent `passing` requests with this start, and waits for a further one.
+    async fn held(&self, line: &str, start: &'static str, passing: usize) -> (Child, Gate) {
+        let gate = Gate::before(endpoints(&self.cluster).remove(0), start, passing).await;
+        let child = self.spawn(&format!("exec {line} --endpoint {}", gate.address));
+        gate.holds_a_request().await;
+        (child, gate)
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_sync_is_repeated_and_undone() {
+    let site = Site::start(1).await;
+    let deadline = |hours| jiff::Timestamp::now() + jiff::SignedDuration::from_hours(hours);
+    site.import([
+        json!({"key": "from/new-name", "value": 1}),
+        json!({"key": "from/hash", "value": {"a": "1"}, "type": "hash"}),
+        json!({"key": "from/set", "value": {"m": 1.5}, "type": "zset", "expires_at": deadline(2)}),
+        json!({"key": "from/twins", "siblings": [{"value": 1}, {"base64": "AP8="}]}),
+        json!({"key": "to/old-name", "value": 1}),
+        json!({"key": "to/old-hash", "value": {"b": "2"}, "type": "hash"}),
+        json!({"key": "to/hash", "value": {"a": "1"}, "expires_at": deadline(1)}),
+    ])
+    .await;
+    let export = async |prefix: &str| {
+        let lines = site.run(&format!("ringmaster export {prefix}")).await;
+        lines.replace(prefix, "")
+    };
+    let before = export("to/").await;
+    let plan = site.run(&SYNC.replace("--yes", "--diff")).await;
+    assert!(plan.contains("Z -> hash\n"), "{plan}");
+    for (start, passing) in [(WRITE, 0), (WRITE, 1), ("DELETE ", 0)] {
+        let (child, gate) = site.held(SYNC, start, passing).await;
+        interrupt(&child);
+        let first = wait(child).await;
+        drop(gate);
+        assert_eq!(first.code, Some(130), "{first:?}");
+        let names = site.run("ringmaster list to/").await;
+        assert!(names.contains("-name\n"), "{start} {passing}: {names}");
+        assert_eq!(names.contains("new-name"), (start, passing) != (WRITE, 0));
+
+        let second = site.exits(0, SYNC).await;
+        assert_eq!(export("to/").await, export("from/").await);
+        site.undo(&second).await;
+        site.undo(&first).await;
+        assert_eq!(export("to/").await, before, "{start} {passing}");
+    }
+}
+
+#[tokio::test]
+async fn a_write_of_a_client_after_the_comparison_survives() {
+    let site = Site::start(1).await;
+    let keys = [
+        "from/added",
+        "from/equal",
+        "from/replaced",
+        "to/equal",
+        "to/extra",
+    ];
+    site.import(keys.map(|key| json!({"key": key, "value": 1})))
+        .await;
+    site.run("ringmaster put to/replaced 0").await;
+    let (child, gate) = site.held(SYNC, WRITE, 0).await;
+    site.run("ringmaster put to/added 2; ringmaster put to/replaced 2; ringmaster del to/equal")
+        .await;
+    gate.open();
+    let ended = wait(child).await;
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    for message in ["left 2 keys alone", "did not delete 1 key"] {
+        assert!(ended.err.contains(message), "{ended:?}");
+    }
+    let values = "ringmaster list to/ --values";
+    assert_eq!(
+        site.run(values).await,
+        "to/added\t2\nto/extra\t1\nto/replaced\t2\n"
+    );
+
+    let (child, gate) = site.held(SYNC, WRITE, 0).await;
+    site.run("ringmaster put to/extra 2").await;
+    gate.open();
+    assert_eq!(wait(child).await.code, Some(1));
+    let synced = "to/added\t1\nto/equal\t1\nto/extra\t2\nto/replaced\t1\n";
+    assert_eq!(site.run(values).await, synced);
+}
+
+#[tokio::test]
+async fn without_a_quorum_a_sync_writes_nothing_and_a_search_fails() {
+    let (mut source, site) = tokio::join!(Site::start(2), Site::start(1));
+    source
+        .import((0..40).map(|n| json!({"key": format!("k/{n}"), "value": n})))
+        .await;
+    site.run("ringmaster put k/kept 1").await;
+    let node = endpoints(&source.cluster).remove(0);
+    let gate = Gate::before(node, "POST /api/v1/batch/get", 4).await;
+    let config = format!("[clusters.source]\nendpoints = ['{}']", gate.address);
+    site.write("config.toml", config);
+    let sync = "sync --prefix k/ --from-cluster source --config config.toml --delete --yes";
+    let mut child = site.spawn(&format!("exec ringmaster {sync}"));
+    gate.holds_a_request().await;
+    source.cluster.nodes[1].kill9();
+    gate.open();
+    // it would repeat the read for a minute
+    let mut messages = BufReader::new(child.stderr.take().expect("piped")).lines();
+    let repeats = async {
+        while !(messages.next_line().await.expect("text").expect("it runs"))
+            .contains("trying again")
+        {}
+    };
+    timeout(GENEROUS, repeats)
+        .await
+        .expect("it repeats the read");
+    interrupt(&child);
+    assert_eq!(wait(child).await.code, Some(130));
+    assert_eq!(site.run("ringmaster list").await, "k/kept\n");
+
+    let search = source.exits(1, "ringmaster list k/ --contains 1").await;
+    assert!(
+        search.out.is_empty() && search.err.contains("quorum"),
+        "{search:?}"
+    );
+}
