@@ -17,7 +17,7 @@ x-node: &node
   restart: on-failure
   stop_grace_period: 30s
   read_only: true
-  # For the temporary files of `ringmaster import` and `revert`.
+  # For the temporary files of `ringmaster import`, `revert` and `sync`.
   tmpfs: ["/tmp:mode=1777"]
   cap_drop: [ALL]
   security_opt: [no-new-privileges]

@@ -2,6 +2,7 @@
 
 mod browser;
 mod compose;
+mod configuration;
 mod expiring;
 mod gossip_keys;
 mod kubernetes;
