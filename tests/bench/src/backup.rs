@@ -31,10 +31,10 @@ const CLIENTS: Load = Load {
 const WATCH: Duration = Duration::from_millis(50);
 
 /// One run of `ringmaster`.
-struct Run {
-    answer: Value,
-    seconds: f64,
-    resident_mb: f64,
+pub struct Run {
+    pub answer: Value,
+    pub seconds: f64,
+    pub resident_mb: f64,
 }
 
 pub async fn run(
@@ -166,7 +166,7 @@ fn write_keys(file: &Path, keys: u64, value_bytes: usize) -> anyhow::Result<()> 
 }
 
 /// Runs a command to its end. Its answer is JSON.
-async fn ringmaster_run(program: &Path, target: &Target, args: &[&str]) -> anyhow::Result<Run> {
+pub async fn ringmaster_run(program: &Path, target: &Target, args: &[&str]) -> anyhow::Result<Run> {
     let began = Instant::now();
     let mut child = Command::new(program)
         .args(args)

@@ -14,7 +14,7 @@
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
 //! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `flood.rs`, `history.rs`,
-//! `gossip.rs`, `slow_disk.rs`, `steady.rs` and `watch.rs`.
+//! `gossip.rs`, `slow_disk.rs`, `steady.rs`, `sync.rs` and `watch.rs`.
 
 #![expect(
     clippy::disallowed_methods,
@@ -41,6 +41,7 @@ mod resp;
 mod ringd;
 mod slow_disk;
 mod steady;
+mod sync;
 mod valkey;
 mod watch;
 mod workload;
@@ -96,6 +97,9 @@ struct Args {
     /// Only restore this number of keys, with each ringd and the ringmaster beside it.
     #[arg(long, value_name = "KEYS")]
     restore: Option<u64>,
+    /// Only sync this number of keys between two prefixes, and a tenth of them.
+    #[arg(long, value_name = "KEYS")]
+    sync: Option<u64>,
     /// Only write and delete this number of keys, and wait for tombstone GC.
     #[arg(long, value_name = "KEYS")]
     deletes: Option<u64>,
@@ -182,6 +186,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if let Some(keys) = args.restore {
         return backup::compare_restores(keys, value_bytes, &programs, dir.path()).await;
+    }
+    if let Some(keys) = args.sync {
+        return sync::run(keys, value_bytes, &ringd, dir.path()).await;
     }
     let grace = Duration::from_secs(args.grace_seconds);
     if let Some(keys) = args.deletes {
