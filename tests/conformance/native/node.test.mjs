@@ -92,6 +92,9 @@ test("a write after a blocked event loop uses no closed connection", async (t) =
   t.after(() => node.kill());
   const endpoint = `127.0.0.1:${String(await once(node.stdout, "data")).trim()}`;
   const client = new Client(endpoint);
+  // the connection must not be dropped for its age
+  const frozen = performance.now();
+  t.mock.method(performance, "now", () => frozen);
   await client.put("a", 1);
   execFileSync("node", ["-e", `require("node:http").get("http://${endpoint}/close", () => process.exit())`]);
   await client.put("a", 2);
