@@ -411,6 +411,19 @@ pub fn needed_but_down(now: &Situation<'_>) -> BTreeSet<NodeId> {
         let seen = now.sighting(id);
         seen.map_or(now.in_epoch > GAINER_DOWN_MAX, is_long_down)
     };
+    // an abort would restore no quorum then, and drop what may be the last copies
+    let lacks_old_quorum =
+        |(old, _): (Vec<NodeId>, _)| !missing_for_quorum(old, |id| !is_down(id)).is_empty();
+    let is_raised = now.topology.next_factor() > now.topology.replication_factor;
+    if is_raised
+        && now
+            .topology
+            .distinct_moves()
+            .into_iter()
+            .any(lacks_old_quorum)
+    {
+        return BTreeSet::new();
+    }
     let remaining =
         shrinking_rows(now.topology).flat_map(|row| missing_for_quorum(row, |id| !is_down(id)));
     let gaining = needed(now.topology).into_iter().filter(is_down);

@@ -17,7 +17,7 @@ pub struct Replication {
     /// Of each key: the factor, unless there are fewer members.
     pub replicas: usize,
     pub quorum: usize,
-    /// Nodes that may fail at the same time.
+    /// Nodes that may fail at the same time. A lower factor counts for this from the start of its change.
     pub may_fail: usize,
     /// The factor that a running ring change sets.
     pub changing_to: Option<u8>,
@@ -27,13 +27,16 @@ impl Replication {
     pub fn of(ring: &RingResponse) -> Self {
         let (replication_factor, members) = (ring.replication_factor(), ring.ring.physical_nodes);
         let replicas = members.min(replication_factor.into());
+        let changing_to = ring.transition.as_ref().and_then(|change| change.replicas);
         Self {
             replication_factor,
             members,
             replicas,
             quorum: quorum_size(replicas, members),
-            may_fail: spare_replicas(replicas),
-            changing_to: ring.transition.as_ref().and_then(|change| change.replicas),
+            may_fail: spare_replicas(
+                changing_to.map_or(replicas, |count| replicas.min(count.into())),
+            ),
+            changing_to,
         }
     }
 

@@ -241,7 +241,13 @@ fn few_copies(case: &Case) -> Option<Finding> {
     };
     let seed = case.cluster.status.as_ref().map(|s| &s.value.node.address);
     let seed = seed.map_or(String::new(), |at| format!(" --seed-node={at}"));
-    let explanation = format!("The ring has {members}. {spare} may fail without an interruption.");
+    let mut explanation =
+        format!("The ring has {members}. {spare} may fail without an interruption.");
+    if copies.members >= 3 {
+        explanation.push_str(
+            " If it is to stay this small, `ringmaster replicas` lowers the replication factor.",
+        );
+    }
     let advice = format!("Start {missing} with{seed}; they join automatically.");
     let finding = Finding::info(Code::FewCopies, format!("Each key has {copies}"));
     let silent = silent_endpoints(case).join(", ");

@@ -161,8 +161,8 @@ fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
         }
         if let Change::Replicas { count } = change {
             report!(
-                "if all disks are lost, the nodes found a cluster with their setting replication_factor; for a cluster \
-                 of `init`, set it with: ringmaster init --replication-factor={count}"
+                "a cluster that is founded again takes the setting replication_factor; unless it is {count} already, set it \
+                 too. For a cluster of `init`: ringmaster init --replication-factor={count}"
             );
         }
     } else {
@@ -187,7 +187,9 @@ async fn follow(client: &Client, watch: Watch, timeout: Duration, output: Output
     let (state, epoch) = change::follow(client, watch, timeout, signals::ctrl_c(), progress).await;
     let message = match state {
         End::Done => format!("done at epoch {epoch}: {what}"),
-        End::Aborted => format!("aborted at epoch {epoch}: {what}"),
+        End::Aborted => format!(
+            "aborted at epoch {epoch}: {what}; the ring is as before, and `ringmaster events` has the reason"
+        ),
         End::Interrupted => format!("interrupted; the change continues: {what}"),
         End::ContactLost => format!(
             "outcome unknown: {what}, and has stopped answering, as it does at the end; check at another member with: ringmaster ring"

@@ -47,8 +47,8 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
     }
     if let Some(count) = args.replication_factor.filter(|_| !done.created) {
         report!(
-            "--replication-factor counts only when the nodes found a cluster; a running one changes with: ringmaster \
-             replicas {count}"
+            "--replication-factor counts only when a cluster is founded; if the running one has another factor, \
+             change it with: ringmaster replicas {count}"
         );
     }
     let ports = done.nodes.iter().map(|node| node.machine.port);

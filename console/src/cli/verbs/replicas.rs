@@ -47,7 +47,7 @@ fn lines(now: Replication) -> Vec<String> {
         format!("quorum    {}", now.quorum),
         format!(
             "may fail  {}, while all others serve",
-            tolerated(now.replicas)
+            plural(now.may_fail, "node")
         ),
     ];
     lines.extend(

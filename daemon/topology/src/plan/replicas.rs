@@ -95,7 +95,7 @@ pub(super) fn risks(next: &Topology) -> Vec<String> {
         (
             spare_replicas(after) < spare_replicas(before),
             format!(
-                "afterwards {} may fail or restart, not {}",
+                "from the start of the change, {} may fail or restart, not {}",
                 failures(after),
                 spare_replicas(before)
             ),

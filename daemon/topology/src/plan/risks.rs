@@ -8,7 +8,7 @@ use ringmaster_shared::{
     api::ring::Change,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
-    quorum::ReplicaGroup,
+    quorum::{ReplicaGroup, spare_replicas},
     topology::{Table, Topology},
     zones::{can_spread, partitions_lost_with_zone, zones_needed},
 };
@@ -48,13 +48,25 @@ pub(super) fn obstacles(input: &PlanInput<'_>, next: &Topology) -> Vec<String> {
     found
 }
 
-/// The receivers whose disks cannot take their copies, with the bytes that are missing.
+/// The receivers whose disks cannot take their copies, with the bytes that are missing. With a lower factor, the full
+/// disks without which a shorter row has no quorum.
 pub(super) fn lack_of_space(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
     let lacks = copies(next).into_iter().filter_map(|(id, copies)| {
         let missing = bytes(input, copies).saturating_sub(*input.room.get(&id)?);
         (missing > 0).then(|| format!("{} on {id}", size(missing)))
     });
     let lacks = list::with_commas(lacks);
+    if lacks.is_empty() && next.next_factor() < next.replication_factor {
+        let targets = moving(next).map(|(_, target)| target);
+        let (stuck, full) = without_quorum(targets, |id| input.room.get(id) != Some(&0));
+        return (stuck > 0).then(|| {
+            format!(
+                "{} would depend on the nearly full disk of {}: their requests could fail, and the change pause",
+                plural(stuck, "partition"),
+                list::with_commas(&full)
+            )
+        });
+    }
     (!lacks.is_empty()).then(|| {
         format!(
             "disk space is missing for the copies, about {lacks}: the change would pause until there is more"
@@ -129,6 +141,13 @@ pub(super) fn risks(input: &PlanInput<'_>, change: &Change, next: &Topology) -> 
         ));
     }
     let copies_before = usize::from(next.replication_factor).min(before);
+    if copies_after > 2 && spare_replicas(copies_after) < spare_replicas(copies_before) {
+        found.push(format!(
+            "afterwards there are {copies_after} copies of each key, so {} may fail, not {}",
+            plural(spare_replicas(copies_after), "node"),
+            spare_replicas(copies_before)
+        ));
+    }
     if copies_after < copies_before && !transition.bootstraps_remaining(copies_before, copies_after)
     {
         found.push(

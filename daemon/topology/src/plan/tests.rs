@@ -513,10 +513,35 @@ fn a_new_factor_names_copies_space_quorum_and_failures() {
     );
     assert_eq!(
         down.risks[0],
-        "afterwards 1 node may fail or restart, not 2"
+        "from the start of the change, 1 node may fail or restart, not 2"
     );
     assert!(five.plan(&replicas(4)).response.risks[1].contains("prefer an odd number"));
     assert!(five.plan(&replicas(1)).response.risks[0].contains("single disk"));
+}
+
+#[test]
+fn a_lower_factor_that_depends_on_a_full_disk_needs_force() {
+    let mut five = Case::new(&FIVE).after(&replicas(5));
+    five.room.insert(id("c"), 0);
+    assert_eq!(
+        five.plan(&replicas(3)).response.obstacles,
+        Vec::<String>::new()
+    );
+    let overridable = five.plan(&replicas(1)).response.overridable;
+    assert!(overridable[0].contains("full disk of c"), "{overridable:?}");
+}
+
+#[test]
+fn a_leave_names_the_failure_that_five_replicas_would_have_survived() {
+    let risks = Case::new(&FIVE)
+        .after(&replicas(5))
+        .plan(&leave("e"))
+        .response
+        .risks;
+    assert_eq!(
+        risks,
+        ["afterwards there are 4 copies of each key, so 1 node may fail, not 2"]
+    );
 }
 
 #[test]

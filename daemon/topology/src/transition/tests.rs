@@ -347,6 +347,23 @@ fn a_shrink_from_five_does_not_wait_for_one_dead_replica() {
 }
 
 #[test]
+fn a_higher_factor_waits_for_a_dead_node_that_was_the_only_replica() {
+    for (old, new) in [(1, 3), (3, 5)] {
+        let mut case = Case::new(&["a", "b", "c", "d", "e"], None);
+        case.topology.replication_factor = old;
+        case.topology.table = (0..5)
+            .map(|first| (first..first + u16::from(old)).map(|n| n % 5).collect())
+            .take(4)
+            .collect();
+        case.topology = steps::with_factor(&case.topology, new);
+        case.in_epoch = LONG;
+        case.see("c").status = MemberStatus::Dead;
+        assert!(gainers(&case.topology).contains(&id("c")));
+        assert_eq!(matches!(case.decide(), Decision::Await(_)), old == 1);
+    }
+}
+
+#[test]
 fn a_lower_factor_holds_from_the_last_epoch_unless_a_remaining_quorum_lost_its_data() {
     for (old, new, survived) in [(3, 1, 0), (5, 3, 1)] {
         let mut case = Case::new(&["a", "b", "c", "d", "e"], None);
