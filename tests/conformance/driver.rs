@@ -228,7 +228,7 @@ impl Pending {
         let mut reply = match timeout(GENEROUS, self.reply).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(_)) => panic!("{command}: the driver has ended"),
-            Err(_) => panic!("{command}: no reply"),
+            Err(elapsed) => panic!("{command}: no reply: {elapsed}"),
         };
         assert!(reply["crash"].is_null(), "{command}: {}", reply["crash"]);
         let Some(error) = reply.get("error") else {

@@ -164,12 +164,13 @@ async fn under_faults(
     let relays = Relays::start(&nodes).await;
     let seed = setting("RINGD_CAMPAIGN_SEED", 1);
     let mut random = StdRng::seed_from_u64(seed);
-    relays.rule(
-        move |request| match !request.is_watch() && random.random_bool(0.05) {
-            true => Action::DropResponse,
-            false => Action::Pass,
-        },
-    );
+    relays.rule(move |request| {
+        if !request.is_watch() && random.random_bool(0.05) {
+            Action::DropResponse
+        } else {
+            Action::Pass
+        }
+    });
     let mut clients: Vec<Handle> = Vec::new();
     let mut progress = Vec::new();
     for (number, language) in languages.iter().enumerate() {

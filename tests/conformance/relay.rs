@@ -170,9 +170,12 @@ impl Relays {
 
     /// Treats all requests of one kind so, and passes all others.
     pub fn always(&self, kind: fn(&Request) -> bool, action: Action) {
-        self.rule(move |request| match kind(request) {
-            true => action.clone(),
-            false => Action::Pass,
+        self.rule(move |request| {
+            if kind(request) {
+                action.clone()
+            } else {
+                Action::Pass
+            }
         });
     }
 

@@ -263,8 +263,8 @@ async fn a_node_that_forwards_is_left(scene: &Scene) {
     let writes = [Action::Respond(forwarded)];
     scene.relays.script(Request::is_write, writes);
     scene.client.ok("put", put(scene)).await;
-    let forwarder = scene.relays.seen(Request::is_write)[0].node;
+    let left = scene.relays.seen(Request::is_write)[0].node;
     scene.relays.always(|_| true, Action::Pass);
     scene.client.ok("get", json!({"key": scene.key})).await;
-    assert!(scene.relays.seen(Request::is_read)[0].node != forwarder);
+    assert!(scene.relays.seen(Request::is_read)[0].node != left);
 }

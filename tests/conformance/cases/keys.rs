@@ -139,9 +139,9 @@ async fn concurrent_updates_all_count(scene: &Scene) {
         numbers.sort_unstable();
         numbers
     };
-    assert_eq!(sorted(json!(lengths)), Vec::from_iter(1..=8));
+    assert_eq!(sorted(json!(lengths)), [1, 2, 3, 4, 5, 6, 7, 8]);
     let stored = scene.stored().await.expect("a list");
-    assert_eq!(sorted(stored), Vec::from_iter(0..8));
+    assert_eq!(sorted(stored), [0, 1, 2, 3, 4, 5, 6, 7]);
 }
 
 async fn an_update_keeps_the_deadline(scene: &Scene) {

@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeSet,
+    fmt::Display,
     time::{Duration, Instant},
 };
 
@@ -20,7 +21,7 @@ const WINDOW: u64 = 3;
 pub struct Maps<'a> {
     run: &'a Run,
     prefix: String,
-    maps: Vec<Handle>,
+    followers: Vec<Handle>,
     steps: Cell<u64>,
     violations: RefCell<Violations>,
 }
@@ -37,18 +38,18 @@ impl<'a> Maps<'a> {
         Self {
             run,
             prefix,
-            maps: maps.into_iter().collect::<Result<_, _>>().expect("maps"),
+            followers: maps.into_iter().collect::<Result<_, _>>().expect("maps"),
             steps: Cell::new(0),
             violations: RefCell::default(),
         }
     }
 
-    fn key(&self, name: impl ToString) -> String {
-        self.prefix.clone() + &name.to_string()
+    fn key(&self, name: impl Display) -> String {
+        format!("{}{name}", self.prefix)
     }
 
     pub async fn work(&self, nodes: &[String]) {
-        let followers = join_all(self.maps.iter().map(|map| self.follow(map)));
+        let followers = join_all(self.followers.iter().map(|map| self.follow(map)));
         tokio::join!(self.write(nodes), followers);
     }
 
@@ -59,9 +60,12 @@ impl<'a> Maps<'a> {
             let step = self.steps.get() + 1;
             let old = self.key(step.saturating_sub(WINDOW));
             for key in [self.key(step), old.clone(), self.key("latest")] {
-                eventually(&key, 2 * GENEROUS, async || match key == old {
-                    true => Ok(writer.delete(&key).await?),
-                    false => Ok(writer.put(&key, &step).await?),
+                eventually(&key, 2 * GENEROUS, async || {
+                    if key == old {
+                        Ok(writer.delete(&key).await?)
+                    } else {
+                        Ok(writer.put(&key, &step).await?)
+                    }
                 })
                 .await;
             }
@@ -97,7 +101,7 @@ impl<'a> Maps<'a> {
         let mut expected: Map<_, _> = window.map(|n| (self.key(n), json!(n))).collect();
         expected.insert(latest.clone(), json!(last));
         let mut violations = self.violations.take();
-        for map in &self.maps {
+        for map in &self.followers {
             eventually("the map has the last step", GENEROUS, async || {
                 let found = values(map).await.remove(&latest);
                 same("the step", &found, &Some(json!(last)))

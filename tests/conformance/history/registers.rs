@@ -31,7 +31,8 @@ struct Key {
 pub struct Registers<'a> {
     run: &'a Run,
     last_value: Cell<u64>,
-    registers: RefCell<BTreeMap<String, Key>>,
+    /// The keys of reads, plain writes and compare-and-set.
+    scalars: RefCell<BTreeMap<String, Key>>,
     /// The lists to which updates append.
     lists: RefCell<BTreeMap<String, Key>>,
 }
@@ -41,7 +42,7 @@ impl<'a> Registers<'a> {
         Self {
             run,
             last_value: Cell::new(0),
-            registers: RefCell::default(),
+            scalars: RefCell::default(),
             lists: RefCell::default(),
         }
     }
@@ -73,7 +74,7 @@ impl<'a> Registers<'a> {
         }
         let (op, keys) = match kind {
             "update" => ("append", &self.lists),
-            _ => ("put", &self.registers),
+            _ => ("put", &self.scalars),
         };
         let called = self.run.now();
         let reply = client.call(op, command).await;
@@ -95,7 +96,7 @@ impl<'a> Registers<'a> {
         let read: Value = client.call("get", json!({"key": key})).await?;
         self.run.count(format!("{:?} get", client.language));
         let operation = self.operation(client, Action::Read(read["value"].as_u64()), called, true);
-        let mut keys = self.registers.borrow_mut();
+        let mut keys = self.scalars.borrow_mut();
         let record = keys.entry(key.to_owned()).or_default();
         record.operations.push(operation);
         Ok(read)
@@ -113,7 +114,7 @@ impl<'a> Registers<'a> {
 
     pub async fn check(self, api: &Api) -> Violations {
         let mut violations = Violations::new();
-        for (key, record) in self.registers.into_inner() {
+        for (key, record) in self.scalars.into_inner() {
             let was_read = |value: &&u64| {
                 let read = Action::Read(Some(**value));
                 record.operations.iter().any(|other| other.action == read)
