@@ -12,6 +12,7 @@
 
 use ringmaster_shared::{json_text::JsonText, lock::is_claim};
 use serde::{Deserialize, Serialize};
+use serde_json::Map;
 
 use super::Claim;
 use crate::value::{Version, Versions};
@@ -28,7 +29,8 @@ pub fn is_lock_value(value: &JsonText) -> bool {
     let text = value.as_str();
     let is_own = |lock: Claim| {
         let is_id = lock.id.len() == 16 && lock.id.bytes().all(|b| b.is_ascii_hexdigit());
-        is_id && serde_json::to_value(lock).is_ok_and(|own| own == value.to_value())
+        // counted, not compared, because each language writes `since` in its own way
+        is_id && value.to_value().as_object().map(Map::len) == Some(5)
     };
     // serde also reads a struct from an array
     (is_claim(text.as_bytes()) && serde_json::from_str(text).is_ok_and(is_own))

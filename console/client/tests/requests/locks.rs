@@ -3,7 +3,7 @@ use std::{cell::Cell, time::Duration};
 use fake_node::{FakeNode, Reply, ok, refused};
 use ringmaster_client::{
     Claim, ErrorCode, Lock, Lost,
-    admin::{Attempt, LockKey, Retry},
+    admin::{Attempt, LockKey, Retry, is_lock_value},
 };
 use serde_json::{Value, json};
 
@@ -166,4 +166,20 @@ async fn a_step_of_a_killed_console_locks_nothing() {
         assert_eq!(lock.map(|lock| lock.fence()), fence);
     }
     assert_last(&node.asked().await, "PUT", "second");
+}
+
+#[test]
+fn a_claim_is_recognised_however_its_time_is_written() {
+    let mut value = json!(claim("0123456789abcdef"));
+    for (since, is_claim) in [
+        ("2027-01-05T10:30:00Z", true),
+        ("2027-01-05T10:30:00.890Z", true),
+        ("2027-01-05T10:30:00.123456+00:00", true),
+        ("yesterday", false),
+    ] {
+        value["since"] = json!(since);
+        assert_eq!(is_lock_value(&(&value).into()), is_claim, "{since}");
+    }
+    (value["since"], value["more"]) = (json!("2027-01-05T10:30:00Z"), json!(1));
+    assert!(!is_lock_value(&(&value).into()));
 }
