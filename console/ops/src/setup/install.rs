@@ -115,7 +115,8 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
 /// Whether a running node would differ after a restart, because of this setting in the old and the new file.
 fn takes_a_restart(name: &str, files: [&Values; 2]) -> bool {
     let setting = ringmaster_shared::settings::find(name);
-    let [old, new] = files.map(|values| match values.get(&key(name)) {
+    let path: Vec<String> = name.split('.').map(str::to_owned).collect();
+    let [old, new] = files.map(|values| match values.get(&path) {
         Some(toml::Value::String(text)) => Some(text.clone()),
         Some(other) => Some(other.to_string()),
         None => setting?.default.map(str::to_owned),
