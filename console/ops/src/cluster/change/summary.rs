@@ -5,7 +5,6 @@ use ringmaster_shared::{api::ring::Change, id::NodeId};
 use super::{ChangeVerb, choices, list, members, nothing_for};
 use crate::{
     cluster::{Cluster, replicas::tolerated},
-    doctor::needs::{OperationKind, Request},
     format,
 };
 
@@ -60,9 +59,10 @@ fn obstacle(verb: ChangeVerb, cluster: &Cluster) -> Option<String> {
         let voters = format::plural(voters.len(), "voter");
         return Some(format!("a ring change needs {needed} of {voters}"));
     }
-    if verb == ChangeVerb::Replicas {
-        let request = Request::new(OperationKind::Replicas, []);
-        return request.unmet(cluster).next().map(|unmet| unmet.why);
+    if verb == ChangeVerb::Replicas
+        && let Some(id) = cluster.ring_members().find(|id| !answers(id))
+    {
+        return Some(format!("{id} does not serve"));
     }
     let lost = cluster.partition_counts()?.unavailable;
     let partitions = format::plural(lost.into(), "partition");
