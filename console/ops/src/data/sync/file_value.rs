@@ -35,8 +35,17 @@ pub(super) fn of(name: &str, bytes: Vec<u8>) -> anyhow::Result<Content> {
         Ok(_) | Err(NotUtf8::Gzip | NotUtf8::Byte { .. }) if is_binary(&bytes) => {
             Ok(Content::Raw(bytes))
         }
-        Ok(text) => Ok(content(with_usual_line_ends(text).into_bytes())),
+        Ok(text) => Ok(plain(with_usual_line_ends(text))),
         Err(why) => bail!("{why}, or name it *.bin to store its bytes"),
+    }
+}
+
+/// A version such as `1.10`, or a commit such as `1234e56`, stays a string: as a number, clients would read another text.
+fn plain(text: String) -> Content {
+    let word = text.trim_ascii();
+    match word.parse::<f64>() {
+        Ok(number) if number.to_string() != word => Content::Json(JsonText::string(&text)),
+        _ => content(text.into_bytes()),
     }
 }
 
@@ -93,7 +102,12 @@ mod tests {
             ("padded", " a b \n", string(" a b ")),
             ("agent", "007\n", string("007")),
             ("empty", "\n", string("")),
-            ("version", "1.10\n", "1.10".to_owned()),
+            ("port", "8080\n", "8080".to_owned()),
+            ("share", "-0.25\n", "-0.25".to_owned()),
+            ("version", "1.10\n", string("1.10")),
+            ("commit", "1234e56\n", string("1234e56")),
+            ("id", "9007199254740993\n", string("9007199254740993")),
+            ("factor.json", "1.10\n", "1.10".to_owned()),
             (
                 "db.JSON",
                 "{\n  \"v\": 1.10\n}\n",
