@@ -115,7 +115,8 @@ async fn a_sync_changes_only_its_prefix_and_no_lock() {
 
     let first = site.exits(0, &format!("{sync} --yes")).await;
     assert_eq!(first.out, "added     1\nequal     1\nreplaced  1\n");
-    site.run(&format!("{sync} --check")).await;
+    let check = site.exits(0, &format!("{sync} --check")).await;
+    assert!(check.err.contains("the source lacks 1 key"), "{check:?}");
     site.exits(5, &format!("{sync} --check --delete")).await;
     // `lock` fails if another client changes its key
     let locked = format!("ringmaster lock prod/lock -- {sync} --delete");

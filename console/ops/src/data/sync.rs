@@ -143,7 +143,7 @@ impl Syncer {
         let plan = Plan {
             prefix: wanted.folder.0,
             overwrite: true,
-            compare_all: wanted.delete || !wanted.only_compares,
+            compare_all: true,
             delete: wanted.delete,
             skip_expiring: false,
             only_compares: wanted.only_compares,

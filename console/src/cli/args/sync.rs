@@ -41,13 +41,13 @@ pub struct SyncArgs {
     /// Also print how the values change; they may be secrets
     #[arg(long)]
     pub diff: bool,
-    /// Only compare, and exit 5 if there is a difference; the token needs only to read
+    /// Only compare, and exit 5 if --yes would change a key; the token needs only to read
     #[arg(long, conflicts_with = "yes")]
     pub check: bool,
     /// Where to put the undo backup, undo-TIME [default: ~/.local/state/ringmaster]
     #[arg(long, value_name = "DIR", value_parser = paths::destination())]
     pub undo_dir: Option<PathBuf>,
-    /// Do it; without this only the plan is shown
+    /// Apply the plan; without this it is only shown
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]

@@ -79,7 +79,7 @@ async fn plan(syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
     report_left_alone(&plan, "it leaves");
     if plan.extra > 0 {
         let keys = format::plural(plan.extra as usize, "key");
-        report!("it keeps {keys} that the source lacks; --delete deletes such keys");
+        report!("the source lacks {keys} of the prefix; only with --delete is that a difference");
     }
     if plan.has_changes() {
         let [add, replace, delete] = [plan.added, plan.replaced, plan.deleted].map(count);
