@@ -284,6 +284,7 @@ async fn list_prints_and_searches_values() {
             "{\"key\":\"a/bytes\"}\n",
         ),
         ("--contains café", "c\n"),
+        (r#"--contains '"host": "db'"#, "a/hash\n"),
         ("--contains none", ""),
         ("a/b --values", "a/bytes\t{\"base64\":\"/2RiLTE=\"}\n"),
         ("a/o --values", "a/other\t\"DB-1\\u009b\\n\"\n"),

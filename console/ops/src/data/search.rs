@@ -37,13 +37,16 @@ pub async fn entries(
     read.context("the list is incomplete")
 }
 
-/// JSON is searched as it is stored, and its strings also without their escapes.
+/// JSON is searched as it is stored, and its strings also without their escapes. A text that was copied from indented
+/// JSON has a space after the name of a field.
 fn contains(content: &Content, text: &str) -> bool {
     match content {
         Content::Raw(bytes) => String::from_utf8_lossy(bytes).contains(text),
         Content::Json(json) | Content::Collection(_, json) => {
             let stored = json.as_str();
-            stored.contains(text) || (stored.contains('\\') && has_string(&json.to_value(), text))
+            stored.contains(text)
+                || (text.contains("\": ") && stored.contains(&text.replace("\": ", "\":")))
+                || (stored.contains('\\') && has_string(&json.to_value(), text))
         }
     }
 }
