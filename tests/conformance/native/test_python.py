@@ -54,6 +54,7 @@ class Synchronous(unittest.TestCase):
             (ValueError, "one token", lambda: Client("https://localhost", token="a\r\nb")),
             (TypeError, "str", lambda: ring.get(b"key")),
             (ValueError, "empty", lambda: ring.watch_key("")),
+            (TypeError, "returned None", lambda: ring.update(key, lambda items: items.append(1), default=[])),
             (TypeError, "set", lambda: ring.put(key, {1})),
             (ValueError, "JSON", lambda: ring.put(key, [float("nan")])),
             (ValueError, "too large", lambda: ring.put(key, "v" * (7 << 20))),

@@ -125,6 +125,8 @@ class Update:
         return _values.decode(found)
 
     def write(self, value: Any) -> bool:
+        if value is None:
+            raise TypeError("the function of update returned None; return the new value, or store null with put")
         exists = "value" in self._found
         ttl = None if exists else self._ttl
         try:
