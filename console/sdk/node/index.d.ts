@@ -125,7 +125,7 @@ export class Client {
    * `change` runs again if another write came first, but only one of its results is stored.
    * For an absent key it gets `undefined`, and the new value expires after `ttl`.
    */
-  update<T>(
+  update<T = any>(
     key: string,
     change: (value: T | undefined) => T | Promise<T>,
     options?: CallOptions & { ttl?: number },

@@ -3,7 +3,9 @@
 import { Client, RingError } from "ringmaster-client";
 
 const ring = new Client(["localhost:8081"], { timeout: 5 });
-export const visits: number = await ring.update<number>("visits", (n = 0) => n + 1);
+await ring.update("visits", (n = 0) => n + 1);
+// @ts-expect-error the key may be absent
+await ring.update<number>("visits", (n) => n + 1);
 export const fence: number = await ring.withLock("leader", { ttl: 30 }, async (lock) => lock.fence);
 export const isUnknown = (error: unknown) => error instanceof RingError && error.outcome === "unknown";
 for await (const event of ring.watch<string>("config/")) {
