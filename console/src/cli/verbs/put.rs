@@ -18,7 +18,7 @@ use crate::{
         many,
     },
     exit::{self, Exit},
-    output::Output,
+    output::{Output, report},
     source::{self, INPUT_BYTES_MAX},
 };
 
@@ -70,11 +70,37 @@ pub(super) async fn write(
 
 /// `-` reads standard input. JSON when it is JSON, else text; or the bytes as they are.
 fn content(value: &str, raw: bool) -> anyhow::Result<Content> {
-    let json = |text: &str| value_of(text).map_err(anyhow::Error::msg);
+    let json = |text: &str| {
+        if let Some(why) = object_fault(text) {
+            report!("the value is not valid JSON ({why}), so it is stored as a string");
+        }
+        value_of(text).map_err(anyhow::Error::msg)
+    };
     Ok(match (value, raw) {
         ("-", true) => Content::Raw(source::bytes("-", INPUT_BYTES_MAX)?),
         (value, true) => Content::Raw(value.into()),
         ("-", false) => Content::Json(json(&source::text("-", INPUT_BYTES_MAX)?)?),
         (value, false) => Content::Json(json(value)?),
     })
+}
+
+/// Why a text in braces is no JSON object, for example because a shell has removed its quotes.
+fn object_fault(text: &str) -> Option<serde_json::Error> {
+    text.trim().strip_prefix('{')?.strip_suffix('}')?;
+    serde_json::from_str::<serde::de::IgnoredAny>(text).err()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::object_fault;
+
+    #[test]
+    fn only_a_broken_object_gets_a_warning() {
+        for text in [r#"{"pool": 2,}"#, "{pool: 2}\n"] {
+            assert!(object_fault(text).is_some(), "{text}");
+        }
+        for text in [r#"{"pool": 2}"#, "hello", "[section]", "{name} has joined"] {
+            assert!(object_fault(text).is_none(), "{text}");
+        }
+    }
 }
