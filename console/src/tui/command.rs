@@ -3,6 +3,7 @@
 mod shell;
 pub mod table;
 
+use clap::Subcommand as _;
 use ringmaster_client::history::Keys;
 use ringmaster_ops::{
     cluster::change::ChangeVerb,
@@ -13,6 +14,7 @@ use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use self::table::{Follow, SPECS};
 use crate::{
+    cli::args::BatchVerb,
     config::{clusters::Clusters, endpoint::endpoint},
     tui::{
         action::{Action, ScreenId},
@@ -112,6 +114,9 @@ pub fn parse(line: &str) -> Result<Command, String> {
             .find(|spec| !rest.is_empty() && spec.subcommand == line)
         {
             Some(spec) => parse(spec.names[0]),
+            None if BatchVerb::has_subcommand(name) => {
+                Err(format!("`ringmaster {name}` works only in a shell"))
+            }
             None => Err(format!("no command {name:?}; an empty prompt lists them")),
         };
     };
@@ -341,6 +346,10 @@ mod tests {
         let cases = [
             ("", "no command"),
             ("frobnicate", "no command"),
+            (
+                "list --contains a",
+                "`ringmaster list` works only in a shell",
+            ),
             ("members now", "takes no arguments"),
             ("get", "usage: :get KEY"),
             ("put", "usage: :put KEY [VALUE]"),

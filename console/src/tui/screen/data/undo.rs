@@ -147,9 +147,11 @@ pub fn record(data: &mut Data, after: &Answered) {
     push_bounded(&mut data.changes, CHANGES_MAX, change);
 }
 
+const NOTHING: &str = "nothing to undo among your edits; :history has other changes";
+
 /// Reads the key of the last change.
 pub fn begin(data: &mut Data, ctx: &mut Context) -> Result<(), String> {
-    let change = data.changes.back().ok_or("nothing to undo")?;
+    let change = data.changes.back().ok_or(NOTHING)?;
     let key = change.key().to_owned();
     ctx.may_write()?;
     check_idle(data)?;
@@ -158,7 +160,7 @@ pub fn begin(data: &mut Data, ctx: &mut Context) -> Result<(), String> {
 
 /// Opens the dialog. A change that cannot be undone is dropped, so that the next `u` reaches the one before it.
 pub fn ask(data: &mut Data, ctx: &mut Context, present: &Answered) -> Result<(), String> {
-    let change = data.changes.back_mut().ok_or("nothing to undo")?;
+    let change = data.changes.back_mut().ok_or(NOTHING)?;
     let what = format!("{} {}", change.verb, format::printable(change.key()));
     if present.answer.condition().is_none() {
         return Err(format!("cannot undo {what}: the key could not be read"));

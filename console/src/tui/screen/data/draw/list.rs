@@ -350,7 +350,7 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
             )),
             None if browser.is_searching() => Some((Tone::Busy, format!("◐ {scanned} names read"))),
             None if search.found.is_empty() && search.is_complete() => {
-                quiet("No key contains this.")
+                quiet("No name contains this; values are not searched.")
             }
             None => None,
         };
