@@ -54,7 +54,7 @@ const SUBCOMMAND_TIPS: [(&str, &str); 19] = [
 
 /// The subcommands (empty for all), the flags that they refuse, and the tip. The first row that fits counts.
 #[rustfmt::skip]
-const FLAG_TIPS: [(&str, &str, &str); 15] = [
+const FLAG_TIPS: [(&str, &str, &str); 16] = [
     ("get", "--prefix|--recurse|--recursive|--from-key|-r", "`ringmaster list PREFIX --values` prints keys with their values"),
     ("get|list|ls", "--keys-only|--keys", "`ringmaster list PREFIX` prints only keys"),
     ("get", "--print-value-only", "`ringmaster get KEY` prints only the value, and with --raw its bytes"),
@@ -63,6 +63,7 @@ const FLAG_TIPS: [(&str, &str, &str); 15] = [
     ("put|set", "--lease|--ex|--expire|--expires", "--ttl 30s lets the value expire"),
     ("put|set", "--cas|--nx|--modify-index|--prev-kv", "--if-match CONTEXT and --if-absent make the write conditional"),
     ("del|rm|delete|list|ls|watch", "--recurse|--recursive|-r|--all", "--prefix PREFIX selects all keys that begin with it"),
+    ("sync", "--to-dir", "sync writes no files; `ringmaster export` prints keys and values, and `ringmaster get KEY` one value"),
     ("logs|log|events", "-n|--lines", "--limit NUMBER chooses how many lines"),
     ("", "-w|--write-out|--format|--json", "--output json prints JSON"),
     ("", "--host|--port|-p|--addr|--http-addr|--server|--url", "--endpoint HOST:PORT chooses the node"),
