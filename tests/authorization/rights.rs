@@ -50,6 +50,18 @@ async fn every_route_requires_the_right_that_it_documents() {
         r#"Bearer realm="ringd", error="invalid_token""#
     );
 
+    // a mistake in the URL must not look like a missing permission
+    for (method, path, status) in [
+        (Method::GET, "/api/v1/data/ours:db/port", 404),
+        (Method::POST, "/api/v1/data/ours:db", 405),
+    ] {
+        for (token, expected) in [(Some("reader"), status), (None, 401)] {
+            let api = Api::secure(files.client(token), cluster.nodes[0].port);
+            let reply = api.send(method.clone(), path, None).await;
+            assert_eq!(reply.expect("response").status, expected, "{path}");
+        }
+    }
+
     let tokens = [None, Some("observer"), Some("reader"), Some("writer")];
     let rights = [
         &[][..],

@@ -27,7 +27,7 @@ use ringmaster_shared::{
 use super::{
     browser_guard::BrowserGuard,
     forwarding::{Forwarded, Forwarder},
-    login::Login,
+    login::{Login, NO_ROUTE},
     recording::{Arrival, Recording, Waited},
 };
 use crate::api::{
@@ -84,7 +84,7 @@ async fn wrong_method(method: Method, uri: Uri) -> ApiError {
 
 async fn around_route(State(frame): State<Arc<Frame>>, request: Request, next: Next) -> Response {
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let route = route.as_ref().map_or("none", MatchedPath::as_str);
+    let route = route.as_ref().map_or(NO_ROUTE, MatchedPath::as_str);
     around(&frame, route, request, |request| next.run(request)).await
 }
 

@@ -28,6 +28,9 @@ use crate::api::{error::ApiError, routes::data::key, server::client_connection::
 /// Name of the security scheme in the `OpenAPI` document.
 pub const SCHEME: &str = "token";
 
+/// The route of a request whose path matches none.
+pub const NO_ROUTE: &str = "none";
+
 // The challenges of RFC 6750, section 3. A request without a token gets no error code.
 const NO_TOKEN: &str = r#"Bearer realm="ringd""#;
 const INVALID_TOKEN: &str = r#"Bearer realm="ringd", error="invalid_token""#;
@@ -124,6 +127,10 @@ impl Login {
             // nodes have proved themselves by their certificate
             return Right::None;
         }
+        if route == NO_ROUTE {
+            // the response is 404, and may explain how to write a key
+            return Right::Observe;
+        }
         let method = if method == Method::HEAD {
             &Method::GET
         } else {
@@ -205,8 +212,8 @@ impl Permit {
         }
         let Some(name) = name else {
             let why = if self.has_token {
-                "the token is unknown to this node, or has expired; a new one counts within 20 seconds after it was \
-                 added to the node's tokens.toml"
+                "the token is unknown to this node, or has expired; a new one takes effect within 20 seconds after it \
+                 is added to the node's tokens.toml"
             } else {
                 "this node requires a valid token: Authorization: Bearer TOKEN"
             };
@@ -287,7 +294,8 @@ fn rights(routes: &OpenApi) -> Rights {
             (Method::DELETE, &item.delete),
         ];
         for (method, operation) in operations {
-            if let Some(right) = operation.as_ref().and_then(stated) {
+            // without an operation, the response is 405
+            if let Some(right) = operation.as_ref().map_or(Some(Right::Observe), stated) {
                 state(method, path, right);
             }
         }
