@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     /// The status of a node that answers, as of the member list.
-    pub(crate) fn own_status(&self, id: &NodeId) -> Option<&StatusResponse> {
+    pub fn own_status(&self, id: &NodeId) -> Option<&StatusResponse> {
         self.answer_of(id, self.picture_ms())
     }
 

@@ -47,7 +47,9 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
             or_dash(seen(id).map(|n| n.incarnation))
         })
         .right("KEYS", |(id, ..)| {
-            or_dash(reachable(id).map(|n| n.load.keys))
+            // the figure of gossip is seconds old, so a node that has just joined would seem empty
+            let own = cluster.own_status(id).map(|own| own.storage.key_count);
+            or_dash(reachable(id).map(|n| own.unwrap_or(n.load.keys)))
         })
         .left("VERSION", |(id, ..)| or_dash(seen(id).map(|n| &n.version)));
     let (alive, all) = cluster.alive_of_all();
