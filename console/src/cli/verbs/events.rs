@@ -80,7 +80,7 @@ fn line(merged: &Merged) -> String {
     let event = merged.event;
     format!(
         "{}  {:<7}  {:<10}  {:<20}  {}",
-        event.time.strftime("%Y-%m-%d %H:%M:%S"),
+        event.time.strftime("%Y-%m-%d %H:%M:%SZ"),
         format::word(&event.severity),
         first_of(&merged.reporters),
         format::word(&event.code),
