@@ -32,8 +32,14 @@ pub fn impact(cluster: &Cluster, findings: &[Finding], now_ms: u64) -> String {
         Some(Verdict::Unavailable) => format!("{}{}.", outage(cluster), unwell_members(cluster)),
         Some(_) => {
             let cut_off: Vec<NodeId> = cluster.cut_off().into_keys().collect();
+            // an alert may show only this line
+            let rest = if problems(findings).next().is_some() {
+                ", but the cluster needs attention"
+            } else {
+                ""
+            };
             caveat(cluster, findings, &cut_off)
-                .unwrap_or_else(|| "Every key can be read and written.".to_owned())
+                .unwrap_or_else(|| format!("Every key can be read and written{rest}."))
         }
     }
 }

@@ -37,7 +37,7 @@ fn the_backlogs_of_a_dead_node_are_its_consequences() {
     assert_eq!(
         alone,
         [
-            "Every key can be read and written.",
+            "Every key can be read and written, but the cluster needs attention.",
             "",
             "WARNING  MEMBER_DEAD  node-3 is dead; quorum holds",
             "  do    On its machine, start it again with any seed:",
