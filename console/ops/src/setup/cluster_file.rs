@@ -174,9 +174,9 @@ impl ClusterFile {
         let gone: Vec<&NodeId> = self.nodes.keys().filter(|id| !stays(id)).collect();
         if gone.len() > 1 && !change.at_once {
             return refuse(format!(
-                "{} would all leave their machines. New machines start without data, so the cluster could lose keys, \
-                 or a second one could form. Change one node, and the next when `ringmaster check` passes. If these \
-                 machines are lost already, add --at-once",
+                "{} would be removed or moved together. If they are members, the cluster could lose keys, or a second \
+                 one could form; change one node, and the next when `ringmaster check` passes. If they have left the \
+                 ring already, or their machines are lost, add --at-once",
                 names(&gone)
             ));
         }

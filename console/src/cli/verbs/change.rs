@@ -155,8 +155,7 @@ fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
         | Change::Replace { dead: node, .. } = change
         {
             report!(
-                "if {node} is a seed, take it out of the settings of all nodes; for a cluster of `init`: \
-                 ringmaster init --remove {node}"
+                "take {node} out of the seeds of all nodes; for a cluster of `init`: ringmaster init --remove {node}"
             );
         }
         if let Change::Replicas { count } = change {

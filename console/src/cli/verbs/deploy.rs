@@ -194,8 +194,16 @@ fn grouped<'a>(lines: impl IntoIterator<Item = (&'a NodeId, String)>) -> Vec<Str
 /// The commands that the operator still has to run. `retry` says how to reach the nodes that were missed.
 pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> {
     let mut lines = Vec::new();
-    for NodeReport { node_id, state, .. } in &done.nodes {
-        lines.extend(match state {
+    for node in &done.nodes {
+        let node_id = &node.node_id;
+        lines.extend(match &node.state {
+            State::Stopped {
+                start,
+                runs_at: None,
+            } if !node.is_member && !node.is_first => Some(format!(
+                "{node_id} is no member; if it has left the ring, run `{}`; if it is new, start it with: {start}",
+                command(&format!("init --remove {node_id}"), dir)
+            )),
             State::Stopped {
                 start,
                 runs_at: None,
@@ -244,4 +252,36 @@ pub(super) fn cluster_command(subcommand: &str, dir: &Path) -> String {
         "ringmaster {subcommand} --config={}",
         shell_word(&file.to_string_lossy())
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_member_or_a_new_node_is_simply_started() {
+        for (is_member, is_first, beginning) in [
+            (true, false, "start a with: go"),
+            (false, true, "start a with: go"),
+            (
+                false,
+                false,
+                "a is no member; if it has left the ring, run `ringmaster init --remove a`",
+            ),
+        ] {
+            let node = NodeReport {
+                node_id: NodeId::new("a").expect("valid"),
+                is_member,
+                state: State::Stopped {
+                    start: "go".to_owned(),
+                    runs_at: None,
+                },
+                is_first,
+                files: Vec::new(),
+                pending_settings: Vec::new(),
+            };
+            let steps = next_steps(&Report { nodes: vec![node] }, Path::new("ring"), REPEAT);
+            assert!(steps[0].starts_with(beginning), "{steps:?}");
+        }
+    }
 }

@@ -30,7 +30,7 @@ pub enum IdentityError {
     )]
     Locked { dir: PathBuf, pid: Option<u32> },
     #[error(
-        "the data directory {} belongs to node {found}, not to {wanted}; start with --node-id {found} or choose another directory with --data-dir",
+        "the data directory {} belongs to node {found}, not to {wanted}; start with --node-id {found}, choose another directory with --data-dir, or move its contents away if {found} has left the ring",
         .dir.display()
     )]
     OtherNode {
