@@ -15,13 +15,14 @@ use super::{BEFORE_VERB, Cli};
 
 /// The first words of a guess, separated by `|`, and the subcommand that reads the same.
 #[rustfmt::skip]
-const TRANSLATIONS: [(&str, &str); 7] = [
+const TRANSLATIONS: [(&str, &str); 8] = [
     ("health|endpoint health|alarm list", "check"),
     ("info|ping|cluster-info|cluster info|cluster status|endpoint status", "status"),
     ("member list|member ls|members list|node list|node ls|nodes list|cluster nodes|catalog nodes|operator raft list-peers", "members"),
     ("kv get", "get"),
     ("kv list|kv ls", "list"),
     ("user list|acl token list|tokens", "token list"),
+    ("locks", "list --locks"),
     ("version", "--version"),
 ];
 
@@ -30,7 +31,7 @@ const MEMBERSHIP: &str = "`ringmaster members` lists the nodes, `ringmaster doct
 
 /// The first words of a guess, and its tip. The first row that fits counts.
 #[rustfmt::skip]
-const SUBCOMMAND_TIPS: [(&str, &str); 19] = [
+const SUBCOMMAND_TIPS: [(&str, &str); 20] = [
     ("keys", "`ringmaster list [PREFIX]` has the keys that the cluster stores, and `ringmaster keyring --help` those that encrypt gossip"),
     ("scan|dbsize|search|find|grep", "`ringmaster list [PREFIX]` lists keys, `ringmaster list --contains TEXT` searches values, and `ringmaster du` counts them"),
     ("ttl|pttl", "`ringmaster get KEY --output json` shows the deadline as expires_at"),
@@ -46,6 +47,7 @@ const SUBCOMMAND_TIPS: [(&str, &str); 19] = [
     ("elect|campaign|session", "`ringmaster lock NAME --ttl 30s -- COMMAND` runs a command in one place at a time"),
     ("user|role|auth|acl|login", "clients authenticate with tokens: see `ringmaster token --help`"),
     ("member|node|cluster|endpoint|force-leave|scale|describe|operator", MEMBERSHIP),
+    ("config|settings", "ringd --help lists the settings; edit ring/settings.toml, and see `ringmaster deploy --help`"),
     ("defrag|compact|compaction", "nodes compact their stores automatically; `ringmaster jobs` shows that work"),
     ("undo|rollback|audit|blame", "`ringmaster history KEY` shows who changed a key, and how to undo it"),
     ("dashboard|ui|tui|console", "`ringmaster` without a subcommand opens the dashboard"),
@@ -54,13 +56,14 @@ const SUBCOMMAND_TIPS: [(&str, &str); 19] = [
 
 /// The subcommands (empty for all), the flags that they refuse, and the tip. The first row that fits counts.
 #[rustfmt::skip]
-const FLAG_TIPS: [(&str, &str, &str); 16] = [
+const FLAG_TIPS: [(&str, &str, &str); 17] = [
     ("get", "--prefix|--recurse|--recursive|--from-key|-r", "`ringmaster list PREFIX --values` prints keys with their values"),
     ("get|list|ls", "--keys-only|--keys", "`ringmaster list PREFIX` prints only keys"),
     ("get", "--print-value-only", "`ringmaster get KEY` prints only the value, and with --raw its bytes"),
     ("get", "--rev|--revision|--version|--at", "`ringmaster history KEY` shows earlier versions"),
     ("get|list|ls", "--watch|--follow|-f", "`ringmaster watch KEY` follows a key, and `ringmaster watch --prefix PREFIX` several"),
     ("put|set", "--lease|--ex|--expire|--expires", "--ttl 30s lets the value expire"),
+    ("put|set", "--file|--from-file|-f", "`ringmaster put KEY -` reads the value from standard input"),
     ("put|set", "--cas|--nx|--modify-index|--prev-kv", "--if-match CONTEXT and --if-absent make the write conditional"),
     ("del|rm|delete|list|ls|watch", "--recurse|--recursive|-r|--all", "--prefix PREFIX selects all keys that begin with it"),
     ("sync", "--to-dir", "sync writes no files; `ringmaster export` prints keys and values, and `ringmaster get KEY` one value"),
@@ -164,7 +167,10 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         }
         ErrorKind::UnknownArgument => {
             let flag = text(ContextKind::InvalidArg);
-            let tip = flag_tip(words, &flag);
+            // `put KEY --file x` takes the flag for its value, and refuses the next word
+            let value = words.get(2).map(|word| word.to_string_lossy());
+            let tip = flag_tip(words, &flag)
+                .or_else(|| flag_tip(words, value.as_ref().filter(|word| word.starts_with('-'))?));
             (flag, ContextKind::SuggestedArg, tip)
         }
         _ => return error,
@@ -260,7 +266,10 @@ mod tests {
 
     #[test]
     fn every_other_guess_gets_its_tip() {
-        let mut lines = vec![("lock k echo hi".to_owned(), "put -- before")];
+        let mut lines = vec![
+            ("lock k echo hi".to_owned(), "put -- before"),
+            ("put k --file x".to_owned(), "standard input"),
+        ];
         for (guesses, tip) in SUBCOMMAND_TIPS {
             lines.extend(guesses.split('|').map(|guess| (format!("{guess} x"), tip)));
         }
