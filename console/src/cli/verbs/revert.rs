@@ -214,9 +214,10 @@ async fn check(
         );
     }
     if !may_be_incomplete && history::is_off(&preview.coverage) {
-        return Err(CliError::refused(
-            history::why_off(client, &wanted.keys, &preview.coverage).await,
-        ));
+        let why = history::why_off(client, &wanted.keys, &preview.coverage).await;
+        return Err(CliError::refused(format!(
+            "{why}\nwithout history, `ringmaster restore BACKUP --prefix PREFIX --overwrite` brings old values back"
+        )));
     }
     if !may_be_incomplete {
         return Err(CliError::refused(format!(
