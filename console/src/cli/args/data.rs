@@ -91,7 +91,7 @@ pub struct PutArgs {
     pub raw: bool,
     /// Write the keys in this file: a JSON object of keys and values, a list of objects with key,
     /// value and optional context and ttl, or the body of POST /api/v1/batch/put; "-" reads standard input.
-    /// Each key succeeds or fails by itself. --ttl applies to the keys without a ttl or deadline of their own
+    /// Each key succeeds or fails independently. --ttl applies to the keys without a ttl or deadline of their own
     #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "value", "context", "if_match", "if_absent"])]
     pub batch: Option<String>,
     #[arg(long, value_enum, ignore_case = true, default_value_t)]

@@ -14,8 +14,9 @@ const NAME_MAX: usize = 64;
 pub enum TokenVerb {
     /// Print a new token, and make it valid on all members, as `deploy` does
     ///
-    /// The token is printed only once, and a file that receives it is made private. Without permissions it can read the
-    /// status, members, ring, events, log and metrics. With --file, only that file gets its hash and its permissions.
+    /// The token is printed only once. Without permissions it can read the status, members, ring, events, log and
+    /// metrics. With --file, only that file gets its hash and its permissions; otherwise a file that receives the token
+    /// is made private.
     #[command(after_help = "Example:\n  ringmaster token create shop --write shop: > shop.token")]
     Create(TokenArgs),
     /// List the tokens of the members, with their permissions and last use; exit 1 if a member does not report

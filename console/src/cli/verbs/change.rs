@@ -160,8 +160,8 @@ fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
         }
         if let Change::Replicas { count } = change {
             report!(
-                "a cluster that is founded again takes the setting replication_factor; unless it is {count} already, set it \
-                 too. For a cluster of `init`: ringmaster init --replication-factor={count}"
+                "also set replication_factor to {count}, which a cluster uses if it is ever founded again; for a \
+                 cluster of `init`: ringmaster init --replication-factor={count}"
             );
         }
     } else {

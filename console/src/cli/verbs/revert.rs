@@ -148,7 +148,7 @@ fn shortfall(summary: Summary, changed: u64, back: u64) -> Option<String> {
     };
     match (changed + summary.lost, summary.unattributed) {
         (0, 0) => (summary.is_incomplete && back == 0)
-            .then(|| "the history has nothing to put back, but it is incomplete, so keys may still differ".to_owned()),
+            .then(|| "the history has nothing to put back, but it is incomplete, so keys may still differ; a backup may have their values".to_owned()),
         (0, unknown) => Some(format!(
             "the client of {} at that time is unknown, so the series may have more; `history` shows them",
             format::plural(unknown as usize, "change")

@@ -89,7 +89,7 @@ fn split_around_json(text: &str) -> Result<Vec<String>, String> {
     };
     let mut values = serde_json::Deserializer::from_str(rest).into_iter::<serde_json::Value>();
     if let Some(Err(error)) = values.next() {
-        return Err(format!("not valid JSON: {error}; a text needs quotes"));
+        return Err(format!("not valid JSON: {error}; strings need quotes"));
     }
     let (json, after) = rest.split_at(values.byte_offset());
     Ok([split(before)?, vec![json.to_owned()], split(after)?].concat())

@@ -57,8 +57,7 @@ pub async fn drain(
     log_request(&node, AdminCommand::Drain, &format!("drain ({reason})"));
     let why = format!("drained by an operator ({reason}) until resumed");
     node.control.update(|facts| facts.drained = Some(why));
-    let message =
-        "forwards client requests to other nodes until it is resumed; it still serves as a replica";
+    let message = "forwards client requests to other nodes until it is resumed or restarts; it still serves as a replica";
     Ok(done(&node, StatusCode::OK, message))
 }
 

@@ -337,7 +337,7 @@ fn flaw(text: &str) -> Option<String> {
             let error = serde_json::from_str::<serde::de::IgnoredAny>(text).err();
             Some(error.map_or_else(String::new, |error| error.to_string()))
         }
-        Ok(None) => Some("a text needs quotes".to_owned()),
+        Ok(None) => Some("strings need quotes".to_owned()),
         Err(why) => Some(why.to_owned()),
     }
 }
