@@ -61,6 +61,12 @@ async fn keys_are_counted(cluster: &Cluster, console: &mut Terminal) {
         Ok(())
     })
     .await;
+    // at once, although gossip takes seconds to spread the counts
+    let members = succeeds(&endpoints(cluster), &["members"]).await.out;
+    let rows = members
+        .lines()
+        .filter(|row| row.split_whitespace().nth(7) == Some(&LEFT.to_string()));
+    assert_eq!(rows.count(), 3, "{members}");
     console.wait_for("the keys of the cluster and of each node", LONG, |screen| {
         let rows = screen
             .lines()
