@@ -44,7 +44,7 @@ const SKIPPING: [(&str, i32); 9] = [
 const JUDGING: [&str; 6] = ["status", "members", "quorum", "doctor", "check", "wait"];
 /// These skip the foreign node, also if it is an endpoint. The unit tests of `lock` check its failover.
 const WITHOUT_IT: &str =
-    "remove replace join rebalance ring limit keyring enable-databases lock kubernetes";
+    "remove replace join rebalance replicas ring limit keyring enable-databases lock kubernetes";
 /// These send their requests to endpoints or to no node. A few also read the members' clocks, with their cluster IDs.
 const NOT_TO_MEMBERS: &str = "top du open get list put renew del history revert sync watch backup verify restore export import \
                               adopt demo init deploy install cert token completions man";
