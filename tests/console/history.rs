@@ -23,6 +23,22 @@ pub async fn cluster() -> Cluster {
     cluster
 }
 
+/// A series is known to be whole only if the history is complete for the pause before it.
+pub async fn history_has_a_pause(all: &[String]) {
+    eventually("the history is 2 s old", GENEROUS, async || {
+        let found = succeeds(all, &words("history c:none --output=json"))
+            .await
+            .json();
+        let time = |field: &str| found[field].as_str()?.parse::<jiff::Timestamp>().ok();
+        let age = time("read_at").zip(time("complete_since"));
+        holds(
+            age.is_some_and(|(now, since)| now.duration_since(since).as_millis() > 2_100),
+            &found,
+        )
+    })
+    .await;
+}
+
 pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
@@ -517,6 +533,7 @@ async fn the_dashboard_shows_who_broke_a_key_and_puts_it_back() {
     });
     cluster.reads(1, "c:db", &json!({"pool": 20})).await;
 
+    history_has_a_pause(&all).await;
     api.put("c:other", &json!(1)).await.expect("sent");
     console.press("q\t");
     console.press("x");

@@ -9,7 +9,7 @@ use test_support::{
     wait::{GENEROUS, eventually, holds},
 };
 
-use super::history::{cluster, export, mark, words};
+use super::history::{cluster, export, history_has_a_pause, mark, words};
 
 async fn lone_node(settings: &[(&str, &str)]) -> (Cluster, Vec<String>) {
     let settings = [&[("RINGD_HISTORY_PREFIXES", "c:")], settings].concat();
@@ -58,22 +58,6 @@ async fn change(
             0
         );
     }
-}
-
-/// A series is known to be whole only if the history is complete for the pause before it.
-async fn history_has_a_pause(all: &[String]) {
-    eventually("the history is 2 s old", GENEROUS, async || {
-        let found = succeeds(all, &words("history c:none --output=json"))
-            .await
-            .json();
-        let time = |field: &str| found[field].as_str()?.parse::<jiff::Timestamp>().ok();
-        let age = time("read_at").zip(time("complete_since"));
-        holds(
-            age.is_some_and(|(now, since)| now.duration_since(since).as_millis() > 2_100),
-            &found,
-        )
-    })
-    .await;
 }
 
 /// Runs the command with this word that `history` has printed, in a shell.
