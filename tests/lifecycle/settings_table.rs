@@ -267,7 +267,9 @@ impl Cell {
 
     async fn names_edit(&self) {
         let file = self.status().await.node.config_file.expect("a config file");
-        assert_eq!(BTreeSet::from_iter(file.changed), self.edit.keys());
+        let mut pending = self.edit.keys();
+        pending.retain(|key| settings::find(key).expect(key).takes_effect != TakesEffect::Founding);
+        assert_eq!(BTreeSet::from_iter(file.changed), pending);
         // the doctor watches a new cluster for some seconds
         if self.column == Column::StartFromStandby {
             let doctor = ringmaster(&[self.node().address()], &["doctor", "-o", "json"]).await;
