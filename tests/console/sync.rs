@@ -263,6 +263,15 @@ async fn files_give_their_keys_once() {
     let expected = "a/db\t{\"v\":1.10}\na/tls/caf\u{e9}\t\"secret\"\n\
                     b/db.json\t\"\u{feff}{\\\"v\\\": 1.10}\\r\\n\"\nb/tls/cafe\u{301}\t\"secret\\r\\n\"\n";
     assert_eq!(site.run("ringmaster list --values").await, expected);
+
+    site.write("app/version", "1.10\n");
+    let plan = site
+        .exits(0, "ringmaster sync --prefix c/ --from-dir app")
+        .await;
+    assert!(
+        plan.err.contains("version\": 1.10 is stored as a number"),
+        "{plan:?}"
+    );
 }
 
 #[tokio::test]

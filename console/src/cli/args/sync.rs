@@ -14,7 +14,7 @@ use crate::config::clusters::{self, NamedCluster};
 ///
 /// The key of a file is the prefix and its relative path, without a final .json. Names that begin with a dot are
 /// skipped. A *.json file must be valid, and a *.bin file is stored as bytes. Any other file becomes JSON if it is
-/// valid JSON, else a string, or bytes if it is binary; 1.10 and 007 stay strings. Text must be UTF-8.
+/// valid JSON, else a string, or bytes if it is binary. Text must be UTF-8.
 #[derive(Debug, Clone, Args)]
 #[command(group(
     ArgGroup::new("source").required(true).multiple(true).args(["from_dir", "from_prefix", "from_cluster"])

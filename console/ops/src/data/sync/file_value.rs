@@ -35,18 +35,23 @@ pub(super) fn of(name: &str, bytes: Vec<u8>) -> anyhow::Result<Content> {
         Ok(_) | Err(NotUtf8::Gzip | NotUtf8::Byte { .. }) if is_binary(&bytes) => {
             Ok(Content::Raw(bytes))
         }
-        Ok(text) => Ok(plain(with_usual_line_ends(text))),
+        Ok(text) => Ok(content(with_usual_line_ends(text).into_bytes())),
         Err(why) => bail!("{why}, or name it *.bin to store its bytes"),
     }
 }
 
-/// A version such as `1.10`, or a commit such as `1234e56`, stays a string: as a number, clients would read another text.
-fn plain(text: String) -> Content {
-    let word = text.trim_ascii();
-    match word.parse::<f64>() {
-        Ok(number) if number.to_string() != word => Content::Json(JsonText::string(&text)),
-        _ => content(text.into_bytes()),
-    }
+/// A warning for a number that may be meant as a string, such as the version `1.10` or the commit `1234e56`.
+pub(super) fn doubt(name: &str, value: &Content) -> Option<String> {
+    let (None, Content::Json(json)) = (without_extension(name, "json"), value) else {
+        return None;
+    };
+    let text = json.as_str();
+    (text.parse::<f64>().ok()?.to_string() != text).then(|| {
+        format!(
+            "{text} is stored as a number, which programs may read with other digits; \
+             write \"{text}\" for a string, or name the file *.json for a number"
+        )
+    })
 }
 
 fn json(text: &str) -> anyhow::Result<Content> {
@@ -102,12 +107,7 @@ mod tests {
             ("padded", " a b \n", string(" a b ")),
             ("agent", "007\n", string("007")),
             ("empty", "\n", string("")),
-            ("port", "8080\n", "8080".to_owned()),
-            ("share", "-0.25\n", "-0.25".to_owned()),
-            ("version", "1.10\n", string("1.10")),
-            ("commit", "1234e56\n", string("1234e56")),
-            ("id", "9007199254740993\n", string("9007199254740993")),
-            ("factor.json", "1.10\n", "1.10".to_owned()),
+            ("version", "1.10\n", "1.10".to_owned()),
             (
                 "db.JSON",
                 "{\n  \"v\": 1.10\n}\n",
@@ -125,6 +125,21 @@ mod tests {
             }
         }
         assert_eq!(json_of("password", "secret\n\n"), string("secret"));
+    }
+
+    #[test]
+    fn a_number_that_programs_may_print_differently_gets_a_warning() {
+        let is_doubted =
+            |name, text: &str| doubt(name, &of(name, text.into()).expect(text)).is_some();
+        for text in ["1.10", "0.50", "1234e56", "9007199254740993"] {
+            assert!(
+                is_doubted("a", text) && !is_doubted("a.json", text),
+                "{text}"
+            );
+        }
+        for text in ["8080", "-0.25", "007", "\"1.10\"", "inf", "[1.10]"] {
+            assert!(!is_doubted("a", text), "{text}");
+        }
     }
 
     #[test]

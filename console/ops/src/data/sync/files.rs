@@ -23,11 +23,12 @@ const FILE_MIB_MAX: u64 = 16;
 type Each<'a> = dyn FnMut(&str, Content, &str) -> anyhow::Result<()> + 'a;
 
 /// Passes the files below `dir` to `each`, in the byte order of their keys.
-pub(super) fn read(dir: &Path, raw: bool, each: &mut Each) -> anyhow::Result<()> {
+pub(super) fn read(dir: &Path, raw: bool, notice: fn(&str), each: &mut Each) -> anyhow::Result<()> {
     let root = at(dir, dir.canonicalize())?;
     let mut walk = Walk {
         root,
         raw,
+        notice,
         each,
         ancestors: Vec::new(),
     };
@@ -43,6 +44,7 @@ struct Walk<'a, 'b> {
     /// Without symlinks, like `ancestors`.
     root: PathBuf,
     raw: bool,
+    notice: fn(&str),
     each: &'a mut Each<'b>,
     /// The directories that are being read.
     ancestors: Vec<PathBuf>,
@@ -70,6 +72,9 @@ impl Walk<'_, '_> {
                 self.directory(&path, &key)?;
             } else {
                 let value = at(&path, self.value(&path, &name))?;
+                if let Some(doubt) = file_value::doubt(&name, &value) {
+                    (self.notice)(&format!("warning: {path:?}: {doubt}"));
+                }
                 (self.each)(&key, value, &format!("{path:?}"))?;
             }
         }

@@ -75,7 +75,7 @@ impl Source {
             Self::Files { dir, raw } => {
                 let if_empty = format!("{dir:?} has no files, apart from hidden ones");
                 let read = move || {
-                    files::read(&dir, raw, &mut |name, content, origin| {
+                    files::read(&dir, raw, observer.notice, &mut |name, content, origin| {
                         intake.add(name, vec![content.into()], origin)
                     })
                     .map(|()| intake)
