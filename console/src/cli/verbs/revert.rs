@@ -216,7 +216,7 @@ async fn check(
     if !may_be_incomplete && history::is_off(&preview.coverage) {
         let why = history::why_off(client, &wanted.keys, &preview.coverage).await;
         return Err(CliError::refused(format!(
-            "{why}\nwithout history, `ringmaster restore BACKUP --prefix PREFIX --overwrite` brings old values back"
+            "{why}; without history, restore a backup, or the undo backup of a sync"
         )));
     }
     if !may_be_incomplete {

@@ -27,6 +27,10 @@ const TEMPLATE: &str = r#"# The settings of all nodes; /usr/share/doc/ringd/ring
 
 # [limits]
 # value_bytes = "4MiB"
+
+# `ringmaster history` and `revert` need this before the change that you want to undo:
+# [history]
+# prefixes = ["config/"]
 "#;
 
 /// Empty if there is no file.
