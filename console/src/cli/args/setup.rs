@@ -46,7 +46,7 @@ pub struct InitArgs {
     /// Port for Redis clients on every node, such as 6379. Later runs keep it; 0 turns it off
     #[arg(long, value_name = "PORT")]
     pub redis_port: Option<u16>,
-    /// Allow to replace or remove several nodes in one run, because their machines are lost
+    /// Allow to replace or remove several nodes in one run, because they have left the ring or their machines are lost
     #[arg(long)]
     pub at_once: bool,
     /// Allow a new cluster of one node

@@ -91,7 +91,9 @@ pub(super) async fn inspect(
     let manifest: Option<Manifest> = toml::from_slice(&manifest_file).ok();
     let own_id = manifest.as_ref().and_then(|own| own.node_id.as_ref());
     if let Some(other) = own_id.filter(|own| *own != id) {
-        return Err(format!("{host} has the files of {other}; {IF_MEANT}"));
+        return Err(format!(
+            "{host} has the files of {other}; {IF_MEANT}, and move the data of {other} away before the start"
+        ));
     }
     Ok(Found {
         manifest,
