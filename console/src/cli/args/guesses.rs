@@ -56,8 +56,8 @@ const SUBCOMMAND_TIPS: [(&str, &str); 20] = [
 
 /// The subcommands (empty for all), the flags that they refuse, and the tip. The first row that fits counts.
 #[rustfmt::skip]
-const FLAG_TIPS: [(&str, &str, &str); 17] = [
-    ("get", "--prefix|--recurse|--recursive|--from-key|-r", "`ringmaster list PREFIX --values` prints keys with their values"),
+const FLAG_TIPS: [(&str, &str, &str); 18] = [
+    ("get", "--recurse|--recursive|--from-key|-r", "`ringmaster list PREFIX --values` prints keys with their values"),
     ("get|list|ls", "--keys-only|--keys", "`ringmaster list PREFIX` prints only keys"),
     ("get", "--print-value-only", "`ringmaster get KEY` prints only the value, and with --raw its bytes"),
     ("get", "--rev|--revision|--version|--at", "`ringmaster history KEY` shows earlier versions"),
@@ -68,6 +68,7 @@ const FLAG_TIPS: [(&str, &str, &str); 17] = [
     ("del|rm|delete|list|ls|watch", "--recurse|--recursive|-r|--all", "--prefix PREFIX selects all keys that begin with it"),
     ("sync", "--to-dir", "sync writes no files; `ringmaster export` prints keys and values, and `ringmaster get KEY` one value"),
     ("logs|log|events", "-n|--lines", "--limit NUMBER chooses how many lines"),
+    ("logs|log", "--since|--level", "`ringmaster events --since 10m` has the important lines with their severity, and the journal of a machine has all"),
     ("", "-w|--write-out|--format|--json", "--output json prints JSON"),
     ("", "--host|--port|-p|--addr|--http-addr|--server|--url", "--endpoint HOST:PORT chooses the node"),
     ("", "--cacert|--ca|--ca-cert|--tls", "--ca-file FILE turns on TLS"),
@@ -137,9 +138,22 @@ pub(super) fn translated(words: &[OsString]) -> Option<Vec<OsString>> {
     if rest.len() > 3 && is_format(&rest[1]) {
         rest[1..].rotate_left(2);
     }
-    let mut rows = TRANSLATIONS.iter();
-    let (count, ours) = rows.find_map(|(guesses, ours)| Some((leading(guesses, &rest)?, ours)))?;
-    rest.splice(..count, ours.split(' ').map(OsString::from));
+    // in etcdctl, `--prefix` has no value, and may follow the key
+    match rest.iter().position(|word| word == "--prefix") {
+        Some(at) if rest[0] == "get" => {
+            rest[at] = "--values".into();
+            rest[0] = "list".into();
+        }
+        Some(2) if rest.len() == 3 && leading("watch|list|ls|history", &rest).is_some() => {
+            rest.swap(1, 2);
+        }
+        _ => {
+            let mut rows = TRANSLATIONS.iter();
+            let (count, ours) =
+                rows.find_map(|(guesses, ours)| Some((leading(guesses, &rest)?, ours)))?;
+            rest.splice(..count, ours.split(' ').map(OsString::from));
+        }
+    }
     Some([before, &rest].concat())
 }
 
@@ -175,6 +189,10 @@ pub(super) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Erro
         }
         _ => return error,
     };
+    if typed.starts_with("--") {
+        // clap would explain how to pass the flag as a value
+        error.remove(ContextKind::Suggested);
+    }
     let mut names = match error.remove(similar) {
         Some(ContextValue::Strings(names)) => names,
         Some(ContextValue::String(name)) => vec![name],
@@ -261,6 +279,17 @@ mod tests {
             "-o json token list",
         ] {
             assert!(outcome(line).is_ok(), "{line}");
+        }
+        for (line, ran) in [
+            ("get --prefix a/", "list"),
+            ("get a/ --prefix", "list"),
+            ("watch a/ --prefix", "watch"),
+            ("history a/ --prefix", "history"),
+        ] {
+            assert_eq!(outcome(line).as_deref(), Ok(ran), "{line}");
+        }
+        for line in ["del a/ --prefix", "revert a/ --prefix", "logs --wrong"] {
+            assert!(!outcome(line).expect_err(line).contains("tip"), "{line}");
         }
     }
 
