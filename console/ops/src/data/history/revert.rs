@@ -202,7 +202,9 @@ async fn plan_in_series(
         let Some(since_other) = client.history(&query).await?.keys.pop() else {
             return Ok(Some(Planned::Skip(Skip::Unreadable)));
         };
-        still_holds = since_other.context == history.context;
+        // tombstone GC changes the context of a deleted key
+        still_holds =
+            since_other.context == history.context || !(since_other.exists || history.exists);
         (to, history) = (other, since_other);
     }
     Ok(Some(match Step::plan(history, to, coverage) {
