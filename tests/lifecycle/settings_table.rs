@@ -433,7 +433,7 @@ async fn run_cell(row: Row, column: Column, count: usize) {
         Column::Rollback => install(&cell.cluster, &LATEST.programs().ringd),
         Column::Merge => {
             // it would wait as a candidate there
-            cell.edit.text = cell.edit.text.replace("manual", "auto");
+            cell.edit.text = cell.edit.text.replace("join = \"manual\"", "");
             other.prepare(1);
             other.nodes[0].id = "target".into();
             other.run(0, &[]).await;

@@ -298,7 +298,7 @@ fn a_search_finds_text_inside_names_and_the_likely_ones_first() {
     console.press("/b:0249");
     assert_eq!(console.rows().len(), 10);
     console.press("x");
-    assert!(console.text().contains("No name contains this."));
+    assert!(console.text().contains("No name contains this;"));
     console.press("\x1b");
     assert_eq!(console.place(), ("a:", "a:web"));
 }
