@@ -182,7 +182,7 @@ fn effect(case: &Case, cuts: &[&CutPath]) -> (Severity, String) {
     } else if case.cluster.read_only_partitions() > 0 {
         (
             Severity::Error,
-            "Every key can still be read, but not all can be written.".to_owned(),
+            "Not all keys can be written, but all can be read.".to_owned(),
         )
     } else if are_unheard {
         let effect = format!(
