@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use jiff::Timestamp;
 use reqwest::Method;
 use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::{Value, json};
@@ -158,6 +159,19 @@ impl Place {
     }
 }
 
+/// A generation may be a second ahead of the clock. A copy that starts until then gets the same one, and the other
+/// members take it for the process that they know.
+async fn outlast_generations(site: &Site) {
+    for api in site.cluster.apis() {
+        eventually("the clock passes the generation", GENEROUS, async || {
+            let generation = api.status().await?.node.generation;
+            let now = Timestamp::now().as_millisecond().unsigned_abs();
+            holds(now > generation, format!("{now} is before {generation}"))
+        })
+        .await;
+    }
+}
+
 fn check_warns(node: &Node) -> bool {
     let mut check = process::command(node.program());
     check
@@ -197,6 +211,7 @@ impl Cell {
         site.start().await;
         flaw.make_copies(site).await;
         site.cluster.all_agree().await;
+        outlast_generations(site).await;
         for victim in site.victims() {
             let node = &mut site.cluster.nodes[victim];
             match route {
