@@ -166,6 +166,10 @@ async fn an_empty_or_invalid_source_changes_nothing() {
             "db.json\": it is not valid JSON: trailing comma",
         ),
         ("touch db.json", "db.json\": it is not valid JSON: EOF"),
+        (
+            "echo 'a: 1' > .ours; echo 'a: 2' > .theirs; git merge-file -p .ours /dev/null .theirs > db.yaml || true",
+            "db.yaml\": it has a merge conflict at line 1",
+        ),
         ("echo 1 | tee db db.json", "db.json\" give the same key"),
         (
             r"echo 1 | tee $'e\xcc\x81' $'\xc3\xa9'",

@@ -28,6 +28,11 @@ pub(super) fn of(name: &str, bytes: Vec<u8>) -> anyhow::Result<Content> {
     } else {
         text::decode(&bytes)
     };
+    if let Some(line) = decoded.as_ref().ok().and_then(|text| conflict_line(text)) {
+        bail!(
+            "it has a merge conflict at line {line}; resolve it, or name the file *.bin to store its bytes"
+        );
+    }
     if without_extension(name, "json").is_some() {
         return json(decoded?);
     }
@@ -52,6 +57,14 @@ pub(super) fn doubt(name: &str, value: &Content) -> Option<String> {
              write \"{text}\" for a string, or name the file *.json for a number"
         )
     })
+}
+
+/// The number of the first line of a conflict that Git has marked.
+fn conflict_line(text: &str) -> Option<usize> {
+    let mut lines = text.lines();
+    let index = lines.position(|line| line.starts_with("<<<<<<< "))?;
+    let has_end = lines.any(|line| line.starts_with(">>>>>>> "));
+    has_end.then_some(index + 1)
 }
 
 fn json(text: &str) -> anyhow::Result<Content> {
@@ -89,6 +102,8 @@ fn is_utf16_without_bom(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const CONFLICT: &str = "a: 1\r\n<<<<<<< HEAD\r\nb: 2\r\n=======\r\nb: 3\r\n>>>>>>> main\r\n";
 
     fn json_of(name: &str, text: &str) -> String {
         match of(name, text.into()) {
@@ -143,6 +158,18 @@ mod tests {
     }
 
     #[test]
+    fn text_that_only_resembles_a_conflict_is_stored() {
+        for text in [
+            "Title\n=======\n",
+            "<<<<<<< banner\n",
+            ">>>>>>> a\n<<<<<<< b\n",
+            "  <<<<<<< a\n  >>>>>>> b\n",
+        ] {
+            assert!(of("a", text.into()).is_ok(), "{text}");
+        }
+    }
+
+    #[test]
     fn binary_data_keeps_its_bytes() {
         for (name, bytes) in [
             ("logo.png", &b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\r\n"[..]),
@@ -165,6 +192,8 @@ mod tests {
             ("a.json", b"{\n\"a\": 1,\n}", "trailing comma at line 3"),
             ("a.json", b"{} {}", "trailing characters"),
             ("a.json", b"1e999", "64-bit float"),
+            ("a.yaml", CONFLICT.as_bytes(), "conflict at line 2"),
+            ("a.json", CONFLICT.as_bytes(), "conflict at line 2"),
         ] {
             let why = format!("{:#}", of(name, bytes.into()).expect_err(cause));
             assert!(why.contains(cause), "{why}");
