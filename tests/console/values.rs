@@ -181,6 +181,26 @@ async fn common_file_formats_are_accepted() {
     }
 }
 
+/// curl and Consul read the file of `@FILE`.
+#[tokio::test]
+async fn the_name_of_a_file_as_a_value_gets_a_tip() {
+    let cluster = Cluster::start(1).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::write(dir.path().join("db 1.json"), "1").expect("a file");
+    for (arguments, value, tip) in [
+        ("'@db 1.json'", "@db 1.json", "put KEY - < 'db 1.json'"),
+        ("@alice", "@alice", ""),
+        ("@.", "@.", ""),
+    ] {
+        let script = format!("cd {:?}; ringmaster put k {arguments}", dir.path());
+        let ended = shell(&cluster, &script).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        assert!(ended.err.contains(tip), "{ended:?}");
+        assert_eq!(ended.err.is_empty(), tip.is_empty(), "{ended:?}");
+        assert_eq!(stored(&cluster, "k").await, format!("{value:?}"));
+    }
+}
+
 #[tokio::test]
 async fn output_errors_are_reported() {
     let cluster = Cluster::start(1).await;

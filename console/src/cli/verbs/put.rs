@@ -2,13 +2,13 @@
 
 mod entries;
 
-use std::time::SystemTime;
+use std::{path::Path, time::SystemTime};
 
 use ringmaster_client::{
     Client, Expiry,
     admin::{Condition, Content, Mutation},
 };
-use ringmaster_ops::data::value::value_of;
+use ringmaster_ops::{data::value::value_of, format::shell_word};
 use ringmaster_shared::{api::data::WriteResponse, id::NodeId};
 
 use crate::{
@@ -70,6 +70,15 @@ pub(super) async fn write(
 
 /// `-` reads standard input. JSON when it is JSON, else text; or the bytes as they are.
 fn content(value: &str, raw: bool) -> anyhow::Result<Content> {
+    // curl and Consul would read that file
+    let file = value.strip_prefix('@');
+    if let Some(file) = file.filter(|file| Path::new(file).is_file()) {
+        let flag = if raw { " --raw" } else { "" };
+        report!(
+            "the value is the text {value:?}; to store the file, use: ringmaster put{flag} KEY - < {}",
+            shell_word(file)
+        );
+    }
     let json = |text: &str| {
         if let Some(why) = object_fault(text) {
             report!("the value is not valid JSON ({why}), so it is stored as a string");
