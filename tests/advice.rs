@@ -36,6 +36,7 @@ async fn following_the_doctor_leads_to_a_healthy_cluster() {
         "2 new-binary:1 broken-binary:2",
         "2 split:1 adopt",
         "3 rename:3",
+        "3 other-restart:2 restart-abort replicas-down",
         "3 tunnel:1 restart-clean restart-clean-without:2",
         "1 wrong-seed stray restart-clean-merge restart-clean",
         "3 kill:2 candidate replace:2 old-copy:1",

@@ -1,6 +1,6 @@
 //! Puts first the steps that a remedy needs. A command that would be refused stays visible, but is not proposed.
 
-use ringmaster_shared::settings::TakesEffect;
+use ringmaster_shared::{quorum::spare_replicas, settings::TakesEffect};
 
 use super::{
     case::Case,
@@ -32,18 +32,12 @@ fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
             all.push(step);
             continue;
         };
-        if unmet.need == Need::Redundancy && case.cluster.few_copies().is_some() && depth > 0 {
+        if unmet.need == Need::Redundancy
+            && depth > 0
+            && let Some(instead) = without_rolling_restart(case, &operation)
+        {
             all.pop_if(|step| matches!(step, Fix::Advice(_)));
-            let advice = "The ring is too small for a rolling restart. Restart one node at a time; requests fail while it is away:";
-            let singles = operation
-                .node_by_node(case.cluster)
-                .into_iter()
-                .map(|single| case.run(single));
-            all.extend(with_prerequisites(
-                case,
-                [Fix::advice(advice)].into_iter().chain(singles).collect(),
-                depth - 1,
-            ));
+            all.extend(with_prerequisites(case, instead, depth - 1));
             continue;
         }
         if first.is_empty() && all.iter().all(|step| step.operation().is_none()) && depth > 0 {
@@ -67,6 +61,25 @@ fn with_prerequisites(case: &Case, steps: Vec<Fix>, depth: usize) -> Vec<Fix> {
     }
     first.extend(all);
     first
+}
+
+/// The steps for a ring in which no node may stop. `None` if its keys have a replica to spare.
+fn without_rolling_restart(case: &Case, rolling: &Operation) -> Option<Vec<Fix>> {
+    let (advice, operations) = if case.cluster.few_copies().is_some() {
+        (
+            "The ring is too small for a rolling restart. Restart one node at a time; requests fail while it is away:",
+            rolling.node_by_node(case.cluster),
+        )
+    } else if spare_replicas(case.cluster.topology.as_ref()?.replication_factor.into()) == 0 {
+        (
+            "Keys have too few replicas for a rolling restart. Restart all nodes at once; requests wait or fail until they serve:",
+            vec![Operation::CleanRestart],
+        )
+    } else {
+        return None;
+    };
+    let commands = operations.into_iter().map(|operation| case.run(operation));
+    Some([Fix::advice(advice)].into_iter().chain(commands).collect())
 }
 
 fn steps_for(case: &Case, unmet: &Unmet) -> Vec<Fix> {
