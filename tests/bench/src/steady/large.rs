@@ -39,6 +39,8 @@ const READING: Duration = Duration::from_secs(4);
 pub struct Large<'a> {
     rig: Rig<'a>,
     keys: u64,
+    /// Also those that other rows have written before the ring grew.
+    all_keys: u64,
     /// The highest peak of resident memory among the processes that have ended.
     peak_mb: f64,
 }
@@ -54,6 +56,7 @@ impl<'a> Large<'a> {
         let mut large = Self {
             rig,
             keys,
+            all_keys: keys,
             peak_mb: 0.0,
         };
         large.note_peak();
@@ -165,8 +168,7 @@ impl<'a> Large<'a> {
     pub async fn join(&mut self) -> anyhow::Result<()> {
         self.rig.cluster.all_agree().await;
         let job = Job::expect(&self.rig, "join", self.keys, NODES).await?;
-        let seed = self.rig.cluster.seed(0);
-        let new = self.rig.cluster.add(&seed).await;
+        let new = self.add_node().await?;
         let (rig, apis) = (&self.rig, self.rig.cluster.apis());
         let has_started = async || Ok(rig.storage(new).await?.key_count > 0);
         let has_ended = async || Ok(agreement(&apis).await.is_ok());
@@ -176,8 +178,7 @@ impl<'a> Large<'a> {
     pub async fn replicas(&mut self) -> anyhow::Result<()> {
         const RAISED: usize = 5;
         while self.rig.cluster.nodes.len() < RAISED {
-            let seed = self.rig.cluster.seed(0);
-            self.rig.cluster.add(&seed).await;
+            self.add_node().await?;
         }
         let (rig, apis) = (&self.rig, self.rig.cluster.apis());
         let agree = async || Ok(agreement(&apis).await.is_ok());
@@ -186,7 +187,7 @@ impl<'a> Large<'a> {
         let have_dropped = async || {
             let stored = try_join_all((0..RAISED).map(|node| rig.storage(node))).await?;
             let stored: u64 = stored.iter().map(|storage| storage.key_count).sum();
-            Ok(stored <= NODES as u64 * (self.keys + CLIENT_KEYS))
+            Ok(stored <= NODES as u64 * (self.all_keys + CLIENT_KEYS))
         };
         wait_for("three copies of each key", END_LIMIT, have_dropped).await?;
         rig.rest().await;
@@ -223,6 +224,14 @@ impl<'a> Large<'a> {
             self.peak_mb
         );
         Ok(())
+    }
+
+    async fn add_node(&mut self) -> anyhow::Result<usize> {
+        if self.rig.cluster.nodes.len() == NODES {
+            self.all_keys = self.rig.storage(0).await?.key_count;
+        }
+        let seed = self.rig.cluster.seed(0);
+        Ok(self.rig.cluster.add(&seed).await)
     }
 
     /// A restart resets the peak that the kernel reports.
