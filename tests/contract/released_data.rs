@@ -200,8 +200,17 @@ async fn data_directories_of_0_6_0_are_complete() {
 
 #[tokio::test]
 async fn data_directories_of_0_7_0_are_complete_with_their_key_history() {
+    open_with_history("format-6-by-0.7.0.tar.xz").await;
+}
+
+#[tokio::test]
+async fn data_directories_of_0_8_0_are_complete_with_their_key_history() {
+    open_with_history("format-6-by-0.8.0.tar.xz").await;
+}
+
+async fn open_with_history(archive: &str) {
     let flags = ["--history-prefixes=user:", "--history-max-age=3650d"];
-    let cluster = open_format_6("format-6-by-0.7.0.tar.xz", &flags).await;
+    let cluster = open_format_6(archive, &flags).await;
     let ended = ringmaster(&endpoints(&cluster), &["history", "user:010", "--diff"]).await;
     for text in ["value 10", "delete", "Python-urllib"] {
         assert!(ended.out.contains(text), "{text}: {ended:?}");
@@ -254,6 +263,13 @@ async fn the_backup_of_0_7_0_restores() {
     check_redis_keys(&cluster).await;
 }
 
+#[tokio::test]
+async fn the_backup_of_0_8_0_restores() {
+    let cluster = restore("files-0.8.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+    check_redis_keys(&cluster).await;
+}
+
 async fn restore(archive: &str) -> Cluster {
     let files = unpack(archive);
     let backups = files.path().join("backups").display().to_string();
@@ -275,6 +291,7 @@ fn the_released_bundles_open() {
     open_bundle("files-0.5.0.tar.xz");
     open_bundle("files-0.6.0.tar.xz");
     open_bundle("files-0.7.0.tar.xz");
+    open_bundle("files-0.8.0.tar.xz");
 }
 
 fn open_bundle(archive: &str) {

@@ -1,6 +1,6 @@
 //! `ring/settings.toml` reaches every node, whichever release its machine has.
 
-use test_support::released::LATEST;
+use test_support::released::V0_7_0;
 
 use super::site::Site;
 
@@ -41,8 +41,8 @@ async fn one_edit_reaches_all_nodes_and_a_node_that_is_added_later() {
 
 #[tokio::test]
 #[ignore = "needs root, sshd, sudo and the released binaries"]
-async fn latest_release_on_the_machines_and_on_another_workstation() {
-    let released = LATEST.programs().ringmaster;
+async fn earlier_release_without_deploy_on_the_machines_and_on_another_workstation() {
+    let released = V0_7_0.programs().ringmaster;
     let mut site = Site::new(3).await;
     site.boot(1).await;
     for number in [2, 3] {

@@ -61,7 +61,7 @@ async fn after_partitions_have_moved_away() {
 
 test_support::with_releases!(after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again:
     earlier_release_e74669e V0_2_0, earlier_release_e7772f5 V0_4_0, earlier_release_03f41c4 V0_5_0,
-    earlier_release_1fbf5f6 V0_6_0, latest_release LATEST);
+    earlier_release_1fbf5f6 V0_6_0, earlier_release_8763d0d V0_7_0, latest_release LATEST);
 
 async fn after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again(
     _: Release,

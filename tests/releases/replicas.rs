@@ -19,8 +19,9 @@ async fn switch(cluster: &mut Cluster, node: usize, ringd: std::path::PathBuf) {
 }
 
 #[tokio::test]
-#[ignore = "needs the latest release"]
-async fn it_is_refused_until_all_are_upgraded_and_a_rollback_works_afterwards() {
+#[ignore = "needs the released binaries"]
+async fn beside_an_earlier_release_it_is_refused_until_all_are_upgraded_and_a_rollback_works_afterwards()
+ {
     let mut cluster = Cluster::start_with(3, &[("RINGD_REPLICATION_FACTOR", "1")]).await;
     cluster.seed_keys(20).await;
     let all = endpoints(&cluster);
@@ -43,8 +44,8 @@ async fn it_is_refused_until_all_are_upgraded_and_a_rollback_works_afterwards() 
 }
 
 #[tokio::test]
-#[ignore = "needs the latest release"]
-async fn its_console_shows_a_running_change_and_its_node_takes_no_part() {
+#[ignore = "needs the released binaries"]
+async fn the_console_of_an_earlier_release_shows_a_running_change_and_its_node_takes_no_part() {
     // gossip does not notice the paused node, so the change begins, and waits for it
     let settings = [
         ("RINGD_REPLICATION_FACTOR", "1"),

@@ -8,8 +8,8 @@ use test_support::{
 };
 
 #[tokio::test]
-#[ignore = "needs the latest release"]
-async fn the_plan_of_either_version_names_the_risk_once() {
+#[ignore = "needs the released binaries"]
+async fn the_plan_of_an_earlier_release_or_this_one_names_the_risk_once() {
     let mut cluster = Cluster::empty();
     cluster.set_program(&V0_7_0.programs().ringd);
     cluster.form(2).await;

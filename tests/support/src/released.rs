@@ -70,9 +70,15 @@ pub const V0_7_0: Release = Release {
     commit: "8763d0d",
     ..V0_6_0
 };
+pub const V0_8_0: Release = Release {
+    commit: "e19edea",
+    ..V0_7_0
+};
 
-pub const EARLIER: [Release; 7] = [FIRST, SECOND, V0_2_0, V0_3_0, V0_4_0, V0_5_0, V0_6_0];
-pub const LATEST: Release = V0_7_0;
+pub const EARLIER: [Release; 8] = [
+    FIRST, SECOND, V0_2_0, V0_3_0, V0_4_0, V0_5_0, V0_6_0, V0_7_0,
+];
+pub const LATEST: Release = V0_8_0;
 
 impl Release {
     pub fn programs(self) -> Binaries {
@@ -103,7 +109,8 @@ macro_rules! with_each_release {
     ($($test:ident),+) => {
         $($crate::with_releases!($test: earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND,
             earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0, earlier_release_e7772f5 V0_4_0,
-            earlier_release_03f41c4 V0_5_0, earlier_release_1fbf5f6 V0_6_0, latest_release LATEST);)+
+            earlier_release_03f41c4 V0_5_0, earlier_release_1fbf5f6 V0_6_0, earlier_release_8763d0d V0_7_0,
+            latest_release LATEST);)+
     };
 }
 

@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 /** @import * as api from "../index.js" */
 /** @typedef {{host: string, port: number, path: string, address: string, isHttps: boolean}} Endpoint */
 
-export const VERSION = "0.8.0";
+export const VERSION = "0.9.0";
 
 const DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083";
 const ENDPOINT = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-fA-F:.]+\])(?::(\d{1,5}))?((?:\/[\w.~-]+)*)\/?$/;
