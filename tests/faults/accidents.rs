@@ -2,10 +2,12 @@
 //! and on a lone node.
 //!
 //! In each cell, clients get every acknowledged value, or a message names the loss and the way out.
-//! [`Cell::may_lose_data`] lists where the second is allowed. [`copies`] has the accidents to a whole directory.
+//! [`Cell::may_lose_data`] lists where the second is allowed. [`copies`] has the accidents to a whole directory, and
+//! [`restores`] those to the directories of a cluster.
 
 mod copies;
 mod files;
+mod restores;
 mod site;
 mod write_back;
 

@@ -14,6 +14,7 @@ use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::{Value, json};
 use test_support::{
     binaries::binaries,
+    client::Api,
     command::{endpoints, ringmaster, succeeds},
     node::{Node, copy_dir},
     process,
@@ -80,24 +81,28 @@ fn copy_of(node: &Node) -> PathBuf {
     node.data_dir().with_file_name("copy")
 }
 
-/// Adds the log of each victim to its copy, or all other files.
-fn copy_part(site: &mut Site, is_log: bool) {
+/// Adds the log of a node to its copy, or all other files.
+pub(super) fn copy_part(node: &mut Node, to: &Path, is_log: bool) {
+    let (from, runs) = (node.data_dir(), node.is_running());
+    if runs {
+        node.pause();
+    }
+    for file in below(&from)
+        .iter()
+        .filter(|file| file.starts_with("store/log") == is_log)
+    {
+        fs::create_dir_all(to.join(file).parent().expect("a parent")).expect("created");
+        fs::copy(from.join(file), to.join(file)).expect("copied");
+    }
+    if runs {
+        node.resume();
+    }
+}
+
+fn copy_part_of_victims(site: &mut Site, is_log: bool) {
     for victim in site.victims() {
         let node = &mut site.cluster.nodes[victim];
-        let (from, to, runs) = (node.data_dir(), copy_of(node), node.is_running());
-        if runs {
-            node.pause();
-        }
-        for file in below(&from)
-            .iter()
-            .filter(|file| file.starts_with("store/log") == is_log)
-        {
-            fs::create_dir_all(to.join(file).parent().expect("a parent")).expect("created");
-            fs::copy(from.join(file), to.join(file)).expect("copied");
-        }
-        if runs {
-            node.resume();
-        }
+        copy_part(node, &copy_of(node), is_log);
     }
 }
 
@@ -117,12 +122,12 @@ impl Flaw {
         if matches!(self, Self::LogFirst | Self::LogLast) {
             site.start().await;
             write(site, "early", json!(1)).await;
-            copy_part(site, self == Self::LogFirst);
+            copy_part_of_victims(site, self == Self::LogFirst);
             write(site, LATE, json!(1)).await;
         } else {
-            copy_part(site, false);
+            copy_part_of_victims(site, false);
         }
-        copy_part(site, self != Self::LogFirst);
+        copy_part_of_victims(site, self != Self::LogFirst);
         site.start().await;
         if self != Self::WithoutLargeValue {
             return write(site, LATE, json!(2)).await;
@@ -161,8 +166,8 @@ impl Place {
 
 /// A generation may be a second ahead of the clock. A copy that starts until then gets the same one, and the other
 /// members take it for the process that they know.
-async fn outlast_generations(site: &Site) {
-    for api in site.cluster.apis() {
+pub(super) async fn outlast_generations(apis: &[Api]) {
+    for api in apis {
         eventually("the clock passes the generation", GENEROUS, async || {
             let generation = api.status().await?.node.generation;
             let now = Timestamp::now().as_millisecond().unsigned_abs();
@@ -211,7 +216,7 @@ impl Cell {
         site.start().await;
         flaw.make_copies(site).await;
         site.cluster.all_agree().await;
-        outlast_generations(site).await;
+        outlast_generations(&site.cluster.apis()).await;
         for victim in site.victims() {
             let node = &mut site.cluster.nodes[victim];
             match route {

@@ -1,0 +1,226 @@
+//! Crosses what the operator has restored with the number of nodes, their order and the number of replicas.
+//!
+//! Each cell follows the doctor, and then counts the keys that are served and the deleted keys that have returned.
+//! [`Cell::promise`] says how it must end.
+
+mod counterexamples;
+mod site;
+
+use futures_util::future::join_all;
+use test_support::{
+    binaries::binaries,
+    released::{V0_7_0, V0_8_0},
+};
+
+use site::{History, KEYS, Seen, Site};
+
+/// What a victim starts with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    StoppedCopy,
+    /// It lacks the end of its log.
+    RunningCopy,
+    Snapshot,
+    WipedDisk,
+    /// Only `identity.json` is left.
+    LostStore,
+    /// The last victim gets a running copy, and the others have lost their stores.
+    OneRunningCopy,
+    /// Its own data directory, after one boot without it.
+    LateVolume,
+    /// Its own `store`, after one boot without it.
+    LateStore,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Order {
+    /// No victim runs until all have their files.
+    Together,
+    /// Node-3 runs until the others have returned, one after the other.
+    InTurn,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Cell {
+    source: Source,
+    /// The first so many of three nodes.
+    victims: usize,
+    order: Order,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Promise {
+    /// Every key that was written before the copies is served.
+    keeps_keys: bool,
+    /// So is every later key, and no deleted one returns.
+    is_current: bool,
+    commands_max: usize,
+    /// Whether `check` fails afterwards. `None`: that depends on which node has recovered first.
+    reports: Option<bool>,
+}
+
+impl Cell {
+    fn all(history: History) -> Vec<Self> {
+        use Source::*;
+        let sources = [
+            StoppedCopy,
+            RunningCopy,
+            Snapshot,
+            WipedDisk,
+            LostStore,
+            OneRunningCopy,
+            LateVolume,
+            LateStore,
+        ];
+        let groups: &[_] = match history {
+            History::Deletes => &[
+                (1, Order::Together),
+                (2, Order::Together),
+                (2, Order::InTurn),
+                (3, Order::Together),
+                (3, Order::InTurn),
+            ],
+            History::MissedWrites => &[(2, Order::Together)],
+        };
+        let cross = |source| groups.iter().map(move |&(n, order)| cell(source, n, order));
+        let cells = sources.into_iter().flat_map(cross);
+        let differs = |cell: &Self| cell.source != OneRunningCopy || cell.victims > 1;
+        cells.filter(differs).collect()
+    }
+
+    fn promise(self, replicas: usize, history: History) -> Promise {
+        use Source::*;
+        let Self {
+            source,
+            victims,
+            order,
+        } = self;
+        let has_missed = history == History::MissedWrites;
+        let is_late = matches!(source, LateVolume | LateStore);
+        let has_nothing = matches!(source, WipedDisk | LostStore);
+        // no running member knows how far the victims had written
+        let is_unwitnessed = has_missed || (victims == 3 && order == Order::Together);
+        let is_unnoticed = is_unwitnessed && matches!(source, StoppedCopy | Snapshot | LateVolume);
+        let is_new_cluster = is_unwitnessed && !has_missed && source == WipedDisk;
+        let has_intact_replica = replicas == 3 && victims < 3 && !has_missed;
+        let keeps_keys =
+            has_intact_replica || !(has_nothing || (source == OneRunningCopy && replicas == 1));
+        let reports = match source {
+            _ if is_unnoticed || is_new_cluster || has_intact_replica => Some(false),
+            // two directories without data commit no epoch, so the real ones are still listed
+            LateVolume if victims > 1 => None,
+            _ => Some(replicas == 1 || !has_nothing),
+        };
+        Promise {
+            keeps_keys,
+            is_current: has_intact_replica || is_late,
+            commands_max: usize::from(victims > 1 && !is_unnoticed && !is_new_cluster),
+            reports,
+        }
+    }
+
+    fn ends_as_promised(self, replicas: usize, history: History, seen: &Seen) -> bool {
+        let promise = self.promise(replicas, history);
+        seen.serves
+            && (seen.kept == KEYS || !promise.keeps_keys)
+            && ((seen.later, seen.revived) == (KEYS, 0) || !promise.is_current)
+            && seen.commands <= promise.commands_max
+            && promise.reports.is_none_or(|must| must == seen.reports)
+            && !seen.has_hidden_the_command
+    }
+
+    /// Without an intact replica, the only copy of a key also has the keys that were deleted since. It is served.
+    fn is_as_good(self, replicas: usize, history: History, new: &Seen, old: &Seen) -> bool {
+        let serves_more = new.kept + new.later > old.kept + old.later;
+        let may_revive = serves_more && !self.promise(replicas, history).is_current;
+        new.kept + new.later >= old.kept + old.later && (new.revived <= old.revived || may_revive)
+    }
+}
+
+const fn cell(source: Source, victims: usize, order: Order) -> Cell {
+    Cell {
+        source,
+        victims,
+        order,
+    }
+}
+
+async fn check(replicas: usize, history: History, cells: &[Cell]) {
+    let mut site = Site::new(binaries(), replicas, history).await;
+    for cell in cells {
+        let seen = site.run(*cell).await;
+        let promise = cell.promise(replicas, history);
+        assert!(
+            cell.ends_as_promised(replicas, history, &seen),
+            "{cell:?}: {seen:?}, but promised is {promise:?}"
+        );
+    }
+}
+
+/// Prints each cell with this version and with the releases, and marks those in which deleted keys are the price of others.
+async fn check_all_and_compare(replicas: usize, history: History) {
+    let releases = [V0_7_0, V0_8_0].map(|release| release.programs());
+    let programs = [binaries(), &releases[0], &releases[1]];
+    let mut sites = join_all(programs.map(|own| Site::new(own, replicas, history))).await;
+    let mut failed = Vec::new();
+    for cell in Cell::all(history) {
+        let all = join_all(sites.iter_mut().map(|site| site.run(cell))).await;
+        let (new, old) = (&all[0], &all[1..]);
+        let is_good = cell.ends_as_promised(replicas, history, new)
+            && old
+                .iter()
+                .all(|old| cell.is_as_good(replicas, history, new, old));
+        let mark = match (is_good, old.iter().any(|old| old.revived < new.revived)) {
+            (false, _) => "FAILED",
+            (true, true) => "conflict",
+            (true, false) => "ok",
+        };
+        println!("{mark} {cell:?}: {new}; 0.7.0 {}; 0.8.0 {}", old[0], old[1]);
+        failed.extend((!is_good).then_some(cell));
+    }
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[tokio::test]
+#[ignore = "takes minutes"]
+async fn long_run_every_restore_with_three_replicas() {
+    check_all_and_compare(3, History::Deletes).await;
+}
+
+#[tokio::test]
+#[ignore = "takes minutes"]
+async fn long_run_every_restore_beside_a_replica_that_has_missed_writes() {
+    check_all_and_compare(3, History::MissedWrites).await;
+}
+
+#[tokio::test]
+#[ignore = "takes minutes"]
+async fn long_run_every_restore_with_one_replica() {
+    check_all_and_compare(1, History::Deletes).await;
+}
+
+#[tokio::test]
+async fn restored_copies_keep_their_keys_and_revive_none_beside_an_intact_replica() {
+    let cells = [
+        cell(Source::RunningCopy, 2, Order::Together),
+        cell(Source::Snapshot, 3, Order::InTurn),
+        cell(Source::OneRunningCopy, 3, Order::Together),
+    ];
+    check(3, History::Deletes, &cells).await;
+}
+
+#[tokio::test]
+async fn restored_copies_supply_the_writes_that_the_intact_replica_has_missed() {
+    let cells = [cell(Source::RunningCopy, 2, Order::Together)];
+    check(3, History::MissedWrites, &cells).await;
+}
+
+#[tokio::test]
+async fn an_only_replica_serves_what_it_has_and_reports_its_loss() {
+    let cells = [
+        cell(Source::Snapshot, 2, Order::InTurn),
+        cell(Source::WipedDisk, 1, Order::Together),
+        cell(Source::LateStore, 1, Order::Together),
+    ];
+    check(1, History::Deletes, &cells).await;
+}
