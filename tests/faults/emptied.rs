@@ -49,8 +49,7 @@ async fn two_wiped_replicas_wait_until_the_loss_is_accepted() {
             needs_decision(&cluster, node, "REFILL_BLOCKED").await
         })
         .await;
-        let command = format!("ringmaster refill node-{} --accept-loss", node + 1);
-        assert!(why.contains(&command), "{why}");
+        assert!(why.contains("ringmaster refill --accept-loss"), "{why}");
     }
     let refused = cluster.api(0).read(&key(0)).await.expect("response");
     assert_eq!(refused.status, 503, "one replica is no quorum");

@@ -57,6 +57,7 @@ pub use turn::Turn;
 
 /// [`IdentityStore::abstains_through`] when no vote is safe.
 const EVERY_EPOCH: Epoch = Epoch::MAX;
+const MISSING_STORES_MAX: usize = 8;
 /// Maximum number of remembered members, see [`choose_remembered`].
 pub const REMEMBERED_MAX: usize = 1000;
 
@@ -438,6 +439,29 @@ impl IdentityStore {
         let id = known.unwrap_or_else(file::random_directory);
         self.update(|state| (state.store, state.keeps_last_entry) = (Some(id), true))?;
         Ok(id.to_string())
+    }
+
+    /// Records that the store is missing, so that it is recognised if it returns.
+    pub fn note_missing_store(&self) -> Result<(), IdentityError> {
+        self.update(|state| {
+            let missing = &mut state.missing_stores;
+            missing.extend(state.store.filter(|id| !missing.contains(id)));
+            // the first one has the data; the later ones began empty in its place
+            if missing.len() > MISSING_STORES_MAX {
+                missing.remove(1);
+            }
+        })
+    }
+
+    /// Makes the store with this ID the node's own again, if it was missing.
+    pub fn take_back_store(&self, id: &str) -> Result<(), IdentityError> {
+        self.update(|state| {
+            let missing = &mut state.missing_stores;
+            if let Some(at) = missing.iter().position(|own| own.to_string() == id) {
+                let interim = state.store.replace(missing.remove(at));
+                missing.extend(interim);
+            }
+        })
     }
 
     /// What the store lacks although the node serves it.

@@ -3,7 +3,7 @@
 use std::{fmt::Display, path::PathBuf};
 
 use ringd_base::{failure::Failure, identity::IdentityStore};
-use ringd_storage::Store;
+use ringd_storage::{Fallback, Store};
 use ringmaster_shared::event::EventCode;
 
 use crate::Node;
@@ -48,11 +48,24 @@ pub(crate) async fn on_disk<T: Send + 'static, E: Display + Send + 'static>(
     written.map_err(|e| Failure::Failed(format!("{e:#}")))
 }
 
-/// Moves an outdated store out of the way, and returns its new path.
-pub(crate) async fn set_store_aside(node: &Node) -> Result<PathBuf, Failure> {
+/// Moves the store out of the way, and returns its new path. `is_fallback`: it lacks only its latest writes.
+///
+/// A store that `was_recovering` does not take the place of the fallback of that recovery.
+pub(crate) async fn set_store_aside(
+    node: &Node,
+    is_fallback: bool,
+    was_recovering: bool,
+) -> Result<PathBuf, Failure> {
     let store = node.config.data_dir.join(STORE_DIR);
-    let moved = blocking("setting the store aside", move || Store::set_aside(&store)).await?;
-    moved.map_err(|e| Failure::Failed(format!("cannot set the outdated store aside: {e}")))
+    let moving = blocking("setting the store aside", move || {
+        let moved = Store::set_aside(&store)?;
+        if is_fallback && !(was_recovering && Fallback::of(&store).is_some()) {
+            Fallback::mark(&moved)?;
+        }
+        anyhow::Ok(moved)
+    });
+    let moved = moving.await?;
+    moved.map_err(|e| Failure::Failed(format!("cannot set the store aside: {e}")))
 }
 
 /// Runs `work` on a blocking thread. Fails only if that thread does.

@@ -275,6 +275,7 @@ impl Node {
                 pending_hints: s.pending_hints(),
                 poisoned: s.poisoned(),
                 loss: self.identity.loss(),
+                fallback: repair.fallback,
                 dirty: repair.dirty,
                 tombstones_wait_for: repair.tombstones_wait_for,
                 stalled: self.backlogs.lock().stalled(),

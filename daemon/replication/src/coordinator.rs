@@ -157,6 +157,8 @@ pub struct RepairStatus {
     pub traffic: Traffic,
     /// Why re-replication of lost data waits for an operator's decision, if it does.
     pub refill_blocked: Option<String>,
+    /// The store with which that re-replication could continue.
+    pub fallback: Option<ringd_storage::Fallback>,
     pub copying: Option<CopyProgress>,
 }
 
@@ -314,6 +316,7 @@ impl Coordinator {
             is_collector_behind: self.tombstones.is_behind(),
             traffic: *self.inner.ctx.client.meter.lock(),
             refill_blocked: stuck.map(|stuck| stuck.sentence(self.inner.ctx.me())),
+            fallback: self.recovery.fallback(),
             copying: self.scans.progress(),
         }
     }

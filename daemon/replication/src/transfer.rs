@@ -26,7 +26,6 @@ use std::{
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use ringd_base::{backoff::Backoff, jobs::Job, list, plural::plural};
-use ringd_storage::salvage::Fallback;
 use ringmaster_shared::{
     event::EventCode,
     id::{Epoch, NodeId, PartitionId},
@@ -39,6 +38,8 @@ use self::{
     copying::{ScanError, Scope, scan},
     data_recovery::DataRecovery,
     dropping::drop_moved_partitions,
+    loss::Loss,
+    scans::Complete,
 };
 use super::context::ReplicationContext;
 
@@ -251,7 +252,7 @@ async fn bootstrap(
     // a `Commit` of an earlier epoch would take a copied proposal for a vote of this replica
     ctx.replica.topology.until_settled(epoch).await;
     let count = partitions.len();
-    let keys = scan_all(ctx, topology, partitions, None, scans).await?;
+    let keys = scan_all(ctx, topology, partitions, None, scans).await?.keys;
     let identity = ctx.replica.identity.clone();
     set_off_thread(move || Ok(identity.set_filled_epoch(epoch)?)).await?;
     if count > 0 {
@@ -294,6 +295,7 @@ async fn recover(
         .await
         .ok()
         .flatten();
+    decision.show_fallback(fallback.clone());
     let mut stuck = data_recovery::stuck(topology, ctx.me(), &partitions, &lost);
     if let Some(stuck) = &mut stuck {
         stuck.has_fallback = fallback.is_some();
@@ -324,25 +326,20 @@ async fn recover(
         .iter()
         .any(|p| sources(p).candidates().is_empty());
     let wanted = partitions.len();
-    let keys = scan_all(ctx, topology, partitions, Some(&lost), scans).await?;
-    let has_used_fallback = !incomplete.is_empty() && fallback.is_some() && {
-        let used = loss::use_fallback(ctx, topology, incomplete.clone()).await;
-        used.inspect_err(|why| tracing::error!("cannot use the store that was set aside: {why:#}"))
-            .is_ok()
-    };
-    if !incomplete.is_empty() && !has_used_fallback {
-        let incomplete = incomplete.len();
-        let mut message = format!(
-            "{incomplete} of {wanted} partitions have too few other replicas to recover all data of \
-             this node: writes that existed only here are lost"
-        );
-        if lacks_any_copy || fallback.is_some() {
-            let store = ctx.replica.store.clone();
-            let marked = tokio::task::spawn_blocking(move || store.mark_only_copy()).await;
-            message += &data_recovery::way_out(marked.ok().flatten().as_deref());
-        }
-        ctx.events.error(EventCode::StorageRecovered, None, message);
+    let scanned = scan_all(ctx, topology, partitions, Some(&lost), scans).await?;
+    if !incomplete.is_empty() {
+        let not_intact = decision.have_blocked();
+        let with_watermark = |p| (p, scanned.gc_watermark(p, &not_intact));
+        let loss = Loss {
+            partitions: incomplete.into_iter().map(with_watermark).collect(),
+            of_all: wanted,
+            lacks_any_copy,
+            is_accepted: accepted,
+        };
+        let continued = loss.continue_with(ctx, topology, fallback.as_ref()).await;
+        continued.map_err(|error| format!("{error:#}"))?;
     }
+    let store = ctx.replica.store.clone();
     let identity = ctx.replica.identity.clone();
     let votes = accepted && data_recovery::needs_my_vote(topology, ctx.me(), &lost);
     let epoch = topology.epoch;
@@ -354,18 +351,18 @@ async fn recover(
         if votes {
             identity.vote_again()?;
         }
-        Ok(fallback.map_or(Ok(()), Fallback::unmark)?)
+        Ok(store.discard_fallback()?)
     })
     .await?;
-    decision.observe(None);
+    decision.end();
     let held = ctx.replica.store.stats().keys;
-    let (wanted, keys) = (plural(wanted, "partition"), plural(keys, "key"));
+    let (wanted, keys) = (plural(wanted, "partition"), plural(scanned.keys, "key"));
     let what = format!("recovered the lost data of {wanted}: copied {keys}, and has {held} in all");
     ctx.events.info(EventCode::PartitionsFilled, None, what);
     Ok(())
 }
 
-/// Scans enough replicas of every partition and returns the number of records that were new here.
+/// Scans enough replicas of every partition.
 /// With `recovery` it recovers lost data, without scanning those replicas. A failing partition does not
 /// stop the others, so that all damage at a source is found in one attempt.
 async fn scan_all(
@@ -374,7 +371,7 @@ async fn scan_all(
     partitions: Vec<PartitionId>,
     recovery: Option<&BTreeSet<NodeId>>,
     scans: &Scans,
-) -> Result<usize, String> {
+) -> Result<Complete, String> {
     scans.begin(topology, recovery.is_some(), partitions.len());
     let mut left = partitions.len() as u64;
     ctx.jobs().advance(Job::Transfer, 0, Some(left));
@@ -445,8 +442,8 @@ async fn scan_enough(
             continue;
         }
         match scan(ctx, topology, partition, id).await {
-            Ok(keys) => {
-                scans.add(partition, id, keys);
+            Ok(complete) => {
+                scans.add(partition, id, complete);
                 scanned.insert(id.clone());
             }
             Err(error) if error.scope == Scope::Receiver => return Err(error),
@@ -491,7 +488,7 @@ async fn scan_gaining(
             continue;
         }
         match scan(ctx, topology, partition, &id).await {
-            Ok(keys) => scans.add(partition, &id, keys),
+            Ok(complete) => scans.add(partition, &id, complete),
             Err(ScanError { why, .. }) => {
                 tracing::debug!(%id, partition, why, "cannot scan a gaining replica");
             }

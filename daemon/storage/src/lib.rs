@@ -20,6 +20,7 @@ mod damaged;
 mod deadlines;
 mod digest;
 mod dirty;
+mod fallback;
 mod filter;
 mod gc_watermarks;
 mod handover;
@@ -108,6 +109,7 @@ pub use self::recovery::contents::{Closed, Contents, LogEnd};
 pub use self::sizes::{SizedKey, Visit};
 pub use self::space::guard::{free_bytes, is_full};
 pub use self::table::KeptTable;
+pub use fallback::Fallback;
 
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
@@ -533,9 +535,14 @@ impl Store {
         recovery::set_aside::mark_only_copy(&self.inner.core.dir)
     }
 
-    /// The store that was set aside last, if it is [a fallback](salvage::Fallback). Blocking.
-    pub fn fallback(&self) -> Option<salvage::Fallback> {
-        salvage::Fallback::of(&self.inner.core.dir)
+    /// See [`Fallback::of`]. Blocking.
+    pub fn fallback(&self) -> Option<Fallback> {
+        Fallback::of(&self.inner.core.dir)
+    }
+
+    /// For a node that has recovered. The files stay. Blocking.
+    pub fn discard_fallback(&self) -> std::io::Result<()> {
+        Fallback::unmark_all(&self.inner.core.dir)
     }
 
     /// Deletes the data of a store that is not open. Foreign files and what was set aside stay. Blocking.

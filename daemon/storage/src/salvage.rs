@@ -5,13 +5,12 @@
 //! tombstone is still needed to supersede what an older entry or another store has.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{File, TryLockError},
     io,
     ops::Bound,
     path::{Path, PathBuf},
 };
 
-use ringd_base::durable::sync_dir;
 use ringmaster_shared::{
     key::{Key, PARTITION_COUNT_DEFAULT},
     version::Record,
@@ -60,53 +59,6 @@ pub struct Salvage {
 /// The latest store that the store in `dir` has set aside.
 pub fn latest_set_aside(dir: &Path) -> Option<PathBuf> {
     set_aside::stores(dir).next()
-}
-
-/// A store that was set aside only because it lacks its latest writes. Its records are used if the operator accepts that
-/// no replica can supply better ones.
-pub struct Fallback(PathBuf);
-
-impl Fallback {
-    const MARK: &str = "fallback";
-
-    /// `store` has just been set aside. Blocking, like all methods here.
-    pub fn mark(store: &Path) -> io::Result<()> {
-        fs::write(store.join(Self::MARK), "")?;
-        sync_dir(store)
-    }
-
-    pub(crate) fn of(dir: &Path) -> Option<Self> {
-        latest_set_aside(dir)
-            .filter(|store| store.join(Self::MARK).exists())
-            .map(Self)
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.0
-    }
-
-    /// Passes its records to `each`, until that returns `false`. The scratch files are inside the store.
-    pub fn read(&self, mut each: impl FnMut(Key, Record) -> bool) -> Result<(), StorageError> {
-        let scratch = self.0.join("scratch");
-        drop(fs::remove_dir_all(&scratch));
-        let read = Salvage::new(&scratch).and_then(|mut salvage| {
-            salvage.add(&self.0)?;
-            for found in salvage.records() {
-                let (key, record) = found?;
-                if !each(key, record) {
-                    break;
-                }
-            }
-            Ok(())
-        });
-        drop(fs::remove_dir_all(&scratch));
-        read
-    }
-
-    /// The node has recovered, so these records are outdated.
-    pub fn unmark(self) -> io::Result<()> {
-        fs::remove_file(self.0.join(Self::MARK))
-    }
 }
 
 /// Whether `dir` has the log or the table of a store.

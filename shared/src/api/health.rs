@@ -443,6 +443,15 @@ pub struct Pauses {
     pub ms: u32,
 }
 
+/// A store with which a node can continue if no replica can supply its data.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FallbackStatus {
+    /// Absent if its commit log has no write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub last_write: Option<Timestamp>,
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StorageStatus {
     /// `sled`.
@@ -480,6 +489,9 @@ pub struct StorageStatus {
     /// Absent once the operator has accepted the loss with `POST /api/v1/admin/refill`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
+    /// Absent unless the node is recovering, and has set an older or incomplete store aside. Absent from 0.8.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<FallbackStatus>,
     /// The journals of key history, one for each of `history.prefixes`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub journals: Vec<super::versions::JournalStatus>,

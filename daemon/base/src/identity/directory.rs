@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    IdentityError, IdentityStore, RememberedMember,
+    EVERY_EPOCH, IdentityError, IdentityStore, RememberedMember,
     file::{Persisted, random_directory},
 };
 
@@ -123,11 +123,26 @@ impl IdentityStore {
         Ok(Some(cluster))
     }
 
-    /// Turns an outdated data directory into an empty one with a new ID, which joins its cluster
-    /// again. The caller has set the store aside.
+    /// Turns an outdated data directory into an empty one with a new ID. The caller has set the store aside.
+    ///
+    /// A member keeps its ring, because all others may be outdated too, and no seed would be left to admit it. If it knows
+    /// of a later ring, it joins again instead: that ring may list yet another data directory, and end this one too.
     pub fn become_empty(&self) -> Result<(), IdentityError> {
         let own = self.node_id().clone();
         self.update_as_new_actor(|state| {
+            let latest_known = state
+                .successor
+                .take()
+                .map_or(0, |successor| successor.epoch);
+            state.directory = random_directory();
+            state.acceptor = None;
+            state.filled_epoch = 0;
+            let is_kept = |ring: &Topology| ring.contains(&own) && ring.epoch >= latest_known;
+            if state.topology.as_ref().is_some_and(is_kept) {
+                state.needs_refill = true;
+                state.abstain_through = EVERY_EPOCH;
+                return;
+            }
             if let Some(ring) = state.topology.take()
                 && state.remembered.is_empty()
             {
@@ -136,10 +151,6 @@ impl IdentityStore {
                     .map(|m| RememberedMember::new(m.id, m.address))
                     .collect();
             }
-            state.directory = random_directory();
-            state.successor = None;
-            state.acceptor = None;
-            state.filled_epoch = 0;
             state.was_member = false;
             state.was_leaving = false;
         })
@@ -196,6 +207,17 @@ mod tests {
         assert_eq!(identity.remembered()[0].address, "b:1");
 
         identity.save_topology(&ring).expect("writes");
+        let set_back = Successor {
+            directory: identity.directory(),
+            address: "a:1".into(),
+            epoch: ring.epoch,
+        };
+        identity.set_successor(set_back.clone()).expect("writes");
+        identity.become_empty().expect("writes");
+        assert_eq!(identity.topology(), Some(ring), "it knows no later one");
+        assert_ne!(identity.directory(), set_back.directory);
+        assert!(identity.needs_refill() && identity.acceptor_state_lost());
+
         identity.save_lineage("known".into()).expect("writes");
         drop(identity);
         let identity = open();

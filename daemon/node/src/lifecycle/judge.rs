@@ -31,9 +31,16 @@ pub enum Verdict {
     /// Its log has a hole.
     Damaged,
     Empty,
-    /// Not the store that `identity.json` names.
+    /// Not a store that `identity.json` names.
     Foreign,
     OtherCluster,
+}
+
+impl Verdict {
+    /// Whether a store that is set aside with this verdict lacks only its latest writes.
+    pub fn leaves_fallback(self) -> bool {
+        matches!(self, Self::Current | Self::Behind | Self::Incomplete(_))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -56,15 +63,24 @@ pub fn judge(identity: &Recorded, store: Option<&Contents>, expected: &Expected)
     };
     let differs_from = |id: &Option<String>| id.is_some() && store.id.is_some() && *id != store.id;
     let is_before_close = expected.closed_table_bytes.is_some() && store.closed.is_none();
+    let has_returned = differs_from(&identity.store)
+        && (store.id.as_ref()).is_some_and(|id| identity.missing_stores.contains(id));
+    // the node may serve despite the other lacks, but not without the writes that it has acknowledged since
+    let lack =
+        lack(identity, store, expected).filter(|lack| !has_returned || *lack == Lack::EndOfLog);
     if store.is_empty && (identity.had_store || expected.lsn > 0) {
         Verdict::Empty
-    } else if differs_from(&identity.store) {
+    } else if differs_from(&identity.store) && !has_returned {
         Verdict::Foreign
     } else if store.has_hole {
         Verdict::Damaged
-    } else if let Some(lack) = lack(identity, store, expected) {
+    } else if let Some(lack) = lack {
         Verdict::Incomplete(lack)
-    } else if differs_from(&expected.store) || store.last_lsn < expected.lsn || is_before_close {
+    } else if has_returned
+        || differs_from(&expected.store)
+        || store.last_lsn < expected.lsn
+        || is_before_close
+    {
         Verdict::Behind
     } else {
         Verdict::Current

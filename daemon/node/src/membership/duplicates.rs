@@ -27,8 +27,8 @@ use tokio::time::timeout;
 use super::{exit_reasons::outdated, forks};
 use crate::{
     Node, SharedNode,
-    data_dir::{on_disk, set_store_aside},
-    lifecycle::state::Order,
+    data_dir::{blocking, on_disk, set_store_aside},
+    lifecycle::{inspect::verdict_at, judge::Expected, state::Order},
     stage::{Running, Started},
 };
 
@@ -69,9 +69,14 @@ pub async fn mark_outdated(node: &SharedNode) -> Result<Started, Failure> {
     Ok(Started::Again { why })
 }
 
-/// Sets the outdated store aside. The next process joins the cluster again.
+/// Sets the outdated store aside. The next process recovers its data.
 pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
-    let moved = set_store_aside(node).await?;
+    let (dir, identity) = (node.config.data_dir.clone(), node.identity.recorded());
+    let judging = move || verdict_at(&dir, &identity, &Expected::default());
+    let is_fallback = blocking("judging the store", judging)
+        .await?
+        .leaves_fallback();
+    let moved = set_store_aside(node, is_fallback, node.identity.needs_refill()).await?;
     on_disk(node, IdentityStore::become_empty).await?;
     let why = format!(
         "this data directory is outdated: it misses writes that {} acknowledged. Its store was set \

@@ -60,7 +60,7 @@ pub struct Known {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Set the outdated store aside, and join again with an empty one.
+    /// Set the outdated store aside, and continue with an empty one.
     SetAside,
     /// Ask whether another process of this name answers there.
     AskNamesake(String),

@@ -2,13 +2,19 @@
 
 use std::time::Duration;
 
-use ringd_base::{failure::Failure, identity::ClusterMerge, list, plural::plural, time::unix_ms};
+use ringd_base::{
+    failure::Failure,
+    identity::{ClusterMerge, IdentityStore},
+    list,
+    plural::plural,
+    time::unix_ms,
+};
 use ringd_replication::{
     clock::HybridClock,
     settings::RepairSettings,
     transfer::{dropping::drop_old_copies, loss},
 };
-use ringd_storage::{Contents, Store, StoreConfig, salvage::Fallback};
+use ringd_storage::{Contents, Store, StoreConfig};
 use ringmaster_shared::{
     api::health::WaitingCause,
     event::EventCode,
@@ -69,6 +75,9 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         Verdict::Incomplete(Lack::LargeValues(_) | Lack::Files) => {}
         _ => record_loss(node, format!("its store {verdict}")).await?,
     }
+    if let Some(id) = contents.id.clone().filter(|_| !re_replicates) {
+        on_disk(node, move |identity| identity.take_back_store(&id)).await?;
+    }
     let has_lost_end = verdict == Verdict::Incomplete(Lack::EndOfLog);
     let cache_bytes = node.config.storage.cache_bytes;
     let config = StoreConfig {
@@ -103,6 +112,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         mark_data_lost(node, "its stored data could not be used").await?;
     } else if verdict == Verdict::Empty && identity.had_store {
         mark_data_lost(node, "its store was wiped").await?;
+        on_disk(node, IdentityStore::note_missing_store).await?;
     }
     if report.lost_data || report.empty {
         // the tombstone GC watermarks were lost as well, and delayed writes may arrive before the data
@@ -136,18 +146,13 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
 }
 
 async fn set_aside(node: &SharedNode, verdict: Verdict) -> Result<(), Failure> {
+    let was_recovering = node.identity.needs_refill();
     mark_data_lost(node, &format!("its store {verdict}")).await?;
-    let moved = set_store_aside(node).await?;
+    let moved = set_store_aside(node, verdict.leaves_fallback(), was_recovering).await?;
     node.warn(
         EventCode::StorageRecovered,
         format!("set the store aside in {}", moved.display()),
     );
-    if verdict != Verdict::Foreign {
-        let marked = blocking("marking the store", move || Fallback::mark(&moved)).await?;
-        marked.map_err(|e| {
-            Failure::Failed(format!("cannot mark the store that was set aside: {e}"))
-        })?;
-    }
     Ok(())
 }
 

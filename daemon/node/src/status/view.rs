@@ -11,7 +11,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use ringd_base::lifecycle::LifecycleState;
+use ringd_base::{lifecycle::LifecycleState, time::timestamp_of_ms};
 use ringd_gossip::{Evidence, MemberView, Members};
 use ringd_rpc::frames::MemberState;
 use ringd_storage::StoreStats;
@@ -19,10 +19,10 @@ use ringmaster_shared::{
     api::{
         background::BackgroundStatus,
         health::{
-            ClusterStatus, ConfigFileStatus, Container, CopyProgress, FailedRequests, GossipHealth,
-            NodeStatus, PathFault, Pauses, ProcessInfo, RedisQueues, RedisRefusal,
-            ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus, UnreachedMember,
-            Usage, WaitingCause,
+            ClusterStatus, ConfigFileStatus, Container, CopyProgress, FailedRequests,
+            FallbackStatus, GossipHealth, NodeStatus, PathFault, Pauses, ProcessInfo, RedisQueues,
+            RedisRefusal, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
+            UnreachedMember, Usage, WaitingCause,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::{CleanRestartStatus, ProcedureStatus},
@@ -92,6 +92,7 @@ pub struct StoreSnapshot {
     pub pending_hints: BTreeMap<NodeId, u64>,
     pub poisoned: Option<String>,
     pub loss: Option<String>,
+    pub fallback: Option<ringd_storage::Fallback>,
     pub dirty: BTreeMap<NodeId, u64>,
     pub tombstones_wait_for: Vec<NodeId>,
     pub stalled: Vec<StalledBacklog>,
@@ -370,6 +371,9 @@ fn storage_status(store: &StoreSnapshot) -> StorageStatus {
         journals: store.stats.journals.clone(),
         set_aside: (store.stats.only_copy.as_ref()).map(|dir| dir.display().to_string()),
         loss: store.loss.clone(),
+        fallback: store.fallback.as_ref().map(|fallback| FallbackStatus {
+            last_write: fallback.last_write.map(|at| timestamp_of_ms(at.unix_ms())),
+        }),
         sync_us: store.stats.recent_sync_us,
         dirty_partitions: store.dirty.clone(),
         tombstones_wait_for: store.tombstones_wait_for.clone(),

@@ -71,13 +71,22 @@ impl From<&str> for ScanError {
     }
 }
 
-/// Scans a partition of one replica to the end and returns the number of records that were new here.
+/// The result of a complete scan.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Scanned {
+    /// Records that were new here.
+    pub keys: usize,
+    /// The replica's tombstone GC watermark for the partition.
+    pub gc_watermark: Hlc,
+}
+
+/// Scans a partition of one replica to the end.
 pub(super) async fn scan(
     ctx: &ReplicationContext,
     topology: &Topology,
     partition: PartitionId,
     from: &NodeId,
-) -> Result<usize, ScanError> {
+) -> Result<Scanned, ScanError> {
     if !ctx.client.is_reachable(from) {
         return Err("unreachable".into());
     }
@@ -163,7 +172,10 @@ pub(super) async fn scan(
             .raise_gc_watermarks(vec![(partition, highest)]);
         raised.await.map_err(|error| error.to_string())?;
     }
-    Ok(keys)
+    Ok(Scanned {
+        keys,
+        gc_watermark: highest,
+    })
 }
 
 /// A gained partition leaves a margin. Lost or missed data may take all the space for writes, because it belongs here.

@@ -13,6 +13,7 @@ use std::{collections::BTreeSet, path::Path, sync::Arc};
 use parking_lot::Mutex;
 use ringd_base::list;
 use ringd_gossip::recovering::RecoveringMembers;
+use ringd_storage::Fallback;
 use ringmaster_shared::{
     event::{EventCode, Severity},
     export::{SALVAGE_FILE, SALVAGE_WARNING},
@@ -35,7 +36,7 @@ pub struct BlockedRecovery {
     pub partitions: usize,
     /// Of those, partitions without any intact replica.
     pub empty: usize,
-    /// This node would continue with the incomplete store that it has set aside.
+    /// This node would continue with the store that it has set aside.
     pub has_fallback: bool,
 }
 
@@ -56,8 +57,8 @@ impl BlockedRecovery {
         };
         format!(
             "{me} and {} lost their data and block each other's recovery in {} partitions{gone}. Writes \
-             that existed only on them are lost. To continue with the data of the other replicas: \
-             ringmaster refill {me} --accept-loss --yes{salvage}",
+             that existed only on them are lost. To continue with the data that is left: \
+             ringmaster refill --accept-loss --yes{salvage}",
             list::with_commas(&self.with),
             self.partitions
         )
@@ -91,6 +92,9 @@ struct RecoveryState {
     is_optional: bool,
     accepted: bool,
     unfilled: RecoveringMembers,
+    /// All members that have blocked this recovery.
+    have_blocked: BTreeSet<NodeId>,
+    fallback: Option<Fallback>,
 }
 
 impl DataRecovery {
@@ -113,12 +117,33 @@ impl DataRecovery {
         Some(stuck)
     }
 
+    /// The fallback of the recovery that is under way.
+    pub fn fallback(&self) -> Option<Fallback> {
+        self.state.lock().fallback.clone()
+    }
+
+    pub(super) fn show_fallback(&self, fallback: Option<Fallback>) {
+        self.state.lock().fallback = fallback;
+    }
+
+    /// These members may serve by now, but they are not intact: their watermarks date from their new stores.
+    pub(super) fn have_blocked(&self) -> BTreeSet<NodeId> {
+        self.state.lock().have_blocked.clone()
+    }
+
+    /// The node has recovered.
+    pub(super) fn end(&self) {
+        *self.state.lock() = RecoveryState::default();
+    }
+
     pub(super) async fn decided(&self) {
         self.accepted_loss.notified().await;
     }
 
     /// Updates the blocked recovery and returns whether its loss is accepted.
     pub(super) fn observe(&self, stuck: Option<BlockedRecovery>) -> bool {
+        let blocking = stuck.iter().flat_map(|stuck| stuck.with.iter().cloned());
+        self.state.lock().have_blocked.extend(blocking);
         self.update(stuck, false)
     }
 

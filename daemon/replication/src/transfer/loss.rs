@@ -1,18 +1,24 @@
-//! A node serves a store that lacks acknowledged writes, because no replica can supply them.
+//! A node serves although it lacks acknowledged writes, because no replica can supply them.
+//!
+//! - The node merges its [`Fallback`], apart from the records that an intact replica may have deleted for good.
+//! - It reports a loss that no operator has accepted, and a fallback whose data it serves.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use ringd_base::{
     identity::{IdentityError, IdentityStore},
     time::unix_ms,
 };
+use ringd_storage::Fallback;
 use ringmaster_shared::{
+    clock::Hlc,
     event::EventCode,
     id::{NodeId, PartitionId},
     topology::Topology,
 };
 use tokio::{sync::mpsc, task::spawn_blocking};
 
+use super::data_recovery;
 use crate::{context::ReplicationContext, rounds};
 
 /// Records of the fallback store that share one sync, at most.
@@ -36,43 +42,141 @@ fn last_possible_round() -> u64 {
     rounds::bound_above(rounds::last_unpaced(now), now)
 }
 
-/// Merges these partitions of the store that was set aside, after the operator has accepted their loss.
-pub(super) async fn use_fallback(
-    ctx: &ReplicationContext,
-    topology: &Topology,
-    partitions: BTreeSet<PartitionId>,
-) -> anyhow::Result<()> {
-    let (store, count) = (ctx.replica.store.clone(), topology.partition_count());
-    let (records, mut received) = mpsc::channel(BATCH_RECORDS);
-    let reading = spawn_blocking(move || {
-        let fallback = store
-            .fallback()
-            .ok_or_else(|| anyhow::anyhow!("it is gone"))?;
-        fallback.read(|key, record| {
-            !partitions.contains(&key.partition(count))
-                || records.blocking_send((key, record)).is_ok()
-        })?;
-        anyhow::Ok(fallback)
-    });
-    let mut batch = Vec::new();
-    while received.recv_many(&mut batch, BATCH_RECORDS).await > 0 {
-        let merging = ctx
-            .replica
-            .store
-            .merge_many_issued(std::mem::take(&mut batch), ctx.issued());
-        anyhow::ensure!(
-            merging.await?.stale == 0,
-            "the tombstone GC watermark is ahead of the clock"
-        );
+/// What a recovery could not get from the other replicas.
+pub(super) struct Loss {
+    /// The partitions that may lack writes, each with the highest tombstone GC watermark of its intact replicas.
+    pub partitions: BTreeMap<PartitionId, Hlc>,
+    /// The number of all partitions of this node.
+    pub of_all: usize,
+    /// For some of them, no other replica had any data.
+    pub lacks_any_copy: bool,
+    /// An operator has ordered the node to continue.
+    pub is_accepted: bool,
+}
+
+impl Loss {
+    /// Takes what the fallback has, and records what the operator has to know.
+    pub(super) async fn continue_with(
+        &self,
+        ctx: &ReplicationContext,
+        topology: &Topology,
+        fallback: Option<&Fallback>,
+    ) -> anyhow::Result<()> {
+        let reported = match fallback {
+            None => self.log_lost_writes(ctx, false).await,
+            Some(fallback) => match self.merge(ctx, topology, fallback.clone()).await {
+                Ok(changed) => self.log_fallback(ctx, fallback, changed),
+                Err(why) => {
+                    tracing::error!("cannot use the store that was set aside: {why:#}");
+                    self.log_lost_writes(ctx, true).await
+                }
+            },
+        };
+        ctx.replica.promises.raise(last_possible_round()).await?;
+        if let Some(what) = reported {
+            let identity = ctx.replica.identity.clone();
+            spawn_blocking(move || record(&identity, what)).await??;
+        }
+        Ok(())
     }
-    let fallback = reading.await??;
-    let what = format!(
-        "it has taken its data from {}, which lacks the latest writes",
-        fallback.path().display()
-    );
-    ctx.events
-        .error(EventCode::StorageRecovered, None, message(ctx.me(), &what));
-    ctx.replica.promises.raise(last_possible_round()).await?;
-    let identity = ctx.replica.identity.clone();
-    Ok(spawn_blocking(move || record(&identity, what)).await??)
+
+    /// Returns the clause for the status, unless the other replicas had everything that the node has taken.
+    fn log_fallback(
+        &self,
+        ctx: &ReplicationContext,
+        fallback: &Fallback,
+        changed: usize,
+    ) -> Option<String> {
+        let (code, path) = (EventCode::StorageRecovered, fallback.path.display());
+        if changed == 0 && !self.lacks_any_copy {
+            let text = format!(
+                "took no record from {path}: the other replicas have the same or later ones"
+            );
+            ctx.events.warn(code, None, text);
+            return None;
+        }
+        let what = format!("it has taken its data from {path}, which lacks the latest writes");
+        ctx.events.error(code, None, message(ctx.me(), &what));
+        Some(what)
+    }
+
+    /// Returns the clause for the status, unless the loss is accepted, or the status names a store to salvage.
+    async fn log_lost_writes(&self, ctx: &ReplicationContext, has_store: bool) -> Option<String> {
+        let (count, of_all) = (self.partitions.len(), self.of_all);
+        let mut message = format!(
+            "{count} of {of_all} partitions have too few other replicas to recover all data of \
+             this node: writes that existed only here are lost"
+        );
+        let mut only_copy = None;
+        if self.lacks_any_copy || has_store {
+            let store = ctx.replica.store.clone();
+            let marked = spawn_blocking(move || store.mark_only_copy()).await;
+            only_copy = marked.ok().flatten();
+            message += &data_recovery::way_out(only_copy.as_deref());
+        }
+        ctx.events.error(EventCode::StorageRecovered, None, message);
+        (!self.is_accepted && only_copy.is_none()).then(|| {
+            format!("it has started without its data, and no other replica had {count} of its {of_all} partitions")
+        })
+    }
+
+    /// Returns the number of records that were new here.
+    async fn merge(
+        &self,
+        ctx: &ReplicationContext,
+        topology: &Topology,
+        fallback: Fallback,
+    ) -> anyhow::Result<usize> {
+        let (watermarks, count) = (self.partitions.clone(), topology.partition_count());
+        let (records, mut received) = mpsc::channel(BATCH_RECORDS);
+        let reading = spawn_blocking(move || {
+            fallback.read(|key, record| {
+                let is_wanted = watermarks
+                    .get(&key.partition(count))
+                    .is_some_and(|at| !may_be_deleted(record.max_hlc(), fallback.last_write, *at));
+                !is_wanted || records.blocking_send((key, record)).is_ok()
+            })
+        });
+        let (mut batch, mut changed) = (Vec::new(), 0);
+        while received.recv_many(&mut batch, BATCH_RECORDS).await > 0 {
+            let (store, batch) = (&ctx.replica.store, std::mem::take(&mut batch));
+            let merged = store.merge_many_issued(batch, ctx.issued()).await?;
+            anyhow::ensure!(
+                merged.stale == 0,
+                "the tombstone GC watermark is ahead of the clock"
+            );
+            changed += merged.changed;
+        }
+        reading.await??;
+        Ok(changed)
+    }
+}
+
+/// Whether a replica with this watermark may have collected a tombstone that supersedes a record of the fallback.
+///
+/// Every replica held such a tombstone before the time of the watermark. So a store that was written later has the
+/// tombstone instead of the record, or neither.
+fn may_be_deleted(record: Hlc, last_write: Option<Hlc>, watermark: Hlc) -> bool {
+    record.max(last_write.unwrap_or_default()) <= watermark
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_is_merged_if_it_or_its_store_is_later_than_the_watermark() {
+        for (record, last_write, watermark, is_left_out) in [
+            (5, Some(9), 0, false),
+            (5, Some(9), 8, false),
+            (5, Some(9), 9, true),
+            (5, None, 4, false),
+            (5, None, 8, true),
+            // from a table that was copied after the log
+            (12, Some(9), 10, false),
+        ] {
+            let found = may_be_deleted(Hlc(record), last_write.map(Hlc), Hlc(watermark));
+            assert_eq!(found, is_left_out, "{record} {last_write:?} {watermark}");
+        }
+    }
 }

@@ -14,22 +14,35 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use ringmaster_shared::{
     api::health::CopyProgress,
+    clock::Hlc,
     id::{NodeId, PartitionId},
     topology::Topology,
 };
+
+use super::copying::Scanned;
 
 /// Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Scans(Arc<Mutex<Complete>>);
 
 #[derive(Default)]
-struct Complete {
+pub(super) struct Complete {
     /// The topology, and whether the scans recover lost data.
     of: Option<(Arc<Topology>, bool)>,
-    by: BTreeMap<PartitionId, BTreeSet<NodeId>>,
+    /// The scanned replicas, with their tombstone GC watermarks.
+    by: BTreeMap<PartitionId, BTreeMap<NodeId, Hlc>>,
     /// Records that were new here.
-    keys: usize,
+    pub keys: usize,
     progress: Option<CopyProgress>,
+}
+
+impl Complete {
+    /// The highest one among the scanned replicas of a partition, apart from those in `except`.
+    pub fn gc_watermark(&self, partition: PartitionId, except: &BTreeSet<NodeId>) -> Hlc {
+        let scanned = self.by.get(&partition).into_iter().flatten();
+        let others = scanned.filter(|(id, _)| !except.contains(*id));
+        others.map(|(_, at)| *at).max().unwrap_or_default()
+    }
 }
 
 impl Scans {
@@ -70,18 +83,19 @@ impl Scans {
 
     pub(super) fn of(&self, partition: PartitionId) -> BTreeSet<NodeId> {
         let complete = self.0.lock();
-        complete.by.get(&partition).cloned().unwrap_or_default()
+        let scanned = complete.by.get(&partition).into_iter();
+        scanned.flat_map(BTreeMap::keys).cloned().collect()
     }
 
-    pub(super) fn add(&self, partition: PartitionId, id: &NodeId, keys: usize) {
+    pub(super) fn add(&self, partition: PartitionId, id: &NodeId, scanned: Scanned) {
         let mut complete = self.0.lock();
         let by = complete.by.entry(partition).or_default();
-        by.insert(id.clone());
-        complete.keys += keys;
+        by.insert(id.clone(), scanned.gc_watermark);
+        complete.keys += scanned.keys;
     }
 
-    /// Ends the transfer and returns the number of records that were new here.
-    pub(super) fn end(&self) -> usize {
-        std::mem::take(&mut *self.0.lock()).keys
+    /// Ends the transfer.
+    pub(super) fn end(&self) -> Complete {
+        std::mem::take(&mut *self.0.lock())
     }
 }

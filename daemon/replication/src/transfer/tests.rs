@@ -326,12 +326,23 @@ fn scans_count_only_for_their_epoch_and_purpose() {
         let ring = ring(epoch, step);
         scans.begin(&ring, recovery, 8);
         assert_eq!(!scans.of(7).is_empty(), kept, "epoch {epoch}");
-        scans.add(7, &id("b"), 5 * usize::from(!kept));
+        scans.add(7, &id("b"), scanned(5 * usize::from(!kept), 9));
         scans.begin(&ring, recovery, 8);
         assert_eq!(scans.of(7), set(&["b"]), "epoch {epoch}");
     }
-    scans.add(7, &id("c"), 6);
+    scans.add(7, &id("c"), scanned(6, 4));
     assert_eq!(scans.of(7), set(&["b", "c"]));
-    assert_eq!(scans.end(), 11);
+    let complete = scans.end();
+    assert_eq!(complete.keys, 11);
+    let without = |names| complete.gc_watermark(7, &set(names)).0;
+    assert_eq!(
+        [without(&[]), without(&["b"]), without(&["b", "c"])],
+        [9, 4, 0]
+    );
     assert_eq!(scans.of(7), BTreeSet::new());
+}
+
+fn scanned(keys: usize, gc_watermark: u64) -> copying::Scanned {
+    let gc_watermark = ringmaster_shared::clock::Hlc(gc_watermark);
+    copying::Scanned { keys, gc_watermark }
 }

@@ -13,6 +13,11 @@ fn closed(case: &mut Case) -> &mut Closed {
     case.store.closed.as_mut().expect("closed")
 }
 
+fn was_missing(case: &mut Case) {
+    case.store.id = Some("earlier".into());
+    case.identity.missing_stores.push("earlier".into());
+}
+
 fn short_log(case: &mut Case) {
     (case.store.closed, case.store.log_end) = (None, LogEnd::BeforeNote);
 }
@@ -21,12 +26,29 @@ fn short_log(case: &mut Case) {
 fn each_difference_has_its_verdict() {
     /// A change, its verdict at the end of a standby, and whether a cold start can see that too.
     type Row = (fn(&mut Case), Verdict, bool);
-    let rows: [Row; 15] = [
+    let rows: [Row; 18] = [
         (|_| {}, Current, true),
         (|c| c.store.last_lsn -= 1, Behind, false),
         (|c| c.store.closed = None, Behind, false),
         (|c| c.expected.store = Some("later".into()), Behind, false),
         (|c| c.store.id = Some("earlier".into()), Foreign, true),
+        (was_missing, Behind, true),
+        (
+            |c| {
+                was_missing(c);
+                closed(c).missing_values = Some(2);
+            },
+            Behind,
+            true,
+        ),
+        (
+            |c| {
+                was_missing(c);
+                short_log(c);
+            },
+            Incomplete(EndOfLog),
+            true,
+        ),
         (
             |c| c.identity.cluster = Some(cluster(2)),
             OtherCluster,
