@@ -8,7 +8,7 @@ use test_support::{
     binaries::{Binaries, binaries},
     cluster::Cluster,
     released::Release,
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 
 const KEYS: usize = 400;
@@ -91,4 +91,27 @@ async fn after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again(
     reads(&cluster, 0..40).await;
     let status = cluster.api(0).status().await.expect("a status");
     assert_eq!(status.storage.key_count, 40);
+}
+
+#[tokio::test]
+async fn a_leave_that_would_stop_all_writes_beside_a_full_disk_needs_force() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.nodes[1].stop().await;
+    cluster.nodes[1].set_env("RINGD_STORAGE_MIN_FREE_BYTES", "1TiB");
+    cluster.run(1, &[]).await;
+    cluster.all_agree().await;
+    let all = test_support::command::endpoints(&cluster);
+    let leave =
+        async |flag| test_support::command::ringmaster(&all, &["leave", "node-3", flag]).await;
+    eventually("the plan names the full disk", GENEROUS, async || {
+        let plan = leave("--output=json").await;
+        holds(plan.out.contains("the full disk of node-2"), plan.out)
+    })
+    .await;
+    assert_eq!(leave("--yes").await.code, Some(4));
+    cluster
+        .write(0, "key", &serde_json::json!(1), GENEROUS)
+        .await;
+    let forced = leave("--force").await;
+    assert_eq!(forced.code, Some(0), "{forced:?}");
 }

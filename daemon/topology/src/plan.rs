@@ -34,6 +34,8 @@ pub struct PlanInput<'a> {
     pub members: &'a [MemberState],
     /// The bytes that each member can still copy, as far as it has reported them.
     pub room: &'a BTreeMap<NodeId, u64>,
+    /// The members that take no writes.
+    pub read_only: &'a [NodeId],
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -142,6 +144,13 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
         (lack, _) => overridable.extend(lack.map(|lack| {
             format!("{lack}. Free some space or add a node first; --force starts it anyway")
         })),
+    }
+    if let Some(next) = next.as_ref().filter(|_| topology.transition.is_none()) {
+        overridable.extend(
+            risks::lost_write_quorum(input, next).map(|loss| {
+                format!("{loss}. Free some space there first; --force starts it anyway")
+            }),
+        );
     }
     obstacles.extend(overridable.clone());
     let copies = copies(shown);

@@ -40,6 +40,9 @@ pub struct NodeFigures {
     pub disk_free_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer_room_bytes: Option<u64>,
+    /// Absent from 0.8.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_us: Option<u32>,
     pub refused_per_s: u32,
@@ -66,6 +69,7 @@ impl NodeFigures {
             start_time: status.node.start_time,
             disk_free_bytes: status.storage.disk_free_bytes,
             transfer_room_bytes: status.storage.transfer_room_bytes,
+            read_only: Some(status.storage.read_only),
             sync_us: status.storage.sync_us,
             refused_per_s: status.replication.refused_per_s,
             hints_owed: status.storage.hints_owed.clone(),

@@ -260,7 +260,7 @@ pub struct PlanResponse {
     pub risks: Vec<String>,
     /// Why the plan cannot be applied now; empty when it can.
     pub obstacles: Vec<String>,
-    /// Those of `obstacles` that `force` overrides when the plan is applied: missing disk space.
+    /// Those of `obstacles` that `force` overrides when the plan is applied: missing disk space, and read-only replicas.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overridable: Vec<String>,
     /// The nodes that `table` (current) and `target` refer to by index.
@@ -324,7 +324,7 @@ pub struct PlannedShare {
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
     pub plan_id: String,
-    /// Start the change although disk space is missing. Nodes of 0.4.0 and earlier refuse the field.
+    /// Start the change although disk space is missing, or replicas are read-only. Nodes of 0.4.0 and earlier refuse the field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

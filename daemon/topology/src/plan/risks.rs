@@ -74,6 +74,22 @@ pub(super) fn lack_of_space(input: &PlanInput<'_>, next: &Topology) -> Option<St
     })
 }
 
+/// The partitions that take writes now, but not with their new replicas, because some of those are read-only.
+pub(super) fn lost_write_quorum(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
+    let is_writable = |id: &NodeId| input.answers(id) && !input.read_only.contains(id);
+    let has_quorum = |replicas| without_quorum(std::iter::once(replicas), is_writable).0 == 0;
+    let writable = moving(next).filter(|(partition, _)| has_quorum(next.replicas(*partition)));
+    let (stuck, mut missing) = without_quorum(writable.map(|(_, target)| target), is_writable);
+    missing.retain(|id| input.read_only.contains(id));
+    (!missing.is_empty()).then(|| {
+        format!(
+            "{} would take no writes, because their quorum would need the full disk of {}",
+            plural(stuck, "partition"),
+            list::with_commas(&missing)
+        )
+    })
+}
+
 /// New replicas are bootstrapped from a quorum of the old ones.
 fn without_sources(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
     let sources = moving(next).map(|(partition, _)| next.replicas(partition));

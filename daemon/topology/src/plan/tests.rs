@@ -28,6 +28,7 @@ struct Case {
     ring: Topology,
     members: Vec<MemberState>,
     room: BTreeMap<NodeId, u64>,
+    read_only: Vec<NodeId>,
 }
 
 impl Case {
@@ -37,6 +38,7 @@ impl Case {
             ring: topology(5, names),
             members: names.iter().map(serving).collect(),
             room: BTreeMap::new(),
+            read_only: Vec::new(),
         }
     }
 
@@ -61,6 +63,7 @@ impl Case {
             topology: &self.ring,
             members: &self.members,
             room: &self.room,
+            read_only: &self.read_only,
         }
     }
 
@@ -82,6 +85,7 @@ impl Case {
             ring: plan.next.expect("a change"),
             members: self.members.clone(),
             room: self.room.clone(),
+            read_only: self.read_only.clone(),
         }
     }
 }
@@ -529,6 +533,27 @@ fn a_lower_factor_that_depends_on_a_full_disk_needs_force() {
     );
     let overridable = five.plan(&replicas(1)).response.overridable;
     assert!(overridable[0].contains("full disk of c"), "{overridable:?}");
+}
+
+#[test]
+fn a_change_that_takes_the_write_quorum_from_a_partition_needs_force() {
+    let remove = |name| Change::Remove { node: id(name) };
+    let three = || Case::new(&["a", "b", "c"]);
+    for (mut case, read_only, change, needs_force) in [
+        (three(), "b", leave("c"), true),
+        (three(), "b", replicas(2), true),
+        (three(), "c", leave("c"), false),
+        (Case::new(&FIVE), "b", leave("c"), false),
+        (Case::new(&FIVE).dead("e"), "b", replicas(5), false),
+        // no partition takes writes before
+        (three().dead("c"), "b", remove("c"), false),
+    ] {
+        case.read_only.push(id(read_only));
+        let plan = case.plan(&change).response;
+        let is_named = |why: &String| why.contains(&format!("the full disk of {read_only}"));
+        let found = [&plan.overridable, &plan.obstacles].map(|all| all.iter().any(is_named));
+        assert_eq!(found, [needs_force; 2], "{change:?}: {:?}", plan.obstacles);
+    }
 }
 
 #[test]

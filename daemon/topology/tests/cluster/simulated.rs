@@ -346,6 +346,7 @@ impl Cluster {
                 topology: &ring,
                 members: &members,
                 room: &std::collections::BTreeMap::new(),
+                read_only: &[],
             },
             change,
         );

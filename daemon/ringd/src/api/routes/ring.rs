@@ -65,17 +65,20 @@ struct RingSnapshot {
     topology: Arc<Topology>,
     members: Vec<MemberState>,
     room: BTreeMap<NodeId, u64>,
+    read_only: Vec<NodeId>,
 }
 
 impl RingSnapshot {
     async fn of(node: &SharedNode) -> ApiResult<Self> {
-        let reported = figures::of_cluster(node).await.members.into_iter();
-        let room = reported
-            .filter(|(_, own)| own.answered)
-            .filter_map(|(id, own)| {
-                // earlier releases report only the free space
-                Some((id, own.transfer_room_bytes.or(own.disk_free_bytes)?))
-            });
+        let mut reported = figures::of_cluster(node).await.members;
+        reported.retain(|_, own| own.answered);
+        // earlier releases report only their space
+        let room = reported.iter().filter_map(|(id, own)| {
+            Some((id.clone(), own.transfer_room_bytes.or(own.disk_free_bytes)?))
+        });
+        let read_only = reported
+            .iter()
+            .filter(|(_, own)| own.read_only.unwrap_or(own.transfer_room_bytes == Some(0)));
         let look = node.snapshot();
         let topology = look.topology.clone().ok_or_else(|| not_serving(node))?;
         let members = look.members(&node.facts, RingStamp::default());
@@ -83,6 +86,7 @@ impl RingSnapshot {
             topology,
             members: members.iter().map(|m| (*m.state).clone()).collect(),
             room: room.collect(),
+            read_only: read_only.map(|(id, _)| id.clone()).collect(),
         })
     }
 
@@ -91,6 +95,7 @@ impl RingSnapshot {
             topology: &self.topology,
             members: &self.members,
             room: &self.room,
+            read_only: &self.read_only,
         }
     }
 }
@@ -120,6 +125,7 @@ pub async fn apply(
     let mut snapshot = RingSnapshot::of(&node).await?;
     if order.force {
         snapshot.room.clear();
+        snapshot.read_only.clear();
     }
     let resumed = plan::resume(&snapshot.plan_input(), &order.plan_id);
     let (plan, next) = resumed.map_err(refusal)?;
