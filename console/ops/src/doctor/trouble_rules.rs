@@ -66,7 +66,14 @@ fn crashes(case: &Case) -> impl Iterator<Item = Finding> {
             *known = events;
         }
     }
-    most.retain(|_, events| events.len() >= CRASHES_MIN);
+    let has_left = |id| {
+        let is_there = case
+            .cluster
+            .gossip_status(id)
+            .is_some_and(MemberStatus::is_reachable);
+        case.cluster.topology.is_some() && !case.is_in_ring(id) && !is_there
+    };
+    most.retain(|id, events| events.len() >= CRASHES_MIN && !has_left(id));
     most.into_iter().map(|(id, events)| {
         let (count, reporter) = (events.len(), &events[0].reporter);
         let seen = format!("{count} new processes in the last 10 minutes, according to {reporter}");

@@ -55,6 +55,10 @@ fn crashes_are_reported_but_not_restarts() {
     let node = scene.cluster.nodes.get_mut(&id("node-2")).expect("a node");
     node.status.as_mut().expect("answered").value.node.unit = Some("ringd@2.service".into());
     assert_eq!(log(&scene), "$ journalctl -u ringd@2.service -n 100");
+    for event in &mut scene.cluster.events {
+        event.subject = event.subject.take().map(|_| id("has-left"));
+    }
+    assert_eq!(codes(&scene), []);
 }
 
 #[test]
