@@ -22,4 +22,5 @@ mod same_directory;
 mod settings_table;
 mod signals;
 mod slow_clients;
+mod start_obstacles;
 mod start_risks;

@@ -5,6 +5,7 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt,
     path::{self, Path},
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use rustix::{
@@ -17,6 +18,17 @@ pub enum Need {
     Read,
     /// Of a directory: to list, create and remove its files.
     Write,
+}
+
+static HAS_GIVEN_UP_ROOT: AtomicBool = AtomicBool::new(false);
+
+/// Records that root has started this process, and that its node runs as another user.
+pub fn note_root_given_up() {
+    HAS_GIVEN_UP_ROOT.store(true, Ordering::Relaxed);
+}
+
+pub fn has_given_up_root() -> bool {
+    HAS_GIVEN_UP_ROOT.load(Ordering::Relaxed)
 }
 
 /// Fails if this process may not use `path` so. Changes nothing; a missing file is no error.

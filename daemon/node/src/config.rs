@@ -26,7 +26,11 @@ use std::{
     time::Duration,
 };
 
-use ringd_base::{duration, failure::Failure};
+use ringd_base::{
+    duration,
+    failure::Failure,
+    permissions::{self, Need},
+};
 use ringd_gossip::{GossipConfig, Lifeguard, encryption::Verify};
 use ringd_replication::watch::WatchLimits;
 use ringd_storage::journal::JournalConfig;
@@ -188,6 +192,7 @@ impl Config {
             Err(failure) => {
                 status.error = Some(failure.to_string());
                 status.absent = matches!(self.file()?.path.try_exists(), Ok(false));
+                status.needs_root = self.file_needs_root();
             }
             // by its place, because a relative path may lead to two
             Ok(next) => {
@@ -198,6 +203,12 @@ impl Config {
             }
         }
         Some(status)
+    }
+
+    /// Whether this process has read its config file as root, and may not read it as the user that it has become.
+    pub fn file_needs_root(&self) -> bool {
+        let is_denied = |file: &ConfigFile| permissions::check(&file.path, Need::Read).is_err();
+        permissions::has_given_up_root() && self.file().is_some_and(is_denied)
     }
 
     pub fn absolute_data_dir(&self) -> String {

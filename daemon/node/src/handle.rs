@@ -321,6 +321,7 @@ impl Node {
                 .chain(self.restarted.failure.clone())
                 .collect(),
             config_file: inspect::config_file(self),
+            start_obstacle: self.driver.start_obstacle.lock().clone(),
             data_dir: Some(self.start.data_dir.clone()),
             access: self.access.snapshot(&self.config),
             uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),

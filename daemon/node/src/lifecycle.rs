@@ -9,6 +9,7 @@ pub mod in_process;
 pub mod inspect;
 pub mod judge;
 pub mod lease;
+pub mod next_start;
 pub mod preflight;
 pub mod start_report;
 pub mod state;

@@ -29,7 +29,7 @@ use tokio::{runtime::Handle, sync::watch};
 use self::store::{isolated_store, repair_settings};
 use crate::{
     SharedNode,
-    lifecycle::preflight,
+    lifecycle::{next_start, preflight},
     membership::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
@@ -57,6 +57,7 @@ pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
     node.spawn_worker("load_history", load_log::keep_saving(node.clone()));
     node.spawn_worker("lifecycle", announce::lifecycle(node.clone()));
     node.spawn_worker("access_files", access_files::watch(node.clone(), reloads));
+    node.spawn_worker("next_start", next_start::watch(node.clone()));
 }
 
 pub async fn start(

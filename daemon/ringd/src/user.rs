@@ -42,6 +42,7 @@ pub fn for_owner<T: Send>(
     };
     // with root's permissions, a link that the service has made could reach any file
     if runs_as_service(dir) {
+        permissions::note_root_given_up();
         return as_user(owner, work);
     }
     on_thread(|| {

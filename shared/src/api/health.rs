@@ -280,6 +280,9 @@ pub struct ConfigFileStatus {
     /// The file does not exist, which is also the `error`. Absent from 0.7.0 and earlier.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub absent: bool,
+    /// The `error` is only that the node cannot read the file since it gave up root. A start as root can.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_root: bool,
 }
 
 /// Why the next start of a node with its config file would do harm.
@@ -304,7 +307,8 @@ impl ConfigFileStatus {
     /// and a data directory moves during a standby.
     pub fn start_risk(&self, node: &NodeStatus) -> Option<StartRisk> {
         if self.error.is_some() {
-            (!self.absent && !node.program_replaced).then_some(StartRisk::Invalid)
+            (!self.absent && !self.needs_root && !node.program_replaced)
+                .then_some(StartRisk::Invalid)
         } else if self.has_change(TakesEffect::ColdStart) {
             Some(StartRisk::OtherIdentity)
         } else {
@@ -385,6 +389,10 @@ pub struct NodeStatus {
     /// Absent without a config file, and from 0.6.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_file: Option<Box<ConfigFileStatus>>,
+    /// Why a new process would exit, unless `config_file` or the problem `FILE_NOT_LOADED` says so. The node tests that
+    /// every ten seconds; 0.8.0 and earlier do not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_obstacle: Option<String>,
     /// The absolute path of the data directory in use. Absent from 0.6.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_dir: Option<String>,

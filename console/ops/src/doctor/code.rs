@@ -41,6 +41,7 @@ pub enum Code {
     MemberReturning,
     MemberStopped,
     MemberSuspected,
+    NextStartFails,
     NoRoomToRemove,
     NodeCrashes,
     NodeDrained,
@@ -159,6 +160,7 @@ impl Code {
             | Self::DataIncomplete
             | Self::DataSetAside
             | Self::DiskNearlyFull
+            | Self::NextStartFails
             | Self::SiblingsMany => Check::NoOtherProblem,
             Self::AccessNotEnforced
             | Self::CandidateWaiting

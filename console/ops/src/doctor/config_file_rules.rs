@@ -1,11 +1,11 @@
-//! Nodes whose running settings are not those of their config file.
+//! The next start of the nodes: settings that are not those of their config file, and obstacles.
 //!
 //! A change that is only prepared is a note. One that would do harm at the next start is a warning.
 
 use std::collections::BTreeMap;
 
 use ringmaster_shared::{
-    api::health::{ConfigFileStatus, NodeStatus, StartRisk},
+    api::health::{ConfigFileStatus, NodeStatus, StartRisk, StatusResponse},
     id::NodeId,
     member::Lifecycle,
     settings::{SEEDS, TakesEffect},
@@ -30,6 +30,8 @@ type Files<'a> = Vec<(&'a NodeId, ConfigFileStatus)>;
 enum State {
     Risky(StartRisk),
     Absent,
+    /// The node has given up root, and cannot read the edit.
+    NeedsRoot,
     /// Only the running binary is known to refuse it.
     ForNewBinary,
     /// The end of the standby applies it.
@@ -59,13 +61,29 @@ pub(super) fn check(case: &Case) -> Vec<Finding> {
     let findings = groups.iter();
     found.extend(findings.map(|(state, files)| finding(case, *state, files)));
     found.extend((!overrides.is_empty()).then(|| overridden(&overrides)));
+    found.extend(obstacles(case));
     found
+}
+
+fn obstacles(case: &Case) -> Option<Finding> {
+    let of_node = |(id, own): (_, &StatusResponse)| Some((id, own.node.start_obstacle.clone()?));
+    let found: Vec<(&NodeId, String)> = case.answering().filter_map(of_node).collect();
+    found.first()?;
+    let title = format!("{} would not start again", names_of(&found));
+    let finding = Finding::warning(Code::NextStartFails, title)
+        .explain(
+            "The node runs with what it has opened at its start. After a reboot it would exit.",
+        )
+        .evidence(found.iter().map(|(id, why)| format!("{id}: {why}")))
+        .advise("Correct that, and test it with `ringd --check`. No restart is needed.");
+    Some(finding.about(found.iter().map(|(id, _)| *id)))
 }
 
 fn state_of(node: &NodeStatus, file: &ConfigFileStatus) -> Option<State> {
     Some(match file.start_risk(node) {
         Some(risk) => State::Risky(risk),
         None if file.absent => State::Absent,
+        None if file.needs_root => State::NeedsRoot,
         None if file.error.is_some() => State::ForNewBinary,
         None if file.changed.is_empty() => return None,
         None if node.lifecycle == Lifecycle::Standby => State::ChangedInStandby,
@@ -115,6 +133,9 @@ fn finding(case: &Case, state: State, files: &Files) -> Finding {
         State::Absent => Finding::info(code, format!("The config file of {nodes} is missing"))
             .explain("The node runs with the settings that it read at its start. It cannot restart without the file.")
             .advise("Restore the file, unless a script writes it before each start."),
+        State::NeedsRoot => Finding::info(code, format!("Only root can read the changed config file of {nodes}"))
+            .explain("The node has read it as root, and then became the owner of its data directory.")
+            .advise("To apply the file, stop the node and start it as root, or let that user read the file."),
         State::ForNewBinary => {
             Finding::info(code, format!("The running binary of {nodes} refuses its config file"))
                 .explain("A new binary is installed, which may know these settings. A restart tests that first.")

@@ -244,7 +244,7 @@ fn a_console_without_a_feed() {
 #[test]
 fn each_problem_has_one_finding() {
     type Change = fn(&mut Scene);
-    let cases: [(Code, Change); 37] = [
+    let cases: [(Code, Change); 38] = [
         (Code::MemberSuspected, |scene| {
             status_of(scene, "node-2", MemberStatus::Suspected);
         }),
@@ -352,6 +352,11 @@ fn each_problem_has_one_finding() {
             report_problem(scene, &["node-2"], "REFILL_BLOCKED");
             change_status(scene, "node-2", |s| {
                 s.node.lifecycle = Lifecycle::Recovering;
+            });
+        }),
+        (Code::NextStartFails, |scene| {
+            change_status(scene, "node-2", |s| {
+                s.node.start_obstacle = Some("the keyring /etc/keyring cannot be read".into());
             });
         }),
         (Code::VotesForgotten, |scene| {

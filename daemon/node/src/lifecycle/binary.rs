@@ -1,6 +1,6 @@
 //! The binary of this process, and the systemd unit that runs it.
 
-use std::{fs, path::PathBuf};
+use std::{fs, os::unix::fs::MetadataExt, path::PathBuf};
 
 use crate::file_version::FileVersion;
 
@@ -28,6 +28,14 @@ impl BinaryFile {
     pub fn is_replaced(&self) -> bool {
         let mut files = self.files.iter();
         files.any(|(path, started)| FileVersion::of(path).is_some_and(|now| Some(now) != *started))
+    }
+
+    /// Why no user could execute the program at its path. As above, a missing one does not count.
+    pub fn obstacle(&self) -> Option<String> {
+        let path = &self.files[1].0;
+        let mode = fs::metadata(path).ok()?.mode() & 0o7777;
+        (mode & 0o111 == 0)
+            .then(|| format!("{} is not executable (mode {mode:04o})", path.display()))
     }
 }
 

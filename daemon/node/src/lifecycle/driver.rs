@@ -29,6 +29,8 @@ pub struct Driver {
     state: watch::Sender<State>,
     /// Of the command that has ended the standby, here or in the previous process.
     seeds: Mutex<Option<Vec<String>>>,
+    /// See [`next_start`](super::next_start).
+    pub(crate) start_obstacle: Mutex<Option<String>>,
 }
 
 impl Driver {
@@ -36,6 +38,7 @@ impl Driver {
         Self {
             state: watch::Sender::new(state),
             seeds: Mutex::new(seeds),
+            start_obstacle: Mutex::default(),
         }
     }
 
@@ -80,22 +83,48 @@ pub async fn command(
 ) -> Result<Effect, Refusal> {
     let mut check = None;
     loop {
-        let mut changes = inspect::changes(node);
-        // the clients of a procedure are waiting, and the store is judged again when it opens
-        if !is_of_procedure && matches!(node.driver.state(), State::Standby { .. }) {
-            changes.directory |= !inspect::has_current_store(node).await;
-        }
-        let situation = Situation {
-            is_of_procedure,
-            changes,
-            check,
-        };
-        let input = Input::Command(command.clone(), Box::new(situation));
+        let input = input_for(node, command.clone(), is_of_procedure, check).await;
         match apply(node, input, on_accept)? {
             Effect::Check => check = Some(inspect::check(node, binary).await),
             effect => return Ok(effect),
         }
     }
+}
+
+/// Why [`command`] would refuse, if it would. Changes nothing.
+pub async fn test(
+    node: &Node,
+    binary: &dyn NextBinary,
+    command: Command,
+    is_of_procedure: bool,
+) -> Result<(), Refusal> {
+    let mut check = None;
+    loop {
+        let input = input_for(node, command.clone(), is_of_procedure, check).await;
+        match node.driver.state().on(input)? {
+            Effect::Check => check = Some(inspect::check(node, binary).await),
+            _ => return Ok(()),
+        }
+    }
+}
+
+async fn input_for(
+    node: &Node,
+    command: Command,
+    is_of_procedure: bool,
+    check: Option<preflight::Check>,
+) -> Input {
+    let mut changes = inspect::changes(node);
+    // the clients of a procedure are waiting, and the store is judged again when it opens
+    if !is_of_procedure && matches!(node.driver.state(), State::Standby { .. }) {
+        changes.directory |= !inspect::has_current_store(node).await;
+    }
+    let situation = Situation {
+        is_of_procedure,
+        changes,
+        check,
+    };
+    Input::Command(command, Box::new(situation))
 }
 
 fn apply(node: &Node, input: Input, on_accept: &dyn Fn()) -> Result<Effect, Refusal> {

@@ -147,6 +147,7 @@ pub struct NodeSnapshot {
     pub clock_lead: std::time::Duration,
     pub setting_warnings: Vec<String>,
     pub config_file: Option<ConfigFileStatus>,
+    pub start_obstacle: Option<String>,
     pub data_dir: Option<String>,
     pub access: AccessSnapshot,
     /// What must be equal on all nodes.
@@ -347,6 +348,7 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         redis_port: facts.redis_port,
         setting_warnings: look.setting_warnings.clone(),
         config_file: look.config_file.clone().map(Box::new),
+        start_obstacle: look.start_obstacle.clone(),
         data_dir: look.data_dir.clone(),
         procedure: look.procedure.clone(),
         pauses: look.pauses,

@@ -17,16 +17,15 @@ use ringd_base::{
 };
 use ringd_node::{
     config::{Config, warnings},
-    data_dir::STORE_DIR,
-    discovery::Discovery,
     lifecycle::{
         inspect,
         judge::{Expected, Occasion, Outcome, Verdict, outcome},
+        next_start::{Trial, try_start},
         start_report::Start,
     },
     membership::{exit_reasons, next_step::Step},
 };
-use ringd_storage::{Store, free_bytes};
+use ringd_storage::free_bytes;
 
 use crate::{
     exec::{ADOPTS_LISTENERS, CAN_START, OWN_PORTS, STARTS_AS, UNBLOCKS_SIGNALS},
@@ -107,13 +106,11 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
         permissions::check(file, Need::Read)
             .map_err(|why| Failure::Usage(format!("config file {}: {why}", file.display())))?;
     }
-    let (recorded, step) = inspect::first_step(config, config.other_seeds(), false)?;
-    Store::check_permissions(&config.data_dir.join(STORE_DIR))
-        .map_err(|e| Failure::Failed(e.to_string()))?;
-    if let Some(service) = &config.discovery {
-        Discovery::new(service, config.bind)?;
-    }
-    let access = inspect::try_settings(config, recorded.access_enforced)?;
+    let Trial {
+        recorded,
+        step,
+        access,
+    } = try_start(config)?;
     let user = owner.map(|owner| format!(" as {}", permissions::user(owner.uid)));
     let mut text = format!(
         "{} {CAN_START}{} with these settings and the data directory {}\n",

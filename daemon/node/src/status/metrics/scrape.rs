@@ -164,7 +164,7 @@ impl Scrape {
         let expires = access.and_then(|access| access.certificate_expires).map_or(0, unix_s);
         let enforced = access.is_some_and(|access| access.enforced).into();
         let is_not_loaded = status.cluster.problems.iter().any(|p| p.known_code() == Some(ProblemCode::FileNotLoaded));
-        let is_start_unsafe = is_not_loaded || node.config_file.iter().any(|file| file.start_risk(node).is_some());
+        let is_start_unsafe = is_not_loaded || node.start_obstacle.is_some() || node.config_file.iter().any(|file| file.start_risk(node).is_some());
         let build = [("version", &node.version), ("commit", &node.commit)];
         rows.metric("build_info", "The program that this node runs; always 1", None, &Gauges(vec![(build, 1)]))?;
         let wait = ConstGauge::new(store.write_wait.as_secs_f64());
