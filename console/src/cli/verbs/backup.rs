@@ -32,6 +32,9 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
         error
     })?;
     print(&backup, args.output.output)?;
+    for loss in backup::reported_losses(client).await {
+        report!("warning: {loss}, so this backup may lack keys; see `ringmaster doctor`");
+    }
     if let Some(gaps) = backup.manifest.gaps() {
         report!("{} is incomplete: {gaps}", backup.path.display());
         return Ok(exit::FAILED);
