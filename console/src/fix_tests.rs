@@ -45,6 +45,7 @@ fn every_operation() -> Vec<Operation> {
         Operation::SaveRing,
         Operation::Repair,
         Operation::AcceptLoss(id("n1")),
+        Operation::AcceptClusterLoss,
         Operation::CleanRestart,
         Operation::RollingRestart,
         Operation::RestartOutdated,

@@ -22,6 +22,7 @@ mod natural;
 pub mod paths;
 pub mod quorum;
 pub mod reach;
+pub mod recovery;
 pub mod replicas;
 pub mod restart;
 mod roster;
@@ -281,7 +282,9 @@ pub struct Cluster {
     pub silent_endpoints: usize,
     /// Why nodes have refused the test of a restart, by their advertised addresses. Only subcommands ask for it.
     pub refused_restarts: BTreeMap<String, String>,
-    /// From the same test: the new addresses of nodes behind a forwarded port, if the console does not reach them.
+    /// Why nodes in standby have refused the test of their `start`, in the same way.
+    pub refused_starts: BTreeMap<String, String>,
+    /// From the test of a restart: the new addresses of nodes behind a forwarded port, if the console does not reach them.
     pub unreached_moves: BTreeMap<String, String>,
     /// Merged from all nodes, newest last, at most [`EVENTS_MAX`].
     pub events: VecDeque<Event>,

@@ -21,6 +21,7 @@ pub mod fix;
 mod gossip_rules;
 pub mod impact;
 mod link_rules;
+mod loss_rules;
 pub mod needs;
 mod node_rules;
 pub mod order;
@@ -80,7 +81,7 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
 }
 
 /// In the order of urgency. A rule sees only the cluster, and no finding of another.
-const RULES: [fn(&Case) -> Vec<Finding>; 20] = [
+const RULES: [fn(&Case) -> Vec<Finding>; 21] = [
     link_rules::check,
     return_rules::check,
     path_rules::check,
@@ -89,6 +90,7 @@ const RULES: [fn(&Case) -> Vec<Finding>; 20] = [
     node_rules::check,
     clock_rules::check,
     storage_rules::check,
+    loss_rules::check,
     backlog_rules::check,
     request_rules::check,
     redis_rules::check,

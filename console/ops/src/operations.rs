@@ -8,5 +8,6 @@ pub mod merge;
 pub mod order;
 pub mod procedure;
 pub mod progress;
+pub mod refill;
 pub mod repair;
 pub mod wait;

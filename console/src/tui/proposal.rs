@@ -185,6 +185,10 @@ impl Proposal {
                 "plan to accept the loss".to_owned(),
                 run(None, Some(node.to_string())),
             ),
+            Operation::AcceptClusterLoss => (
+                "plan to accept the loss".to_owned(),
+                run(None, Some("accept".to_owned())),
+            ),
         };
         Self { command, label }
     }

@@ -48,6 +48,8 @@ const AT_ONCE: usize = 4;
 /// Interval of the worker when the topology does not change.
 const TICK: Duration = Duration::from_secs(2);
 const BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
+/// A blocked recovery sends no request, and must not ask for a decision that another node has made needless.
+const BLOCKED_POLL: Duration = Duration::from_millis(250);
 /// Time between the end of a ring change and dropping partitions.
 const DROP_AFTER: Duration = Duration::from_secs(10);
 
@@ -180,8 +182,12 @@ async fn run(ctx: &ReplicationContext, decision: &DataRecovery, scans: &Scans) {
                         tracing::info!("data transfer postponed: {why}");
                         logged = Some(why);
                     }
+                    let pause = match decision.stuck() {
+                        Some(_) => BLOCKED_POLL,
+                        None => BACKOFF.jittered(retries),
+                    };
                     tokio::select! {
-                        () = tokio::time::sleep(BACKOFF.jittered(retries)) => {}
+                        () = tokio::time::sleep(pause) => {}
                         () = decision.decided() => {}
                         changed = topologies.changed() => if changed.is_err() { return },
                     }

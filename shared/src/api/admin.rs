@@ -65,6 +65,9 @@ pub struct StartOrder {
     /// directory only.
     #[serde(default)]
     pub seeds: Option<Vec<String>>,
+    /// Only test whether the node would end its standby. Nodes of 0.8.0 and earlier refuse the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check_only: bool,
 }
 
 /// `POST /api/v1/admin/adopt`: merge this node into another cluster. The node leaves its

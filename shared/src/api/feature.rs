@@ -81,6 +81,7 @@ features! {
     FORCED_CHANGE: "post /api/v1/ring/apply .force", "apply a plan that lacks disk space";
     REPLICAS: "post /api/v1/ring/plan .change .type =replicas", "change the replication factor";
     REPLICA_COUNT: "post /api/v1/ring/plan .change .count", "change the replication factor";
+    START_CHECK: "post /api/v1/admin/start .check_only", "test the end of a standby beforehand";
     EXPIRING_RECORDS: "get /api/v1/records ?expiring", "store values that expire";
 }
 

@@ -199,7 +199,11 @@ impl Node<'_> {
                 body.check_only.then_some(Feature::RESTART_CHECK),
             ),
             Order::Standby(body) => ("standby", json!(body), None),
-            Order::Start(body) => ("start", json!(body), None),
+            Order::Start(body) => (
+                "start",
+                json!(body),
+                body.check_only.then_some(Feature::START_CHECK),
+            ),
             Order::Adopt(body) if !body.peers.is_empty() => {
                 ("adopt", json!(body), Some(Feature::MERGE_PEERS))
             }

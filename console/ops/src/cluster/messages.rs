@@ -100,6 +100,13 @@ pub fn config_file(node: &NodeStatus) -> Option<ConfigFileStatus> {
     Some(file)
 }
 
+/// Whether a `REFILL_BLOCKED` says that its node has a fallback. The status of 0.8.0 has no field for that.
+pub fn names_fallback(problem: &Problem) -> bool {
+    problem
+        .message
+        .contains("also uses the store that it has set aside")
+}
+
 /// Whether a `CLOCK_SKEW` is only about a generation that quick restarts have raised, as 0.6.0 and earlier report it.
 pub fn follows_quick_restarts(event: &Event) -> bool {
     let ahead = event.message.split_once(" with a generation ");

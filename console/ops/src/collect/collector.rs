@@ -19,7 +19,7 @@ use ringmaster_client::{
 };
 use ringmaster_shared::{
     api::{
-        admin::RestartOrder,
+        admin::{RestartOrder, StartOrder},
         health::{StatusResponse, UnreachedMember},
     },
     error::ErrorCode,
@@ -150,6 +150,26 @@ impl Collector {
             own.node.program_replaced || has_changed_settings(own)
         })
         .await;
+    }
+
+    /// Has each node in a standby of the operator test its `start`, and records the refusals. That changes nothing.
+    pub(crate) async fn test_starts(&self, cluster: &mut Cluster) {
+        let order = Order::Start(StartOrder {
+            check_only: true,
+            ..StartOrder::default()
+        });
+        let refusal = async |(at, own): (&str, &StatusResponse)| {
+            let error = self.client.node(at).order(&order).await.err()?;
+            let is_refused = error.is(ErrorCode::Conflict);
+            is_refused.then(|| (own.node.address.clone(), error.why().to_owned()))
+        };
+        let due = cluster.all_answers().filter(|(_, own)| {
+            own.node.lifecycle == Lifecycle::Standby
+                && own.node.procedure.is_none()
+                && cluster.lacks_operate().is_none()
+        });
+        let refusals = join_all(due.map(refusal)).await;
+        cluster.refused_starts = refusals.into_iter().flatten().collect();
     }
 
     /// [`Self::test_restarts`] for the nodes that are chosen by their addresses and statuses.

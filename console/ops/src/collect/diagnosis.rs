@@ -140,16 +140,16 @@ impl Diagnosis {
     }
 
     /// Adds the clients, keys and prefixes that cause the findings to their evidence, and finds out whether the restarts
-    /// that they propose would work. The verdict stays.
+    /// and starts that they propose would work. The verdict stays.
     pub async fn complete_advice(&mut self) {
         let viewer = self.cluster.nodes.get(&self.newest.status.node.id);
         let Some(viewer) = viewer.and_then(|node| node.answers_at.first().cloned()) else {
             return;
         };
         let at = self.judged;
-        Collector::new(&self.client)
-            .test_restarts(&mut self.cluster)
-            .await;
+        let collector = Collector::new(&self.client);
+        collector.test_restarts(&mut self.cluster).await;
+        collector.test_starts(&mut self.cluster).await;
         for report in Inquiry::of(&self.cluster, &self.findings)
             .ask(&self.client, &viewer)
             .await

@@ -12,6 +12,7 @@ use super::{
     case::Case,
     containers::Task,
     fix::{Connection, Fix, Machine, Operation, curl},
+    needs::checks::has_changed_settings,
 };
 use crate::{
     cluster::{FailureCause, NodeError},
@@ -91,8 +92,10 @@ impl Case<'_> {
         }
     }
 
-    /// One command for all, and one for each that has moved in its standby.
-    pub fn end_standby(&self, mut ids: Vec<NodeId>) -> Vec<Fix> {
+    /// One command for all, and one for each that has moved in its standby. Those that refuse their data directories follow.
+    pub fn end_standby(&self, ids: Vec<NodeId>) -> Vec<Fix> {
+        let (refusing, mut ids): (Vec<_>, Vec<_>) =
+            (ids.into_iter()).partition(|id| self.refused_directory(id).is_some());
         let mut commands = Vec::new();
         ids.retain(|id| {
             let at = self
@@ -103,10 +106,50 @@ impl Case<'_> {
             at.is_none()
         });
         commands.extend((!ids.is_empty()).then_some(Operation::Start(ids)));
-        commands
-            .into_iter()
-            .map(|command| self.run(command))
-            .collect()
+        let commands = commands.into_iter().map(|command| self.run(command));
+        let cold_starts = refusing.iter().flat_map(|id| self.cold_start(id));
+        commands.chain(cold_starts).collect()
+    }
+
+    /// Why a node in standby would refuse `start`, although its settings are unchanged.
+    fn refused_directory(&self, id: &NodeId) -> Option<&String> {
+        let own = self
+            .answer_of(id)
+            .filter(|own| !has_changed_settings(own))?;
+        self.cluster.refused_starts.get(&own.node.address)
+    }
+
+    /// A cold start cannot tell that a data directory is older. So it is not proposed while another member may have later data.
+    fn cold_start(&self, id: &NodeId) -> Vec<Fix> {
+        let why = self
+            .refused_directory(id)
+            .map_or("", |why| why.trim_end_matches('.'));
+        let mut steps = vec![Fix::Advice(format!("{why}."))];
+        let awaited = self.unavailable(self.ring_members());
+        if awaited
+            .iter()
+            .any(|other| self.refused_directory(other).is_none())
+        {
+            steps.push(Fix::Advice(format!("Start the other members before {id}.")));
+            return steps;
+        }
+        let process = self.process_of(id).unwrap_or_default();
+        steps.push(self.on_machine(
+            id,
+            ", once its data directory is complete, stop the process and start it again:",
+        ));
+        match (self.container_command(id, Task::Restart), &process.unit) {
+            (Some(restart), _) => steps.push(restart),
+            (None, Some(unit)) => steps.push(Fix::Shell(format!(
+                "systemctl restart {}",
+                shell_word(unit)
+            ))),
+            (None, None) => steps.extend([
+                Fix::Shell(format!("kill {}", process.pid)),
+                self.start_command(id),
+            ]),
+        }
+        steps
     }
 
     /// Whether starting `id` is all there is to do: it neither runs nor hangs.

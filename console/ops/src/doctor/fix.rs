@@ -123,6 +123,8 @@ pub enum Operation {
     EnableDatabases,
     Repair,
     AcceptLoss(NodeId),
+    /// Unblock all members that have lost their data.
+    AcceptClusterLoss,
     CleanRestart,
     RollingRestart,
     RestartOutdated,
@@ -196,6 +198,7 @@ impl Operation {
             Self::Repair => "repair".to_owned(),
             Self::EnableDatabases => "enable-databases".to_owned(),
             Self::AcceptLoss(node) => format!("refill {node} --accept-loss"),
+            Self::AcceptClusterLoss => "refill --accept-loss".to_owned(),
             Self::CleanRestart => "restart --clean".to_owned(),
             Self::RollingRestart => "restart --rolling".to_owned(),
             Self::RestartOutdated => "restart --rolling --outdated".to_owned(),

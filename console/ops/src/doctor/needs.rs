@@ -39,6 +39,8 @@ pub enum OperationKind {
     Rebalance,
     /// Changes the replication factor.
     Replicas,
+    /// Accepts a loss for all members.
+    Refill,
 }
 
 /// A condition on the cluster, or on the nodes that an operation depends on.
@@ -161,6 +163,7 @@ impl OperationKind {
                 SameAddress,
                 Quorum,
             ],
+            Self::Refill => &[Ring, EveryEndpoint, Answers, NotInStandby, SeenAlive],
             Self::Join | Self::Leave => &[OpenPaths, ReceiversRun, NoRingChange, Quorum],
             Self::Remove => &[
                 NotCutOff,
@@ -198,7 +201,8 @@ impl OperationKind {
             | Self::Leave
             | Self::Remove
             | Self::Rebalance
-            | Self::Replicas => None,
+            | Self::Replicas
+            | Self::Refill => None,
         }
     }
 }
@@ -349,6 +353,7 @@ impl Operation {
             Self::Drain(node) => (Kind::Drain, vec![node]),
             Self::Resume(node) => (Kind::Resume, vec![node]),
             Self::AcceptLoss(node) => (Kind::Order, vec![node]),
+            Self::AcceptClusterLoss => (Kind::Refill, members()),
             Self::Repair => (Kind::Order, members()),
             Self::Join(nodes) => (Kind::Join, nodes),
             Self::Remove(node) => (Kind::Remove, vec![node]),

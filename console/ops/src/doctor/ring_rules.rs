@@ -18,6 +18,7 @@ use super::{
     commands::USE_THE_OLD_DIRECTORY,
     finding::Finding,
     fix::{Fix, Operation},
+    loss_rules,
 };
 use crate::{
     cluster::{
@@ -158,10 +159,21 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
         } else {
             "the other members will not come back"
         };
-        let last_resort = format!(
-            "If {condition}, let {first} vote again. That may undo the latest ring change:"
-        );
+        let is_for_all = lost.len() > 1 && loss_rules::can_accept_for_all(case);
+        let (who, accept) = if is_for_all {
+            ("them".to_owned(), Operation::AcceptClusterLoss)
+        } else {
+            (first.to_string(), Operation::AcceptLoss(first.clone()))
+        };
+        let last_resort =
+            format!("If {condition}, let {who} vote again. That may undo the latest ring change:");
         let title = format!("The ring cannot change: {nodes} {what}");
+        if is_for_all && case.cluster.has_fallback() {
+            cure = vec![Fix::advice(loss_rules::USE_THE_FALLBACKS)];
+        } else {
+            cure.push(Fix::LastResort(last_resort));
+        }
+        cure.push(case.run(accept));
         Finding::error(Code::VotesForgotten, title)
             .explain(
                 "Without its acceptor state a node does not vote, and the other voters are too few \
@@ -171,8 +183,6 @@ fn acceptor_state_lost(case: &Case) -> Option<Finding> {
                  may be committed again, with different content.",
             )
             .steps(cure)
-            .step(Fix::LastResort(last_resort))
-            .step(case.run(Operation::AcceptLoss(first.clone())))
             .waiting_for(down)
     } else {
         let title = format!("A lost data directory keeps {nodes} from voting on ring changes");

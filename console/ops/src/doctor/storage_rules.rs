@@ -1,29 +1,23 @@
-//! The data of the nodes: full, slow and broken disks, blocked recovery, siblings.
+//! The data of the nodes: full, slow and broken disks, siblings, key history.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use ringmaster_shared::{
     api::health::StorageStatus,
     api::versions::JournalStatus,
-    event::{AdminCommand, Details, Event, EventCode},
-    export::{SALVAGE_FILE, SALVAGE_WARNING},
+    event::{Event, EventCode},
     id::NodeId,
 };
 
 use super::{
     case::Case,
     code::Code,
-    commands::USE_THE_OLD_DIRECTORY,
     containers::Task,
     culprits,
     finding::Finding,
     fix::{Fix, Operation},
-    quorum_rules,
 };
-use crate::{
-    cluster::{median, messages},
-    format,
-};
+use crate::{cluster::median, format};
 
 /// Free disk space of a node below which there is a finding.
 const DISK_FREE_LOW_BYTES: u64 = 1_000_000_000;
@@ -39,15 +33,6 @@ pub(super) fn check(case: &Case) -> Vec<Finding> {
             .filter_map(|(id, s)| disk(case, id, &s.storage)),
     );
     found.extend(case.answering().filter_map(|(id, _)| slow_disk(case, id)));
-    found.extend(
-        case.answering()
-            .filter_map(|(id, s)| set_aside(case, id, &s.storage)),
-    );
-    found.extend(
-        case.answering()
-            .filter_map(|(id, s)| incomplete(case, id, &s.storage)),
-    );
-    found.extend(blocked_recovery(case));
     found.extend(siblings(case));
     found.extend(no_room_to_remove(case));
     found.extend(shortened_history(case));
@@ -226,111 +211,6 @@ fn slow_disk(case: &Case, id: &NodeId) -> Option<Finding> {
         .step(case.on_machine(id, ", look for other processes that use the disk:"));
     let replace = "If the disk is failing, move the node to another one, or replace the node.";
     Some(finding.shell("iostat -x 1 3").advise(replace).about([id]))
-}
-
-/// Lasts until the operator removes the directory, because the node cannot know when its keys are back.
-fn set_aside(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
-    let store = storage.set_aside.as_ref()?;
-    let title = format!("{id} set its damaged store aside, and no replica had the data");
-    let finding = Finding::error(Code::DataSetAside, title)
-        .explain(format!(
-            "Its keys read as absent, but the store's files may still hold most of them. {SALVAGE_WARNING}"
-        ))
-        .evidence([format!("the store is in {store}")])
-        .step(case.on_machine(id, ", save the keys that can be read:"))
-        .shell(format!("ringd --salvage {} > {SALVAGE_FILE}", format::shell_word(store)))
-        .advise(
-            "If other nodes lost their stores too, copy those to that machine, and add a --salvage for each. \
-             Only one salvage of all can choose the latest values.",
-        )
-        .advise(format!(
-            "Once the cluster has a quorum, import the file with `ringmaster import {SALVAGE_FILE} --yes`. \
-             Keys that were written since keep their values."
-        ))
-        .advise("Then move that directory away or delete it, which ends this finding.");
-    Some(finding)
-}
-
-fn incomplete(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
-    let loss = storage.loss.as_ref()?;
-    let title = format!("{id} serves an older or incomplete store");
-    let finding = Finding::warning(Code::DataIncomplete, title)
-        .explain(
-            "No replica has supplied what it lacks, so some keys may be absent, outdated or unreadable. \
-             The usual cause is a restored copy of a running node.",
-        )
-        .evidence([loss.clone()])
-        .advise("Write or delete each key whose large value is lost, if any, because backups and restores stop at it.")
-        .advise("If you have a later backup, `ringmaster restore DIR` adds the missing keys. Then dismiss this finding:");
-    Some(finding.step(case.run(Operation::AcceptLoss(id.clone()))))
-}
-
-/// One decision for all of them: once one has recovered, the others copy its data.
-fn blocked_recovery(case: &Case) -> Option<Finding> {
-    let blocked = case.blocked_recoveries();
-    // one `--accept-loss` may not be enough, so propose the node that has got the fewest
-    let decisions = |id: &NodeId| {
-        let orders = case.events(EventCode::OrderReceived);
-        let own = orders
-            .filter(|e| e.reporter == *id)
-            .filter_map(messages::details);
-        own.filter(|details| matches!(details, Details::OrderReceived(order) if order.command == AdminCommand::Refill))
-            .count()
-    };
-    let (&first, report) = blocked.iter().min_by_key(|(id, _)| decisions(id))?;
-    let ids: Vec<&NodeId> = blocked.keys().copied().collect();
-    let nodes = match ids.as_slice() {
-        [one] => format!("{one} and another replica"),
-        _ => format::names(&ids),
-    };
-    let outage = if quorum_rules::is_lost_only_by(case, &ids) {
-        ". Until then reads and writes of their partitions are refused"
-    } else {
-        ""
-    };
-    let down = case.unavailable(case.ring_members().filter(|id| !ids.contains(id)));
-    let how = "Start all other members first, because they may have the data:";
-    let lacks_any_copy = report.details["on_no_replica"].as_u64() > Some(0);
-    let has_fallback = report.details["has_fallback"] == true;
-    let left = if has_fallback {
-        format!(
-            "{first} has set aside a store that lacks only its latest writes, and can continue with that. Those writes"
-        )
-    } else {
-        "Only the data on the remaining replicas is left. Writes that existed only on these nodes"
-            .to_owned()
-    };
-    let salvage = (lacks_any_copy && !has_fallback).then(|| {
-        Fix::advice(format!(
-            "Some keys are on no replica. Afterwards, copy the stores that these nodes have set aside to one machine, \
-             and import the output of `ringd --salvage DIR --salvage DIR…`. {SALVAGE_WARNING}"
-        ))
-    });
-    let title = format!("{nodes} lost their data; recovery needs your decision");
-    let finding = Finding::error(Code::RefillBlocked, title)
-        .explain(format!(
-            "Each needs the data of the other, so none can recover automatically{outage}. {left} are \
-             lost, and only you can accept that."
-        ))
-        .evidence([report.message.clone()])
-        .steps(case.start_advice(how, down.iter().copied()))
-        .advise(USE_THE_OLD_DIRECTORY)
-        .step(Fix::LastResort(format!(
-            "If their data is gone for good, accept losing the writes that only they had. {}:",
-            if ids.len() > 2 {
-                "Begin with one node, and take another if this finding remains"
-            } else {
-                "One command is enough for both"
-            }
-        )))
-        .step(case.run(Operation::AcceptLoss(first.clone())))
-        .steps(salvage)
-        .steps(case.way_out(down));
-    Some(
-        finding
-            .about(ids)
-            .since(blocked.values().map(|event| event.time).min()),
-    )
 }
 
 fn siblings(case: &Case) -> Option<Finding> {

@@ -105,6 +105,7 @@ impl NodeOrder {
             Self::Start => Order::Start(StartOrder::default()),
             Self::Seed(seed) => Order::Start(StartOrder {
                 seeds: Some(vec![seed]),
+                ..StartOrder::default()
             }),
             Self::Repair => return Ok((node.repair().await?.message, None)),
             Self::Dismiss => {

@@ -45,13 +45,13 @@ pub struct KeyArgs {
 
 #[derive(Debug, Clone, Args)]
 pub struct RefillArgs {
-    /// The node that has the finding `REFILL_BLOCKED`, `VOTES_FORGOTTEN` or `DATA_INCOMPLETE`
+    /// Only this node, whose finding `DATA_INCOMPLETE` is then dismissed; without it, all nodes that are blocked
     #[arg(value_name = "NODE")]
-    pub node: NodeId,
+    pub node: Option<NodeId>,
     /// Accept losing the writes that no reachable replica has
     #[arg(long, required = true)]
     pub accept_loss: bool,
-    /// Do it; without this only the problem is shown
+    /// Do it; without this only the plan is shown
     #[arg(long)]
     pub yes: bool,
     /// Reason for the log

@@ -3,11 +3,13 @@
 //!
 //! The same order lets a node that lost its acceptor state vote and take writes again. It is needed if
 //! too few other voters are left to commit an epoch. On a node that serves an incomplete store, it dismisses that finding.
+//! Without a node, it orders all members that are blocked, and dismisses nothing.
 
 use ringmaster_client::{Client, admin::Order};
-use ringmaster_ops::collect::Collector;
+use ringmaster_ops::{cluster::recovery::Blocked, collect::Collector, format, operations::refill};
 use ringmaster_shared::{
     api::{admin::RefillOrder, health::ProblemCode},
+    id::NodeId,
     member::Lifecycle,
 };
 
@@ -17,13 +19,70 @@ use crate::{
         error::{CliError, Result},
     },
     exit::{self, Exit},
+    output::report,
 };
 
 /// The problems that this order solves, the more severe one first.
 const CODES: [ProblemCode; 2] = [ProblemCode::RefillBlocked, ProblemCode::VotesForgotten];
 
+const ONLY_SHOWN: &str = "Nothing was changed; --yes accepts the loss.";
+
 pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
-    let (node, output) = (&args.node, args.output.output);
+    match &args.node {
+        Some(node) => for_node(client, node, args).await,
+        None => for_cluster(client, args).await,
+    }
+}
+
+async fn for_cluster(client: &Client, args: &RefillArgs) -> Result<Exit> {
+    let output = args.output.output;
+    let blocked = refill::plan(client).await?.map_err(|why| {
+        CliError::refused(format!(
+            "{why}. Any member may have the missing data; to do without one, name a blocked node: \
+             `ringmaster refill NODE --accept-loss`"
+        ))
+    })?;
+    if blocked.is_empty() {
+        return Err(CliError::failed(
+            "no node is blocked; to dismiss DATA_INCOMPLETE, name its node: `ringmaster refill NODE --accept-loss`",
+        ));
+    }
+    output.lines(plan_lines(&blocked));
+    if !args.yes {
+        let document = serde_json::json!({"nodes": blocked, "ordered": false});
+        output.print(&document, [ONLY_SHOWN.to_owned()])?;
+        return Ok(exit::OK);
+    }
+    let report = |step: &str| output.lines([step.to_owned()]);
+    let continued = refill::run(client, args.reason.clone(), report).await?;
+    let document = serde_json::json!({"nodes": blocked, "ordered": true, "continued": continued});
+    let end = "No node is blocked. `ringmaster doctor` names those that serve older data.";
+    output.print(&document, [end.to_owned()])?;
+    Ok(exit::OK)
+}
+
+fn plan_lines(blocked: &[Blocked]) -> Vec<String> {
+    let now = jiff::Timestamp::now();
+    let line = |node: &Blocked| {
+        let has = match node.fallback.as_ref().map(|own| own.last_write) {
+            Some(Some(at)) => format!(
+                "has set a store aside whose last write was at {at:.0}, {} ago",
+                format::age(format::between(at, now))
+            ),
+            Some(None) => "has set a store aside; the time of its last write is unknown".to_owned(),
+            None => "has no store to continue with".to_owned(),
+        };
+        format!("  {} {has}", node.node_id)
+    };
+    let order = "These nodes have lost their data. They continue in this order, until the rest can recover from them:";
+    let risk = "Writes that no replica and none of these stores has are lost, and locks may be granted again. \
+                Where no replica is intact, deleted keys can return.";
+    let lines = std::iter::once(order.to_owned()).chain(blocked.iter().map(line));
+    lines.chain([risk.to_owned()]).collect()
+}
+
+async fn for_node(client: &Client, node: &NodeId, args: &RefillArgs) -> Result<Exit> {
+    let output = args.output.output;
     let snapshot = Collector::new(client).addresses().await?;
     let target = snapshot.listed(node);
     let target =
@@ -45,7 +104,7 @@ pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
         .map(|problem| problem.message.clone());
     let otherwise = if status.node.lifecycle == Lifecycle::Recovering {
         Some(format!(
-            "{node} is recovering. If it waits for members that are down, and has set an incomplete store aside, \
+            "{node} is recovering. If it waits for members that are down, and has set an older or incomplete store aside, \
              it can continue with that store. Reads may then miss acknowledged writes, and deleted keys can return"
         ))
     } else {
@@ -59,10 +118,22 @@ pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
             "{node} reports no loss that has to be accepted"
         )));
     };
+    if status.node.lifecycle == Lifecycle::Recovering
+        && let Ok(Ok(blocked)) = refill::plan(client).await
+        && let Some(first) = blocked.first().filter(|first| first.fallback.is_some())
+        && blocked
+            .iter()
+            .any(|own| own.node_id == *node && own.fallback.is_none())
+    {
+        report!(
+            "warning: {node} has no store to continue with, but {} has one, which the nodes before it can displace; \
+             `ringmaster refill --accept-loss` begins with that",
+            first.node_id
+        );
+    }
     if !args.yes {
         let document = serde_json::json!({"node_id": node, "waits": waits, "ordered": false});
-        let advice = "Nothing was changed; --yes accepts the loss.".to_owned();
-        output.print(&document, [waits, advice])?;
+        output.print(&document, [waits, ONLY_SHOWN.to_owned()])?;
         return Ok(exit::OK);
     }
     let order = RefillOrder {
@@ -120,7 +191,7 @@ mod tests {
             if request == "GET /api/v1/status" {
                 return ok(&status);
             }
-            count.fetch_add(1, Ordering::SeqCst);
+            count.fetch_add(request.starts_with("POST").into(), Ordering::SeqCst);
             ok(&OrderResponse {
                 moves_to: None,
                 node_id: id("node-2"),

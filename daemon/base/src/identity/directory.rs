@@ -214,7 +214,11 @@ mod tests {
         };
         identity.set_successor(set_back.clone()).expect("writes");
         identity.become_empty().expect("writes");
-        assert_eq!(identity.topology(), Some(ring), "it knows no later one");
+        assert_eq!(
+            identity.topology(),
+            Some(ring.clone()),
+            "it knows no later one"
+        );
         assert_ne!(identity.directory(), set_back.directory);
         assert!(identity.needs_refill() && identity.acceptor_state_lost());
 

@@ -14,7 +14,9 @@ use ringmaster_shared::{
     clock::Hlc,
     event::EventCode,
     id::{NodeId, PartitionId},
+    key::Key,
     topology::Topology,
+    version::Record,
 };
 use tokio::{sync::mpsc, task::spawn_blocking};
 
@@ -90,7 +92,7 @@ impl Loss {
         let (code, path) = (EventCode::StorageRecovered, fallback.path.display());
         if changed == 0 && !self.lacks_any_copy {
             let text = format!(
-                "took no record from {path}: the other replicas have the same or later ones"
+                "took no value from {path}: the other replicas have the same or later ones"
             );
             ctx.events.warn(code, None, text);
             return None;
@@ -120,7 +122,7 @@ impl Loss {
         })
     }
 
-    /// Returns the number of records that were new here.
+    /// Returns the number of values that were new here.
     async fn merge(
         &self,
         ctx: &ReplicationContext,
@@ -139,17 +141,25 @@ impl Loss {
         });
         let (mut batch, mut changed) = (Vec::new(), 0);
         while received.recv_many(&mut batch, BATCH_RECORDS).await > 0 {
-            let (store, batch) = (&ctx.replica.store, std::mem::take(&mut batch));
-            let merged = store.merge_many_issued(batch, ctx.issued()).await?;
-            anyhow::ensure!(
-                merged.stale == 0,
-                "the tombstone GC watermark is ahead of the clock"
-            );
-            changed += merged.changed;
+            // the log of the fallback still has tombstones that every replica has collected
+            let (deleted, live) = batch.drain(..).partition(|(_, record)| record.is_deleted());
+            store_all(ctx, deleted).await?;
+            changed += store_all(ctx, live).await?;
         }
         reading.await??;
         Ok(changed)
     }
+}
+
+/// Returns the number of records that were new here.
+async fn store_all(ctx: &ReplicationContext, records: Vec<(Key, Record)>) -> anyhow::Result<usize> {
+    let merging = ctx.replica.store.merge_many_issued(records, ctx.issued());
+    let merged = merging.await?;
+    anyhow::ensure!(
+        merged.stale == 0,
+        "the tombstone GC watermark is ahead of the clock"
+    );
+    Ok(merged.changed)
 }
 
 /// Whether a replica with this watermark may have collected a tombstone that supersedes a record of the fallback.

@@ -278,7 +278,10 @@ async fn one_attempt_finds_all_damage_and_complete_scans_are_not_repeated() {
         let (ctx, lost) = (lab.node("a"), Some(&none));
         scan_all(ctx, &ring, all.clone(), lost, &scans)
     };
-    let why = attempt().await.expect_err("c cannot be read");
+    let why = attempt()
+        .await
+        .map(|done| done.keys)
+        .expect_err("c cannot be read");
     assert!(why.starts_with("partition 0 cannot"), "{why}");
     assert_eq!(held("c").damaged(), keys.len());
     let copied = || scans.progress().map(|p| (p.copied, p.partitions));
@@ -289,7 +292,11 @@ async fn one_attempt_finds_all_damage_and_complete_scans_are_not_repeated() {
     for key in &keys {
         held("b").delete_body(key);
     }
-    assert_eq!(attempt().await, Ok(keys.len()), "b had been scanned before");
+    assert_eq!(
+        attempt().await.map(|done| done.keys),
+        Ok(keys.len()),
+        "b had been scanned before"
+    );
     assert_eq!(copied(), None, "complete");
     for key in &keys {
         assert!(held("a").get(key).is_ok_and(|r| r.is_some()), "{key}");

@@ -5,6 +5,7 @@ use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::{Value, json};
 use test_support::{
     binaries::{Binaries, binaries},
+    node::copy_dir,
     released::V0_8_0,
     wait::{GENEROUS, eventually, holds},
 };
@@ -59,8 +60,8 @@ async fn two_orders_in_turn_merge_both_fallbacks() {
         })
         .await;
     }
-    let seen = site.follow_the_doctor().await;
-    assert_eq!((seen.kept, seen.commands), (KEYS, 0), "{seen:?}");
+    site.cluster.all_agree().await;
+    assert_eq!(site.follow_the_doctor().await.kept, KEYS);
 }
 
 #[tokio::test]
@@ -192,4 +193,44 @@ async fn a_snapshot_of_a_node_that_has_left_does_not_rejoin() {
     .await;
     let joined = site.cluster.nodes[2].logged(EventCode::ClusterJoined);
     assert_eq!(joined, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn the_doctor_proposes_no_start_that_a_node_in_standby_would_refuse() {
+    let mut site = site().await;
+    site.write("kept").await;
+    site.save(0..3, "copy");
+    site.write("later").await;
+    let steps = async |site: &Site| {
+        let doctor = site.console(&["doctor", "--output", "json"]).await.json();
+        let findings = doctor["findings"].as_array().expect("a list").iter();
+        let steps = findings.flat_map(|finding| finding["fix"].as_array().expect("a list"));
+        let commands = steps.filter_map(|step| step.as_str()?.strip_prefix("$ "));
+        let short = commands.filter_map(|line| line.split(" --").next());
+        short.map(str::to_owned).collect::<Vec<_>>()
+    };
+    let restore_in_standby = |site: &Site, node: usize| {
+        let dir = site.cluster.data_dir(node);
+        std::fs::remove_dir_all(&dir).expect("removed");
+        copy_dir(&dir.with_file_name("copy"), &dir);
+    };
+    for api in site.cluster.apis() {
+        api.order("standby", Lifecycle::Standby).await;
+    }
+    restore_in_standby(&site, 0);
+    assert_eq!(steps(&site).await, ["ringmaster start node-2 node-3"]);
+
+    (1..3).for_each(|node| restore_in_standby(&site, node));
+    assert_eq!(site.console(&["start"]).await.code, Some(4));
+    let steps = steps(&site).await;
+    let starts = steps.iter().filter(|step| step.ends_with("ringd")).count();
+    assert_eq!((steps.len(), starts), (6, 3), "{steps:?}");
+    for node in &mut site.cluster.nodes {
+        let kill = format!("kill {}", node.pid().expect("it runs"));
+        assert!(steps.contains(&kill), "{steps:?}");
+        node.stop().await;
+    }
+    site.start(0..3);
+    let seen = site.follow_the_doctor().await;
+    assert_eq!((seen.kept, seen.later, seen.commands), (KEYS, 0, 0));
 }

@@ -90,7 +90,12 @@ impl Site {
         for size in ["SEGMENT", "RESERVE", "MIN_FREE"] {
             cluster.set_env(&format!("RINGD_STORAGE_{size}_BYTES"), "1048576");
         }
-        cluster.form(ALL.len()).await;
+        // one at a time, so that every site gets the same ring
+        cluster.form(1).await;
+        for _ in 1..ALL.len() {
+            cluster.add(&cluster.seed(0)).await;
+            cluster.agree().await;
+        }
         Self {
             cluster,
             console: programs.ringmaster.clone(),
@@ -292,6 +297,9 @@ impl Site {
                 .await;
             for node in 0..cell.victims {
                 self.await_return(node).await;
+            }
+            if cell.victims == 1 {
+                self.cluster.all_agree().await;
             }
         }
         self.replace(cell, |site, node| match cell.source {

@@ -559,11 +559,11 @@ impl<'a> Question<'a> {
         own.find_map(|own| {
             // the end of a standby needs a new process only for changed settings
             let restarts = self.request.kind != OperationKind::Start || has_changed_settings(own);
-            let why = self
-                .cluster
-                .refused_restarts
-                .get(&own.node.address)
-                .filter(|_| restarts)?;
+            let at = &own.node.address;
+            let of_start = self.cluster.refused_starts.get(at);
+            let why = of_start
+                .filter(|_| self.request.kind == OperationKind::Start)
+                .or(self.cluster.refused_restarts.get(at).filter(|_| restarts))?;
             Some(self.fails_for(own, why.clone()))
         })
     }

@@ -14,7 +14,7 @@ fn lost_acceptor_state_is_an_error_once_too_few_voters_are_left() {
     let found = findings(&scene);
     assert_eq!(found[0].severity, Severity::Error);
     assert!(found[0].title.contains("node-2 and node-3"), "{found:?}");
-    let order = "$ ringmaster refill node-2 --accept-loss";
+    let order = "$ ringmaster refill --accept-loss";
     assert!(found[0].fix.iter().any(|line| line == order), "{found:?}");
 }
 
@@ -55,9 +55,11 @@ fn members_that_are_not_voters_do_not_count() {
     lose_acceptor_state(&mut scene, &names[3..4]);
     let found = acceptor_finding(&scene);
     assert_eq!(found.severity, Severity::Error);
-    let again = found.fix.last().expect("an order");
+    let blocked = scene.cluster.blocked_members();
+    assert_eq!(blocked.len(), 4);
+    let again = blocked[0].node_id.as_str();
     assert!(
-        names[..4].iter().any(|id| again.contains(id)),
+        names[..4].contains(&again),
         "only a voter can vote again: {again}"
     );
 }
@@ -94,4 +96,16 @@ fn replicas_that_wait_for_each_other_are_one_finding_with_one_command() {
     assert!(one.explanation.contains("Until then reads and writes"));
     let commands = one.fix.iter().filter(|line| line.starts_with("$ "));
     assert_eq!(commands.count(), 1, "{:?}", one.fix);
+
+    let command = "$ ringmaster refill --accept-loss";
+    assert!(one.fix[1].starts_with("If their data is gone") && one.fix[2] == command);
+    for (node, seconds_ago, first) in [("node-2", 60, "node-2"), ("node-1", 30, "node-1")] {
+        change_status(&mut scene, node, |s| {
+            let last_write = Some(before(seconds_ago));
+            s.storage.fallback =
+                Some(ringmaster_shared::api::health::FallbackStatus { last_write });
+        });
+        assert_eq!(scene.cluster.blocked_members()[0].node_id, id(first));
+        assert_eq!(findings(&scene)[0].fix[1..], [command]);
+    }
 }

@@ -143,6 +143,7 @@ async fn current_generation(
 async fn takes_seeds(client: &Client, order: &MergeOrder, step: &Step) -> bool {
     let start = Order::Start(StartOrder {
         seeds: Some(order.into.clone()),
+        ..StartOrder::default()
     });
     let node = client.node(&step.endpoint);
     // a join would set its keys aside instead of merging them

@@ -191,7 +191,8 @@ pub async fn standby(
 /// Ends standby, or gives further seeds to a new node that waits for one.
 #[utoipa::path(post, path = "/api/v1/admin/start", tag = "operating", security(("token" = ["operate"])), request_body = Option<StartOrder>,
     params(("X-Procedure-Id" = Option<String>, Header, description = "The restart procedure that sends the request")),
-    responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
+    responses((status = 200, body = OrderResponse, description = "Only tested"), (status = 202, body = OrderResponse),
+        (status = 409, description = "Not in this state, could not start, or a restart procedure holds the node")))]
 pub async fn start(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
@@ -200,6 +201,12 @@ pub async fn start(
 ) -> Accepted {
     check_addresses("seeds", order.seeds.as_deref().unwrap_or_default())?;
     let is_of_procedure = procedure::admit(&node, &headers)?;
+    if order.check_only {
+        let command = Command::Start { seeds: order.seeds };
+        let tested = driver::test(&node, &api.program, command, is_of_procedure).await;
+        tested.map_err(|refusal| conflict(&node, refusal))?;
+        return Ok(done(&node, StatusCode::OK, "could start"));
+    }
     let further = order
         .seeds
         .clone()

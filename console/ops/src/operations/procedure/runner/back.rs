@@ -165,7 +165,10 @@ async fn start_node(
             Ok(status) if seen == Some(Lifecycle::Standby) => {
                 let has_no_cluster = status.cluster.cluster_id.is_empty();
                 let seeds = has_no_cluster.then(|| others.clone());
-                let order = Order::Start(StartOrder { seeds });
+                let order = Order::Start(StartOrder {
+                    seeds,
+                    ..StartOrder::default()
+                });
                 match target.node(orders).order(&order).await {
                     Ok(answer) => return Ok(with_node_id(id, &answer.message)),
                     Err(e) if is_taken_over(&e) => return Err(format!("{id}: {}", e.why())),

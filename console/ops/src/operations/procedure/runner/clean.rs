@@ -326,7 +326,12 @@ impl Runner {
     }
 
     async fn send_start_orders(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
-        let start = |seeds| Order::Start(StartOrder { seeds: Some(seeds) });
+        let start = |seeds| {
+            Order::Start(StartOrder {
+                seeds: Some(seeds),
+                ..StartOrder::default()
+            })
+        };
         let (first, later) = (
             start(Vec::new()),
             start(vec![plan.bootstrap().advertised.clone()]),
