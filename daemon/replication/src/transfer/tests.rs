@@ -228,7 +228,7 @@ fn loss_is_accepted_only_for_what_was_shown() {
     assert!(!recovery.observe(None));
     assert!(!recovery.observe(stuck(&["b", "c"])));
     let sentence = stuck(&["b"]).map(|s| s.sentence(&id("a")));
-    assert!(sentence.is_some_and(|s| s.contains("ringmaster refill a --accept-loss")));
+    assert!(sentence.is_some_and(|s| s.contains("ringmaster refill --accept-loss")));
 }
 
 #[test]
