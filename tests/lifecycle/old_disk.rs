@@ -126,10 +126,7 @@ async fn a_store_that_was_missing_at_one_start_is_set_aside() {
     cluster.nodes[0].start(&[]);
     cluster.agree().await;
     let log = cluster.nodes[0].log();
-    assert!(
-        log.contains("not the one that this node used last"),
-        "{log}"
-    );
+    assert!(log.contains("its store lacks the latest writes"), "{log}");
     let found = cluster.api(0).value("deleted").await.expect("a response");
     assert_eq!(found, None::<Value>);
 }

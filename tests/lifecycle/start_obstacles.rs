@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use ringmaster_shared::settings::SETTINGS;
+use ringmaster_shared::{member::Lifecycle, settings::SETTINGS};
 use test_support::{
     access::AccessFiles,
     binaries::{binaries, install},
@@ -140,8 +140,8 @@ impl Service {
             if process.try_wait()?.is_some() {
                 return Ok(false);
             }
-            let is_ready = self.api.status().await?.replication.quorum_available;
-            holds(is_ready, "no quorum").map(|()| true)
+            let lifecycle = self.api.status().await?.node.lifecycle;
+            holds(lifecycle == Lifecycle::Serving, lifecycle.as_str()).map(|()| true)
         })
         .await
     }

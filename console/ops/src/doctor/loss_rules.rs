@@ -78,11 +78,10 @@ fn incomplete(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Findi
 /// One decision for all of them: once enough have recovered, the others copy their data.
 fn blocked_recovery(case: &Case) -> Option<Finding> {
     let blocked = case.blocked_recoveries();
-    let mut in_order = case
-        .cluster
-        .blocked_by(ProblemCode::RefillBlocked)
-        .into_iter();
-    let (first, report) = in_order.find_map(|node| blocked.get_key_value(&node.node_id))?;
+    let in_order = case.cluster.blocked_by(ProblemCode::RefillBlocked);
+    let (first, report) = in_order
+        .iter()
+        .find_map(|node| blocked.get_key_value(&node.node_id))?;
     let ids: Vec<&NodeId> = blocked.keys().copied().collect();
     let nodes = match ids.as_slice() {
         [one] => format!("{one} and another replica"),
@@ -108,10 +107,21 @@ fn blocked_recovery(case: &Case) -> Option<Finding> {
         .evidence([report.message.clone()])
         .about(ids.iter().copied())
         .since(blocked.values().map(|event| event.time).min());
+    let lacks_any_copy = report.details["on_no_replica"].as_u64() > Some(0);
+    let salvage = (lacks_any_copy && in_order.iter().any(|node| node.fallback.is_none())).then(|| {
+        Fix::advice(format!(
+            "Some keys may be on no replica. Afterwards, copy any damaged stores that these nodes have set aside to one \
+             machine, and import the output of `ringd --salvage DIR --salvage DIR…`. {SALVAGE_WARNING}"
+        ))
+    });
     let is_for_all = can_accept_for_all(case);
     if is_for_all && has_fallback {
         let finding = finding.advise(USE_THE_FALLBACKS);
-        return Some(finding.step(case.run(Operation::AcceptClusterLoss)));
+        return Some(
+            finding
+                .step(case.run(Operation::AcceptClusterLoss))
+                .steps(salvage),
+        );
     }
     let (accept, how_often) = if is_for_all {
         (Operation::AcceptClusterLoss, ":")
@@ -119,13 +129,6 @@ fn blocked_recovery(case: &Case) -> Option<Finding> {
         let how_often = ". Begin with one node, and take another if this finding remains:";
         (Operation::AcceptLoss((*first).clone()), how_often)
     };
-    let lacks_any_copy = report.details["on_no_replica"].as_u64() > Some(0);
-    let salvage = (lacks_any_copy && !has_fallback).then(|| {
-        Fix::advice(format!(
-            "Some keys are on no replica. Afterwards, copy the stores that these nodes have set aside to one machine, \
-             and import the output of `ringd --salvage DIR --salvage DIR…`. {SALVAGE_WARNING}"
-        ))
-    });
     let down = case.unavailable(case.ring_members().filter(|id| !ids.contains(id)));
     let how = "Start all other members first, because they may have the data:";
     let finding = finding
