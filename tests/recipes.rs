@@ -9,5 +9,6 @@ mod kubernetes;
 mod monitoring;
 mod nginx;
 mod real_clients;
+mod service_discovery;
 mod watch_page;
 mod watch_scripts;

@@ -80,40 +80,6 @@ async fn a_session_lasts_while_it_is_used() {
 }
 
 #[tokio::test]
-async fn the_registry_has_the_services_that_run() {
-    let cluster = Cluster::start(1).await;
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let [function, watcher] = blocks_in(PAGE, "A service registry")[..] else {
-        panic!("two blocks");
-    };
-    let watcher = start(&cluster, dir.path(), watcher, "watcher.log");
-    let mut expected = String::new();
-    let mut prints = async |line: &str| {
-        expected.extend([line, "\n"]);
-        eventually("a line", GENEROUS, async || {
-            same("lines", &watcher.output(), &expected)
-        })
-        .await;
-    };
-    let service = |name: &str| {
-        let run =
-            format!("sleep 1000 & echo $! > {name}.pid; register services/web/{name} {name}:80 $!");
-        start(&cluster, dir.path(), &format!("{function}\n{run}"), name)
-    };
-    prints("[]").await;
-    let _a = service("a");
-    prints(r#"["a:80"]"#).await;
-    let b = service("b");
-    prints(r#"["a:80","b:80"]"#).await;
-    // as if its machine had died; the renewals of a print no line
-    drop(b);
-    prints(r#"["a:80"]"#).await;
-    let a = fs::read_to_string(dir.path().join("a.pid")).expect("written");
-    kill_process(pid(&a), Signal::TERM).expect("sent");
-    prints("[]").await;
-}
-
-#[tokio::test]
 async fn the_ledger_refuses_a_leader_that_was_paused() {
     let cluster = Cluster::start(1).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
