@@ -10,5 +10,6 @@ mod monitoring;
 mod nginx;
 mod real_clients;
 mod service_discovery;
+mod settings;
 mod watch_page;
 mod watch_scripts;
