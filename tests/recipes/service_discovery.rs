@@ -54,9 +54,7 @@ async fn keeps_all_instances(fault: impl AsyncFnOnce(&mut Cluster, &Site, &Insta
 async fn recover_before(late: &Instance, site: &Site, end_outage: impl FnOnce()) {
     late.registrar.signal(Signal::STOP);
     end_outage();
-    site.scripts_run("put", 1).await;
-    // the first may be running already
-    site.scripts_run("list", 2).await;
+    site.await_reads(1, 1..).await;
     late.registrar.signal(Signal::CONT);
 }
 

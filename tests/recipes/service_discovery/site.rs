@@ -3,8 +3,8 @@
 //! Only paths and endpoints differ from the page. No systemd runs: [`Site::start_unit`] and a script stand in for it.
 
 use std::{
-    collections::BTreeSet, fs, net::Ipv4Addr, os::unix::fs::PermissionsExt, path::PathBuf,
-    time::Duration,
+    collections::BTreeSet, fs, net::Ipv4Addr, ops::RangeFrom, os::unix::fs::PermissionsExt,
+    path::PathBuf, time::Duration,
 };
 
 use anyhow::{Context, ensure};
@@ -35,6 +35,13 @@ test "$1" = try-reload-or-restart; shift
 paste -sd ' ' web.list >> ../published
 test ! -e ../reload-fails
 for program; do test ! -e "../$program.pid" || kill -HUP "$(cat "../$program.pid")"; done"#;
+
+/// Records the number of keys of each successful listing.
+const RINGMASTER: &str = r#"#!/bin/sh -e
+test "$1" = list || exec 'CONSOLE' "$@"
+keys=$('CONSOLE' "$@")
+printf '%s\n' "$keys" | grep -c . >> ../reads || true
+printf '%s\n' "$keys""#;
 
 /// A web server on port 8080 of `10.0.0.HOST`, and its `register-instance`.
 pub struct Instance {
@@ -112,19 +119,15 @@ impl Site {
     }
 
     fn install(&self) {
-        let console = binaries().ringmaster.display();
-        let counting_console = format!(
-            "#!/bin/sh -e\n'{console}' \"$@\"\necho >> '{}'/$1",
-            self.path("calls").display()
-        );
-        for dir in ["bin", "calls", "lists"] {
+        let console = RINGMASTER.replace("CONSOLE", &binaries().ringmaster.display().to_string());
+        for dir in ["bin", "lists"] {
             fs::create_dir(self.path(dir)).expect("created");
         }
         for (name, script) in [
             ("bin/register-instance", blocks_in(PAGE, REGISTER)[0]),
             ("bin/publish-service", blocks_in(PAGE, PUBLISH)[0]),
             ("bin/systemctl", SYSTEMCTL),
-            ("bin/ringmaster", &counting_console),
+            ("bin/ringmaster", &console),
         ] {
             let executable = fs::Permissions::from_mode(0o755);
             fs::set_permissions(self.write(name, script), executable).expect("executable");
@@ -247,12 +250,16 @@ impl Site {
         .await
     }
 
-    /// Waits until the scripts have run this subcommand successfully so many more times.
-    pub async fn scripts_run(&self, subcommand: &str, count: usize) {
-        let calls = || self.read(&format!("calls/{subcommand}")).len();
-        let wanted = calls() + count;
-        eventually(subcommand, GENEROUS, async || {
-            holds(calls() >= wanted, format!("{} of {wanted}", calls()))
+    /// Waits for so many more successful reads of `publish-service` whose number of keys is in the range.
+    pub async fn await_reads(&self, count: usize, keys: RangeFrom<usize>) {
+        let reads = || {
+            let log = self.read("reads");
+            let found = log.lines().filter_map(|line| line.parse().ok());
+            found.filter(|found| keys.contains(found)).count()
+        };
+        let wanted = reads() + count;
+        eventually("reads of the registry", GENEROUS, async || {
+            holds(reads() >= wanted, format!("{} of {wanted}", reads()))
         })
         .await;
     }
@@ -260,7 +267,7 @@ impl Site {
     /// Waits until `publish-service` has published the result of so many new reads.
     pub async fn publisher_reads(&self, count: usize) {
         // one read may be running already, and the end of a read shows that the one before it is published
-        self.scripts_run("list", count + 2).await;
+        self.await_reads(count + 2, 0..).await;
     }
 
     /// Waits until the latest reload was for these instances, whether it succeeded or not.
