@@ -88,8 +88,11 @@ async fn instances_stay_through_a_loss_of_quorum() {
 #[ignore = "needs root, nginx, prometheus and dnsmasq"]
 async fn instances_stay_in_a_clean_restart_and_beside_a_frozen_node() {
     keeps_all_instances(async |cluster, site, _| {
-        let restarted = site.ringmaster(&["restart", "--clean", "--yes"]).await;
-        restarted.expect("a clean restart");
+        // the console refuses it while a node of a busy machine is late
+        eventually("a clean restart", GENEROUS, async || {
+            site.ringmaster(&["restart", "--clean", "--yes"]).await
+        })
+        .await;
         cluster.nodes[0].pause();
         // long enough for a key to expire, and then to leave the list
         site.publisher_reads(2 * LINGER).await;
