@@ -9,5 +9,7 @@ mod kubernetes;
 mod monitoring;
 mod nginx;
 mod real_clients;
+mod service_discovery;
+mod settings;
 mod watch_page;
 mod watch_scripts;
