@@ -30,6 +30,7 @@ fn assert_refused(ended: &Ended, reason: &str) {
 #[tokio::test]
 async fn a_program_gets_each_value_unchanged() {
     let cluster = Cluster::start(1).await;
+    let long = format!("x{}", "日本é".repeat(2000));
     let settings = [
         ("db/host", "DB_HOST", "db-1"),
         ("port", "PORT", "8080"),
@@ -39,6 +40,7 @@ async fn a_program_gets_each_value_unchanged() {
         ("limits", "LIMITS", r#"{"id":1234567890123456789}"#),
         ("text", "TEXT", "it's \"$(exit)\" `exit`\t\\é\n\n"),
         ("empty", "EMPTY", ""),
+        ("long", "LONG", &long),
         // variables of bash
         ("groups", "GROUPS", "staff"),
         ("random", "RANDOM", "a[$(exit)]"),
@@ -87,6 +89,7 @@ async fn a_program_does_not_start_without_all_its_settings() {
     assert_refused(&start(&cluster, "", "none/").await, "no key begins");
 
     succeeds(&endpoints(&cluster), &["put", "valid/port", "1"]).await;
+    assert_refused(&start(&cluster, "", "val").await, "no key begins");
     let cut_off = r#"ringmaster() { command ringmaster "$@"; echo incomplete >&2; return 1; }"#;
     assert_refused(&start(&cluster, cut_off, "valid/").await, "incomplete");
     cluster.nodes[0].kill9();
