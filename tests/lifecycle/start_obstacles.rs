@@ -34,7 +34,7 @@ use Accident::{Closed, Deleted, EditedForRoot, Garbled};
 
 /// The setting or variable that names a file, its path, and accidents that keep the node from starting, but not from
 /// running on.
-const OPENED: [(&str, &str, &[Accident]); 13] = [
+const OPENED: [(&str, &str, &[Accident]); 12] = [
     ("", "ringd", &[Closed]),
     ("", "ringd.toml", &[Closed, Garbled]),
     (
@@ -47,7 +47,6 @@ const OPENED: [(&str, &str, &[Accident]); 13] = [
     ("tls_dir", "tls/tls.key", &[Closed]),
     ("tokens_file", "tokens.toml", &[Closed, Deleted]),
     ("CONSUL_HTTP_TOKEN_FILE", "consul.token", &[Deleted]),
-    ("data_dir", "data/store/in-use", &[Closed]),
     ("data_dir", "data/identity.json", &[Closed, Garbled]),
     ("data_dir", "data/keyring", &[Garbled]),
     ("data_dir", "data/lock", &[Closed]),
@@ -57,7 +56,7 @@ const OPENED: [(&str, &str, &[Accident]); 13] = [
 const HARMLESS: [(&str, Accident); 3] = [
     ("ringd.toml", EditedForRoot),
     ("data/lock", Deleted),
-    ("data/store/in-use", Deleted),
+    ("data/store/in-use", Closed),
 ];
 
 #[test]

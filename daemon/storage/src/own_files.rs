@@ -65,10 +65,10 @@ impl Directory {
             (Self::Store, "lock") | (Self::Table, "db" | compaction::SUCCESSOR) => {
                 Own::File(Need::Write)
             }
-            (Self::Store, "in-use" | "checkpoint") | (Self::Table, "conf") => Own::File(Need::Read),
+            (Self::Store, "checkpoint") | (Self::Table, "conf") => Own::File(Need::Read),
             (
                 Self::Store,
-                "summary" | "ballast" | LAST_ENTRY | "in-use.new" | "checkpoint.new"
+                "summary" | "ballast" | LAST_ENTRY | "in-use" | "in-use.new" | "checkpoint.new"
                 | "summary.new",
             )
             | (Self::Table, page_cache::UNVERIFIED) => Own::Disposable,
