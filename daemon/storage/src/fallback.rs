@@ -23,7 +23,7 @@ const MARK: &str = "fallback";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fallback {
     pub path: PathBuf,
-    /// The latest timestamp in its log, if that has records. The store has every write that it acknowledged until then.
+    /// The latest timestamp in its log, if that has records.
     pub last_write: Option<Hlc>,
 }
 
@@ -71,7 +71,7 @@ impl Fallback {
     }
 }
 
-/// The table does not count: in the copy of a running node, it may be much later than the log.
+/// The table would take too long to read.
 fn last_write_in_log(store: &Path) -> Option<Hlc> {
     let mut latest = None;
     let survey = Survey::of(&log_dir(store), 0).ok()?;

@@ -133,9 +133,9 @@ impl Loss {
         let (records, mut received) = mpsc::channel(BATCH_RECORDS);
         let reading = spawn_blocking(move || {
             fallback.read(|key, record| {
-                let is_wanted = watermarks
-                    .get(&key.partition(count))
-                    .is_some_and(|at| !may_be_deleted(record.max_hlc(), fallback.last_write, *at));
+                // a collected tombstone is older than the watermark, and so is each value that it has superseded
+                let watermark = watermarks.get(&key.partition(count));
+                let is_wanted = watermark.is_some_and(|at| record.max_hlc() > *at);
                 !is_wanted || records.blocking_send((key, record)).is_ok()
             })
         });
@@ -160,33 +160,4 @@ async fn store_all(ctx: &ReplicationContext, records: Vec<(Key, Record)>) -> any
         "the tombstone GC watermark is ahead of the clock"
     );
     Ok(merged.changed)
-}
-
-/// Whether a replica with this watermark may have collected a tombstone that supersedes a record of the fallback.
-///
-/// Every replica held such a tombstone before the time of the watermark. So a store that was written later has the
-/// tombstone instead of the record, or neither.
-fn may_be_deleted(record: Hlc, last_write: Option<Hlc>, watermark: Hlc) -> bool {
-    record.max(last_write.unwrap_or_default()) <= watermark
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_record_is_merged_if_it_or_its_store_is_later_than_the_watermark() {
-        for (record, last_write, watermark, is_left_out) in [
-            (5, Some(9), 0, false),
-            (5, Some(9), 8, false),
-            (5, Some(9), 9, true),
-            (5, None, 4, false),
-            (5, None, 8, true),
-            // from a table that was copied after the log
-            (12, Some(9), 10, false),
-        ] {
-            let found = may_be_deleted(Hlc(record), last_write.map(Hlc), Hlc(watermark));
-            assert_eq!(found, is_left_out, "{record} {last_write:?} {watermark}");
-        }
-    }
 }

@@ -234,3 +234,21 @@ async fn the_doctor_proposes_no_start_that_a_node_in_standby_would_refuse() {
     let seen = site.follow_the_doctor().await;
     assert_eq!((seen.kept, seen.later, seen.commands), (KEYS, 0, 0));
 }
+
+/// The two snapshots form a quorum until they meet node-3.
+#[tokio::test]
+async fn a_write_to_outdated_nodes_is_kept_and_revives_no_other_key() {
+    let mut site = Site::new(binaries(), 3, History::Deletes).await;
+    site.start(0..3);
+    site.write("heartbeat").await;
+    site.stop(0..2).await;
+    site.cluster.nodes[2].pause();
+    (0..2).for_each(|node| site.restore(node, "snapshot"));
+    site.start(0..2);
+    site.cluster.write(0, "recent", &json!(1), GENEROUS).await;
+    site.cluster.nodes[2].resume();
+    becomes_blocked(&site, 0).await;
+    let seen = site.follow_the_doctor().await;
+    assert_eq!((seen.kept, seen.later, seen.revived), (KEYS, KEYS, 0));
+    site.cluster.reads(2, "recent", &json!(1)).await;
+}
