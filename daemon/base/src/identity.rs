@@ -57,7 +57,7 @@ pub use turn::Turn;
 
 /// [`IdentityStore::abstains_through`] when no vote is safe.
 const EVERY_EPOCH: Epoch = Epoch::MAX;
-const MISSING_STORES_MAX: usize = 8;
+const EARLIER_STORES_MAX: usize = 16;
 /// Maximum number of remembered members, see [`choose_remembered`].
 pub const REMEMBERED_MAX: usize = 1000;
 
@@ -437,29 +437,22 @@ impl IdentityStore {
         self.set_had_store()?;
         let known = self.state().store.filter(|_| !new);
         let id = known.unwrap_or_else(file::random_directory);
-        self.update(|state| (state.store, state.keeps_last_entry) = (Some(id), true))?;
+        self.update(|state| {
+            let earlier = &mut state.earlier_stores;
+            earlier.extend(state.store.replace(id).filter(|before| *before != id));
+            earlier.drain(..earlier.len().saturating_sub(EARLIER_STORES_MAX));
+            state.keeps_last_entry = true;
+        })?;
         Ok(id.to_string())
     }
 
-    /// Records that the store is missing, so that it is recognised if it returns.
-    pub fn note_missing_store(&self) -> Result<(), IdentityError> {
-        self.update(|state| {
-            let missing = &mut state.missing_stores;
-            missing.extend(state.store.filter(|id| !missing.contains(id)));
-            // the first one has the data; the later ones began empty in its place
-            if missing.len() > MISSING_STORES_MAX {
-                missing.remove(1);
-            }
-        })
-    }
-
-    /// Makes the store with this ID the node's own again, if it was missing.
+    /// Makes the store with this ID the node's own again, if it is an earlier one.
     pub fn take_back_store(&self, id: &str) -> Result<(), IdentityError> {
         self.update(|state| {
-            let missing = &mut state.missing_stores;
-            if let Some(at) = missing.iter().position(|own| own.to_string() == id) {
-                let interim = state.store.replace(missing.remove(at));
-                missing.extend(interim);
+            let earlier = &mut state.earlier_stores;
+            if let Some(at) = earlier.iter().position(|own| own.to_string() == id) {
+                let interim = state.store.replace(earlier.remove(at));
+                earlier.extend(interim);
             }
         })
     }

@@ -89,10 +89,10 @@ pub(super) struct Persisted {
     /// Which store; 0.1.0 gave them no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<DirectoryId>,
-    /// Earlier stores that were missing at a start, as on a volume that was not mounted; the oldest first. 0.8.0 and
-    /// earlier drop the field.
+    /// The stores that it had before in this cluster, the oldest first. One returns if its volume is mounted again.
+    /// 0.8.0 and earlier drop the field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub missing_stores: Vec<DirectoryId>,
+    pub earlier_stores: Vec<DirectoryId>,
     /// 0.6.0 and earlier drop the field, and do not update the store's file `last-entry`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_last_entry: bool,
@@ -164,7 +164,7 @@ impl Persisted {
             lost_through: 0,
             had_store: false,
             store: None,
-            missing_stores: Vec::new(),
+            earlier_stores: Vec::new(),
             keeps_last_entry: false,
             loss: None,
             may_hold_deadlines: false,
@@ -218,7 +218,7 @@ impl Persisted {
             self.was_member = false;
             self.was_leaving = false;
             self.founding = None;
-            self.missing_stores.clear();
+            self.earlier_stores.clear();
             (self.moves, self.moved_to) = (Vec::new(), None);
             self.cluster_id = Some(id);
         }

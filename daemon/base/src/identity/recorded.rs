@@ -34,8 +34,8 @@ pub struct Recorded {
     pub had_store: bool,
     /// The ID of that store; 0.1.0 gave it none.
     pub store: Option<String>,
-    /// The IDs of its earlier stores that were missing at a start.
-    pub missing_stores: Vec<String>,
+    /// The IDs of the stores that it had before, in this cluster.
+    pub earlier_stores: Vec<String>,
     /// The last process has kept the store's file `last-entry` current; 0.6.0 and earlier do not.
     pub keeps_last_entry: bool,
     /// The node is in a ring in which other members store its keys too.
@@ -63,7 +63,7 @@ impl Recorded {
             leased_generation: state.leased_generation,
             had_store: state.had_store,
             store: state.store.map(|id| id.to_string()),
-            missing_stores: (state.missing_stores.iter().map(ToString::to_string)).collect(),
+            earlier_stores: (state.earlier_stores.iter().map(ToString::to_string)).collect(),
             keeps_last_entry: state.keeps_last_entry,
             is_replicated: listed
                 .and(ring)

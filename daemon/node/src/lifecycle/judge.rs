@@ -64,7 +64,7 @@ pub fn judge(identity: &Recorded, store: Option<&Contents>, expected: &Expected)
     let differs_from = |id: &Option<String>| id.is_some() && store.id.is_some() && *id != store.id;
     let is_before_close = expected.closed_table_bytes.is_some() && store.closed.is_none();
     let has_returned = differs_from(&identity.store)
-        && (store.id.as_ref()).is_some_and(|id| identity.missing_stores.contains(id));
+        && (store.id.as_ref()).is_some_and(|id| identity.earlier_stores.contains(id));
     // the node may serve despite the other lacks, but not without the writes that it has acknowledged since
     let lack =
         lack(identity, store, expected).filter(|lack| !has_returned || *lack == Lack::EndOfLog);

@@ -2,13 +2,7 @@
 
 use std::time::Duration;
 
-use ringd_base::{
-    failure::Failure,
-    identity::{ClusterMerge, IdentityStore},
-    list,
-    plural::plural,
-    time::unix_ms,
-};
+use ringd_base::{failure::Failure, identity::ClusterMerge, list, plural::plural, time::unix_ms};
 use ringd_replication::{
     clock::HybridClock,
     settings::RepairSettings,
@@ -112,7 +106,6 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         mark_data_lost(node, "its stored data could not be used").await?;
     } else if verdict == Verdict::Empty && identity.had_store {
         mark_data_lost(node, "its store was wiped").await?;
-        on_disk(node, IdentityStore::note_missing_store).await?;
     }
     if report.lost_data || report.empty {
         // the tombstone GC watermarks were lost as well, and delayed writes may arrive before the data

@@ -252,3 +252,24 @@ async fn a_write_to_outdated_nodes_is_kept_and_revives_no_other_key() {
     assert_eq!((seen.kept, seen.later, seen.revived), (KEYS, KEYS, 0));
     site.cluster.reads(2, "recent", &json!(1)).await;
 }
+
+/// The second time, the store of the first such boot is still under the mount point.
+#[tokio::test]
+async fn the_stores_survive_a_second_boot_without_their_volumes() {
+    let mut site = site().await;
+    site.write("kept").await;
+    for (away, back) in [("volume", "below"), ("below", "volume")].repeat(2) {
+        site.stop(0..3).await;
+        for node in &site.cluster.nodes {
+            let store = node.data_dir().join("store");
+            std::fs::rename(&store, store.with_extension(away)).expect("moved");
+            // nothing is there the first time
+            drop(std::fs::rename(store.with_extension(back), &store));
+        }
+        site.start(0..3);
+        becomes_blocked(&site, 0).await;
+        if back == "volume" {
+            assert_eq!(site.follow_the_doctor().await.kept, KEYS);
+        }
+    }
+}

@@ -13,9 +13,9 @@ fn closed(case: &mut Case) -> &mut Closed {
     case.store.closed.as_mut().expect("closed")
 }
 
-fn was_missing(case: &mut Case) {
+fn earlier_store(case: &mut Case) {
     case.store.id = Some("earlier".into());
-    case.identity.missing_stores.push("earlier".into());
+    case.identity.earlier_stores.push("earlier".into());
 }
 
 fn short_log(case: &mut Case) {
@@ -32,10 +32,10 @@ fn each_difference_has_its_verdict() {
         (|c| c.store.closed = None, Behind, false),
         (|c| c.expected.store = Some("later".into()), Behind, false),
         (|c| c.store.id = Some("earlier".into()), Foreign, true),
-        (was_missing, Behind, true),
+        (earlier_store, Behind, true),
         (
             |c| {
-                was_missing(c);
+                earlier_store(c);
                 closed(c).missing_values = Some(2);
             },
             Behind,
@@ -43,7 +43,7 @@ fn each_difference_has_its_verdict() {
         ),
         (
             |c| {
-                was_missing(c);
+                earlier_store(c);
                 short_log(c);
             },
             Incomplete(EndOfLog),
