@@ -6,7 +6,7 @@ use ringd_base::{failure::Failure, identity::IdentityStore};
 use ringd_storage::{Fallback, Store};
 use ringmaster_shared::event::EventCode;
 
-use crate::Node;
+use crate::{Node, lifecycle::judge::Verdict};
 
 /// Subdirectory of the data directory for the store.
 pub const STORE_DIR: &str = "store";
@@ -48,19 +48,19 @@ pub(crate) async fn on_disk<T: Send + 'static, E: Display + Send + 'static>(
     written.map_err(|e| Failure::Failed(format!("{e:#}")))
 }
 
-/// Moves the store out of the way, and returns its new path. `is_fallback`: it lacks only its latest writes.
+/// Moves the store out of the way, and returns its new path. One that lacks only its latest writes becomes a fallback.
 ///
 /// A store that `was_recovering` does not take the place of the fallback of that recovery.
 pub(crate) async fn set_store_aside(
     node: &Node,
-    is_fallback: bool,
+    verdict: Verdict,
     was_recovering: bool,
 ) -> Result<PathBuf, Failure> {
     let store = node.config.data_dir.join(STORE_DIR);
     let moving = blocking("setting the store aside", move || {
         let moved = Store::set_aside(&store)?;
-        if is_fallback && !(was_recovering && Fallback::of(&store).is_some()) {
-            Fallback::mark(&moved)?;
+        if verdict.leaves_fallback() && !(was_recovering && Fallback::of(&store).is_some()) {
+            Fallback::mark(&moved, !matches!(verdict, Verdict::Incomplete(_)))?;
         }
         anyhow::Ok(moved)
     });

@@ -19,6 +19,9 @@ use crate::{
 };
 
 const MARK: &str = "fallback";
+/// The mark of a store that is whole, but older. 0.8.0 must not see it after a rollback, because it would merge
+/// deleted keys too.
+const MARK_OF_OUTDATED: &str = "outdated";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fallback {
@@ -28,17 +31,20 @@ pub struct Fallback {
 }
 
 impl Fallback {
-    /// `store` has just been set aside.
-    pub fn mark(store: &Path) -> io::Result<()> {
+    /// `store` has just been set aside. `is_outdated`: it is whole, but older.
+    pub fn mark(store: &Path, is_outdated: bool) -> io::Result<()> {
+        let mark = if is_outdated { MARK_OF_OUTDATED } else { MARK };
         let last_write = last_write_in_log(store).map(|hlc| hlc.0.to_string());
-        fs::write(store.join(MARK), last_write.unwrap_or_default())?;
+        fs::write(store.join(mark), last_write.unwrap_or_default())?;
         sync_dir(store)
     }
 
     /// The latest one that the store in `dir` has set aside.
     pub fn of(dir: &Path) -> Option<Self> {
         set_aside::stores(dir).find_map(|path| {
-            let mark = fs::read_to_string(path.join(MARK)).ok()?;
+            let mark = marks(&path)
+                .into_iter()
+                .find_map(|mark| fs::read_to_string(mark).ok())?;
             let last_write = mark.parse().ok().map(Hlc);
             Some(Self { path, last_write })
         })
@@ -46,8 +52,8 @@ impl Fallback {
 
     /// The node has recovered, so the fallbacks of the store in `dir` are outdated.
     pub(crate) fn unmark_all(dir: &Path) -> io::Result<()> {
-        let marks = set_aside::stores(dir).map(|store| store.join(MARK));
-        marks
+        set_aside::stores(dir)
+            .flat_map(|store| marks(&store))
             .filter(|mark| mark.exists())
             .try_for_each(fs::remove_file)
     }
@@ -69,6 +75,10 @@ impl Fallback {
         drop(fs::remove_dir_all(&scratch));
         read
     }
+}
+
+fn marks(store: &Path) -> [PathBuf; 2] {
+    [MARK, MARK_OF_OUTDATED].map(|name| store.join(name))
 }
 
 /// The table would take too long to read.

@@ -73,10 +73,8 @@ pub async fn mark_outdated(node: &SharedNode) -> Result<Started, Failure> {
 pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
     let (dir, identity) = (node.config.data_dir.clone(), node.identity.recorded());
     let judging = move || verdict_at(&dir, &identity, &Expected::default());
-    let is_fallback = blocking("judging the store", judging)
-        .await?
-        .leaves_fallback();
-    let moved = set_store_aside(node, is_fallback, node.identity.needs_refill()).await?;
+    let verdict = blocking("judging the store", judging).await?;
+    let moved = set_store_aside(node, verdict, node.identity.needs_refill()).await?;
     on_disk(node, IdentityStore::become_empty).await?;
     let why = format!(
         "this data directory is outdated: it misses writes that {} acknowledged. Its store was set \

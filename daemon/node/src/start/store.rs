@@ -116,6 +116,11 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         let raised = store.raise_gc_watermarks(watermarks).await;
         raised.map_err(|e| Failure::Failed(e.to_string()))?;
     }
+    if !node.identity.needs_refill() {
+        // another release may have ended the recovery
+        let opened = store.clone();
+        drop(blocking("discarding a fallback", move || opened.discard_fallback()).await?);
+    }
     // in this order, so that the next start after a crash still detects the loss
     let new = report.lost_data || report.empty;
     let opened = store.clone();
@@ -141,7 +146,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
 async fn set_aside(node: &SharedNode, verdict: Verdict) -> Result<(), Failure> {
     let was_recovering = node.identity.needs_refill();
     mark_data_lost(node, &format!("its store {verdict}")).await?;
-    let moved = set_store_aside(node, verdict.leaves_fallback(), was_recovering).await?;
+    let moved = set_store_aside(node, verdict, was_recovering).await?;
     node.warn(
         EventCode::StorageRecovered,
         format!("set the store aside in {}", moved.display()),

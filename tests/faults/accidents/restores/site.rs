@@ -358,7 +358,11 @@ impl Site {
     fn has_fallback(&self, node: usize) -> bool {
         let stores = fs::read_dir(self.cluster.data_dir(node).join("store/set-aside"));
         let mut stores = stores.into_iter().flatten().flatten();
-        stores.any(|store| store.path().join("fallback").exists())
+        stores.any(|store| {
+            ["fallback", "outdated"]
+                .iter()
+                .any(|mark| store.path().join(mark).exists())
+        })
     }
 
     /// The arguments of the doctor's first `refill` that unblocks a node, and whether that is only a last resort.
