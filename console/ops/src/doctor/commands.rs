@@ -23,8 +23,7 @@ use crate::{
 pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";
 
 /// Comes before the last resort for nodes that have lost their data.
-pub const USE_THE_OLD_DIRECTORY: &str =
-    "If the old data directory of one of them still exists, stop that node and start it there.";
+pub const USE_THE_OLD_DIRECTORY: &str = "If the old data directory of one of them still exists, as on a volume that is not mounted, stop that node and start it there.";
 
 impl Case<'_> {
     /// A command of the console that reaches this cluster.

@@ -126,7 +126,7 @@ async fn for_node(client: &Client, node: &NodeId, args: &RefillArgs) -> Result<E
             .any(|own| own.node_id == *node && own.fallback.is_none())
     {
         report!(
-            "warning: {node} has no store to continue with, but {} has one, which the nodes before it can displace; \
+            "warning: {node} has no store to continue with, but {} has one, whose keys can be lost if other nodes continue first; \
              `ringmaster refill --accept-loss` begins with that",
             first.node_id
         );

@@ -56,10 +56,10 @@ impl BlockedRecovery {
             ),
         };
         format!(
-            "{me} and {} lost their data and block each other's recovery in {} partitions{gone}. Writes \
+            "{} lost their data and block each other's recovery in {} partitions{gone}. Writes \
              that existed only on them are lost. To continue with the data that is left: \
              ringmaster refill --accept-loss --yes{salvage}",
-            list::with_commas(&self.with),
+            list::with_commas([me].into_iter().chain(&self.with)),
             self.partitions
         )
     }
