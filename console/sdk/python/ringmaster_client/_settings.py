@@ -15,6 +15,7 @@ VERSION = "0.9.0"
 Duration = float | timedelta
 
 _DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083"
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
 _ENDPOINT = re.compile(r"(?:(https?)://)?([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?((?:/[\w.~-]+)*)/?", re.ASCII)
 
 
@@ -65,6 +66,20 @@ def _check_token(text: str, source: str) -> str:
     return token
 
 
+def _trusting(ca_file: str | os.PathLike[str]) -> ssl.SSLContext:
+    """As in the console, each certificate is a trust anchor, and the text around them does not matter."""
+    try:
+        certificates = _CERTIFICATE.findall(Path(ca_file).read_bytes())
+        if not certificates:
+            raise ValueError(f"the CA file {ca_file} has no certificate in PEM")
+        tls = ssl.create_default_context(cadata=b"\n".join(certificates).decode())
+    except OSError as error:
+        raise ValueError(f"cannot read certificates from the CA file {ca_file}: {error}") from error
+    # from Python 3.13, the strict default refuses a CA without key identifiers or key usages
+    tls.verify_flags = (tls.verify_flags | ssl.VERIFY_X509_PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
+    return tls
+
+
 class Settings:
     def __init__(self, endpoints: str | Iterable[str] | None, options: Options) -> None:
         if unknown := options.keys() - Options.__optional_keys__:
@@ -80,12 +95,10 @@ class Settings:
 
         self.server_name = options.get("server_name")
         self.tls: ssl.SSLContext | None = None
-        ca_file = options.get("ca_file") or os.environ.get("RINGMASTER_CA_FILE") or None
-        if ca_file or any(endpoint.is_https for endpoint in self.endpoints):
-            try:
-                self.tls = ssl.create_default_context(cafile=ca_file)
-            except OSError as error:
-                raise ValueError(f"cannot read certificates from the CA file {ca_file}: {error}") from error
+        if ca_file := options.get("ca_file") or os.environ.get("RINGMASTER_CA_FILE"):
+            self.tls = _trusting(ca_file)
+        elif any(endpoint.is_https for endpoint in self.endpoints):
+            self.tls = ssl.create_default_context()
 
         self.token, self._token_file = options.get("token"), options.get("token_file")
         if self.token is None:
