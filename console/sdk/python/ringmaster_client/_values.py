@@ -2,6 +2,7 @@
 
 import base64
 import json
+from collections import Counter
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
@@ -37,7 +38,7 @@ class Receipt:
 def encode(value: Any) -> dict[str, Any]:
     """The fields of a request that hold this value."""
     if isinstance(value, bytes | bytearray | memoryview):
-        return {"value": {"base64": base64.b64encode(value).decode()}, "raw": True}
+        return {"value": {"base64": base64.b64encode(bytes(value)).decode()}, "raw": True}
     return {"value": value}
 
 
@@ -45,7 +46,16 @@ def serialize(fields: dict[str, Any]) -> bytes:
     body = json.dumps(fields, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
     if len(body) > _BODY_BYTES:
         raise ValueError("the value is too large: nodes accept 1 MiB by default, and 4 MiB at most")
+    if body.count(b"{") > 1:
+        json.loads(body, object_pairs_hook=_check_names)
     return body
+
+
+def _check_names(pairs: list[tuple[str, Any]]) -> None:
+    """`json.dumps` turns the keys 1 and "1" into one name, and a read would return only the last."""
+    if len(dict(pairs)) < len(pairs):
+        [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
+        raise ValueError(f"JSON cannot hold a dict in which several keys become {name!r}")
 
 
 def decode(version: dict[str, Any]) -> Any:
