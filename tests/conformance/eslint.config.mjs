@@ -9,4 +9,9 @@ export default [
     languageOptions: { globals: require("globals").nodeBuiltin },
     rules: { eqeqeq: "error", "prefer-const": "error", "max-len": ["error", 120] },
   },
+  {
+    files: ["**/*.js"],
+    languageOptions: { sourceType: "commonjs" },
+    rules: { strict: ["error", "global"] },
+  },
 ];

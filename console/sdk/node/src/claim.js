@@ -1,12 +1,13 @@
 // The key of a lock, as `docs/using/locks.md` specifies it: what its values mean, and how it is acquired.
 
-import { randomBytes } from "node:crypto";
-import { basename } from "node:path";
-import { inspect } from "node:util";
+"use strict";
 
-import { LockHeldError, RingError, ringError } from "./errors.js";
-import * as keys from "./keys.js";
-import { Backoff, now, sleep } from "./time.js";
+const { randomBytes } = require("./builtins.js").crypto;
+const { basename } = require("./builtins.js").path;
+const { inspect } = require("./builtins.js").util;
+const { LockHeldError, RingError, ringError } = require("./errors.js");
+const keys = require("./keys.js");
+const { Backoff, now, sleep } = require("./time.js");
 
 /** @import { Nodes } from "./failover.js" */
 /** @import { Request } from "./transport.js" */
@@ -23,7 +24,7 @@ const idOf = (value) => (CLAIM_FIELDS.every((field) => value?.[field] !== undefi
 const isRelease = (value) => Array.isArray(value?.released_locks) && Object.keys(value).length === 1;
 
 /** One acquisition of a lock. Its random ID shows after an unknown outcome whether it has won. */
-export class Claim {
+class Claim {
   #id = randomBytes(8).toString("hex");
   #holder;
 
@@ -145,3 +146,5 @@ export class Claim {
     }
   }
 }
+
+module.exports = { Claim };

@@ -1,22 +1,24 @@
 // The client. `index.d.ts` documents its methods.
 
-import { hostname } from "node:os";
+"use strict";
 
-import { Claim } from "./claim.js";
-import { LockLostError } from "./errors.js";
-import { Nodes } from "./failover.js";
-import * as keys from "./keys.js";
-import { LiveMap } from "./live-map.js";
-import { Lock } from "./lock.js";
-import { Registration } from "./registration.js";
-import { checkOptions, seconds, Settings } from "./settings.js";
-import { entry, receipt } from "./values.js";
-import { follow } from "./watch.js";
+const { hostname } = require("./builtins.js").os;
+const { types } = require("./builtins.js").util;
+const { Claim } = require("./claim.js");
+const { LockLostError } = require("./errors.js");
+const { Nodes } = require("./failover.js");
+const keys = require("./keys.js");
+const { LiveMap } = require("./live-map.js");
+const { Lock } = require("./lock.js");
+const { Registration } = require("./registration.js");
+const { checkOptions, seconds, Settings } = require("./settings.js");
+const { entry, receipt } = require("./values.js");
+const { follow } = require("./watch.js");
 
 /** @import * as api from "../index.js" */
 
 /** @implements {api.Client} */
-export class Client {
+class Client {
   #nodes;
 
   /** @param {string | readonly string[]} [endpoints] @param {api.ClientOptions} options */
@@ -109,7 +111,7 @@ export class Client {
       return result;
     } catch (error) {
       // Node.js wraps the signal's reason in an `AbortError`
-      const isAbort = error instanceof Error && error.name === "AbortError";
+      const isAbort = types.isNativeError(error) && error.name === "AbortError";
       throw isAbort && error.cause instanceof LockLostError ? error.cause : error;
     } finally {
       await lock.release();
@@ -120,3 +122,5 @@ export class Client {
     return this.#nodes.close();
   }
 }
+
+module.exports = { Client };

@@ -1,9 +1,11 @@
 // Why a call failed, and whether its write may be stored.
 
+"use strict";
+
 /** @import * as api from "../index.js" */
 
 /** @implements {api.RingError} */
-export class RingError extends Error {
+class RingError extends Error {
   /** @type {api.Outcome} */
   outcome = "none";
   /** @type {string | undefined} */
@@ -22,19 +24,19 @@ export class RingError extends Error {
   }
 }
 
-export class UnknownOutcomeError extends RingError {}
-export class LockHeldError extends RingError {}
-export class LockLostError extends RingError {}
+class UnknownOutcomeError extends RingError {}
+class LockHeldError extends RingError {}
+class LockLostError extends RingError {}
 
 /**
  * What the choice of the next node needs beyond the public fields.
  * `isRejection`: the node refused the token, or the client refused the node's certificate.
  * @type {WeakMap<RingError, {retryAfter?: number, isTimeout?: boolean, isRejection?: boolean}>}
  */
-export const hints = new WeakMap();
+const hints = new WeakMap();
 
 /** @param {RingError} error @param {api.Outcome} outcome */
-export function withOutcome(error, outcome) {
+function withOutcome(error, outcome) {
   if (outcome === error.outcome) return error;
   const cause = "cause" in error ? { cause: error.cause } : {};
   const changed =
@@ -46,7 +48,7 @@ export function withOutcome(error, outcome) {
 }
 
 /** @param {string} address @param {NodeJS.ErrnoException} cause */
-export function unreachable(address, cause) {
+function unreachable(address, cause) {
   const error = new RingError(`${address}: ${cause.message || cause.code}`, { cause });
   error.temporary = true;
   hints.set(error, { isTimeout: cause.code === "ETIMEDOUT" });
@@ -58,7 +60,7 @@ export function unreachable(address, cause) {
  * @param {string} address @param {number} status @param {string} body
  * @returns {[RingError, api.Outcome]}
  */
-export function ofResponse(address, status, body, retryAfter = 0) {
+function ofResponse(address, status, body, retryAfter = 0) {
   let fields;
   try {
     fields = JSON.parse(body);
@@ -85,12 +87,25 @@ export function ofResponse(address, status, body, retryAfter = 0) {
  * Throws anything but a `RingError` again, such as the reason of an abort.
  * @param {unknown} error
  */
-export function ringError(error) {
+function ringError(error) {
   if (error instanceof RingError) return error;
   throw error;
 }
 
 /** For a failure in the background. @param {string} message */
-export function warn(message) {
+function warn(message) {
   process.emitWarning(message, "RingmasterWarning");
 }
+
+module.exports = {
+  RingError,
+  UnknownOutcomeError,
+  LockHeldError,
+  LockLostError,
+  hints,
+  withOutcome,
+  unreachable,
+  ofResponse,
+  ringError,
+  warn,
+};

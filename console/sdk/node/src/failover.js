@@ -1,11 +1,12 @@
 // Chooses the node for a request, and decides what is retried.
 // A write goes to one node at a time, which has just responded, and to the next only if nothing was stored.
 
-import { setMaxListeners } from "node:events";
+"use strict";
 
-import { hints, RingError, ringError, withOutcome } from "./errors.js";
-import { Backoff, now } from "./time.js";
-import { FRESH, Transport } from "./transport.js";
+const { setMaxListeners } = require("./builtins.js").events;
+const { hints, RingError, ringError, withOutcome } = require("./errors.js");
+const { Backoff, now } = require("./time.js");
+const { FRESH, Transport } = require("./transport.js");
 
 /** @import { Endpoint, Settings } from "./settings.js" */
 /** @import { Request } from "./transport.js" */
@@ -18,7 +19,7 @@ const FIRST_PATIENCE = 1;
 const isRejection = (/** @type {RingError} */ error) => hints.get(error)?.isRejection;
 
 /** The endpoints of a client, and what it has opened on them. */
-export class Nodes {
+class Nodes {
   #transport;
   #closing = new AbortController();
   /** The endpoint at which requests begin, and when it last responded. */
@@ -153,3 +154,5 @@ function mostInformative(errors) {
   together.temporary = true;
   return together;
 }
+
+module.exports = { Nodes };

@@ -1,2 +1,8 @@
-export { Client } from "./client.js";
-export { LockHeldError, LockLostError, RingError, UnknownOutcomeError } from "./errors.js";
+// The package is CommonJS, which Jest loads without a transform. `import` finds the names in this literal.
+
+"use strict";
+
+const { Client } = require("./client.js");
+const { LockHeldError, LockLostError, RingError, UnknownOutcomeError } = require("./errors.js");
+
+module.exports = { Client, LockHeldError, LockLostError, RingError, UnknownOutcomeError };

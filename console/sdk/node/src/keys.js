@@ -1,11 +1,12 @@
 // The requests for one key, and updates.
 
-import { inspect } from "node:util";
+"use strict";
 
-import { RingError, ringError } from "./errors.js";
-import { seconds } from "./settings.js";
-import { Backoff, now } from "./time.js";
-import { decode, encode, parseNotingLoss, serialize } from "./values.js";
+const { inspect } = require("./builtins.js").util;
+const { RingError, ringError } = require("./errors.js");
+const { seconds } = require("./settings.js");
+const { Backoff, now } = require("./time.js");
+const { decode, encode, parseNotingLoss, serialize } = require("./values.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Nodes } from "./failover.js" */
@@ -14,7 +15,7 @@ import { decode, encode, parseNotingLoss, serialize } from "./values.js";
 const KEY_BYTES = 1024;
 
 /** @param {string} prefix */
-export function encodePrefix(prefix) {
+function encodePrefix(prefix) {
   if (typeof prefix !== "string") throw new TypeError(`a key or prefix must be a string, not ${inspect(prefix)}`);
   if (Buffer.byteLength(prefix) > KEY_BYTES) throw new RangeError(`a key or prefix has at most ${KEY_BYTES} bytes`);
   if (/\p{Surrogate}/u.test(prefix)) throw new TypeError(`${inspect(prefix)} has half of a surrogate pair`);
@@ -22,7 +23,7 @@ export function encodePrefix(prefix) {
 }
 
 /** @param {string} key */
-export function encodeKey(key) {
+function encodeKey(key) {
   if (key === "") throw new RangeError("a key must not be empty");
   return encodePrefix(key);
 }
@@ -46,24 +47,24 @@ function request(kind, method, key, condition = {}, suffix = "") {
 }
 
 /** @param {string} key */
-export const get = (key) => request("read", "GET", key);
+const get = (key) => request("read", "GET", key);
 
 /** @param {string} key @param {api.ConditionOptions} condition */
-export const remove = (key, condition) => request("write", "DELETE", key, condition);
+const remove = (key, condition) => request("write", "DELETE", key, condition);
 
 /** @param {string} key @param {number} ttl @param {api.ConditionOptions} condition */
-export const renew = (key, ttl, condition) =>
+const renew = (key, ttl, condition) =>
   request("renewal", "POST", key, condition, `/renew?ttl=${seconds("ttl", ttl, 1)}`);
 
 /** @param {string} key @param {string} context @param {number} limit */
-export function wait(key, context, limit) {
+function wait(key, context, limit) {
   const read = request("read", "GET", key, {}, `?wait=${limit}`);
   read.headers["If-None-Match"] = `"${context}"`;
   return read;
 }
 
 /** @param {string} key @param {unknown} value @param {api.PutOptions} options */
-export function put(key, value, options) {
+function put(key, value, options) {
   const { ttl, keepTtl, context } = options;
   if (ttl !== undefined) seconds("ttl", ttl, 1);
   const write = request("write", "PUT", key, options);
@@ -76,7 +77,7 @@ export function put(key, value, options) {
  * The response to a read. For an absent key, that is the `details` of the 404, which have no `value`.
  * @param {Nodes} nodes @param {Request} request @param {AbortSignal} [signal]
  */
-export async function read(nodes, request, signal) {
+async function read(nodes, request, signal) {
   try {
     return (await nodes.call(request, { signal })).body;
   } catch (error) {
@@ -86,13 +87,13 @@ export async function read(nodes, request, signal) {
 }
 
 /** Whether the key lacks the version that the request named. @param {RingError} error */
-export const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_FAILED";
+const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_FAILED";
 
 /**
  * @param {Nodes} nodes @param {string} key @param {(value: any) => any} change
  * @param {api.CallOptions & {ttl?: number}} options
  */
-export async function update(nodes, key, change, { ttl, signal }) {
+async function update(nodes, key, change, { ttl, signal }) {
   const backoff = new Backoff(nodes.settings.retryFor, 0.002, 0.05);
   for (;;) {
     const began = now();
@@ -115,3 +116,5 @@ export async function update(nodes, key, change, { ttl, signal }) {
     await backoff.pause(signal, nodes.closed);
   }
 }
+
+module.exports = { encodePrefix, encodeKey, get, remove, renew, wait, put, read, isGone, update };

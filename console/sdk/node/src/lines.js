@@ -1,16 +1,18 @@
 // The lines of a watch. A character may be split between chunks, and an unterminated last line is discarded.
 
-import { RingError, unreachable } from "./errors.js";
-import { SilenceTimer } from "./time.js";
+"use strict";
+
+const { RingError, unreachable } = require("./errors.js");
+const { SilenceTimer } = require("./time.js");
 
 /** @import { IncomingMessage } from "node:http" */
 /** @import { Endpoint } from "./settings.js" */
 
-export const RESPONSE_BYTES = 64 << 20;
+const RESPONSE_BYTES = 64 << 20;
 /** With more unread lines than this, the node has to wait. */
 const BUFFER_BYTES = 1 << 20;
 
-export class Lines {
+class Lines {
   #response;
   /** @type {Buffer[]} */
   #complete = [];
@@ -74,3 +76,5 @@ export class Lines {
     this.#response.destroy();
   }
 }
+
+module.exports = { RESPONSE_BYTES, Lines };

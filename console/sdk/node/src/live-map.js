@@ -1,17 +1,18 @@
 // A copy of a prefix in memory. It changes only at `synced`, so readers never see a part of a reset.
 
-import { inspect } from "node:util";
+"use strict";
 
-import { ringError, warn } from "./errors.js";
-import { encodePrefix } from "./keys.js";
-import { Backoff, now } from "./time.js";
-import { follow } from "./watch.js";
+const { inspect } = require("./builtins.js").util;
+const { ringError, warn } = require("./errors.js");
+const { encodePrefix } = require("./keys.js");
+const { Backoff, now } = require("./time.js");
+const { follow } = require("./watch.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Nodes } from "./failover.js" */
 
 /** @implements {api.LiveMap<any>} */
-export class LiveMap {
+class LiveMap {
   /** @type {ReadonlyMap<string, any>} */
   #state = new Map();
   #completeAt = -Infinity;
@@ -112,3 +113,5 @@ export class LiveMap {
     this.#closing.abort();
   }
 }
+
+module.exports = { LiveMap };

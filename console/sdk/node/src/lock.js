@@ -1,18 +1,19 @@
 // A lock that is held: its renewals, and the moment at which it counts as lost.
 // `held` computes that moment from the clock, so a blocked event loop cannot hide a loss.
 
-import { inspect } from "node:util";
+"use strict";
 
-import { LockLostError, ringError, warn } from "./errors.js";
-import * as keys from "./keys.js";
-import { after, Backoff, now, sleep } from "./time.js";
+const { inspect } = require("./builtins.js").util;
+const { LockLostError, ringError, warn } = require("./errors.js");
+const keys = require("./keys.js");
+const { after, Backoff, now, sleep } = require("./time.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Claim } from "./claim.js" */
 /** @import { Response } from "./transport.js" */
 
 /** @implements {api.Lock} */
-export class Lock {
+class Lock {
   #claim;
   #context;
   /** When the last acknowledged request was sent. */
@@ -111,3 +112,5 @@ export class Lock {
     }
   }
 }
+
+module.exports = { Lock };

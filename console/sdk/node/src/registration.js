@@ -2,18 +2,19 @@
 // A heartbeat is a renewal, which wakes no watcher. None replaces the value of another client, so two processes with
 // one key do not take turns.
 
-import { inspect, isDeepStrictEqual } from "node:util";
+"use strict";
 
-import { RingError, ringError, warn } from "./errors.js";
-import * as keys from "./keys.js";
-import { Backoff, sleep } from "./time.js";
-import { decode, encode, parse, serialize } from "./values.js";
+const { inspect, isDeepStrictEqual } = require("./builtins.js").util;
+const { RingError, ringError, warn } = require("./errors.js");
+const keys = require("./keys.js");
+const { Backoff, sleep } = require("./time.js");
+const { decode, encode, parse, serialize } = require("./values.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Nodes } from "./failover.js" */
 
 /** @implements {api.Registration} */
-export class Registration {
+class Registration {
   #nodes;
   #key;
   #value;
@@ -95,3 +96,5 @@ export class Registration {
     }
   }
 }
+
+module.exports = { Registration };

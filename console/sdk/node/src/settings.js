@@ -1,18 +1,20 @@
 // The settings of a client: checked once, with defaults from the console's environment variables.
 
-import { readFileSync } from "node:fs";
-import { inspect } from "node:util";
+"use strict";
+
+const { readFileSync } = require("./builtins.js").fs;
+const { inspect } = require("./builtins.js").util;
 
 /** @import * as api from "../index.js" */
 /** @typedef {{host: string, port: number, path: string, address: string, isHttps: boolean}} Endpoint */
 
-export const VERSION = "0.9.0";
+const VERSION = "0.9.0";
 
 const DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083";
 const ENDPOINT = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-fA-F:.]+\])(?::(\d{1,5}))?((?:\/[\w.~-]+)*)\/?$/;
 
 /** @param {string} name @param {unknown} value */
-export function seconds(name, value, least = 0) {
+function seconds(name, value, least = 0) {
   if (typeof value !== "number") throw new TypeError(`${name} must be a number of seconds, not ${inspect(value)}`);
   if (!(Number.isFinite(value) && value >= least)) {
     throw new RangeError(`${name} must be finite and at least ${least} s, not ${value}`);
@@ -24,7 +26,7 @@ export function seconds(name, value, least = 0) {
  * A misspelt condition must not turn into a plain write.
  * @param {object} options @param {string[]} names
  */
-export function checkOptions(options, ...names) {
+function checkOptions(options, ...names) {
   if (typeof options !== "object" || !options) {
     throw new TypeError(`expected options such as { ${names[0]} }, not ${inspect(options)}`);
   }
@@ -52,7 +54,7 @@ function checkToken(text, source) {
   throw new TypeError(`${source} must have one token, as \`ringmaster token create\` prints it, and nothing else`);
 }
 
-export class Settings {
+class Settings {
   #tokenFile;
 
   /** @param {string | readonly string[] | undefined} endpoints @param {api.ClientOptions} options */
@@ -104,3 +106,5 @@ export class Settings {
     return this.token !== rejected;
   }
 }
+
+module.exports = { VERSION, seconds, checkOptions, Settings };

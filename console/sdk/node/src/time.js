@@ -1,12 +1,14 @@
 // The monotonic clock, pauses and timers, all in seconds.
 
+"use strict";
+
 /** A longer timer would fire at once. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
-export const now = () => performance.now() / 1000;
+const now = () => performance.now() / 1000;
 
 /** It fires early if the time is over 24 days. @param {number} seconds @param {() => void} action */
-export function after(seconds, action) {
+function after(seconds, action) {
   return setTimeout(action, Math.min(Math.max(Math.ceil(seconds * 1000), 0), LONGEST_TIMER_MS));
 }
 
@@ -14,7 +16,7 @@ export function after(seconds, action) {
  * Rejects with the reason of the first signal that aborts.
  * @param {number} seconds @param {(AbortSignal | undefined)[]} signals
  */
-export async function sleep(seconds, ...signals) {
+async function sleep(seconds, ...signals) {
   for (const signal of signals) signal?.throwIfAborted();
   await new Promise((resolve) => {
     const wake = () => {
@@ -29,7 +31,7 @@ export async function sleep(seconds, ...signals) {
 }
 
 /** Calls `expire` after a silence. A blocked event loop is none: what has arrived meanwhile is read first. */
-export class SilenceTimer {
+class SilenceTimer {
   #timer;
   /** @type {NodeJS.Immediate | undefined} */
   #verdict;
@@ -53,7 +55,7 @@ export class SilenceTimer {
 }
 
 /** Random pauses that double, until a deadline. */
-export class Backoff {
+class Backoff {
   #next;
   #longest;
 
@@ -74,3 +76,5 @@ export class Backoff {
     return sleep(Math.min(pause, this.deadline - now()), ...signals);
   }
 }
+
+module.exports = { now, after, sleep, SilenceTimer, Backoff };

@@ -1,14 +1,14 @@
 // Sends one request to one node, over pooled connections. It repeats nothing, and follows no redirect.
 
-import http from "node:http";
-import https from "node:https";
-import { setImmediate } from "node:timers/promises";
+"use strict";
 
-import { hints, ofResponse, RingError, unreachable, withOutcome } from "./errors.js";
-import { Lines, RESPONSE_BYTES } from "./lines.js";
-import { VERSION } from "./settings.js";
-import { now, SilenceTimer } from "./time.js";
-import { parse } from "./values.js";
+const { http, https } = require("./builtins.js");
+const { setImmediate } = require("./builtins.js").timers;
+const { hints, ofResponse, RingError, unreachable, withOutcome } = require("./errors.js");
+const { Lines, RESPONSE_BYTES } = require("./lines.js");
+const { VERSION } = require("./settings.js");
+const { now, SilenceTimer } = require("./time.js");
+const { parse } = require("./values.js");
 
 /** @import { Socket } from "node:net" */
 /** @import { Endpoint, Settings } from "./settings.js" */
@@ -25,11 +25,11 @@ import { parse } from "./values.js";
 /** @typedef {{body: any, sent: number, wasForwarded?: boolean}} Response the body of a watch is its `Lines` */
 
 /** A restarting node closes a connection after 1.2 s without a request, so a write uses none that is older. */
-export const FRESH = 1;
+const FRESH = 1;
 const IDLE_SECONDS = 10;
 const CONNECT_TIMEOUT = 5;
 
-export class Transport {
+class Transport {
   #settings;
   #agent;
   /** @type {WeakMap<Socket, number>} */
@@ -165,3 +165,5 @@ function resultOf({ expects, parse: parseText = parse }, text) {
     return undefined;
   }
 }
+
+module.exports = { FRESH, Transport };

@@ -1,7 +1,9 @@
 // Values, and their form in requests and responses. No integer is rounded, and nothing turns into `null` or `{}`.
 
-import { randomUUID } from "node:crypto";
-import { inspect } from "node:util";
+"use strict";
+
+const { randomUUID } = require("./builtins.js").crypto;
+const { inspect } = require("./builtins.js").util;
 
 /** @import * as api from "../index.js" */
 
@@ -15,7 +17,7 @@ const MARKED_BIGINT = new RegExp(`"${BIGINT}(-?\\d+)"`, "g");
 const isInteger = (/** @type {string} */ token) => /^-?\d+$/.test(token);
 
 /** @param {string} text @returns {any} */
-export function parse(text) {
+function parse(text) {
   if (!/\d{16}/.test(text)) return JSON.parse(text);
   const marked = text.replace(STRING_OR_NUMBER, (token) =>
     isInteger(token) && !Number.isSafeInteger(Number(token)) ? `"${BIGINT}${token}"` : token,
@@ -33,13 +35,13 @@ function canonical(number) {
 }
 
 /** Like `parse`; the field `rounded` has a number that a `number` would change. @param {string} text */
-export function parseNotingLoss(text) {
+function parseNotingLoss(text) {
   const decimals = (text.match(STRING_OR_NUMBER) ?? []).filter((token) => token[0] !== '"' && !isInteger(token));
   return { ...parse(text), rounded: decimals.find((token) => canonical(token) !== canonical(String(Number(token)))) };
 }
 
 /** @param {object} fields */
-export function serialize(fields) {
+function serialize(fields) {
   const text = JSON.stringify(fields, function (name, value) {
     const original = this[name];
     const isBinary = ArrayBuffer.isView(original) || original instanceof ArrayBuffer;
@@ -56,19 +58,19 @@ export function serialize(fields) {
 }
 
 /** The fields of a request that hold this value. @param {unknown} value */
-export function encode(value) {
+function encode(value) {
   if (value === undefined) throw new TypeError("a value must not be undefined; use null, or delete the key");
   if (value instanceof Uint8Array) return { value: { base64: Buffer.from(value).toString("base64") }, raw: true };
   return { value };
 }
 
 /** @param {any} version */
-export function decode({ value, raw }) {
+function decode({ value, raw }) {
   return raw === true ? Buffer.from(value.base64, "base64") : value;
 }
 
 /** @param {any} read @returns {api.Entry<any>} */
-export function entry(read) {
+function entry(read) {
   // the first sibling is the value itself, and one without a value is a delete
   const others = /** @type {object[]} */ (read.siblings ?? []).slice(1);
   const siblings = others.filter((sibling) => "value" in sibling).map(decode);
@@ -76,6 +78,8 @@ export function entry(read) {
 }
 
 /** @param {{body: any}} written @returns {api.Receipt} */
-export function receipt({ body: { context, ttl, fence } }) {
+function receipt({ body: { context, ttl, fence } }) {
   return { context, ttl, fence };
 }
+
+module.exports = { parse, parseNotingLoss, serialize, encode, decode, entry, receipt };

@@ -1,8 +1,10 @@
 // Keeps a watch connected. It reads from one node at a time, so no key goes back to an older state.
 
-import { ofResponse, ringError } from "./errors.js";
-import { Backoff, now } from "./time.js";
-import { entry, parse } from "./values.js";
+"use strict";
+
+const { ofResponse, ringError } = require("./errors.js");
+const { Backoff, now } = require("./time.js");
+const { entry, parse } = require("./values.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Nodes } from "./failover.js" */
@@ -54,7 +56,7 @@ async function readEvent(lines) {
  * @param {Nodes} nodes @param {string} query @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<api.WatchEvent<any>, void>}
  */
-export async function* follow(nodes, query, signal) {
+async function* follow(nodes, query, signal) {
   /** @type {string | undefined} */
   let lastId;
   /** @param {Backoff} [backoff] @param {Endpoint} [avoid] @returns {Promise<Lines>} */
@@ -122,3 +124,5 @@ export async function* follow(nodes, query, signal) {
     close();
   }
 }
+
+module.exports = { follow };
