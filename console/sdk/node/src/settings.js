@@ -3,6 +3,7 @@
 "use strict";
 
 const { readFileSync } = require("./builtins.js").fs;
+const { createSecureContext } = require("./builtins.js").tls;
 const { inspect } = require("./builtins.js").util;
 
 /** @import * as api from "../index.js" */
@@ -11,6 +12,7 @@ const { inspect } = require("./builtins.js").util;
 const VERSION = "0.9.0";
 
 const DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083";
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----/g;
 const ENDPOINT = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-fA-F:.]+\])(?::(\d{1,5}))?((?:\/[\w.~-]+)*)\/?$/;
 
 /** @param {string} name @param {unknown} value */
@@ -54,6 +56,16 @@ function checkToken(text, source) {
   throw new TypeError(`${source} must have one token, as \`ringmaster token create\` prints it, and nothing else`);
 }
 
+/**
+ * As in the console, each certificate is a trust anchor, and the text around them does not matter.
+ * @param {string} caFile
+ */
+function trusting(caFile) {
+  const ca = readFileSync(caFile, "latin1").match(CERTIFICATE);
+  if (!ca) throw new TypeError(`the CA file ${caFile} has no certificate in PEM`);
+  return createSecureContext({ ca, allowPartialTrustChain: true });
+}
+
 class Settings {
   #tokenFile;
 
@@ -71,12 +83,9 @@ class Settings {
     this.retryFor = seconds("retryFor", options.retryFor ?? 10);
 
     const caFile = options.caFile || env.RINGMASTER_CA_FILE;
-    const ca = caFile ? readFileSync(caFile, "utf8") : undefined;
-    if (ca?.includes("-----BEGIN CERTIFICATE-----") === false) {
-      throw new TypeError(`the CA file ${caFile} has no certificate`);
-    }
-    const usesTls = ca || this.endpoints.some((endpoint) => endpoint.isHttps);
-    this.tls = usesTls ? { ca, servername: options.serverName } : undefined;
+    const usesTls = caFile || this.endpoints.some((endpoint) => endpoint.isHttps);
+    const secureContext = caFile ? trusting(caFile) : undefined;
+    this.tls = usesTls ? { secureContext, servername: options.serverName } : undefined;
 
     if (options.token === undefined) {
       this.#tokenFile = options.tokenFile || env.RINGMASTER_TOKEN_FILE;
