@@ -3,7 +3,7 @@
 "use strict";
 
 const { randomUUID } = require("./builtins.js").crypto;
-const { inspect } = require("./builtins.js").util;
+const { inspect, types } = require("./builtins.js").util;
 
 /** @import * as api from "../index.js" */
 
@@ -40,15 +40,39 @@ function parseNotingLoss(text) {
   return { ...parse(text), rounded: decimals.find((token) => canonical(token) !== canonical(String(Number(token)))) };
 }
 
+/** Whether a class has state that only its getters show. @param {object | null} prototype @returns {boolean} */
+function hasGetter(prototype) {
+  if (!prototype || !Object.getPrototypeOf(prototype)) return false;
+  const properties = Object.values(Object.getOwnPropertyDescriptors(prototype));
+  return properties.some((property) => property.get) || hasGetter(Object.getPrototypeOf(prototype));
+}
+
+/**
+ * Whether JSON would drop the content of a value. It uses no `instanceof`, because Jest has its own built-in classes.
+ * @param {any} value after its `toJSON` @param {unknown} original
+ * @returns {boolean}
+ */
+function isLost(value, original) {
+  if (ArrayBuffer.isView(original) || (value === null && types.isDate(original))) return true;
+  if (typeof value === "number") return !Number.isFinite(value);
+  if (typeof value !== "object") return typeof value === "function" || typeof value === "symbol";
+  if (value === null || Array.isArray(value)) return false;
+  if (types.isBoxedPrimitive(value)) return isLost(value.valueOf(), undefined);
+  // these have their content elsewhere, even beside fields of their own
+  if ([types.isMap, types.isSet, types.isNativeError, types.isPromise].some((is) => is(value))) return true;
+  if (Object.keys(value).length) return false;
+  const isPlain = Object.prototype.toString.call(value) === "[object Object]";
+  return !isPlain || Symbol.iterator in value || hasGetter(Object.getPrototypeOf(value));
+}
+
 /** @param {object} fields */
 function serialize(fields) {
   const text = JSON.stringify(fields, function (name, value) {
     const original = this[name];
-    const isBinary = ArrayBuffer.isView(original) || original instanceof ArrayBuffer;
-    const isLost = isBinary || [Map, Set, Promise, Function].some((type) => value instanceof type);
-    const isNull = typeof value === "number" ? !Number.isFinite(value) : value === undefined && Array.isArray(this);
-    if (isLost || isNull || typeof value === "symbol") {
-      throw new TypeError(`JSON cannot hold ${inspect(original, { depth: -1 })}`);
+    // an undefined property is absent, but in a list it would turn into null
+    const isDropped = value === undefined && (Array.isArray(this) || (this === fields && name === "value"));
+    if (isDropped || isLost(value, original)) {
+      throw new TypeError(`JSON cannot hold ${inspect(original, { depth: -1 }).split("\n")[0]}`);
     }
     return typeof value === "bigint" ? BIGINT + value : value;
   });
@@ -60,7 +84,7 @@ function serialize(fields) {
 /** The fields of a request that hold this value. @param {unknown} value */
 function encode(value) {
   if (value === undefined) throw new TypeError("a value must not be undefined; use null, or delete the key");
-  if (value instanceof Uint8Array) return { value: { base64: Buffer.from(value).toString("base64") }, raw: true };
+  if (types.isUint8Array(value)) return { value: { base64: Buffer.from(value).toString("base64") }, raw: true };
   return { value };
 }
 
