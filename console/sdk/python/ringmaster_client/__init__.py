@@ -2,7 +2,7 @@
 
 from ._async import AsyncClient, AsyncLock, AsyncRegistration
 from ._client import Client
-from ._errors import LockHeldError, LockLostError, Outcome, RingError, UnknownOutcomeError
+from ._errors import ClosedError, LockHeldError, LockLostError, Outcome, RingError, UnknownOutcomeError
 from ._live_map import LiveMap
 from ._lock import Lock
 from ._registration import Registration
@@ -16,6 +16,7 @@ __all__ = [
     "AsyncLock",
     "AsyncRegistration",
     "Client",
+    "ClosedError",
     "Entry",
     "Event",
     "LiveMap",

@@ -1,25 +1,32 @@
 """The client for asyncio. It runs the synchronous client in threads, so a blocked event loop stops no renewal."""
 
+import asyncio
 import contextlib
 import inspect
 import math
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from functools import partial
-from typing import Any, Generic, Self, TypeVar, Unpack, overload
+from typing import Any, Generic, Self, TypeVar, Unpack, get_args, overload
 
 from . import _keys, _values
 from ._client import Client
 from ._errors import RingError
+from ._keys import UNCONDITIONAL
 from ._live_map import LiveMap
 from ._lock import Lock
+from ._queue import Ticket
 from ._registration import Registration
 from ._scope import PerProcess, Scope
 from ._settings import Duration, Options
+from ._transport import Kind, Request
 from ._values import Entry, Receipt
 from ._watch import Event
 from ._workers import Workers
 
 T = TypeVar("T")
+
+_THREADS = 128
+"""For each kind of call. It is more than run at once, because an unanswered write keeps its thread."""
 
 _waits = PerProcess(lambda: Workers(math.inf))
 """For watches and locks, which may block for ever, and so must not take the threads of other calls."""
@@ -50,6 +57,7 @@ class AsyncLock:
         await _finish(self._lock.release)
 
     async def __aenter__(self) -> Self:
+        self._lock.__enter__()
         return self
 
     async def __aexit__(self, *error: object) -> None:
@@ -85,16 +93,24 @@ class Opening(Generic[R]):
 
     def __init__(self, open: Callable[[], Coroutine[Any, Any, R]]) -> None:
         self._open: Callable[[], Coroutine[Any, Any, R]] = open
+        self._entered: R | None = None
 
     def __await__(self) -> Generator[Any, None, R]:
         return self._open().__await__()
 
     async def __aenter__(self) -> R:
-        self._opened: R = await self
-        return self._opened
+        opened = await self
+        if self._entered:
+            # `__aexit__` could not distinguish the two blocks
+            await opened.__aexit__(RuntimeError)
+            raise RuntimeError("another `async with` block still uses this object; call the client again for each")
+        self._entered = await opened.__aenter__()
+        return opened
 
     async def __aexit__(self, *error: object) -> None:
-        await self._opened.__aexit__(*error)
+        entered, self._entered = self._entered, None
+        if entered:
+            await entered.__aexit__(*error)
 
 
 class AsyncClient:
@@ -102,11 +118,25 @@ class AsyncClient:
 
     def __init__(self, endpoints: str | Iterable[str] | None = None, **options: Unpack[Options]) -> None:
         self._client = Client(endpoints, **options)
-        self._calls = PerProcess(lambda: Workers(64))
+        self._nodes = self._client._nodes
+        self._calls = PerProcess(lambda: {kind: Workers(_THREADS) for kind in get_args(Kind)})
+
+    def _run(self, kind: str, function: Callable[..., T], *arguments: object) -> Awaitable[T]:
+        return self._calls.get()[kind].run(partial(function, *arguments))
+
+    async def _call(self, request: Request) -> Any:
+        return (await self._run(request.kind, self._nodes.call, request)).body
 
     async def get(self, key: str) -> Entry | None:
         """Reads a key; `None` if it is absent."""
-        return await self._calls.get().run(partial(self._client.get, key))
+        return await self._run("read", _keys.read_entry, self._nodes, _keys.get(key))
+
+    async def get_many(self, keys: Iterable[str]) -> dict[str, Entry]:
+        """Reads any number of keys in batches, and returns those that exist, in the given order."""
+        entries: dict[str, Entry] = {}
+        for batch, request in _keys.batches(keys):
+            entries |= await self._run("read", _keys.read_batch, self._nodes, batch, request)
+        return entries
 
     async def put(
         self,
@@ -115,24 +145,25 @@ class AsyncClient:
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
-        if_match: str | None = None,
+        if_match: str | None = UNCONDITIONAL,
         if_absent: bool = False,
         context: str | None = None,
     ) -> Receipt:
         """Writes `bytes`, or anything else as JSON."""
+        if_match = _keys.condition(if_match, if_absent)
         # encoded here, because other tasks may modify the value while a thread reads it
         request = _keys.put(
             key, value, ttl=ttl, keep_ttl=keep_ttl, if_match=if_match, if_absent=if_absent, context=context
         )
-        return _values.receipt((await self._calls.get().run(partial(self._client._nodes.call, request))).body)
+        return _values.receipt(await self._call(request))
 
-    async def delete(self, key: str, *, if_match: str | None = None) -> Receipt:
+    async def delete(self, key: str, *, if_match: str | None = UNCONDITIONAL) -> Receipt:
         """Deletes a key."""
-        return await self._calls.get().run(partial(self._client.delete, key, if_match=if_match))
+        return _values.receipt(await self._call(_keys.delete(key, _keys.condition(if_match))))
 
-    async def renew(self, key: str, ttl: Duration, *, if_match: str | None = None) -> Receipt:
+    async def renew(self, key: str, ttl: Duration, *, if_match: str | None = UNCONDITIONAL) -> Receipt:
         """Keeps a value that has a TTL for at least `ttl` more."""
-        return await self._calls.get().run(partial(self._client.renew, key, ttl, if_match=if_match))
+        return _values.receipt(await self._call(_keys.renew(key, ttl, _keys.condition(if_match))))
 
     @overload
     async def update(
@@ -146,35 +177,50 @@ class AsyncClient:
         self, key: str, change: Callable[[Any], Any], *, default: Any = None, ttl: Duration | None = None
     ) -> Any:
         """Replaces the value by `change(value)` atomically. `change` runs in the calling task, and may be async."""
-        update = _keys.Update(self._client._nodes, key, default, ttl)
+        update = _keys.Update(self._nodes, key, default, ttl)
+        try:
+            await _wait_for(update.turn)
+            while True:
+                value = change(await self._run("read", update.read))
+                if inspect.isawaitable(value):
+                    value = await value
+                if await self._run("write", update.write, value):
+                    return value
+        finally:
+            update.turn.leave()
+
+    async def _pages(self, prefix: str) -> AsyncIterator[Iterable[str]]:
+        cursor = None
         while True:
-            value = change(await self._calls.get().run(update.read))
-            if inspect.isawaitable(value):
-                value = await value
-            if await self._calls.get().run(partial(update.write, value)):
-                return value
+            page = await self._call(_keys.list_page(prefix, cursor))
+            yield page["keys"]
+            if not (cursor := page.get("cursor")):
+                return
 
     async def list(self, prefix: str = "") -> AsyncIterator[str]:
         """Iterates over the keys with a prefix, in byte order."""
-        cursor = None
-        while True:
-            keys, cursor = await self._calls.get().run(partial(_keys.list_page, self._client._nodes, prefix, cursor))
+        async for keys in self._pages(prefix):
             for key in keys:
                 yield key
-            if not cursor:
-                return
+
+    async def items(self, prefix: str = "") -> AsyncIterator[tuple[str, Entry]]:
+        """Like `list`, with the entry of each key."""
+        async for keys in self._pages(prefix):
+            for batch, request in _keys.batches(keys):
+                for item in (await self._run("read", _keys.read_batch, self._nodes, batch, request)).items():
+                    yield item
 
     def watch(self, prefix: str) -> AsyncGenerator[Event, None]:
         """Iterates over the state of the keys with a prefix, and then over their changes."""
-        return _iterate(self._client.watch(prefix))
+        return _Events(self._client.watch(prefix))
 
     def watch_key(self, key: str) -> AsyncGenerator[Event, None]:
         """Like `watch`, for one key."""
-        return _iterate(self._client.watch_key(key))
+        return _Events(self._client.watch_key(key))
 
-    async def live_map(self, prefix: str) -> LiveMap:
+    async def live_map(self, prefix: str, *, linger: Duration = 0) -> LiveMap:
         """Loads the keys with a prefix, and keeps them current in the background. Reading the map needs no `await`."""
-        return await _waits.get().open(partial(self._client.live_map, prefix))
+        return await _waits.get().open(partial(self._client.live_map, prefix, linger=linger))
 
     def register(self, key: str, value: Any, *, ttl: Duration) -> Opening[AsyncRegistration]:
         """Writes a value, and keeps it until the registration is closed, or for `ttl` after this process dies."""
@@ -196,7 +242,7 @@ class AsyncClient:
         return Opening(lock)
 
     async def close(self) -> None:
-        """Releases the locks and registrations of this process, and ends its maps, watches and connections."""
+        """Ends all calls, maps and watches, and releases the locks and registrations of this process."""
         await _finish(self._client.close)
 
     async def __aenter__(self) -> Self:
@@ -206,13 +252,54 @@ class AsyncClient:
         await self.close()
 
 
-async def _iterate(events: Generator[Event, None, None]) -> AsyncGenerator[Event, None]:
-    scope = Scope()
-    try:
-        while True:
-            yield await _waits.get().run(events.__next__, scope)
-    finally:
-        scope.cancel()
+async def _wait_for(turn: Ticket) -> None:
+    """Takes no thread, because any number of updates may be waiting."""
+    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+
+    def wake() -> None:
+        # the loop may be closed
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(woken.set)
+
+    turn.join()
+    while not turn.is_admitted:
+        turn.wake = wake
+        if pause := turn.poll():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await woken.wait()
+
+
+class _Events(AsyncGenerator[Event, None]):
+    """The events of a watch. A cancellation would end a real generator; this one keeps the event for the next call."""
+
+    def __init__(self, events: Generator[Event, None, None]) -> None:
+        self._events, self._scope = events, Scope()
+        self._next: asyncio.Future[Event | None] | None = None
+
+    async def asend(self, _: None, /) -> Event:
+        while not self._scope.cancelled:
+            self._next = self._next or _waits.get().start(partial(next, self._events, None), self._scope)
+            if self._next.done():
+                done, self._next = self._next, None
+                if event := done.result():
+                    return event
+                break
+            await asyncio.wait([self._next])
+        raise StopAsyncIteration
+
+    async def athrow(self, error: Any, value: Any = None, traceback: Any = None, /) -> Event:
+        self._end()
+        raise value or error
+
+    def _end(self) -> None:
+        self._scope.cancel()
+        if self._next:
+            # the loop may be closed
+            with contextlib.suppress(RuntimeError):
+                self._next.cancel()
         # if a thread is still in the generator, the cancellation ends it there
         with contextlib.suppress(ValueError):
-            events.close()
+            self._events.close()
+
+    __del__ = _end

@@ -1,4 +1,4 @@
-"""The key of a lock, as `docs/using/locks.md` specifies it: what its values mean, and how it is acquired."""
+"""The key of a lock, as `docs/using/locks.md` specifies it: what its values mean, how it is acquired and freed."""
 
 import math
 import os
@@ -10,8 +10,9 @@ from time import monotonic
 from typing import Any
 
 from . import _keys
-from ._errors import LockHeldError, RingError
+from ._errors import ClosedError, LockHeldError, RingError, log
 from ._failover import Backoff, Nodes
+from ._scope import Scope
 from ._transport import Request, Response
 
 _LONGEST_WAIT = 10.0
@@ -42,6 +43,8 @@ class Claim:
     def __init__(self, nodes: Nodes, key: str, ttl: float, holder: str) -> None:
         self.nodes, self.key, self.ttl, self._holder = nodes, key, ttl, holder
         self._id = secrets.token_hex(8)
+        self._named: str | None = None
+        """The free version that an attempt has named, while that attempt may have won or may still win."""
 
     def send(self, request: Request, until: float | None = None) -> Response:
         """Leaves time for another node within the TTL, if one is silent."""
@@ -57,6 +60,8 @@ class Claim:
             # a delete that has won over a claim does not stop its holder
             blockers = [value for value in blockers if _id_of(value)]
         is_own = "value" in found and {_id_of(value) for value in blockers} == {self._id}
+        if not is_own and found["context"] != self._named:
+            self._named = None
         return State(found["context"], blockers, is_own, found.get("ttl"))
 
     def acquire(self, timeout: float) -> Response:
@@ -70,24 +75,29 @@ class Claim:
             try:
                 state = self.read()
             except RingError as error:
-                if failure and failure.outcome != "none":
+                if failure and not isinstance(error, ClosedError):
                     raise failure from error
                 raise
             if state.blockers and not state.is_own:
                 failure, races = None, Backoff()
                 self._wait(state, deadline)
                 continue
+            before, self._named = self._named, self._named or state.context
             try:
                 granted = self.send(self._request_for(state))
                 if monotonic() - granted.sent < self.ttl / 3:
                     return granted
             except RingError as error:
+                if error.outcome == "none":
+                    self._named = before
+                if isinstance(error, ClosedError):
+                    raise
                 if not _keys.is_gone(error):
                     if error.outcome == "none" or (failure and failures.is_over()):
                         raise failure or error from None
                     if not failure:
                         failure, failures = error, Backoff(self.nodes.settings.retry_for)
-            races.pause(self.nodes.scope)
+            races.pause(self.nodes)
 
     def _request_for(self, state: State) -> Request:
         if state.is_own:
@@ -118,22 +128,55 @@ class Claim:
             context = error.details["context"] if error.code == "KEY_NOT_FOUND" else context
         if context == state.context:
             # a node that drains or fails responds early
-            self.nodes.scope.sleep(began + min(limit, 1) - monotonic())
+            self.nodes.sleep(began + min(limit, 1) - monotonic())
 
-    def release(self, context: str) -> None:
-        """Its condition makes the delete safe to repeat."""
-        backoff = Backoff(self.nodes.settings.retry_for)
-        while True:
+    def release(self, context: str) -> bool:
+        """Returns false if another client had removed the claim. A failure is logged."""
+        try:
+            is_intact = Scope("release").run(lambda: self._delete(context))
+        except BaseException:
+            self.withdraw()
+            raise
+        self.nodes.dependents.remove(self)
+        return is_intact
+
+    def withdraw(self) -> None:
+        """Undoes the attempts in the background. Python waits for that before it exits."""
+
+        def withdraw() -> None:
             try:
-                self.send(_keys.delete(self.key, context))
-                return
-            except RingError as error:
-                if error.outcome == "none" and not _keys.is_gone(error):
-                    raise
-                state = self.read()
-                if not state.is_own:
-                    return
-                if backoff.is_over() and state.context == context:
-                    raise
-                context = state.context
-            backoff.pause(self.nodes.scope)
+                self._delete(None)
+            finally:
+                self.nodes.dependents.remove(self)
+
+        if self._named:
+            Scope("release").spawn(f"withdrawal {self.key}", withdraw, daemon=False)
+        else:
+            self.nodes.dependents.remove(self)
+
+    def _delete(self, context: str | None) -> bool:
+        """Deletes the claim, or the free version on which it could still win. Its condition makes a repeat safe."""
+        backoff, may_be_deleted = Backoff(self.nodes.settings.retry_for), False
+        try:
+            context = context or self._own_version()
+            while context:
+                try:
+                    self.send(_keys.delete(self.key, context))
+                    return True
+                except RingError as error:
+                    if error.outcome == "none" and not _keys.is_gone(error):
+                        raise
+                    may_be_deleted |= error.outcome != "none"
+                    failed, context = context, self._own_version()
+                    if context == failed and backoff.is_over():
+                        raise
+                if context:
+                    backoff.pause(self.nodes)
+            return may_be_deleted
+        except RingError as error:
+            log.warning("cannot release the lock %r: %s; it expires with its TTL", self.key, error)
+            return True
+
+    def _own_version(self) -> str | None:
+        state = self.read()
+        return state.context if state.is_own or state.context == self._named else None

@@ -8,6 +8,7 @@ from typing import Any, Self, TypeVar, Unpack
 from . import _keys, _values
 from ._claim import Claim
 from ._failover import Nodes
+from ._keys import UNCONDITIONAL
 from ._live_map import LiveMap
 from ._lock import Lock
 from ._registration import Registration
@@ -27,8 +28,14 @@ class Client:
 
     def get(self, key: str) -> Entry | None:
         """Reads a key; `None` if it is absent."""
-        found = _keys.read(self._nodes, _keys.get(key))
-        return _values.entry(found) if "value" in found else None
+        return _keys.read_entry(self._nodes, _keys.get(key))
+
+    def get_many(self, keys: Iterable[str]) -> dict[str, Entry]:
+        """Reads any number of keys in batches, and returns those that exist, in the given order. It is no snapshot."""
+        entries: dict[str, Entry] = {}
+        for batch, request in _keys.batches(keys):
+            entries |= _keys.read_batch(self._nodes, batch, request)
+        return entries
 
     def put(
         self,
@@ -37,7 +44,7 @@ class Client:
         *,
         ttl: Duration | None = None,
         keep_ttl: bool = False,
-        if_match: str | None = None,
+        if_match: str | None = UNCONDITIONAL,
         if_absent: bool = False,
         context: str | None = None,
     ) -> Receipt:
@@ -46,18 +53,19 @@ class Client:
         If `if_match` or `if_absent` does not hold, it raises a `RingError` with the code `PRECONDITION_FAILED`.
         With `context`, it replaces only those versions, and others stay as siblings.
         """
+        if_match = _keys.condition(if_match, if_absent)
         request = _keys.put(
             key, value, ttl=ttl, keep_ttl=keep_ttl, if_match=if_match, if_absent=if_absent, context=context
         )
         return _values.receipt(self._nodes.call(request).body)
 
-    def delete(self, key: str, *, if_match: str | None = None) -> Receipt:
+    def delete(self, key: str, *, if_match: str | None = UNCONDITIONAL) -> Receipt:
         """Deletes a key. Without `if_match`, that also succeeds if it is absent."""
-        return _values.receipt(self._nodes.call(_keys.delete(key, if_match)).body)
+        return _values.receipt(self._nodes.call(_keys.delete(key, _keys.condition(if_match))).body)
 
-    def renew(self, key: str, ttl: Duration, *, if_match: str | None = None) -> Receipt:
+    def renew(self, key: str, ttl: Duration, *, if_match: str | None = UNCONDITIONAL) -> Receipt:
         """Keeps a value that has a TTL for at least `ttl` more. If it is gone, the error's code is `KEY_NOT_FOUND`."""
-        return _values.receipt(self._nodes.call(_keys.renew(key, ttl, if_match)).body)
+        return _values.receipt(self._nodes.call(_keys.renew(key, ttl, _keys.condition(if_match))).body)
 
     def update(self, key: str, change: Callable[[Any], T], *, default: Any = None, ttl: Duration | None = None) -> T:
         """Replaces the value by `change(value)` atomically, keeps its deadline, and returns the new value.
@@ -66,19 +74,33 @@ class Client:
         For an absent key it gets `default`, and the new value expires after `ttl`.
         """
         update = _keys.Update(self._nodes, key, default, ttl)
+        try:
+            update.turn.wait(self._nodes.scopes())
+            while True:
+                value = change(update.read())
+                if update.write(value):
+                    return value
+        finally:
+            update.turn.leave()
+
+    def _pages(self, prefix: str) -> Iterator[Iterable[str]]:
+        cursor = None
         while True:
-            value = change(update.read())
-            if update.write(value):
-                return value
+            page = self._nodes.call(_keys.list_page(prefix, cursor)).body
+            yield page["keys"]
+            if not (cursor := page.get("cursor")):
+                return
 
     def list(self, prefix: str = "") -> Iterator[str]:
         """Iterates over the keys with a prefix, in byte order. It reads page by page, so it is no snapshot."""
-        cursor = None
-        while True:
-            keys, cursor = _keys.list_page(self._nodes, prefix, cursor)
+        for keys in self._pages(prefix):
             yield from keys
-            if not cursor:
-                return
+
+    def items(self, prefix: str = "") -> Iterator[tuple[str, Entry]]:
+        """Like `list`, with the entry of each key."""
+        for keys in self._pages(prefix):
+            for batch, request in _keys.batches(keys):
+                yield from _keys.read_batch(self._nodes, batch, request).items()
 
     def watch(self, prefix: str) -> Generator[Event, None, None]:
         """Iterates over the state of the keys with a prefix, and then over their changes. It resumes on any node."""
@@ -88,9 +110,12 @@ class Client:
         """Like `watch`, for one key."""
         return follow(self._nodes, {"key": _keys.check_key(key)})
 
-    def live_map(self, prefix: str) -> LiveMap:
-        """Loads the keys with a prefix, and keeps them current in the background."""
-        return LiveMap(self._nodes, prefix)
+    def live_map(self, prefix: str, *, linger: Duration = 0) -> LiveMap:
+        """Loads the keys with a prefix, and keeps them current in the background.
+
+        A key that is deleted or expires stays until the cluster has confirmed its absence for `linger`.
+        """
+        return LiveMap(self._nodes, prefix, seconds("linger", linger))
 
     def register(self, key: str, value: Any, *, ttl: Duration) -> Registration:
         """Writes a value, and keeps it until the registration is closed, or for `ttl` after this process dies."""
@@ -103,10 +128,21 @@ class Client:
         `holder`, by default the host name, appears in `ringmaster list --locks`.
         """
         claim = Claim(self._nodes, key, seconds("ttl", ttl, least=1), str(holder or socket.gethostname()))
-        return Lock(claim, claim.acquire(math.inf if timeout is None else seconds("timeout", timeout)))
+        limit = math.inf if timeout is None else seconds("timeout", timeout)
+        try:
+            # `close` interrupts the attempt, and waits for its withdrawal
+            self._nodes.dependents.add(claim, lambda: None)
+            return Lock(claim, claim.acquire(limit))
+        except BaseException:
+            claim.withdraw()
+            raise
 
     def close(self) -> None:
-        """Releases the locks and registrations of this process, and ends its maps, watches and connections."""
+        """Ends all calls, maps and watches, and releases the locks and registrations of this process.
+
+        A lock whose `with` block is running stays until that ends, but its `held()` is false.
+        It is safe in a signal handler.
+        """
         self._nodes.close()
 
     def __enter__(self) -> Self:

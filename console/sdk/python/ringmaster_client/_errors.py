@@ -6,6 +6,8 @@ from typing import Any, Literal
 
 Outcome = Literal["none", "unknown", "stored"]
 
+_MAY_TAKE_EFFECT = "; the write may still take effect"
+
 log = logging.getLogger("ringmaster_client")
 
 
@@ -32,6 +34,10 @@ class UnknownOutcomeError(RingError):
     outcome: Outcome = "unknown"
 
 
+class ClosedError(RingError):
+    """The client was closed before or during the call."""
+
+
 class LockHeldError(RingError):
     """Another process still held the lock when the timeout ended."""
 
@@ -41,12 +47,13 @@ class LockLostError(RingError):
 
 
 def with_outcome(error: RingError, outcome: Outcome) -> RingError:
-    if outcome == error.outcome:
-        return error
-    if outcome == "unknown":
-        changed: RingError = UnknownOutcomeError(f"{error}; the write may still take effect")
-    else:
-        changed = RingError(str(error))
+    return error if outcome == error.outcome else restated(error, outcome)
+
+
+def restated(error: RingError, outcome: Outcome, introduction: str = "") -> RingError:
+    """A copy with another outcome."""
+    message = introduction + str(error).removesuffix(_MAY_TAKE_EFFECT)
+    changed = UnknownOutcomeError(message + _MAY_TAKE_EFFECT) if outcome == "unknown" else RingError(message)
     vars(changed).update(vars(error), outcome=outcome)
     return changed
 

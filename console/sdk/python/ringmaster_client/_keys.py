@@ -1,6 +1,8 @@
-"""The requests for one key, and the steps of an update."""
+"""The requests for keys, and the steps of an update."""
 
 import copy
+import warnings
+from collections.abc import Iterable, Iterator
 from time import monotonic
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -10,8 +12,13 @@ from ._errors import RingError
 from ._failover import Backoff, Nodes
 from ._settings import Duration, seconds
 from ._transport import Request
+from ._values import Entry
 
 _KEY_BYTES = 1024
+_BATCH_KEYS = 256
+
+UNCONDITIONAL: Any = object()
+"""The default of `if_match`, which differs from `None` only by the warning."""
 
 
 def check_prefix(prefix: str) -> str:
@@ -26,6 +33,14 @@ def check_key(key: str) -> str:
     if not check_prefix(key):
         raise ValueError("a key must not be empty")
     return key
+
+
+def condition(if_match: str | None, if_absent: bool = False) -> str | None:
+    """`entry and entry.context` of an absent key must not turn into a plain write unnoticed."""
+    if if_match is None and not if_absent:
+        advice = "omit it for that, or pass if_absent=True to create a key"
+        warnings.warn(f"if_match=None sets no condition; {advice}", FutureWarning, stacklevel=3)
+    return None if if_match is UNCONDITIONAL else if_match
 
 
 def _target(key: str, if_match: str | None = None) -> tuple[str, dict[str, str]]:
@@ -79,10 +94,10 @@ def renew(key: str, ttl: Duration, if_match: str | None) -> Request:
     return Request("renewal", "POST", f"{path}/renew?ttl={seconds('ttl', ttl, least=1)}", headers)
 
 
-def read(nodes: Nodes, request: Request, backoff: Backoff | None = None) -> dict[str, Any]:
+def read(nodes: Nodes, request: Request) -> dict[str, Any]:
     """The response to a read. For an absent key, that is the `details` of the 404, which have no `value`."""
     try:
-        found: dict[str, Any] = nodes.call(request, backoff).body
+        found: dict[str, Any] = nodes.call(request).body
     except RingError as error:
         if error.code != "KEY_NOT_FOUND":
             raise
@@ -90,10 +105,40 @@ def read(nodes: Nodes, request: Request, backoff: Backoff | None = None) -> dict
     return found
 
 
-def list_page(nodes: Nodes, prefix: str, cursor: str | None) -> tuple[list[str], str | None]:
+def read_entry(nodes: Nodes, request: Request) -> Entry | None:
+    found = read(nodes, request)
+    return _values.entry(found) if "value" in found else None
+
+
+def list_page(prefix: str, cursor: str | None) -> Request:
     query = {"prefix": check_prefix(prefix), "limit": 1000} | ({"cursor": cursor} if cursor else {})
-    page = nodes.call(Request("read", "GET", f"/api/v1/data?{urlencode(query)}", expects="keys")).body
-    return page["keys"], page.get("cursor")
+    return Request("read", "GET", f"/api/v1/data?{urlencode(query)}", expects="keys")
+
+
+def batches(keys: Iterable[str]) -> Iterator[tuple[list[str], Request]]:
+    """Checks all keys before it yields the first batch."""
+    if isinstance(keys, str):
+        raise TypeError("get_many needs a list of keys, not a str")
+    distinct = list(dict.fromkeys(map(check_key, keys)))
+    for start in range(0, len(distinct), _BATCH_KEYS):
+        batch = distinct[start : start + _BATCH_KEYS]
+        headers, body = {"Content-Type": "application/json"}, _values.serialize({"keys": batch})
+        yield batch, Request("read", "POST", "/api/v1/batch/get", headers, body, expects="results")
+
+
+def read_batch(nodes: Nodes, keys: list[str], request: Request) -> dict[str, Entry]:
+    """A key that has failed in the batch is read alone, with the usual retries and errors."""
+    results = {result["key"]: result for result in nodes.call(request).body["results"]}
+    entries = {}
+    for key in keys:
+        match results.get(key):
+            case {"status": 200, "answer": found}:
+                entries[key] = _values.entry(found)
+            case {"answer": {"code": "KEY_NOT_FOUND"}}:
+                pass
+            case _ if entry := read_entry(nodes, get(key)):
+                entries[key] = entry
+    return entries
 
 
 def is_gone(error: RingError) -> bool:
@@ -102,7 +147,7 @@ def is_gone(error: RingError) -> bool:
 
 
 class Update:
-    """Compare-and-set. The caller alternates `read` and `write` until `write` returns true."""
+    """Compare-and-set. In its `turn`, the caller alternates `read` and `write` until `write` returns true."""
 
     def __init__(self, nodes: Nodes, key: str, default: Any, ttl: Duration | None) -> None:
         self._nodes, self._key, self._default = nodes, key, default
@@ -110,10 +155,11 @@ class Update:
         self._backoff = Backoff(nodes.settings.retry_for, first=0.002, longest=0.05)
         self._paused = monotonic()
         self._found: dict[str, Any] = {}
+        self.turn = nodes.turn(check_key(key))
 
     def read(self) -> Any:
         request = get(self._key)
-        request.parse = _values.parse_noting_loss
+        request.parse, request.created = _values.parse_noting_loss, self._paused
         self._found = found = read(self._nodes, request)
         if "value" not in found:
             # the caller's function may modify its argument, and may run again
@@ -136,7 +182,7 @@ class Update:
             self._backoff.deadline += monotonic() - self._paused
             if error.code != "PRECONDITION_FAILED" or error.outcome != "none" or self._backoff.is_over():
                 raise
-            self._backoff.pause(self._nodes.scope)
+            self._backoff.pause(self._nodes)
             self._paused = monotonic()
             return False
         return True

@@ -1,4 +1,4 @@
-"""A copy of a prefix in memory. It changes only at `synced`, so readers never see a part of a reset."""
+"""A copy of a prefix in memory, and the thread that keeps it current in each process."""
 
 import contextlib
 import math
@@ -8,14 +8,16 @@ from time import monotonic
 from types import MappingProxyType
 from typing import Any, Self
 
-from ._errors import RingError, log
+from ._errors import ClosedError, RingError, log
 from ._failover import Backoff, Nodes
 from ._keys import check_prefix
-from ._scope import PerProcess, Scope
+from ._map_state import MapState
+from ._scope import PerProcess, Scope, Wakeup
 from ._watch import follow
 
 _CATCH_UP = 1.0
 """How long the first reads in a forked process wait for a current state."""
+_NORMAL_AGE = 10.0
 
 
 class _Follower:
@@ -25,7 +27,8 @@ class _Follower:
         self.scope = Scope()
         self.start_once = threading.Lock()
         self.created = monotonic()
-        self.has_result = threading.Event()
+        self.loading = Scope()
+        """Cancelled at the first state or error."""
 
 
 class LiveMap(Mapping[str, Any]):
@@ -34,31 +37,30 @@ class LiveMap(Mapping[str, Any]):
     While no node serves it, it keeps its last state, and its `age` grows.
     """
 
-    def __init__(self, nodes: Nodes, prefix: str) -> None:
+    def __init__(self, nodes: Nodes, prefix: str, linger: float) -> None:
         self._nodes, self._prefix = nodes, check_prefix(prefix)
-        self._state: tuple[dict[str, Any], float] = ({}, -math.inf)
+        self._state = MapState(linger)
         self._followers = PerProcess(_Follower)
         self._is_closed = False
-        self.error: RingError | None = None
-        """Why no node accepts the watch, such as a revoked token. The map keeps trying."""
-
-        scope, follower = nodes.scope, self._followers.get()
-        scope.add(follower.has_result.set)
+        self._refusal: RingError | None = None
+        self._stale_reason: str | None = None
+        follower = self._followers.get()
         try:
             self._start(follower)
-            follower.has_result.wait()
-            scope.check()
-            if self.error:
-                raise self.error
+            Wakeup().wait(math.inf, (follower.loading, *nodes.scopes()))
+            nodes.check()
+            if self._refusal:
+                raise self._refusal
         except BaseException:
             self.close()
             raise
-        finally:
-            scope.discard(follower.has_result.set)
 
     def _start(self, follower: _Follower) -> None:
         if follower.start_once.acquire(blocking=False):
-            self._nodes.adopt(self)
+            try:
+                self._nodes.dependents.add(self, self.close)
+            except ClosedError:
+                return self.close()
             follower.scope.spawn(f"map {self._prefix}", lambda: self._run(follower))
 
     def _run(self, follower: _Follower) -> None:
@@ -67,37 +69,45 @@ class LiveMap(Mapping[str, Any]):
             try:
                 self._apply_events(follower)
             except RingError as error:
-                follower.scope.check()
-                if follower.has_result.is_set() and not self.error:
-                    log.warning("the live map of %r is not current: %s; retrying", self._prefix, error)
-                self.error = error
-                follower.has_result.set()
-            backoff.pause(follower.scope)
+                self._nodes.check()
+                if follower.loading.cancelled and not self._refusal:
+                    self._warn(error)
+                self._refusal = error
+                follower.loading.cancel()
+            backoff.pause(self._nodes)
 
     def _apply_events(self, follower: _Follower) -> None:
-        # the next state, once it differs from the published one
-        pending: dict[str, Any] | None = None
+        has_warned = False
         with contextlib.closing(follow(self._nodes, {"prefix": self._prefix})) as events:
             for event in events:
-                if event.type == "reset":
-                    pending = {}
-                elif event.type == "synced":
-                    self._state = (self._state[0] if pending is None else pending, monotonic() - event.age)
-                    pending, self.error = None, None
-                    follower.has_result.set()
-                elif event.type != "stale":
-                    pending = self._state[0].copy() if pending is None else pending
-                    if event.type == "put":
-                        pending[event.key] = event.value
-                    else:
-                        pending.pop(event.key, None)
+                self._state.apply(event, monotonic())
+                if event.type == "synced":
+                    self._refusal, self._stale_reason, has_warned = None, None, False
+                    follower.loading.cancel()
+                elif event.type == "stale":
+                    self._stale_reason = event.reason
+                    if follower.loading.cancelled and not has_warned and self.age > _NORMAL_AGE:
+                        self._warn(event.reason)
+                        has_warned = True
+
+    def _warn(self, reason: object) -> None:
+        log.warning("the live map of %r is not current: %s; retrying", self._prefix, reason)
 
     def _current(self) -> tuple[dict[str, Any], float]:
         follower = self._followers.get()
-        if not follower.has_result.is_set() and not self._is_closed:
+        if not follower.loading.cancelled and not self._is_closed:
             self._start(follower)
-            follower.has_result.wait(max(follower.created + _CATCH_UP - monotonic(), 0))
-        return self._state
+            Wakeup().wait(follower.created + _CATCH_UP - monotonic(), (follower.loading,))
+        return self._state.published
+
+    @property
+    def error(self) -> RingError | None:
+        """Why the map is not current: the nodes refuse its watch, or its `age` is over 10 s. It keeps trying."""
+        if self.age <= _NORMAL_AGE or self._refusal or self._is_closed:
+            return self._refusal
+        error = RingError(f"the live map of {self._prefix!r} is not current: {self._stale_reason or 'no response'}")
+        error.temporary = True
+        return error
 
     def snapshot(self) -> Mapping[str, Any]:
         """The current state, which never changes."""
@@ -129,15 +139,15 @@ class LiveMap(Mapping[str, Any]):
         return self._current()[0].items()
 
     def __repr__(self) -> str:
-        return f"LiveMap({self._prefix!r}, {self._state[0]!r})"
+        return f"LiveMap({self._prefix!r}, {self._state.published[0]!r})"
 
     def close(self) -> None:
         """Stops following the prefix. The last state stays readable."""
         self._is_closed = True
-        self._nodes.forget(self)
+        self._nodes.dependents.remove(self)
         follower = self._followers.get()
         follower.scope.cancel()
-        follower.has_result.set()
+        follower.loading.cancel()
 
     def __enter__(self) -> Self:
         return self

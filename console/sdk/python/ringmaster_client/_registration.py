@@ -6,11 +6,14 @@ one key do not take turns.
 
 import json
 import os
+import threading
+from collections.abc import Callable
 from typing import Any, Self
 
 from . import _keys, _values
 from ._errors import RingError, log
 from ._failover import Backoff, Nodes
+from ._ownership import RegistrationState
 from ._scope import Scope
 
 
@@ -22,55 +25,63 @@ class Registration:
         """Why the last heartbeat failed. The heartbeats continue after any error."""
         self._nodes, self._key, self._ttl = nodes, key, ttl
         # a copy, in the form in which a read returns it
-        self._value = _values.decode(json.loads(_values.serialize(_values.encode(value))))
-        self._context = nodes.call(_keys.put(key, self._value, ttl=ttl)).body["context"]
+        value = _values.decode(json.loads(_values.serialize(_values.encode(value))))
+        self._state = RegistrationState(value, nodes.call(_keys.put(key, value, ttl=ttl)).body["context"])
         self._pid = os.getpid()
-        self._scope = Scope()
-        nodes.adopt(self)
-        self._scope.spawn(f"registration {key}", self._keep_registered)
+        self._heartbeats, self._close_once = Scope("heartbeat"), threading.Lock()
+        try:
+            nodes.dependents.add(self, self._stop)
+            self._heartbeats.spawn(f"registration {key}", self._keep_registered)
+        except BaseException:
+            self.close()
+            raise
 
     def _keep_registered(self) -> None:
         while True:
-            self._scope.sleep(min(self._ttl / 3, 1) if self.error else self._ttl / 3)
+            self._nodes.sleep(min(self._ttl / 3, 1) if self.error else self._ttl / 3)
             try:
                 self._beat()
                 self.error = None
             except RingError as error:
-                self._scope.check()
+                self._heartbeats.check()
                 if not self.error:
                     log.warning("cannot renew the registration %r: %s; retrying", self._key, error)
                 self.error = error
 
     def _beat(self) -> None:
-        nodes, key, ttl = self._nodes, self._key, self._ttl
-        request = _keys.renew(key, ttl, self._context)
+        nodes, key, ttl, state = self._nodes, self._key, self._ttl, self._state
         try:
-            nodes.call(request, Backoff(ttl / 3), timeout=ttl / 3)
+            nodes.call(_keys.renew(key, ttl, state.renewed), Backoff(ttl / 3), timeout=ttl / 3)
             return
         except RingError as error:
             if not _keys.is_gone(error):
                 raise
         found = _keys.read(nodes, _keys.get(key))
-        if "value" not in found:
-            request = _keys.put(key, self._value, ttl=ttl, if_match=found["context"])
-        elif _values.decode(found) == self._value:
-            # an earlier write with an unknown outcome has taken effect
-            request = _keys.renew(key, ttl, found["context"])
-        else:
+        step = state.step("value" in found, "value" in found and _values.decode(found))
+        if step == "fail":
             raise RingError(f"another client has replaced the value of {key!r}")
-        self._context = nodes.call(request, timeout=ttl / 3).body["context"]
+        if step == "write":
+            request = _keys.put(key, state.value, ttl=ttl, if_match=found["context"])
+        else:
+            request = _keys.renew(key, ttl, found["context"])
+        state.acknowledge(step, nodes.call(request, timeout=ttl / 3).body["context"])
+
+    def _stop(self) -> Callable[[], None]:
+        self._heartbeats.cancel()
+        return self.close
 
     def close(self) -> None:
-        """Deletes the key, unless another client has replaced it. If that fails, it is logged, and the key expires."""
-        if os.getpid() != self._pid or self._scope.cancelled:
+        """Deletes the key, unless another client has written it since. A failure is logged, and the key expires."""
+        if os.getpid() != self._pid or not self._close_once.acquire(blocking=False):
             return
-        self._scope.cancel()
-        self._nodes.forget(self)
+        self._heartbeats.cancel()
         try:
-            self._nodes.call(_keys.delete(self._key, self._context))
+            Scope("release").run(lambda: self._nodes.call(_keys.delete(self._key, self._state.written)))
         except RingError as error:
             if not _keys.is_gone(error):
                 log.warning("cannot delete the registration %r: %s; it expires with its TTL", self._key, error)
+        finally:
+            self._nodes.dependents.remove(self)
 
     def __enter__(self) -> Self:
         return self

@@ -1,21 +1,52 @@
-"""Cancels blocking calls from another thread, and separates the state of forked processes."""
+"""Cancels blocking calls from another thread, and separates the state of forked processes.
 
+`close` may run in a signal handler, between any two lines of its own thread. So nothing that it uses has a mutex that
+is not reentrant, which rules out `threading.Event` and `Condition`.
+"""
+
+import contextlib
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
-from typing import Generic, TypeVar
+from typing import Generic, Literal, TypeVar
 
-from ._errors import RingError
+from ._errors import ClosedError
 
 T = TypeVar("T")
+
+Background = Literal["heartbeat", "release"]
+
+
+class Wakeup:
+    """Ends the current or next wait of one thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        with contextlib.suppress(RuntimeError):
+            self._lock.release()
+
+    def wait(self, seconds: float, scopes: Sequence["Scope"] = ()) -> None:
+        """Also returns when one of the scopes is cancelled."""
+        try:
+            with contextlib.suppress(ClosedError):
+                for scope in scopes:
+                    scope.add(self.set)
+                self._lock.acquire(timeout=min(max(seconds, 0), threading.TIMEOUT_MAX))
+        finally:
+            for scope in scopes:
+                scope.discard(self.set)
 
 
 class Scope:
     """Calls in a scope end when it is cancelled: their sockets are shut down, and their pauses end."""
 
-    def __init__(self) -> None:
-        # reentrant, because the garbage collector may close a watch at any point
+    def __init__(self, background: Background | None = None) -> None:
+        self.background = background
+        """Calls in a background scope have this queue, and continue after the client is closed."""
         self._mutex = threading.RLock()
         self._interrupts: set[Callable[[], object]] = set()
         self.cancelled = False
@@ -23,31 +54,25 @@ class Scope:
     def cancel(self) -> None:
         with self._mutex:
             self.cancelled = True
-            while self._interrupts:
-                self._interrupts.pop()()
+            # a copy, because the garbage collector may close a watch at any point
+            for interrupt in list(self._interrupts):
+                self._interrupts.discard(interrupt)
+                interrupt()
 
     def check(self) -> None:
         if self.cancelled:
-            raise RingError("the client is closed")
+            raise ClosedError("the client is closed")
 
     def add(self, interrupt: Callable[[], object]) -> None:
         with self._mutex:
-            self.check()
+            # in this order, because a signal handler may cancel between the two
             self._interrupts.add(interrupt)
+            self.check()
 
     def discard(self, interrupt: Callable[[], object]) -> None:
         """After this, the interrupt is not called."""
         with self._mutex:
             self._interrupts.discard(interrupt)
-
-    def sleep(self, seconds: float) -> None:
-        woken = threading.Event()
-        self.add(woken.set)
-        try:
-            woken.wait(max(seconds, 0))
-        finally:
-            self.discard(woken.set)
-        self.check()
 
     def run(self, function: Callable[[], T]) -> T:
         previous = current_scope.set(self)
@@ -56,17 +81,14 @@ class Scope:
         finally:
             current_scope.reset(previous)
 
-    def spawn(self, name: str, function: Callable[[], None]) -> None:
-        """Runs the function in a background thread, until it returns or the scope is cancelled."""
+    def spawn(self, name: str, function: Callable[[], None], daemon: bool = True) -> None:
+        """Runs the function in a thread, until it returns or is cancelled."""
 
         def run() -> None:
-            try:
+            with contextlib.suppress(ClosedError):
                 self.run(function)
-            except RingError:
-                if not self.cancelled:
-                    raise
 
-        threading.Thread(target=run, name=f"ringmaster {name}", daemon=True).start()
+        threading.Thread(target=run, name=f"ringmaster {name}", daemon=daemon).start()
 
 
 current_scope: ContextVar[Scope | None] = ContextVar("ringmaster_scope", default=None)

@@ -1,5 +1,6 @@
 """Sends one request to one node, over pooled connections. It repeats nothing, and follows no redirect."""
 
+import _socket
 import contextlib
 import http.client
 import json
@@ -7,15 +8,14 @@ import os
 import select
 import socket
 import ssl
-import threading
-from collections import defaultdict, deque
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, Literal
 
 from ._errors import RingError, of_response, unreachable, with_outcome
-from ._scope import Scope, current_scope
+from ._scope import Scope
 from ._settings import VERSION, Endpoint, Settings
 
 FRESH = 1.0
@@ -26,10 +26,12 @@ _CONNECT_TIMEOUT = 5.0
 _RESPONSE_BYTES = 64 << 20
 _BROKEN = (OSError, http.client.HTTPException)
 
+Kind = Literal["read", "write", "renewal", "watch"]
+
 
 @dataclass(slots=True)
 class Request:
-    kind: Literal["read", "write", "renewal", "watch", "health"]
+    kind: Kind | Literal["health"]
     method: str
     path: str
     headers: dict[str, str] = field(default_factory=dict)
@@ -37,6 +39,8 @@ class Request:
     expects: str | None = "context"
     """A field without which a 200 is not from a node."""
     parse: Callable[[bytes], Any] = json.loads
+    created: float = field(default_factory=monotonic)
+    """Since when its call has waited, also for a thread or for its turn."""
 
 
 class Connection:
@@ -62,9 +66,13 @@ class Connection:
         return not poll.poll(0)
 
     def interrupt(self) -> None:
-        # `SSLSocket.shutdown` would also turn off TLS under the thread that is sending
         with contextlib.suppress(OSError):
-            socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+            if isinstance(self.socket, _socket.socket):
+                # `SSLSocket.shutdown` would also turn off TLS under the thread that is sending
+                _socket.socket.shutdown(self.socket, socket.SHUT_RDWR)
+            else:
+                # eventlet and gevent wrap their sockets
+                self.socket.shutdown(socket.SHUT_RDWR)
 
     def leave_scopes(self) -> None:
         while self.scopes:
@@ -112,41 +120,48 @@ class Response:
 
 
 class Transport:
-    """The connections of one client in one process."""
+    """The connections of one client in one process. Each step on a `deque` is atomic, so it needs no mutex."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._mutex = threading.Lock()
-        self._idle: defaultdict[Endpoint, deque[Connection]] = defaultdict(deque)
-        self.scope = Scope()
+        self._idle: dict[Endpoint, deque[Connection]] = {endpoint: deque() for endpoint in settings.endpoints}
+        self._is_closed = False
 
     def close(self) -> None:
-        self.scope.cancel()
-        with self._mutex:
-            for idle in self._idle.values():
-                while idle:
-                    idle.pop().close()
+        """Keeps no connection from now on, but still sends requests."""
+        self._is_closed = True
+        for endpoint in self._idle:
+            self.close_idle(endpoint)
 
-    def send(self, endpoint: Endpoint, request: Request, timeout: float) -> Response:
+    def close_idle(self, endpoint: Endpoint) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._idle[endpoint].pop().close()
+
+    def send(self, endpoint: Endpoint, request: Request, timeout: float, scopes: Sequence[Scope]) -> Response:
         """`timeout` limits each silence of the node. Only a write or renewal fails with another outcome than `none`."""
         token = self._settings.token
         try:
-            return self._send(endpoint, request, timeout, token)
+            return self._send(endpoint, request, timeout, scopes, token)
         except RingError as error:
             if error.status != 401 or not self._settings.replace_token(token):
                 raise
-        return self._send(endpoint, request, timeout, self._settings.token)
+        return self._send(endpoint, request, timeout, scopes, self._settings.token)
 
-    def _send(self, endpoint: Endpoint, request: Request, timeout: float, token: str | None) -> Response:
+    def _send(
+        self, endpoint: Endpoint, request: Request, timeout: float, scopes: Sequence[Scope], token: str | None
+    ) -> Response:
+        for scope in scopes:
+            scope.check()
         headers = {"User-Agent": f"ringmaster-client-python/{VERSION}", **request.headers}
         if token:
             headers["Authorization"] = f"Bearer {token}"
         has_effect = request.kind in ("write", "renewal")
         connection = self._connect(endpoint, timeout, FRESH if request.kind == "write" else _IDLE_SECONDS)
         try:
-            for scope in filter(None, (self.scope, current_scope.get())):
-                scope.add(connection.interrupt)
+            for scope in scopes:
                 connection.scopes.append(scope)
+                scope.add(connection.interrupt)
             if connection.socket.gettimeout() != timeout:
                 connection.socket.settimeout(timeout)
             sent = monotonic()
@@ -179,14 +194,12 @@ class Transport:
         raise with_outcome(error, outcome if has_effect else "none")
 
     def _connect(self, endpoint: Endpoint, timeout: float, longest_idle: float) -> Connection:
-        with self._mutex:
-            idle = self._idle[endpoint]
-            while idle:
-                connection = idle.pop()
+        with contextlib.suppress(IndexError):
+            while True:
+                connection = self._idle[endpoint].pop()
                 if monotonic() - connection.idle_since < longest_idle and connection.is_open():
                     return connection
                 connection.close()
-        self.scope.check()
         try:
             return Connection(endpoint, self._settings, timeout)
         except OSError as cause:
@@ -198,10 +211,12 @@ class Transport:
     def _keep(self, connection: Connection, will_close: bool) -> None:
         connection.leave_scopes()
         connection.idle_since = monotonic()
-        with self._mutex:
-            if will_close or self.scope.cancelled:
-                return connection.close()
-            idle = self._idle[connection.endpoint]
-            idle.append(connection)
+        if will_close:
+            return connection.close()
+        idle = self._idle[connection.endpoint]
+        idle.append(connection)
+        if self._is_closed:
+            return self.close_idle(connection.endpoint)
+        with contextlib.suppress(IndexError):
             while len(idle) > _IDLE_CONNECTIONS or connection.idle_since - idle[0].idle_since > _IDLE_SECONDS:
                 idle.popleft().close()

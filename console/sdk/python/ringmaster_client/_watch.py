@@ -81,11 +81,12 @@ def follow(nodes: Nodes, query: dict[str, str]) -> Generator[Event, None, None]:
         while True:
             try:
                 if not stream:
-                    reconnects.pause(nodes.scope)
+                    reconnects.pause(nodes)
                     stream, opened = connect(Backoff(_HEARTBEAT)), monotonic()
+                nodes.check()
                 event, resume_id = _read_event(stream)
             except RingError as error:
-                nodes.scope.check()
+                nodes.check()
                 if not error.temporary:
                     raise
                 if stream:

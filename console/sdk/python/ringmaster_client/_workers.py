@@ -5,11 +5,15 @@ import contextlib
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from ._errors import RingError
-from ._failover import Closable
 from ._scope import Scope
+
+
+class Closable(Protocol):
+    def close(self) -> None: ...
+
 
 T = TypeVar("T")
 C = TypeVar("C", bound=Closable)
@@ -46,8 +50,8 @@ class Workers:
                 job = self._jobs.popleft()
             job()
 
-    async def run(self, function: Callable[[], T], scope: Scope | None = None, cancellable: bool = True) -> T:
-        loop, scope = asyncio.get_running_loop(), scope or Scope()
+    def start(self, function: Callable[[], T], scope: Scope) -> asyncio.Future[T]:
+        loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
 
         def finish(setter: Callable[[Any], None], result: object) -> None:
@@ -66,8 +70,12 @@ class Workers:
                 loop.call_soon_threadsafe(finish, *outcome)
 
         self.submit(job)
+        return future
+
+    async def run(self, function: Callable[[], T], scope: Scope | None = None, cancellable: bool = True) -> T:
+        scope = scope or Scope()
         try:
-            return await future
+            return await self.start(function, scope)
         except asyncio.CancelledError:
             if cancellable:
                 scope.cancel()
