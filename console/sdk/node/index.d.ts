@@ -41,6 +41,11 @@ export interface LockOptions extends CallOptions {
   holder?: string;
 }
 
+export interface LiveMapOptions extends CallOptions {
+  /** A key that is deleted or expires stays until the cluster has confirmed its absence for this time. */
+  linger?: number;
+}
+
 /** What a read found. Bytes are a `Uint8Array`, and integers beyond 2^53 a `bigint`. */
 export interface Entry<T = unknown> {
   value: T;
@@ -81,7 +86,7 @@ export interface LiveMap<T = unknown> extends Iterable<[string, T]> {
   snapshot(): ReadonlyMap<string, T>;
   /** The map has every write that was acknowledged more than this many seconds ago; normally below 10. */
   readonly age: number;
-  /** Why no node accepts the watch, such as a revoked token. The map keeps trying. */
+  /** Why the map is not current: the nodes refuse its watch, or its `age` is over 10 s. It keeps trying. */
   readonly error: RingError | undefined;
   /** Stops following the prefix. The last state stays readable. */
   close(): void;
@@ -91,7 +96,7 @@ export interface LiveMap<T = unknown> extends Iterable<[string, T]> {
 export interface Lock {
   /** The fencing token: greater than that of every earlier holder. */
   readonly fence: number;
-  /** Aborts when the lock is released, or with `LockLostError` when it is lost. */
+  /** Aborts when the lock is released or its client is closed, and with `LockLostError` when it is lost. */
   readonly signal: AbortSignal;
   /** Whether work may continue. Unlike `signal`, it is also correct while the event loop is blocked. */
   held(): boolean;
@@ -103,7 +108,7 @@ export interface Lock {
 export interface Registration {
   /** Why the last heartbeat failed. The heartbeats continue after any error. */
   readonly error: RingError | undefined;
-  /** Deletes the key, unless another client has replaced it. If that fails, the key expires. */
+  /** Deletes the key, unless another client has written it since. If that fails, the key expires. */
   close(): Promise<void>;
 }
 
@@ -113,6 +118,8 @@ export class Client {
   constructor(endpoints?: string | readonly string[], options?: ClientOptions);
   /** Reads a key; `undefined` if it is absent. */
   get<T = unknown>(key: string, options?: CallOptions): Promise<Entry<T> | undefined>;
+  /** Reads any number of keys in batches, and returns those that exist, in the given order. It is no snapshot. */
+  getMany<T = unknown>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, Entry<T>>>;
   /** Writes a `Uint8Array` as bytes, and anything else as JSON. */
   put(key: string, value: unknown, options?: PutOptions): Promise<Receipt>;
   /** Deletes a key. Without `ifMatch`, that also succeeds if it is absent. */
@@ -132,19 +139,25 @@ export class Client {
   ): Promise<T>;
   /** The keys with a prefix, in byte order. It reads page by page, so it is no snapshot. */
   list(prefix?: string, options?: CallOptions): AsyncGenerator<string, void>;
+  /** Like `list`, with the entry of each key. */
+  items<T = unknown>(prefix?: string, options?: CallOptions): AsyncGenerator<[string, Entry<T>], void>;
   /** The state of the keys with a prefix, and then their changes. It resumes on any node. */
   watch<T = unknown>(prefix: string, options?: CallOptions): AsyncGenerator<WatchEvent<T>, void>;
   /** Like `watch`, for one key. */
   watchKey<T = unknown>(key: string, options?: CallOptions): AsyncGenerator<WatchEvent<T>, void>;
   /** Loads the keys with a prefix, and keeps them current. `signal` aborts only the loading. */
-  liveMap<T = unknown>(prefix: string, options?: CallOptions): Promise<LiveMap<T>>;
+  liveMap<T = unknown>(prefix: string, options?: LiveMapOptions): Promise<LiveMap<T>>;
   /** Writes a value, and keeps it until the registration is closed, or for `ttl` after this process dies. */
   register(key: string, value: unknown, options: CallOptions & { ttl: number }): Promise<Registration>;
   /** Waits until this process holds the lock. `signal` aborts only the wait. */
   lock(key: string, options: LockOptions): Promise<Lock>;
   /** Runs `work` under the lock, and releases it. Rejects with `LockLostError` if the lock was lost before. */
   withLock<T>(key: string, options: LockOptions, work: (lock: Lock) => T | Promise<T>): Promise<T>;
-  /** Releases all locks and registrations, and ends all maps, watches and connections. */
+  /**
+   * Ends all calls, maps and watches, and releases all locks and registrations.
+   *
+   * A lock whose `withLock` is running stays until its work ends, but its `held()` is false and its `signal` aborts.
+   */
   close(): Promise<void>;
 }
 
@@ -165,6 +178,9 @@ export class RingError extends Error {
 
 /** The write may have taken effect, may do so later, or never will. */
 export class UnknownOutcomeError extends RingError {}
+
+/** The client was closed before or during the call. */
+export class ClosedError extends RingError {}
 
 /** Another process still held the lock when the timeout ended. */
 export class LockHeldError extends RingError {}

@@ -1,20 +1,22 @@
-// The key of a lock, as `docs/using/locks.md` specifies it: what its values mean, and how it is acquired.
+// The key of a lock, as `docs/using/locks.md` specifies it: what its values mean, how it is acquired and freed.
 
 "use strict";
 
 const { randomBytes } = require("./builtins.js").crypto;
 const { basename } = require("./builtins.js").path;
 const { inspect } = require("./builtins.js").util;
-const { LockHeldError, RingError, ringError } = require("./errors.js");
+const { ClosedError, LockHeldError, RingError, ringError, warn } = require("./errors.js");
 const keys = require("./keys.js");
 const { Backoff, now, sleep } = require("./time.js");
 
 /** @import { Nodes } from "./failover.js" */
-/** @import { Request } from "./transport.js" */
+/** @import { Caller, Request } from "./transport.js" */
 /** @typedef {{context: string, blockers: any[], isOwn: boolean, ttl?: number}} State */
 
 /** A waiter notices within this time that its node is paused. */
 const LONGEST_WAIT = 10;
+/** @type {Caller} */
+const RELEASE = { background: "release" };
 const CLAIM_FIELDS = ["holder", "pid", "command", "since", "id"];
 
 /** @param {any} value */
@@ -27,6 +29,8 @@ const isRelease = (value) => Array.isArray(value?.released_locks) && Object.keys
 class Claim {
   #id = randomBytes(8).toString("hex");
   #holder;
+  /** The free version that an attempt has named, while it may have won or may still win. @type {string | undefined} */
+  #named;
 
   /** @param {Nodes} nodes @param {string} key @param {number} ttl @param {string} holder */
   constructor(nodes, key, ttl, holder) {
@@ -38,19 +42,19 @@ class Claim {
 
   /**
    * Leaves time for another node within the TTL, if one is silent.
-   * @param {Request} request @param {AbortSignal} [signal]
+   * @param {Request} request @param {Caller} caller
    */
-  send(request, signal, retryFor = this.nodes.settings.retryFor) {
+  send(request, caller, retryFor = this.nodes.settings.retryFor) {
     const backoff = new Backoff(retryFor, 0.02, Math.min(1, this.ttl / 12));
-    return this.nodes.call(request, { signal, backoff, timeout: this.ttl / 3 });
+    return this.nodes.call(request, { ...caller, backoff, timeout: this.ttl / 3 });
   }
 
   /**
    * `blockers` are the values that keep the lock from being free.
-   * @param {AbortSignal} [signal] @returns {Promise<State>}
+   * @param {Caller} caller @returns {Promise<State>}
    */
-  async read(signal) {
-    const found = await keys.read(this.nodes, keys.get(this.key), signal);
+  async read(caller) {
+    const found = await keys.read(this.nodes, keys.get(this.key), caller);
     const versions = /** @type {any[]} */ (found.siblings ?? [found]);
     const values = versions.filter((version) => "value" in version).map((version) => version.value);
     const released = values.filter(isRelease).flatMap((value) => value.released_locks.map(String));
@@ -58,6 +62,7 @@ class Claim {
     // a delete that has won over a claim does not stop its holder
     if (!("value" in found)) blockers = blockers.filter(idOf);
     const isOwn = "value" in found && blockers.length > 0 && blockers.every((value) => idOf(value) === this.#id);
+    if (!isOwn && found.context !== this.#named) this.#named = undefined;
     return { context: found.context, blockers, isOwn, ttl: found.ttl };
   }
 
@@ -72,19 +77,24 @@ class Claim {
     let failure;
     let failures = new Backoff();
     for (;;) {
-      const state = await this.read(signal).catch((error) => {
-        throw error instanceof RingError ? (failure ?? error) : error;
+      const state = await this.read({ signal }).catch((error) => {
+        throw error instanceof RingError && !(error instanceof ClosedError) ? (failure ?? error) : error;
       });
       if (state.blockers.length && !state.isOwn) {
         [failure, races] = [undefined, new Backoff()];
         await this.#wait(state, deadline, signal);
         continue;
       }
+      const before = this.#named;
+      this.#named ??= state.context;
       try {
-        const granted = await this.send(this.#requestFor(state), signal);
+        const granted = await this.send(this.#requestFor(state), { signal });
         if (now() - granted.sent < this.ttl / 3) return granted;
       } catch (thrown) {
+        // a write in flight fails with an unknown outcome, also after an abort
+        if (!(thrown instanceof RingError) || thrown.outcome === "none") this.#named = before;
         const error = ringError(thrown);
+        if (error instanceof ClosedError) throw error;
         if (!keys.isGone(error)) {
           if (error.outcome === "none" || (failure && failures.isOver())) throw failure ?? error;
           if (!failure) [failure, failures] = [error, new Backoff(this.nodes.settings.retryFor)];
@@ -128,22 +138,44 @@ class Claim {
     if (context === state.context) await sleep(began + Math.min(limit, 1) - now(), signal, this.nodes.closed);
   }
 
-  /** Its condition makes the delete safe to repeat. @param {string} context */
+  /** Undoes the attempts of an acquisition that has failed. */
+  async withdraw() {
+    if (this.#named) await this.release();
+  }
+
+  /**
+   * Deletes the claim, or the free version on which it could still win. Its condition makes a repeat safe.
+   * Resolves to false if another client had removed the claim. A failure is a warning.
+   * @param {string} [context]
+   */
   async release(context) {
     const backoff = new Backoff(this.nodes.settings.retryFor);
-    for (;;) {
-      try {
-        return void (await this.send(keys.remove(this.key, { ifMatch: context })));
-      } catch (thrown) {
-        const error = ringError(thrown);
-        if (error.outcome === "none" && !keys.isGone(error)) throw error;
-        const state = await this.read();
-        if (!state.isOwn) return;
-        if (backoff.isOver() && state.context === context) throw error;
-        context = state.context;
+    let mayBeDeleted = false;
+    try {
+      for (context ??= await this.#ownVersion(); context; ) {
+        try {
+          await this.send(keys.remove(this.key, { ifMatch: context }), RELEASE);
+          return true;
+        } catch (thrown) {
+          const error = ringError(thrown);
+          if (error.outcome === "none" && !keys.isGone(error)) throw error;
+          mayBeDeleted ||= error.outcome !== "none";
+          const current = await this.#ownVersion();
+          if (current === context && backoff.isOver()) throw error;
+          context = current;
+        }
+        if (context) await backoff.pause();
       }
-      await backoff.pause(this.nodes.closed);
+      return mayBeDeleted;
+    } catch (error) {
+      warn(`cannot release the lock ${inspect(this.key)}: ${ringError(error).message}; it expires with its TTL`);
+      return true;
     }
+  }
+
+  async #ownVersion() {
+    const { isOwn, context } = await this.read(RELEASE);
+    return isOwn || context === this.#named ? context : undefined;
   }
 }
 

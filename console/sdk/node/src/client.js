@@ -3,9 +3,7 @@
 "use strict";
 
 const { hostname } = require("./builtins.js").os;
-const { types } = require("./builtins.js").util;
 const { Claim } = require("./claim.js");
-const { LockLostError } = require("./errors.js");
 const { Nodes } = require("./failover.js");
 const keys = require("./keys.js");
 const { LiveMap } = require("./live-map.js");
@@ -29,8 +27,19 @@ class Client {
   /** @type {api.Client["get"]} */
   async get(key, options = {}) {
     checkOptions(options, "signal");
-    const found = await keys.read(this.#nodes, keys.get(key), options.signal);
+    const found = await keys.read(this.#nodes, keys.get(key), { signal: options.signal });
     return "value" in found ? entry(found) : undefined;
+  }
+
+  /** @type {api.Client["getMany"]} */
+  async getMany(names, options = {}) {
+    checkOptions(options, "signal");
+    if (typeof names === "string") throw new TypeError("getMany needs a list of keys, not a string");
+    const distinct = [...new Set([...names])];
+    distinct.forEach(keys.encodeKey);
+    const entries = new Map();
+    for await (const [key, found] of keys.readMany(this.#nodes, distinct, options.signal)) entries.set(key, found);
+    return entries;
   }
 
   /** @type {api.Client["put"]} */
@@ -58,16 +67,26 @@ class Client {
     return keys.update(this.#nodes, key, change, options);
   }
 
-  /** @type {api.Client["list"]} */
-  async *list(prefix = "", options = {}) {
+  /** @param {string} prefix @param {api.CallOptions} options @returns {AsyncGenerator<string[]>} */
+  async *#pages(prefix, options) {
     checkOptions(options, "signal");
     const first = `/api/v1/data?prefix=${keys.encodePrefix(prefix)}&limit=1000`;
     for (let path = first; ; ) {
       const { body } = await this.#nodes.call({ kind: "read", method: "GET", path, expects: "keys" }, options);
-      yield* body.keys;
+      yield body.keys;
       if (!body.cursor) return;
       path = `${first}&cursor=${encodeURIComponent(body.cursor)}`;
     }
+  }
+
+  /** @type {api.Client["list"]} */
+  async *list(prefix = "", options = {}) {
+    for await (const page of this.#pages(prefix, options)) yield* page;
+  }
+
+  /** @type {api.Client["items"]} */
+  async *items(prefix = "", options = {}) {
+    for await (const page of this.#pages(prefix, options)) yield* keys.readMany(this.#nodes, page, options.signal);
   }
 
   /** @type {api.Client["watch"]} */
@@ -84,14 +103,14 @@ class Client {
 
   /** @type {api.Client["liveMap"]} */
   async liveMap(prefix, options = {}) {
-    checkOptions(options, "signal");
-    return LiveMap.open(this.#nodes, prefix, options.signal);
+    checkOptions(options, "linger", "signal");
+    return LiveMap.open(this.#nodes, prefix, seconds("linger", options.linger ?? 0), options.signal);
   }
 
   /** @type {api.Client["register"]} */
   async register(key, value, options) {
     checkOptions(options, "ttl", "signal");
-    return new Registration(this.#nodes, key, value, seconds("ttl", options.ttl, 1)).start(options.signal);
+    return Registration.open(this.#nodes, key, value, seconds("ttl", options.ttl, 1), options.signal);
   }
 
   /** @type {api.Client["lock"]} */
@@ -99,23 +118,12 @@ class Client {
     checkOptions(options, "ttl", "timeout", "holder", "signal");
     const timeout = options.timeout === undefined ? Infinity : seconds("timeout", options.timeout);
     const claim = new Claim(this.#nodes, key, seconds("ttl", options.ttl, 1), String(options.holder ?? hostname()));
-    return new Lock(claim, await claim.acquire(timeout, options.signal));
+    return Lock.acquire(claim, timeout, options.signal);
   }
 
   /** @type {api.Client["withLock"]} */
   async withLock(key, options, work) {
-    const lock = await this.lock(key, options);
-    try {
-      const result = await work(lock);
-      if (!lock.held() && lock.signal.reason instanceof LockLostError) throw lock.signal.reason;
-      return result;
-    } catch (error) {
-      // Node.js wraps the signal's reason in an `AbortError`
-      const isAbort = types.isNativeError(error) && error.name === "AbortError";
-      throw isAbort && error.cause instanceof LockLostError ? error.cause : error;
-    } finally {
-      await lock.release();
-    }
+    return Lock.run(/** @type {Lock} */ (await this.lock(key, options)), work);
   }
 
   close() {

@@ -4,6 +4,8 @@
 
 /** @import * as api from "../index.js" */
 
+const MAY_TAKE_EFFECT = "; the write may still take effect";
+
 /** @implements {api.RingError} */
 class RingError extends Error {
   /** @type {api.Outcome} */
@@ -25,6 +27,7 @@ class RingError extends Error {
 }
 
 class UnknownOutcomeError extends RingError {}
+class ClosedError extends RingError {}
 class LockHeldError extends RingError {}
 class LockLostError extends RingError {}
 
@@ -36,13 +39,14 @@ class LockLostError extends RingError {}
 const hints = new WeakMap();
 
 /** @param {RingError} error @param {api.Outcome} outcome */
-function withOutcome(error, outcome) {
-  if (outcome === error.outcome) return error;
+const withOutcome = (error, outcome) => (outcome === error.outcome ? error : restated(error, outcome));
+
+/** A copy with another outcome. @param {RingError} error @param {api.Outcome} outcome */
+function restated(error, outcome, introduction = "") {
+  const message = introduction + error.message.replace(MAY_TAKE_EFFECT, "");
   const cause = "cause" in error ? { cause: error.cause } : {};
   const changed =
-    outcome === "unknown"
-      ? new UnknownOutcomeError(`${error.message}; the write may still take effect`, cause)
-      : new RingError(error.message, cause);
+    outcome === "unknown" ? new UnknownOutcomeError(message + MAY_TAKE_EFFECT, cause) : new RingError(message, cause);
   hints.set(changed, hints.get(error) ?? {});
   return Object.assign(changed, error, { outcome });
 }
@@ -100,10 +104,12 @@ function warn(message) {
 module.exports = {
   RingError,
   UnknownOutcomeError,
+  ClosedError,
   LockHeldError,
   LockLostError,
   hints,
   withOutcome,
+  restated,
   unreachable,
   ofResponse,
   ringError,

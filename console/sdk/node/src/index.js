@@ -3,6 +3,6 @@
 "use strict";
 
 const { Client } = require("./client.js");
-const { LockHeldError, LockLostError, RingError, UnknownOutcomeError } = require("./errors.js");
+const { ClosedError, LockHeldError, LockLostError, RingError, UnknownOutcomeError } = require("./errors.js");
 
-module.exports = { Client, LockHeldError, LockLostError, RingError, UnknownOutcomeError };
+module.exports = { Client, ClosedError, LockHeldError, LockLostError, RingError, UnknownOutcomeError };

@@ -1,4 +1,4 @@
-// The requests for one key, and updates.
+// The requests for keys, batches of reads, and updates.
 
 "use strict";
 
@@ -6,13 +6,14 @@ const { inspect } = require("./builtins.js").util;
 const { RingError, ringError } = require("./errors.js");
 const { seconds } = require("./settings.js");
 const { Backoff, now } = require("./time.js");
-const { decode, encode, parseNotingLoss, serialize } = require("./values.js");
+const { decode, encode, entry, parseNotingLoss, serialize } = require("./values.js");
 
 /** @import * as api from "../index.js" */
-/** @import { Nodes } from "./failover.js" */
+/** @import { CallOptions, Nodes } from "./failover.js" */
 /** @import { Request } from "./transport.js" */
 
 const KEY_BYTES = 1024;
+const BATCH_KEYS = 256;
 
 /** @param {string} prefix */
 function encodePrefix(prefix) {
@@ -75,14 +76,36 @@ function put(key, value, options) {
 
 /**
  * The response to a read. For an absent key, that is the `details` of the 404, which have no `value`.
- * @param {Nodes} nodes @param {Request} request @param {AbortSignal} [signal]
+ * @param {Nodes} nodes @param {Request} request @param {CallOptions} options
  */
-async function read(nodes, request, signal) {
+async function read(nodes, request, options) {
   try {
-    return (await nodes.call(request, { signal })).body;
+    return (await nodes.call(request, options)).body;
   } catch (error) {
     if (ringError(error).code === "KEY_NOT_FOUND") return ringError(error).details;
     throw error;
+  }
+}
+
+/**
+ * The keys that exist, with their entries. One that has failed in its batch is read alone, with the usual retries.
+ * @param {Nodes} nodes @param {string[]} keys @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<[string, api.Entry<any>], void>}
+ */
+async function* readMany(nodes, keys, signal) {
+  const headers = { "Content-Type": "application/json" };
+  const batchGet = /** @type {const} */ ({ kind: "read", method: "POST", path: "/api/v1/batch/get", headers });
+  for (let start = 0; start < keys.length; start += BATCH_KEYS) {
+    const batch = keys.slice(start, start + BATCH_KEYS);
+    const body = serialize({ keys: batch });
+    const response = await nodes.call({ ...batchGet, body, expects: "results" }, { signal });
+    const results = new Map(/** @type {any[]} */ (response.body.results).map((result) => [result.key, result]));
+    for (const key of batch) {
+      const { status, answer } = results.get(key) ?? {};
+      if (answer?.code === "KEY_NOT_FOUND") continue;
+      const found = status === 200 ? answer : await read(nodes, get(key), { signal });
+      if ("value" in found) yield [key, entry(found)];
+    }
   }
 }
 
@@ -93,11 +116,20 @@ const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_
  * @param {Nodes} nodes @param {string} key @param {(value: any) => any} change
  * @param {api.CallOptions & {ttl?: number}} options
  */
-async function update(nodes, key, change, { ttl, signal }) {
+function update(nodes, key, change, options) {
+  const began = now();
+  encodeKey(key);
+  return nodes.inTurn(key, options.signal, () => compareAndSet(nodes, key, change, options, began));
+}
+
+/**
+ * @param {Nodes} nodes @param {string} key @param {(value: any) => any} change
+ * @param {api.CallOptions & {ttl?: number}} options @param {number} began before the wait for its turn
+ */
+async function compareAndSet(nodes, key, change, { ttl, signal }, began) {
   const backoff = new Backoff(nodes.settings.retryFor, 0.002, 0.05);
-  for (;;) {
-    const began = now();
-    const found = await read(nodes, { ...get(key), parse: parseNotingLoss }, signal);
+  for (let paused = now(); ; began = paused = now()) {
+    const found = await read(nodes, { ...get(key), parse: parseNotingLoss }, { signal, began });
     if (typeof found.raw === "string") {
       throw new RingError(`cannot update ${inspect(key)}: it is a Redis ${found.raw}, and would become JSON`);
     }
@@ -110,11 +142,11 @@ async function update(nodes, key, change, { ttl, signal }) {
     } catch (thrown) {
       const error = ringError(thrown);
       // only the pauses count, because a slow node is no sign of contention
-      backoff.deadline += now() - began;
+      backoff.deadline += now() - paused;
       if (error.code !== "PRECONDITION_FAILED" || error.outcome !== "none" || backoff.isOver()) throw error;
     }
     await backoff.pause(signal, nodes.closed);
   }
 }
 
-module.exports = { encodePrefix, encodeKey, get, remove, renew, wait, put, read, isGone, update };
+module.exports = { encodePrefix, encodeKey, get, remove, renew, wait, put, read, readMany, isGone, update };

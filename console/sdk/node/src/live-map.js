@@ -1,33 +1,45 @@
-// A copy of a prefix in memory. It changes only at `synced`, so readers never see a part of a reset.
+// A copy of a prefix in memory, and the task that keeps it current.
 
 "use strict";
 
 const { inspect } = require("./builtins.js").util;
-const { ringError, warn } = require("./errors.js");
+const { RingError, ringError, warn } = require("./errors.js");
 const { encodePrefix } = require("./keys.js");
+const { MapState } = require("./map-state.js");
 const { Backoff, now } = require("./time.js");
 const { follow } = require("./watch.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Nodes } from "./failover.js" */
 
+const NORMAL_AGE = 10;
+
 /** @implements {api.LiveMap<any>} */
 class LiveMap {
-  /** @type {ReadonlyMap<string, any>} */
-  #state = new Map();
-  #completeAt = -Infinity;
+  #nodes;
+  #prefix;
+  #state;
   #closing = new AbortController();
-  /** @type {api.RingError | undefined} */
-  error;
+  /** @type {RingError | undefined} */
+  #refusal;
+  /** @type {string | undefined} */
+  #staleReason;
 
-  /** @param {Nodes} nodes @param {string} prefix @param {AbortSignal} [signal] */
-  static async open(nodes, prefix, signal) {
+  /** @param {Nodes} nodes @param {string} prefix @param {number} linger */
+  constructor(nodes, prefix, linger) {
+    this.#nodes = nodes;
+    this.#prefix = prefix;
+    this.#state = new MapState(linger);
+  }
+
+  /** @param {Nodes} nodes @param {string} prefix @param {number} linger @param {AbortSignal} [signal] */
+  static async open(nodes, prefix, linger, signal) {
     signal?.throwIfAborted();
-    const map = new LiveMap();
+    const map = new LiveMap(nodes, prefix, linger);
     const abort = () => map.#closing.abort(signal?.reason);
     signal?.addEventListener("abort", abort);
     try {
-      await new Promise((resolve, reject) => map.#run(nodes, prefix, () => resolve(undefined)).catch(reject));
+      await new Promise((resolve, reject) => map.#run(() => resolve(undefined)).catch(reject));
     } finally {
       signal?.removeEventListener("abort", abort);
     }
@@ -35,17 +47,17 @@ class LiveMap {
   }
 
   /** Rejects at any error before the first state, and when the map or its client is closed. */
-  async #run(/** @type {Nodes} */ nodes, /** @type {string} */ prefix, /** @type {() => void} */ synced) {
-    const { signal } = this.#closing;
+  async #run(/** @type {() => void} */ synced) {
+    const [nodes, { signal }] = [this.#nodes, this.#closing];
     const backoff = new Backoff(Infinity, 1, 5);
     for (;;) {
       try {
-        await this.#applyEvents(follow(nodes, `prefix=${encodePrefix(prefix)}`, signal), synced);
+        await this.#applyEvents(follow(nodes, `prefix=${encodePrefix(this.#prefix)}`, signal), synced);
       } catch (thrown) {
-        if (signal.aborted || nodes.closed.aborted || this.#completeAt === -Infinity) throw thrown;
+        if (this.#isClosed() || this.age === Infinity) throw thrown;
         const error = ringError(thrown);
-        if (!this.error) warn(`the live map of ${inspect(prefix)} is not current: ${error.message}; retrying`);
-        this.error = error;
+        if (!this.#refusal) warn(`${this.#notCurrent(error.message)}; retrying`);
+        this.#refusal = error;
       }
       await backoff.pause(signal, nodes.closed);
     }
@@ -53,60 +65,70 @@ class LiveMap {
 
   /** @param {AsyncIterable<api.WatchEvent>} events @param {() => void} synced */
   async #applyEvents(events, synced) {
-    /** The next state, once it differs from the published one. @type {Map<string, unknown> | undefined} */
-    let pending;
+    let hasWarned = false;
     for await (const event of events) {
-      if (event.type === "reset") {
-        pending = new Map();
-      } else if (event.type === "put") {
-        (pending ??= new Map(this.#state)).set(event.key, event.value);
-      } else if (event.type === "delete") {
-        (pending ??= new Map(this.#state)).delete(event.key);
-      } else if (event.type === "synced") {
-        this.#state = pending ?? this.#state;
-        this.#completeAt = now() - event.age;
-        pending = this.error = undefined;
+      this.#state.apply(event, now());
+      if (event.type === "synced") {
+        [this.#refusal, this.#staleReason, hasWarned] = [undefined, undefined, false];
         synced();
+      } else if (event.type === "stale") {
+        this.#staleReason = event.reason;
+        if (hasWarned || this.age <= NORMAL_AGE || this.age === Infinity) continue;
+        warn(`${this.#notCurrent(event.reason)}; retrying`);
+        hasWarned = true;
       }
     }
   }
 
+  #isClosed() {
+    return this.#closing.signal.aborted || this.#nodes.closed.aborted;
+  }
+
+  #notCurrent(reason = "no response") {
+    return `the live map of ${inspect(this.#prefix)} is not current: ${reason}`;
+  }
+
+  get error() {
+    if (this.#refusal || this.age <= NORMAL_AGE || this.#isClosed()) return this.#refusal;
+    return Object.assign(new RingError(this.#notCurrent(this.#staleReason)), { temporary: true });
+  }
+
   /** @param {string} key */
   get(key) {
-    return this.#state.get(key);
+    return this.#state.entries.get(key);
   }
 
   /** @param {string} key */
   has(key) {
-    return this.#state.has(key);
+    return this.#state.entries.has(key);
   }
 
   keys() {
-    return this.#state.keys();
+    return this.#state.entries.keys();
   }
 
   values() {
-    return this.#state.values();
+    return this.#state.entries.values();
   }
 
   [Symbol.iterator]() {
-    return this.#state.entries();
+    return this.#state.entries.entries();
   }
 
   [inspect.custom]() {
-    return this.#state;
+    return this.#state.entries;
   }
 
   get size() {
-    return this.#state.size;
+    return this.#state.entries.size;
   }
 
   get age() {
-    return now() - this.#completeAt;
+    return now() - this.#state.completeAt;
   }
 
   snapshot() {
-    return this.#state;
+    return this.#state.entries;
   }
 
   close() {

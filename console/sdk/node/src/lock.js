@@ -1,76 +1,124 @@
-// A lock that is held: its renewals, and the moment at which it counts as lost.
-// `held` computes that moment from the clock, so a blocked event loop cannot hide a loss.
+// A lock that is held: its renewals, its block and its release. `LockState` decides what each event means.
+// `held` asks with the current time, so a blocked event loop cannot hide a loss.
 
 "use strict";
 
 const { inspect } = require("./builtins.js").util;
-const { LockLostError, ringError, warn } = require("./errors.js");
+const { LockLostError, ringError } = require("./errors.js");
 const keys = require("./keys.js");
+const { LockState, LOSSES, RENEWED, WORKING } = require("./ownership.js");
 const { after, Backoff, now, sleep } = require("./time.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Claim } from "./claim.js" */
+/** @import { LockEvent } from "./ownership.js" */
 /** @import { Response } from "./transport.js" */
+
+/** How long `close` waits for a block. It may run inside that block, which then cannot end before it. */
+const GRACE = 1;
 
 /** @implements {api.Lock} */
 class Lock {
   #claim;
   #context;
-  /** When the last acknowledged request was sent. */
-  #renewed;
-  #ended = new AbortController();
+  #state;
+  #work = new AbortController();
+  #renewals = new AbortController();
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   /** Of the last renewal. @type {unknown} */
   #failure;
+  /** @type {LockLostError | undefined} */
+  #loss;
   /** @type {Promise<void> | undefined} */
   #released;
-  signal = this.#ended.signal;
+  signal = this.#work.signal;
+
+  /**
+   * If it fails, its attempts are withdrawn in the background, and `close` waits for that.
+   * @param {Claim} claim @param {number} timeout @param {AbortSignal} [signal]
+   */
+  static acquire(claim, timeout, signal) {
+    const { closers, closed } = claim.nodes;
+    const acquired = claim.acquire(timeout, signal).then((granted) => {
+      closed.throwIfAborted();
+      return new Lock(claim, granted);
+    });
+    const ended = acquired.catch(() => claim.withdraw()).finally(() => closers.delete(closer));
+    const closer = () => ended;
+    closers.add(closer);
+    return acquired;
+  }
+
+  /** @template T @param {Lock} lock @param {(lock: api.Lock) => T | Promise<T>} work */
+  static async run(lock, work) {
+    let result;
+    try {
+      if (lock.#apply("enter") !== "in block") throw lock.#loss ?? lock.#claim.nodes.closed.reason;
+      result = await work(lock);
+    } catch (/** @type {any} */ error) {
+      // Node.js wraps the signal's reason in an `AbortError`
+      throw error?.name === "AbortError" && error.cause instanceof LockLostError ? error.cause : error;
+    } finally {
+      await lock.release();
+    }
+    if (lock.#loss) throw lock.#loss;
+    return result;
+  }
 
   /** @param {Claim} claim @param {Response} granted */
   constructor(claim, granted) {
     this.fence = /** @type {number} */ (granted.body.fence);
     this.#claim = claim;
     this.#context = /** @type {string} */ (granted.body.context);
-    this.#renewed = granted.sent;
-    claim.nodes.closers.add(this.release);
-    this.signal.addEventListener("abort", () => clearTimeout(this.#timer));
+    this.#state = new LockState(claim.ttl, granted.sent);
+    claim.nodes.closers.add(this.#stop);
     this.#watchClock();
     this.#keepRenewing().catch((error) => {
-      if (!this.signal.aborted) throw error;
+      if (!this.#renewals.signal.aborted) throw error;
     });
   }
 
   // this and `release` are bound, so that they survive `({ held, release }) => …`
-  held = () => {
-    if (!this.signal.aborted && this.#timeToLoss() <= 0) {
-      this.#lose("no renewal was acknowledged for two thirds of its TTL");
-    }
-    return !this.signal.aborted;
+  held = () => WORKING.includes(this.#apply());
+
+  release = () => {
+    // first, because a listener of `signal` may call this again
+    this.#apply("release");
+    return (this.#released ??= this.#release());
   };
 
-  release = () => (this.#released ??= this.#release());
-
-  #timeToLoss() {
-    return this.#renewed + (this.#claim.ttl * 2) / 3 - now();
+  /** Returns the phase after the event, and ends what does not belong to it. @param {LockEvent} [event] */
+  #apply(event) {
+    if (event) this.#state.apply(event, now());
+    const phase = this.#state.phase(now());
+    if (LOSSES[phase]) {
+      const cause = this.#failure ? { cause: this.#failure } : {};
+      this.#loss ??= new LockLostError(`the lock ${inspect(this.#claim.key)} was lost: ${LOSSES[phase]}`, cause);
+    }
+    if (!RENEWED.includes(phase)) {
+      clearTimeout(this.#timer);
+      this.#renewals.abort();
+    }
+    if (!WORKING.includes(phase)) this.#work.abort(this.#loss);
+    return phase;
   }
 
-  /** @param {string} why */
-  #lose(why) {
-    const cause = this.#failure ? { cause: this.#failure } : {};
-    this.#ended.abort(new LockLostError(`the lock ${inspect(this.#claim.key)} was lost: ${why}`, cause));
+  #isRenewed() {
+    return RENEWED.includes(this.#apply());
   }
 
   #watchClock() {
-    if (this.held()) this.#timer = after(this.#timeToLoss(), () => this.#watchClock());
+    if (this.#isRenewed()) this.#timer = after(this.#state.deadline - now(), () => this.#watchClock());
   }
 
   async #keepRenewing() {
+    const { signal } = this.#renewals;
     let backoff = new Backoff();
-    while (this.held()) {
-      await sleep(this.#renewed + this.#claim.ttl / 6 - now(), this.signal);
+    while (this.#isRenewed()) {
+      await sleep(this.#state.renewed + this.#claim.ttl / 6 - now(), signal);
       try {
-        if (this.held() && (await this.#renew())) {
+        if (this.#isRenewed() && (await this.#renew())) {
           [backoff, this.#failure] = [new Backoff(), undefined];
           continue;
         }
@@ -78,37 +126,40 @@ class Lock {
         // even a rejected token may pass, so only the clock decides
         this.#failure = ringError(error);
       }
-      await backoff.pause(this.signal);
+      await backoff.pause(signal);
     }
   }
 
   async #renew() {
     const claim = this.#claim;
+    const caller = /** @type {const} */ ({ signal: this.#renewals.signal, background: "heartbeat" });
     const request = keys.renew(claim.key, claim.ttl, { ifMatch: this.#context });
     try {
-      const { sent } = await claim.send(request, this.signal, this.#timeToLoss());
-      if (this.held()) this.#renewed = sent;
+      const { sent } = await claim.send(request, caller, this.#state.deadline - now());
+      this.#state.renew(sent, now());
       return true;
     } catch (thrown) {
       const error = ringError(thrown);
       if (!keys.isGone(error)) throw error;
       // the context can change while the claim stays
-      const state = error.code === "PRECONDITION_FAILED" ? await claim.read(this.signal) : undefined;
-      if (state?.isOwn) this.#context = state.context;
-      else if (this.held()) this.#lose("another client has deleted or replaced it");
+      const found = error.code === "PRECONDITION_FAILED" ? await claim.read(caller) : undefined;
+      if (found?.isOwn) this.#context = found.context;
+      else this.#apply("replaced");
       return false;
     }
   }
 
+  #stop = async () => {
+    // the renewals end with the block, or at a loss
+    if (this.#apply("close") === "stopping") await sleep(GRACE, this.#renewals.signal).catch(() => {});
+    if (!this.#isRenewed()) await this.release();
+  };
+
   async #release() {
-    const claim = this.#claim;
-    if (this.held()) this.#ended.abort();
     try {
-      await claim.release(this.#context);
-    } catch (error) {
-      warn(`cannot release the lock ${inspect(claim.key)}: ${ringError(error).message}; it expires with its TTL`);
+      if (!(await this.#claim.release(this.#context))) this.#apply("missing at release");
     } finally {
-      claim.nodes.closers.delete(this.release);
+      this.#claim.nodes.closers.delete(this.#stop);
     }
   }
 }

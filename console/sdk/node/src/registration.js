@@ -4,9 +4,10 @@
 
 "use strict";
 
-const { inspect, isDeepStrictEqual } = require("./builtins.js").util;
+const { inspect } = require("./builtins.js").util;
 const { RingError, ringError, warn } = require("./errors.js");
 const keys = require("./keys.js");
+const { RegistrationState } = require("./ownership.js");
 const { Backoff, sleep } = require("./time.js");
 const { decode, encode, parse, serialize } = require("./values.js");
 
@@ -17,33 +18,38 @@ const { decode, encode, parse, serialize } = require("./values.js");
 class Registration {
   #nodes;
   #key;
-  #value;
   #ttl;
-  #context = "";
+  #state;
   #closing = new AbortController();
   /** @type {Promise<void> | undefined} */
   #closed;
   /** @type {api.RingError | undefined} */
   error;
 
-  /** @param {Nodes} nodes @param {string} key @param {unknown} value @param {number} ttl */
-  constructor(nodes, key, value, ttl) {
-    this.#nodes = nodes;
-    this.#key = key;
+  /**
+   * @param {Nodes} nodes @param {string} key @param {unknown} given @param {number} ttl
+   * @param {AbortSignal} [signal]
+   */
+  static async open(nodes, key, given, ttl, signal) {
     // a copy, in the form in which a read returns it
-    this.#value = decode(parse(serialize(encode(value))));
-    this.#ttl = ttl;
+    const value = decode(parse(serialize(encode(given))));
+    const written = await nodes.call(keys.put(key, value, { ttl }), { signal });
+    const registration = new Registration(nodes, key, ttl, new RegistrationState(value, written.body.context));
+    if (!nodes.closed.aborted) return registration;
+    await registration.close();
+    throw nodes.closed.reason;
   }
 
-  /** @param {AbortSignal} [signal] */
-  async start(signal) {
-    const written = await this.#nodes.call(keys.put(this.#key, this.#value, { ttl: this.#ttl }), { signal });
-    this.#context = written.body.context;
-    this.#nodes.closers.add(this.close);
+  /** @param {Nodes} nodes @param {string} key @param {number} ttl @param {RegistrationState} state */
+  constructor(nodes, key, ttl, state) {
+    this.#nodes = nodes;
+    this.#key = key;
+    this.#ttl = ttl;
+    this.#state = state;
+    nodes.closers.add(this.close);
     this.#keepRegistered().catch((error) => {
       if (!this.#closing.signal.aborted) throw error;
     });
-    return this;
   }
 
   async #keepRegistered() {
@@ -64,21 +70,20 @@ class Registration {
 
   /** @param {AbortSignal} signal */
   async #beat(signal) {
-    const [nodes, key, ttl] = [this.#nodes, this.#key, this.#ttl];
-    const options = () => ({ signal, backoff: new Backoff(ttl / 3), timeout: ttl / 3 });
+    const [nodes, key, ttl, state] = [this.#nodes, this.#key, this.#ttl, this.#state];
+    const caller = /** @type {const} */ ({ signal, background: "heartbeat" });
+    const options = () => ({ ...caller, backoff: new Backoff(ttl / 3), timeout: ttl / 3 });
     try {
-      return void (await nodes.call(keys.renew(key, ttl, { ifMatch: this.#context }), options()));
+      return void (await nodes.call(keys.renew(key, ttl, { ifMatch: state.renewed }), options()));
     } catch (error) {
       if (!keys.isGone(ringError(error))) throw error;
     }
-    const found = await keys.read(nodes, keys.get(key), signal);
+    const found = await keys.read(nodes, keys.get(key), caller);
+    const step = state.step(decode(found));
     const ifMatch = found.context;
-    // an equal value is from an earlier write with an unknown outcome
-    if ("value" in found && !isDeepStrictEqual(decode(found), this.#value)) {
-      throw new RingError(`another client has replaced the value of ${inspect(key)}`);
-    }
-    const request = "value" in found ? keys.renew(key, ttl, { ifMatch }) : keys.put(key, this.#value, { ttl, ifMatch });
-    this.#context = (await nodes.call(request, options())).body.context;
+    if (step === "fail") throw new RingError(`another client has replaced the value of ${inspect(key)}`);
+    const request = step === "write" ? keys.put(key, state.value, { ttl, ifMatch }) : keys.renew(key, ttl, { ifMatch });
+    state.acknowledge(step, (await nodes.call(request, options())).body.context);
   }
 
   close = () => (this.#closed ??= this.#close());
@@ -86,7 +91,7 @@ class Registration {
   async #close() {
     this.#closing.abort();
     try {
-      await this.#nodes.call(keys.remove(this.#key, { ifMatch: this.#context }), {});
+      await this.#nodes.call(keys.remove(this.#key, { ifMatch: this.#state.written }), { background: "release" });
     } catch (thrown) {
       const error = ringError(thrown);
       if (keys.isGone(error)) return;

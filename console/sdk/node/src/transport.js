@@ -4,7 +4,7 @@
 
 const { http, https } = require("./builtins.js");
 const { setImmediate } = require("./builtins.js").timers;
-const { hints, ofResponse, RingError, unreachable, withOutcome } = require("./errors.js");
+const { ClosedError, hints, ofResponse, RingError, unreachable, withOutcome } = require("./errors.js");
 const { Lines, RESPONSE_BYTES } = require("./lines.js");
 const { VERSION } = require("./settings.js");
 const { now, SilenceTimer } = require("./time.js");
@@ -23,6 +23,11 @@ const { parse } = require("./values.js");
  * @property {(text: string) => any} [parse]
  */
 /** @typedef {{body: any, sent: number, wasForwarded?: boolean}} Response the body of a watch is its `Lines` */
+/**
+ * @typedef {object} Caller
+ * @property {AbortSignal} [signal]
+ * @property {"heartbeat" | "release"} [background] the queue of a call that continues after the client is closed
+ */
 
 /** A restarting node closes a connection after 1.2 s without a request, so a write uses none that is older. */
 const FRESH = 1;
@@ -34,6 +39,11 @@ class Transport {
   #agent;
   /** @type {WeakMap<Socket, number>} */
   #idleSince = new WeakMap();
+  /** The connections of an endpoint that were idle at this time are not used again. @type {Map<Endpoint, number>} */
+  #suspected = new Map();
+  /** These abort the application's requests. @type {Set<() => void>} */
+  #aborts = new Set();
+  #isClosed = false;
 
   /** @param {Settings} settings */
   constructor(settings) {
@@ -42,16 +52,25 @@ class Transport {
     this.#agent = settings.tls ? new https.Agent({ ...pool, ...settings.tls }) : new http.Agent(pool);
   }
 
+  /** Aborts the application's requests, and keeps no connection from now on. */
   close() {
-    this.#agent.destroy();
+    this.#isClosed = true;
+    this.#agent.maxFreeSockets = 0;
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+    for (const abort of this.#aborts) abort();
+  }
+
+  /** @param {Endpoint} endpoint */
+  dropIdle(endpoint) {
+    this.#suspected.set(endpoint, now());
   }
 
   /**
    * `timeout` limits each silence of the node. Only a write or renewal fails with another outcome than `none`.
-   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {AbortSignal} [signal]
+   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {Caller} caller
    * @returns {Promise<Response>}
    */
-  async send(endpoint, request, timeout, signal) {
+  async send(endpoint, request, timeout, caller) {
     if (request.kind === "write") {
       // The event loop may have been blocked. It polls between these two, and so drops the closed connections.
       await setImmediate();
@@ -60,7 +79,7 @@ class Transport {
     for (let mayReplaceToken = true; ; ) {
       const { token } = this.#settings;
       try {
-        const response = await this.#exchange(endpoint, request, timeout, signal);
+        const response = await this.#exchange(endpoint, request, timeout, caller);
         if (response) return response;
       } catch (error) {
         const isRejected = error instanceof RingError && error.status === 401;
@@ -72,10 +91,10 @@ class Transport {
 
   /**
    * Resolves to nothing if the pool's connection was unfit, and so nothing was sent.
-   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {AbortSignal} [signal]
+   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {Caller} caller
    * @returns {Promise<Response | undefined>}
    */
-  #exchange(endpoint, request, timeout, signal) {
+  #exchange(endpoint, request, timeout, { signal, background }) {
     const { token, tls } = this.#settings;
     /** @type {Record<string, string | number>} */
     const headers = { "User-Agent": `ringmaster-client-node/${VERSION}`, ...request.headers };
@@ -87,11 +106,13 @@ class Transport {
 
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
+      if (this.#isClosed && !background) throw new ClosedError("the client is closed");
       const outgoing = (tls ? https : http).request(options);
       let sent = 0;
       const finish = () => {
         silence.stop();
         signal?.removeEventListener("abort", abort);
+        this.#aborts.delete(abort);
       };
       const fail = (/** @type {Error} */ cause) => {
         finish();
@@ -113,13 +134,14 @@ class Transport {
         outgoing.end(request.body);
       };
       signal?.addEventListener("abort", abort);
+      if (!background) this.#aborts.add(abort);
       outgoing.on("error", fail);
 
       outgoing.on("socket", (socket) => {
         if (!outgoing.reusedSocket) return void socket.once(tls ? "secureConnect" : "connect", start);
-        const idle = now() - (this.#idleSince.get(socket) ?? 0);
-        const isOpen = socket.readable && socket.writable;
-        if (isOpen && idle < (request.kind === "write" ? FRESH : IDLE_SECONDS)) return start();
+        const idleSince = this.#idleSince.get(socket) ?? 0;
+        const isOpen = socket.readable && socket.writable && idleSince > (this.#suspected.get(endpoint) ?? 0);
+        if (isOpen && now() - idleSince < (request.kind === "write" ? FRESH : IDLE_SECONDS)) return start();
         finish();
         resolve(undefined);
         outgoing.destroy();

@@ -77,7 +77,7 @@ async function* follow(nodes, query, signal) {
   let patience = STALE_PATIENCE;
   let staleSince = Infinity;
   const close = () => lines?.close();
-  signal?.addEventListener("abort", close);
+  for (const ending of [signal, nodes.closed]) ending?.addEventListener("abort", close);
   try {
     for (;;) {
       let event, resumeId;
@@ -120,7 +120,7 @@ async function* follow(nodes, query, signal) {
       }
     }
   } finally {
-    signal?.removeEventListener("abort", close);
+    for (const ending of [signal, nodes.closed]) ending?.removeEventListener("abort", close);
     close();
   }
 }
