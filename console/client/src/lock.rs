@@ -1,11 +1,12 @@
 //! Acquires a lock: a key that is written only while it is free. `ringmaster lock` uses the same [`LockKey`].
 //!
-//! An attempt that takes effect after its caller has left blocks the lock for one time to live.
+//! An attempt whose caller has left is withdrawn in the background.
 
 mod held;
 mod key;
 mod state;
 mod waiter;
+mod withdrawal;
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use jiff::Timestamp;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
+use self::withdrawal::Acquisition;
 pub use self::{
     held::{Lock, Lost},
     key::{Attempt, LockKey},
@@ -82,22 +84,29 @@ impl Client {
     ///
     /// The wait has no time limit: wrap it in `tokio::time::timeout` for one.
     /// It fails if no node has served it for [`retry_for`](crate::ClientBuilder::retry_for).
-    /// After an error or a timeout, an attempt may block the lock for one `ttl`.
+    /// After an error or a timeout, a background task withdraws the attempt.
+    /// If that fails too, or the runtime ends first, the attempt may block the lock for one `ttl`.
     pub async fn lock(&self, key: &str, holder: &str, ttl: Duration) -> Result<Lock> {
-        let mut key = self.lock_key(key, holder, ttl);
+        let mut acquisition = Acquisition::new(self.lock_key(key, holder, ttl), &self.retry);
         let mut backoff = lock_backoff(Duration::MAX);
         loop {
-            match self.lock_or_holder(&mut key).await? {
-                Ok(lock) => return Ok(lock),
-                Err(held) => key.wait_for_release(&held, &mut backoff).await,
+            match self.lock_or_holder(acquisition.key()).await? {
+                Ok(lock) => return Ok(acquisition.won(lock)),
+                Err(held) => {
+                    acquisition
+                        .key()
+                        .wait_for_release(&held, &mut backoff)
+                        .await
+                }
             }
         }
     }
 
     /// Like [`Self::lock`], but returns `None` at once if the key has a holder or another value.
     pub async fn try_lock(&self, key: &str, holder: &str, ttl: Duration) -> Result<Option<Lock>> {
-        let mut key = self.lock_key(key, holder, ttl);
-        Ok(self.lock_or_holder(&mut key).await?.ok())
+        let mut acquisition = Acquisition::new(self.lock_key(key, holder, ttl), &self.retry);
+        let lock = self.lock_or_holder(acquisition.key()).await?.ok();
+        Ok(lock.map(|lock| acquisition.won(lock)))
     }
 
     fn lock_key(&self, key: &str, holder: &str, ttl: Duration) -> LockKey {
