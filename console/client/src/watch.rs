@@ -4,6 +4,7 @@ mod connection;
 mod event;
 mod exact;
 mod follower;
+mod linger;
 mod map;
 
 use std::{

@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use serde::de::DeserializeOwned;
 use tokio::{sync::watch, time::Instant};
 
-use super::{Event, ExactChanges, Watch};
+use super::{Event, ExactChanges, Watch, linger::Linger};
 use crate::{Client, Entry, Error, Result};
 
 impl Client {
@@ -17,6 +17,18 @@ impl Client {
     ///
     /// It connects as [`Self::watch_prefix`] does, and then waits for the first whole state without a time limit.
     pub async fn live_map<T>(&self, prefix: &str) -> Result<LiveMap<T>>
+    where
+        T: DeserializeOwned + Send + Sync + 'static,
+    {
+        self.live_map_lingering(prefix, Duration::ZERO).await
+    }
+
+    /// Like [`Self::live_map`], but a key that is deleted or expires stays until the cluster has confirmed its absence
+    /// for `linger`. An outage does not count.
+    ///
+    /// With the TTL of the [registrations](Self::register) as `linger`, the map keeps them while they are rewritten
+    /// after an outage.
+    pub async fn live_map_lingering<T>(&self, prefix: &str, linger: Duration) -> Result<LiveMap<T>>
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
@@ -28,7 +40,7 @@ impl Client {
         });
         tokio::spawn(async move {
             tokio::select! {
-                Err(error) = follow(events, &sender) => sender.send_modify(|state| state.error = Some(error)),
+                Err(error) = follow(events, Linger::new(linger), &sender) => sender.send_modify(|state| state.error = Some(error)),
                 () = sender.closed() => {}
             }
         });
@@ -128,7 +140,11 @@ impl<T> Clone for Snapshot<T> {
     }
 }
 
-async fn follow<T: DeserializeOwned>(events: Watch, state: &watch::Sender<State<T>>) -> Result<()> {
+async fn follow<T: DeserializeOwned>(
+    events: Watch,
+    mut linger: Linger,
+    state: &watch::Sender<State<T>>,
+) -> Result<()> {
     let mut events = events.into_wire();
     let mut exact = ExactChanges::default();
     // `None` is a delete
@@ -142,10 +158,11 @@ async fn follow<T: DeserializeOwned>(events: Watch, state: &watch::Sender<State<
                 }
                 Event::Delete { key } => drop(changes.insert(key, None)),
                 Event::Synced { age, .. } => {
-                    let changes = std::mem::take(&mut changes);
+                    let changes = linger.synced(std::mem::take(&mut changes), Instant::now(), age);
                     state.send_if_modified(|state| state.publish(changes, age));
                 }
-                Event::Reset | Event::Stale { .. } => {}
+                Event::Stale { .. } => linger.stale(),
+                Event::Reset => {}
             }
         }
     }
