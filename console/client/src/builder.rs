@@ -1,6 +1,6 @@
 //! Configures a client.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use crate::{
     Client, Error, Result, endpoint,
@@ -108,7 +108,11 @@ impl ClientBuilder {
         }
         let token = self.token.transpose()?;
         let transport = Transport::new(self.access, token, NAMES, tls::provider())?;
-        let client = Client::of(transport, &addresses, self.timeout);
+        let mut client = Client::of(transport, &addresses, self.timeout);
+        client.queues = Some(Arc::default());
+        if !self.retry_for.is_zero() {
+            client = client.asking_again();
+        }
         Ok(client.with_retry(Retry::new(self.retry_for)))
     }
 }

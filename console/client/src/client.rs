@@ -10,6 +10,7 @@ use crate::{
     endpoint::Endpoints,
     http::{Access, Names, Transport},
     node::{Identity, Node, PATIENT_TIMEOUT},
+    queue::{Kind, Queues},
     race::HEDGE_MS,
     retry::Retry,
 };
@@ -22,13 +23,18 @@ const CHECK_AFTER: Duration = Duration::from_secs(1);
 /// Clones are cheap, and share their connections. Requests need a tokio runtime.
 #[derive(Debug, Clone)]
 pub struct Client {
-    transport: Arc<Transport>,
+    pub(crate) transport: Arc<Transport>,
     pub(crate) endpoints: Arc<Endpoints>,
     pub(crate) timeout: Duration,
     pub(crate) outlasts_waits: bool,
     pub(crate) hedge_ms: u64,
     pub(crate) check_after: Duration,
     pub(crate) retry: Retry,
+    /// `None` in the console, whose jobs limit and pace their requests themselves.
+    pub(crate) queues: Option<Arc<Queues>>,
+    /// The queue of all its calls, in place of that for their kind.
+    pub(crate) background: Option<Kind>,
+    asks_again: bool,
     consistency: Consistency,
     procedure: Option<Arc<str>>,
     learned: Arc<Learned>,
@@ -52,11 +58,28 @@ impl Client {
             hedge_ms: HEDGE_MS,
             check_after: CHECK_AFTER,
             retry: Retry::new(Duration::ZERO),
+            queues: None,
+            background: None,
+            asks_again: false,
             consistency: Consistency::Quorum,
             procedure: None,
             learned: Arc::default(),
             on_silence: None,
         }
+    }
+
+    /// A clone whose calls do not queue behind those of the application.
+    pub(crate) fn in_background(&self, kind: Kind) -> Self {
+        Self {
+            background: Some(kind),
+            ..self.clone()
+        }
+    }
+
+    /// Whether this is the only address that was given, which may be a balancer with other nodes behind it.
+    pub(crate) fn may_ask_again(&self, address: &str) -> bool {
+        let all = self.endpoints();
+        self.asks_again && all.len() == 1 + self.learned.addresses.len() && all[0] == address
     }
 
     /// A clone whose reads and writes wait for this many replicas; by default a quorum.
@@ -176,6 +199,16 @@ impl Client {
     pub fn without_hedging(&self) -> Self {
         Self {
             hedge_ms: u64::MAX,
+            asks_again: false,
+            ..self.clone()
+        }
+    }
+
+    /// A clone that sends a read again, on a new connection, if its only endpoint is silent for a second.
+    #[must_use]
+    pub fn asking_again(&self) -> Self {
+        Self {
+            asks_again: true,
             ..self.clone()
         }
     }

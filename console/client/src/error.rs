@@ -1,6 +1,6 @@
 //! Why a request failed, and whether anything may be stored.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use ringmaster_shared::error::{ErrorBody, ErrorCode};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -28,6 +28,7 @@ struct Inner {
     body: Option<ErrorBody>,
     /// The body as it came, in which values keep all their digits.
     text: Box<str>,
+    retry_after: Option<Duration>,
     is_timeout: bool,
     is_bad_certificate: bool,
     is_wrong_node: bool,
@@ -123,6 +124,7 @@ impl Error {
             status: None,
             body: None,
             text: Box::default(),
+            retry_after: None,
             is_timeout: false,
             is_bad_certificate: false,
             is_wrong_node: false,
@@ -196,6 +198,22 @@ impl Error {
             Self::invalid_response(self.endpoint(), 200, format!("unexpected answer: {why}"))
         })?;
         Ok(body.details.unwrap_or_default())
+    }
+
+    /// For how long the node has asked not to get the request again.
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
+        self.0.retry_after
+    }
+
+    pub(crate) fn with_retry_after(mut self, time: Option<Duration>) -> Self {
+        self.0.retry_after = time;
+        self
+    }
+
+    /// For a call that has only waited, while those before it failed with this error.
+    pub(crate) fn of_later_calls(mut self) -> Self {
+        self.0.why = format!("{} (in the calls before this one)", self.0.why);
+        self.without_effect()
     }
 
     /// Adds advice that only the client can give.

@@ -1,26 +1,30 @@
 //! Chooses the node for a request.
 //!
 //! - Reads are hedged: the next endpoint is asked as soon as the one before fails or is silent for a moment. The first
-//!   good response counts.
+//!   good response counts. An only endpoint may be a balancer, so it is asked again, on a new connection.
 //! - A write must reach only one node. It goes to an endpoint that has just responded, and to another one only if the
 //!   first certainly did nothing.
 //! - A watch or a blocking read is slow to respond by design, so it is not hedged. It chooses its node as a write does.
 //!
-//! All begin at the endpoint that responded last. `retry.rs` says when a whole round is repeated.
+//! All begin at the endpoint that responded last. `call.rs` says when a whole round is repeated.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::{ops::ControlFlow, pin::pin, time::Duration};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
     Client, Error, Outcome, Result,
+    call::Call,
     node::Node,
+    queue::Kind,
     race::{Race, RaceStep},
     retry::Effect,
 };
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this silence, an only endpoint is asked again, and a write gives up its place in the queue.
+const SILENCE: Duration = Duration::from_secs(1);
 
 /// The request had no effect, and another node may serve it. A new token reaches the nodes one after the other.
 fn is_for_next_node(error: &Error) -> bool {
@@ -35,9 +39,9 @@ impl Client {
     where
         F: Future<Output = Result<T>>,
     {
-        self.retry
-            .run(Effect::Reads, || self.read_once(&request))
-            .await
+        let call = Call::queued(self, Kind::Read);
+        let round = || self.read_once(&call, &request);
+        call.run(Effect::Reads, round).await
     }
 
     /// Sends a request that changes something, so that at most one node carries it out.
@@ -45,11 +49,9 @@ impl Client {
     where
         F: Future<Output = Result<T>>,
     {
-        self.retry
-            .run(Effect::Writes, || {
-                self.in_turn(self.endpoints.in_order(), &request, is_for_next_node)
-            })
-            .await
+        let call = Call::queued(self, Kind::Write);
+        let round = || self.in_turn(&call, call.order(), &request, is_for_next_node);
+        call.run(Effect::Writes, round).await
     }
 
     /// A hedged read, in the given order of the endpoints, until `accept` breaks. `None` if no endpoint is left.
@@ -65,12 +67,16 @@ impl Client {
         self.hedged(order, self.timeout, request, accept).await
     }
 
-    async fn read_once<'a, T, F>(&'a self, request: impl Fn(Node<'a>) -> F) -> Result<T>
+    async fn read_once<'a, T, F>(
+        &'a self,
+        call: &Call<'a>,
+        request: impl Fn(Node<'a>) -> F,
+    ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
         let mut last = Error::no_endpoint();
-        let accept = |address, response: Result<T>| match self.note(address, response) {
+        let accept = |address, response: Result<T>| match call.note(address, response) {
             // during an upgrade, another node may have the feature
             Err(error)
                 if error.reached_no_node()
@@ -85,7 +91,7 @@ impl Client {
             }
             response => ControlFlow::Break(response),
         };
-        let order = self.endpoints.in_order();
+        let order = call.order();
         // each request has a timeout of its own, which its route may extend
         let timeout = if self.outlasts_waits {
             Duration::MAX
@@ -100,6 +106,7 @@ impl Client {
     /// One round for a read that the node holds. Each node has its own limit of watchers, and its own version.
     pub(crate) async fn hold<'a, T, F>(
         &'a self,
+        call: &Call<'a>,
         order: Vec<&'a str>,
         request: impl Fn(Node<'a>) -> F,
     ) -> Result<T>
@@ -108,12 +115,13 @@ impl Client {
     {
         let is_for_next =
             |error: &Error| error.is_temporary() || error.is_denied() || error.is_unsupported();
-        let response = self.in_turn(order, request, is_for_next).await;
+        let response = self.in_turn(call, order, request, is_for_next).await;
         response.map_err(Error::without_effect)
     }
 
     async fn in_turn<'a, T, F>(
         &'a self,
+        call: &Call<'a>,
         mut left: Vec<&'a str>,
         request: impl Fn(Node<'a>) -> F,
         is_for_next: fn(&Error) -> bool,
@@ -130,7 +138,21 @@ impl Client {
                     break;
                 }
             };
-            match self.note(address, request(self.node(address)).await) {
+            let (sent, mut response) = (Instant::now(), pin!(request(self.node(address))));
+            let early = timeout(SILENCE, &mut response).await;
+            if early.is_err() && call.is_queued() {
+                // the call that gets its place checks the node first
+                self.endpoints.failed(address);
+                if self.may_ask_again(address) {
+                    self.transport.drop_idle(sent);
+                }
+                call.leave_queue();
+            }
+            let response = match early {
+                Ok(response) => response,
+                Err(_) => response.await,
+            };
+            match call.note(address, response) {
                 Err(error) if !is_for_next(&error) => return Err(error),
                 // the refusal of a newer node may pass
                 Err(error)
@@ -167,13 +189,26 @@ impl Client {
         found.ok_or_else(|| last.without_effect())
     }
 
-    /// Remembers where the next request begins.
-    fn note<T>(&self, address: &str, response: Result<T>) -> Result<T> {
-        match &response {
-            Err(error) if error.is_temporary() => self.endpoints.failed(address),
-            _ => self.endpoints.responded(address),
+    /// One try of a hedged read. The first response counts, so a slow node keeps its whole timeout.
+    async fn ask<'a, F: Future>(
+        &'a self,
+        address: &'a str,
+        request: impl Fn(Node<'a>) -> F,
+    ) -> F::Output {
+        if !self.may_ask_again(address) {
+            return request(self.node(address)).await;
         }
-        response
+        let (mut attempts, mut patience) = (FuturesUnordered::new(), SILENCE);
+        loop {
+            let sent = Instant::now();
+            attempts.push(request(self.node(address)));
+            if let Ok(Some(response)) = timeout(patience, attempts.next()).await {
+                return response;
+            }
+            // they may lead to the same silent node
+            self.transport.drop_idle(sent);
+            patience = patience.saturating_mul(2);
+        }
     }
 
     async fn hedged<'a, T, R, F>(
@@ -195,7 +230,7 @@ impl Client {
             for step in race.advance(ms(began.elapsed()), &mut next_id) {
                 match step {
                     RaceStep::Start { id, address } => {
-                        let response = request(self.node(address));
+                        let response = self.ask(address, &request);
                         running.push(async move { (id, response.await) });
                     }
                     RaceStep::TimedOut { address, .. } => {

@@ -7,6 +7,7 @@ use tokio::runtime::Handle;
 use crate::{
     Claim, Client, Consistency, Context, Error, ErrorCode, Outcome, Renewed, Result,
     keys::found,
+    queue::Kind,
     retry::{Backoff, Retry},
 };
 
@@ -50,7 +51,7 @@ impl Heartbeat {
         if self.claim_id.is_none() || !error.is(ErrorCode::PreconditionFailed) {
             return Err(error);
         }
-        let client = self.hasty_client();
+        let client = self.hasty_client().in_background(Kind::Heartbeat);
         let read = found(client.read(|node| node.get(&self.key)).await)?;
         let own = read.filter(|read| {
             let claim = serde_json::from_str::<Claim>(read.value.as_str());
@@ -75,7 +76,7 @@ impl Heartbeat {
 
     /// One round over the nodes. Also returns what `now` returned when the acknowledged request was sent.
     pub async fn renew<T>(&self, context: &Context, now: fn() -> T) -> Result<(T, Renewed)> {
-        let client = self.hasty_client();
+        let client = self.hasty_client().in_background(Kind::Heartbeat);
         let renewed = client.read(|node| async move {
             let sent = now();
             let response = node.renew(&self.key, self.ttl, Some(context.as_str()));
@@ -89,7 +90,8 @@ impl Heartbeat {
     /// Its condition makes the delete safe to repeat.
     pub async fn delete(&self, context: &Context) -> Result<bool> {
         let mut backoff = self.client.retry.begin();
-        let (client, mut context) = (self.hasty_client(), context.clone());
+        let client = self.hasty_client().in_background(Kind::Release);
+        let mut context = context.clone();
         let mut may_be_deleted = false;
         loop {
             let Err(error) = client.delete(&self.key).if_match(&context).await else {

@@ -33,6 +33,7 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{
     Client, Error, ErrorCode, Result,
+    call::Call,
     lock::is_lock_value,
     node::{Condition, Mutation, PAGE_MAX},
     retry::Effect,
@@ -234,8 +235,9 @@ impl Client {
     /// A page of the history of a key or prefix.
     pub async fn history(&self, query: &VersionsQuery) -> Result<VersionsResponse> {
         // a second node would have all members read their journals again
-        let round = || self.hold(self.endpoints.in_order(), |node| node.key_history(query));
-        self.retry.run(Effect::Reads, round).await
+        let call = Call::new(self);
+        let round = || self.hold(&call, call.order(), |node| node.key_history(query));
+        call.run(Effect::Reads, round).await
     }
 
     /// Removes the values of these keys from the journals of all members. It is complete if no member has `failed`.

@@ -6,20 +6,20 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::{
     Method,
     body::Bytes,
-    header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
+    header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue, RETRY_AFTER, USER_AGENT},
 };
 use ringmaster_shared::{
     api::{HEADER_CONSOLE, HEADER_ENCODED_SLASH},
     error::ErrorCode,
     key::KEY_MAX_BYTES,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::rustls::crypto::CryptoProvider;
 
 use crate::{
     Error, ErrorKind, Outcome, Result,
     connection::{self, ConnectError, Stream, innermost, is_timeout},
-    pool::{self, Body, Pool, SendError},
+    pool::{self, Body, Pools, SendError},
     tls::{self, Tls},
     token::Token,
 };
@@ -75,7 +75,7 @@ pub struct Response {
 /// The connections to all nodes.
 #[derive(Debug)]
 pub struct Transport {
-    pool: Box<dyn Pool>,
+    pools: Pools,
     tls: Option<Tls>,
     token: Option<Token>,
     access: Access,
@@ -110,7 +110,7 @@ impl Transport {
             .as_ref()
             .map_or_else(|| Tls::unused(provider), |tls| Ok(tls.config()));
         Ok(Self {
-            pool: Box::new(pool::new(config.map_err(unusable)?)),
+            pools: Pools::new(config.map_err(unusable)?),
             tls,
             token,
             access,
@@ -124,6 +124,11 @@ impl Transport {
 
     pub async fn connect(&self, address: &str) -> Result<Box<dyn Stream>, ConnectError> {
         connection::connect(address, self.tls.as_ref()).await
+    }
+
+    /// Uses none of the connections again that are as old as a request sent at this time.
+    pub fn drop_idle(&self, sent: Instant) {
+        self.pools.replace(sent);
     }
 
     /// The headers of every request.
@@ -169,7 +174,10 @@ impl Transport {
                 return read(response).await;
             }
             let refusal = collect(address, response).await?;
-            Err(Error::of_response(address, refusal.status, &refusal.body))
+            let seconds = refusal.headers.get(RETRY_AFTER);
+            let seconds = seconds.and_then(|value| value.to_str().ok()?.parse::<u32>().ok());
+            let error = Error::of_response(address, refusal.status, &refusal.body);
+            Err(error.with_retry_after(seconds.map(|seconds| Duration::from_secs(seconds.into()))))
         };
         let send = |headers| async move {
             let response = timeout(deadline, exchange(headers)).await;
@@ -252,10 +260,11 @@ impl Transport {
             .path()
             .split('/')
             .any(|part| matches!(part, "%2E" | "%2E%2E"));
+        let pool = self.pools.current();
         let sent = if is_literal {
-            self.pool.send(built).await
+            pool.send(built).await
         } else {
-            pool::send_following(self.pool.as_ref(), built).await
+            pool::send_following(pool.as_ref(), built).await
         };
         sent.map_err(|error| match error {
             SendError::Interrupted(e) => unreachable(address, &*e, Outcome::Unknown),

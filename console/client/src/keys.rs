@@ -74,6 +74,8 @@ impl Client {
     /// pauses and begins again, so `change` may run several times. When the pauses add up to
     /// [`retry_for`](crate::ClientBuilder::retry_for), it fails with [`ErrorCode::PreconditionFailed`].
     ///
+    /// The updates of one key take turns within a client and its clones, each for at most a second.
+    ///
     /// The change is stored at most once. If the key has siblings, `change` gets the winning value, and its result
     /// supersedes them all.
     ///
@@ -125,6 +127,7 @@ impl Client {
         T: Serialize + DeserializeOwned,
         E: From<Error>,
     {
+        let _turn = self.turn(key).await?;
         let (first, longest) = UPDATE_PAUSES;
         let mut backoff = self.retry.clone().pausing(first, longest).begin();
         let mut can_keep_ttl = true;

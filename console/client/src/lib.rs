@@ -2,6 +2,7 @@
 
 mod batch;
 mod builder;
+mod call;
 mod client;
 mod connection;
 mod endpoint;
@@ -16,6 +17,7 @@ mod list;
 mod lock;
 mod node;
 mod pool;
+mod queue;
 mod race;
 mod read_ahead;
 mod registration;

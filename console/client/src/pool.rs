@@ -3,7 +3,11 @@
 //! The client does not use reqwest itself: the TLS features that it would need there can make a program's own
 //! `reqwest::Client::new()` panic. See `docs/adr/0012-client-forces-no-features.md`.
 
-use std::{fmt, io, time::Duration};
+use std::{
+    fmt, io,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
@@ -20,6 +24,7 @@ use hyper_util::{
     },
     rt::{TokioExecutor, TokioTimer},
 };
+use tokio::time::Instant;
 use tokio_rustls::rustls::ClientConfig;
 use tower::{ServiceExt, service_fn};
 use url::Url;
@@ -46,6 +51,35 @@ pub enum SendError {
 /// An HTTP client. It uses no proxy from the environment, follows no redirect, and repeats no request.
 pub trait Pool: fmt::Debug + Send + Sync {
     fn send(&self, request: Request<Bytes>) -> Sending<'_>;
+}
+
+/// The pool in use. Hyper cannot close the idle connections of a pool, so a new pool replaces it.
+#[derive(Debug)]
+pub struct Pools {
+    tls: ClientConfig,
+    /// With the time of its creation.
+    current: Mutex<(Arc<dyn Pool>, Instant)>,
+}
+
+impl Pools {
+    pub fn new(tls: ClientConfig) -> Self {
+        let pool: Arc<dyn Pool> = Arc::new(new(tls.clone()));
+        let current = Mutex::new((pool, Instant::now()));
+        Self { tls, current }
+    }
+
+    pub fn current(&self) -> Arc<dyn Pool> {
+        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        current.0.clone()
+    }
+
+    /// Replaces the pool that was in use at this time. Its requests continue.
+    pub fn replace(&self, used: Instant) {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.1 <= used {
+            *current = (Arc::new(new(self.tls.clone())), Instant::now());
+        }
+    }
 }
 
 /// Sends a request, and follows redirects. The token goes only to the first origin.
@@ -77,7 +111,7 @@ fn redirect(from: &Uri, response: &Response<Body>) -> Option<(Uri, bool)> {
 }
 
 /// It sends each path literally.
-pub fn new(tls: ClientConfig) -> impl Pool {
+fn new(tls: ClientConfig) -> impl Pool {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);

@@ -1,7 +1,7 @@
 //! What is repeated, and when.
 //!
 //! A failed request is repeated if its error [is temporary](Error::is_temporary), and a write only if nothing was
-//! stored. Each attempt is one round over the nodes (`failover.rs`). The pauses between attempts double, up to a limit.
+//! stored. Each attempt is one round over the nodes (`call.rs`). The pauses between attempts double, up to a limit.
 
 use std::{
     sync::{
@@ -14,7 +14,7 @@ use std::{
 use rand::Rng;
 use tokio::time::{Instant, sleep};
 
-use crate::{Error, Outcome, Result};
+use crate::{Error, Outcome};
 
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -118,28 +118,8 @@ impl Retry {
         round.await
     }
 
-    pub(crate) async fn run<T, F>(&self, effect: Effect, attempt: impl Fn() -> F) -> Result<T>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let mut backoff = self.begin();
-        let mut refusal = None;
-        loop {
-            let error = match attempt().await {
-                Err(error) if effect.may_repeat_after(&error) => error,
-                last => return last,
-            };
-            // a node's reason says more than a closed port
-            let error = refusal
-                .take()
-                .filter(|_| error.is_unreachable())
-                .unwrap_or(error);
-            if backoff.is_exhausted() {
-                return Err(error);
-            }
-            backoff.pause_after(&error.to_string()).await;
-            refusal = Some(error).filter(|error| !error.is_unreachable());
-        }
+    pub(crate) fn patience(&self) -> Duration {
+        self.patience
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{Client, Context, Entry, Result, node::Waited};
+use crate::{Client, Context, Entry, Result, call::Call, node::Waited};
 
 /// Of one request. A node that freezes is noticed only after it.
 const WAIT: Duration = Duration::from_secs(10);
@@ -55,7 +55,8 @@ impl Client {
         known: Option<&str>,
         time: Duration,
     ) -> Result<Waited> {
-        let order = self.endpoints.in_order();
-        self.hold(order, |node| node.wait(key, known, time)).await
+        let call = Call::new(self);
+        let wait = self.hold(&call, call.order(), |node| node.wait(key, known, time));
+        wait.await
     }
 }

@@ -11,7 +11,9 @@ use tokio::time::Instant;
 use super::connection::Connection;
 use crate::{
     Client, Error, Result,
+    call::Call,
     node::WatchQuery,
+    queue::Kind,
     retry::{Backoff, Effect, Retry},
 };
 
@@ -34,10 +36,10 @@ pub struct Follower {
 
 impl Follower {
     pub async fn start(client: Client, query: WatchQuery) -> Result<Self> {
-        let connect = || connect(&client, &query, None);
-        let connection = client.retry.run(Effect::Reads, connect).await?;
+        let connection = connect(&client, &query, None).await?;
         Ok(Self {
-            client,
+            // from now on, each failed round is an event
+            client: client.with_retry(Retry::new(Duration::ZERO)),
             query,
             connection: Some(connection),
             backoff: backoff(),
@@ -113,11 +115,13 @@ impl Follower {
 }
 
 async fn connect(client: &Client, query: &WatchQuery, except: Option<&str>) -> Result<Connection> {
-    let mut order = client.endpoints.in_order();
-    order.retain(|address| Some(*address) != except);
-    client
-        .hold(order, |node| Connection::open(node, query))
-        .await
+    let call = Call::queued(client, Kind::Watch);
+    let round = || {
+        let mut order = call.order();
+        order.retain(|address| Some(*address) != except);
+        client.hold(&call, order, |node| Connection::open(node, query))
+    };
+    call.run(Effect::Reads, round).await
 }
 
 fn backoff() -> Backoff {

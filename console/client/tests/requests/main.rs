@@ -26,7 +26,12 @@ fn client(endpoints: &[&str]) -> Client {
 fn patient(endpoints: &[&str]) -> Client {
     let hour = Duration::from_secs(3600);
     let builder = Client::builder(endpoints).retry_for(hour).timeout(hour);
-    builder.build().expect("a client")
+    let client = builder.build().expect("a client");
+    // a second request to a slow node would take one of its prepared replies
+    match endpoints {
+        [_] => client.without_hedging(),
+        _ => client,
+    }
 }
 
 fn read(value: &Value) -> Reply {

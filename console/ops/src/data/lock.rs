@@ -50,6 +50,7 @@ pub async fn key(
     command: String,
     expiring: Option<Expiring>,
 ) -> LockKey {
+    let client = client.asking_again();
     // the lock has to be released even if the named nodes are down by then
     let members = client.read(Node::members).await;
     let client = members.map_or_else(|_| client.clone(), |members| client.with_members(members));
