@@ -2,6 +2,7 @@
 //!
 //! A heartbeat is a renewal, which wakes no watcher. The value is written again only after it has gone.
 //! No heartbeat replaces the value of another client, so two processes with one key do not take turns.
+//! Only an acknowledged write makes an owner: an equal value may be a successor's, and is renewed but not deleted.
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::{
     Client, Context, Error, Result,
     heartbeat::{Heartbeat, is_gone},
     keys::found,
+    queue::Kind,
     value::to_json,
 };
 
@@ -30,7 +32,7 @@ impl Client {
         let (heartbeat, value) = (Heartbeat::new(self, key, ttl), to_json(key, value)?);
         let context = heartbeat.client.put(key, &value).ttl(ttl).await?;
         let (sender, state) = watch::channel(State {
-            context,
+            versions: Versions::written(context),
             error: None,
         });
         let task = tokio::spawn(keep_registered(heartbeat.clone(), value, sender));
@@ -59,8 +61,25 @@ pub struct Registration {
 
 #[derive(Debug)]
 struct State {
-    context: Context,
+    versions: Versions,
     error: Option<Error>,
+}
+
+#[derive(Debug, Clone)]
+struct Versions {
+    /// The one that heartbeats renew.
+    renewed: Context,
+    /// The only one that may be deleted.
+    written: Context,
+}
+
+impl Versions {
+    fn written(context: Context) -> Self {
+        Self {
+            renewed: context.clone(),
+            written: context,
+        }
+    }
 }
 
 impl Registration {
@@ -69,7 +88,7 @@ impl Registration {
         self.state.borrow().error.clone()
     }
 
-    /// Deletes the key, unless another client has replaced its value. After an error, the key expires with its TTL.
+    /// Deletes the key, unless another client has written it since. After an error, the key expires with its TTL.
     pub async fn deregister(mut self) -> Result<()> {
         if let Some(context) = self.stop() {
             self.heartbeat.delete(&context).await?;
@@ -80,7 +99,7 @@ impl Registration {
     /// The version to delete, the first time.
     fn stop(&mut self) -> Option<Context> {
         self.task.take()?.abort();
-        Some(self.state.borrow().context.clone())
+        Some(self.state.borrow().versions.written.clone())
     }
 }
 
@@ -97,11 +116,11 @@ async fn keep_registered(heartbeat: Heartbeat, value: JsonText, state: watch::Se
         sleep(heartbeat.ttl / 3).await;
         let mut backoff = heartbeat.backoff();
         loop {
-            let known = state.borrow().context.clone();
+            let known = state.borrow().versions.clone();
             let result = beat(&heartbeat, &value, known).await;
             let may_pass = result.as_ref().is_err_and(Error::is_temporary);
             state.send_modify(|state| match result {
-                Ok(context) => (state.context, state.error) = (context, None),
+                Ok(versions) => (state.versions, state.error) = (versions, None),
                 Err(error) => state.error = Some(error),
             });
             if !may_pass {
@@ -112,21 +131,23 @@ async fn keep_registered(heartbeat: Heartbeat, value: JsonText, state: watch::Se
     }
 }
 
-/// Returns the context of the registered value.
-async fn beat(heartbeat: &Heartbeat, value: &JsonText, known: Context) -> Result<Context> {
-    let renew = |context: Context| async move {
-        heartbeat.renew(&context, || ()).await?;
-        Ok(context)
-    };
-    let gone = match renew(known).await {
+async fn beat(heartbeat: &Heartbeat, value: &JsonText, known: Versions) -> Result<Versions> {
+    let gone = match heartbeat.renew(&known.renewed, || ()).await {
         Err(error) if is_gone(&error) => error,
-        renewed => return renewed,
+        renewed => return renewed.map(|_| known),
     };
-    let (client, key) = (heartbeat.hasty_client(), &heartbeat.key);
+    let client = heartbeat.hasty_client().in_background(Kind::Heartbeat);
+    let key = &heartbeat.key;
     match found(client.read(|node| node.get(key)).await)? {
-        None => client.put(key, value).if_absent().ttl(heartbeat.ttl).await,
-        // an earlier write with an unknown outcome has taken effect
-        Some(read) if read.value.to_value() == value.to_value() => renew(read.context.into()).await,
+        None => {
+            let write = client.put(key, value).if_absent().ttl(heartbeat.ttl);
+            write.await.map(Versions::written)
+        }
+        Some(read) if read.value.to_value() == value.to_value() => {
+            let renewed = read.context.into();
+            heartbeat.renew(&renewed, || ()).await?;
+            Ok(Versions { renewed, ..known })
+        }
         Some(_) => Err(gone),
     }
 }
