@@ -1,15 +1,55 @@
 //! TLS and tokens.
 
-use std::fs;
+use std::{cell::Cell, fs};
 
 use ringmaster_client::admin::NODE_NAME;
 use serde_json::{Value, json};
 use test_support::{access::AccessFiles, cluster::Cluster};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+};
 
 use crate::{
     cases::open,
-    driver::{self, Language},
+    driver::{self, Handle, Language},
 };
+
+/// Reads 2,500 times at once, and returns how many connections that has opened. No read may fail.
+pub async fn connections_of_a_burst(driver: &Handle) -> usize {
+    let files = AccessFiles::create(1);
+    let cluster = Cluster::start_secure(1, &files).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let endpoints = [listener.local_addr().expect("bound").to_string()];
+    let (node, opened) = (("127.0.0.1", cluster.nodes[0].port), Cell::new(0));
+    let forward = async {
+        let mut connections = JoinSet::new();
+        while let Ok((mut client, _)) = listener.accept().await {
+            opened.set(opened.get() + 1);
+            connections.spawn(async move {
+                let mut node = TcpStream::connect(node).await?;
+                client.set_nodelay(true).and(node.set_nodelay(true))?;
+                copy_bidirectional(&mut client, &mut node).await
+            });
+        }
+    };
+    let settings =
+        json!({"ca_file": files.path("certs/ca.crt"), "token_file": files.path("admin.token")});
+    let client = open(driver, &endpoints, settings).await;
+    let burst = json!({"count": 2500, "command": {"op": "get", "key": "a"}});
+    let outcomes = tokio::select! {
+        outcomes = client.ok("burst", burst) => outcomes,
+        () = forward => panic!("cannot accept a connection"),
+    };
+    eprintln!(
+        "{}: {outcomes} on {} connections",
+        driver.name(),
+        opened.get()
+    );
+    assert_eq!(outcomes, json!({"ok": 2500}));
+    opened.get()
+}
 
 pub async fn tls_and_tokens(language: Language) {
     let files = AccessFiles::create(1);

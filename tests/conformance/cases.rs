@@ -1,7 +1,12 @@
 //! Runs the scripted cases side by side, each with its own relays, client and keys.
 
+mod batches;
+mod blocks;
+mod bursts;
+mod closing;
 mod failures;
 mod keys;
+mod linger;
 mod locks;
 mod watches;
 
@@ -17,15 +22,15 @@ use test_support::{
     client::{Api, Reply},
     cluster::Cluster,
     command::endpoints,
-    wait::{GENEROUS, eventually, same},
+    wait::{GENEROUS, eventually, holds, same},
 };
 
 use crate::{
-    driver::{self, Handle, Language},
+    driver::{Handle, Language},
     relay::Relays,
 };
 
-struct Case {
+pub struct Case {
     name: &'static str,
     run: for<'a> fn(&'a Scene) -> LocalBoxFuture<'a, ()>,
     /// The clients to which it does not apply.
@@ -43,6 +48,18 @@ macro_rules! cases {
 }
 use cases;
 
+/// A TTL that no test outlasts.
+const LONG: u64 = 600;
+
+/// Waits until a field of an object's `state` has this value.
+async fn reaches(object: &Handle, field: &str, wanted: impl Into<Value>) {
+    let wanted = wanted.into();
+    eventually(field, GENEROUS, async || {
+        same(field, &object.ask("state").await[field], &wanted)
+    })
+    .await;
+}
+
 struct Scene {
     driver: Handle,
     /// Reaches the nodes through the relays.
@@ -55,16 +72,28 @@ struct Scene {
     key: &'static str,
 }
 
-pub async fn run(language: Language, cluster: &Cluster) {
-    let driver = driver::start(language);
-    let all = [failures::CASES, keys::CASES, locks::CASES, watches::CASES];
-    let cases = all.into_iter().flatten();
+/// The clients of 0.8.0 pass these too.
+pub const OF_CLUSTER: &[&[Case]] = &[failures::CASES, keys::CASES, locks::CASES, watches::CASES];
+pub const OF_APPLICATION: &[&[Case]] =
+    &[batches::CASES, blocks::CASES, closing::CASES, linger::CASES];
+/// Their load would disturb the others.
+pub const OF_BURSTS: &[&[Case]] = &[bursts::CASES];
+
+pub async fn run(driver: &Handle, cluster: &Cluster, groups: &[&[Case]]) {
+    let failed = failures(driver, cluster, groups).await;
+    assert!(failed.is_empty(), "{} failed in {failed:#?}", driver.name());
+}
+
+/// The names of the cases that fail.
+pub async fn failures(driver: &Handle, cluster: &Cluster, groups: &[&[Case]]) -> Vec<&'static str> {
+    let language = driver.language;
+    let cases = groups.iter().copied().flatten();
     let cases = cases.filter(|case| !case.except.contains(&language));
     let results = join_all(cases.map(async |case| {
         let relays = Relays::start(&endpoints(cluster)).await;
         let scene = Scene {
             driver: driver.clone(),
-            client: open(&driver, &relays.endpoints, json!({})).await,
+            client: open(driver, &relays.endpoints, json!({})).await,
             relays,
             nodes: endpoints(cluster),
             api: cluster.api(0),
@@ -74,9 +103,8 @@ pub async fn run(language: Language, cluster: &Cluster) {
         result.err().map(|_| case.name)
     }));
     let results = results.await;
-    eprintln!("{language:?}: {} cases", results.len());
-    let failed: Vec<_> = results.into_iter().flatten().collect();
-    assert!(failed.is_empty(), "{language:?} failed in {failed:#?}");
+    eprintln!("{}: {} cases", driver.name(), results.len());
+    results.into_iter().flatten().collect()
 }
 
 /// A client that by default retries long enough for a busy machine.
@@ -93,9 +121,25 @@ impl Scene {
         open(&self.driver, &self.relays.endpoints, settings).await
     }
 
+    /// A request without the client, for the key of the case. It is repeated while the node is too busy.
+    async fn request(&self, method: Method, body: String) -> Reply {
+        eventually("the node admits a request", GENEROUS, async || {
+            let request = self.api.request(method.clone(), &self.path());
+            let reply = Reply::read(request.body(body.clone()).send().await?).await?;
+            holds(reply.status != 429, "it is busy").map(|()| reply)
+        })
+        .await
+    }
+
+    async fn read(&self) -> Value {
+        let reply = self.request(Method::GET, String::new()).await;
+        assert!(matches!(reply.status, 200 | 404), "{}", reply.text());
+        serde_json::from_str(&reply.text()).expect("JSON")
+    }
+
     /// The key of the case, as a node has it.
     async fn stored(&self) -> Option<Value> {
-        self.api.value(self.key).await.expect("a response")
+        self.read().await.get("value").cloned()
     }
 
     async fn becomes(&self, value: Option<Value>) {
@@ -107,15 +151,26 @@ impl Scene {
 
     /// Writes the key of the case without the client. `body` is sent as it is, so its numbers stay exact.
     async fn store(&self, body: impl ToString) {
-        let put = self.api.request(Method::PUT, &self.path());
-        let sent = put.body(body.to_string()).send().await;
-        let reply = Reply::read(sent.expect("a response")).await;
-        assert_eq!(reply.expect("a body").status, 200);
+        assert_eq!(
+            self.request(Method::PUT, body.to_string()).await.status,
+            200
+        );
+    }
+
+    /// Of the key of the case, also if it is absent.
+    async fn context(&self) -> String {
+        let read = self.read().await;
+        let context = read["context"]
+            .as_str()
+            .or(read["details"]["context"].as_str());
+        context.expect("a context").to_owned()
     }
 
     async fn remove(&self) {
-        let reply = self.api.send(Method::DELETE, &self.path(), None).await;
-        assert_eq!(reply.expect("a response").status, 200);
+        assert_eq!(
+            self.request(Method::DELETE, String::new()).await.status,
+            200
+        );
     }
 
     fn path(&self) -> String {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Stdio,
     sync::{
         Arc, Mutex,
@@ -11,6 +11,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use test_support::{binaries::workspace, port::free_port, process, wait::GENEROUS};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -85,6 +86,8 @@ struct Driver {
     waiting: Waiting,
     next_id: AtomicU64,
     _tasks: JoinSet<()>,
+    /// The sources of a released client.
+    released: Option<TempDir>,
 }
 
 /// An object in a driver: the driver itself, a client, a watch, a map, a lock or a registration.
@@ -105,6 +108,25 @@ pub struct Pending {
 
 /// Starts a driver. It ends with the last of its handles.
 pub fn start(language: Language) -> Handle {
+    start_from(language, None)
+}
+
+/// Like [`start`], with the Python or Node.js client of 0.8.0.
+pub fn start_released(language: Language) -> Handle {
+    start_from(language, Some(released_clients()))
+}
+
+/// A directory like `console/sdk`.
+pub fn released_clients() -> TempDir {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let archive = workspace().join("tests/contract/released_data/clients-0.8.0.tar.xz");
+    let mut tar = process::command("tar");
+    let status = tar.arg("-xJf").arg(archive).current_dir(&dir).status();
+    assert!(status.expect("tar runs").success());
+    dir
+}
+
+fn start_from(language: Language, released: Option<TempDir>) -> Handle {
     let (commands, queue) = mpsc::unbounded_channel();
     let waiting = Waiting::new(Mutex::new(Some(HashMap::new())));
     let replies = waiting.clone();
@@ -116,7 +138,8 @@ pub fn start(language: Language) -> Handle {
         }
     };
     let (mut tasks, ended) = (JoinSet::new(), waiting.clone());
-    let program = program(language);
+    let current = workspace().join("console/sdk");
+    let program = program(language, released.as_ref().map_or(&current, TempDir::path));
     tasks.spawn(async move {
         match program {
             Some(program) => converse(program, queue, deliver).await,
@@ -129,6 +152,7 @@ pub fn start(language: Language) -> Handle {
         waiting,
         next_id: AtomicU64::new(1),
         _tasks: tasks,
+        released,
     });
     Handle {
         language,
@@ -137,7 +161,7 @@ pub fn start(language: Language) -> Handle {
     }
 }
 
-fn program(language: Language) -> Option<Command> {
+fn program(language: Language, sdk: &Path) -> Option<Command> {
     let (mut program, script) = match language {
         Language::Rust => return None,
         Language::Python | Language::Asyncio => (python(), "drivers/driver.py"),
@@ -145,6 +169,8 @@ fn program(language: Language) -> Option<Command> {
     };
     program.arg(file(script));
     program.args((language == Language::Asyncio).then_some("--asyncio"));
+    program.args((language == Language::Node).then(|| sdk.join("node/src/index.js")));
+    program.env("PYTHONPATH", sdk.join("python"));
     // a client that obeyed them would reach no node
     let closed = format!("http://127.0.0.1:{}", free_port());
     for name in ["http_proxy", "HTTP_PROXY", "https_proxy", "HTTPS_PROXY"] {
@@ -179,6 +205,16 @@ async fn converse(
 }
 
 impl Handle {
+    pub fn is_released(&self) -> bool {
+        self.driver.released.is_some()
+    }
+
+    /// Of its driver.
+    pub fn name(&self) -> String {
+        let version = if self.is_released() { " 0.8.0" } else { "" };
+        format!("{:?}{version}", self.language)
+    }
+
     pub fn send(&self, op: &str, mut command: Value) -> Pending {
         let id = self.driver.next_id.fetch_add(1, Ordering::Relaxed);
         (command["id"], command["on"], command["op"]) = (json!(id), json!(self.id), json!(op));

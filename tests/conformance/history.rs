@@ -56,28 +56,35 @@ async fn a_history_of_all_clients_is_linearizable() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes, and needs root"]
 async fn long_run_all_clients_under_faults() {
+    let (cluster, time) = for_a_long_run().await;
+    under_faults(cluster, &ALL, &FAULTS, time).await;
+}
+
+pub const FAULTS: [Fault; 10] = [
+    Fault::Kill,
+    Fault::KillTwice,
+    Fault::KillAll,
+    Fault::Pause,
+    Fault::Restart,
+    Fault::CleanRestart(Casualty::None),
+    Fault::CleanRestart(Casualty::KilledNode),
+    Fault::Isolate,
+    Fault::Cut,
+    Fault::Wipe,
+];
+
+/// A cluster for [`FAULTS`], and how long to inject them.
+pub async fn for_a_long_run() -> (Cluster, Duration) {
     process::require_root();
     let mut cluster = Cluster::empty_in_namespaces();
     if let Some(ringd) = env::var_os("RINGD_CAMPAIGN_RINGD") {
         cluster.set_program(ringd.as_ref());
     }
-    let faults = [
-        Fault::Kill,
-        Fault::KillTwice,
-        Fault::KillAll,
-        Fault::Pause,
-        Fault::Restart,
-        Fault::CleanRestart(Casualty::None),
-        Fault::CleanRestart(Casualty::KilledNode),
-        Fault::Isolate,
-        Fault::Cut,
-        Fault::Wipe,
-    ];
     let time = Duration::from_secs(setting("RINGD_CAMPAIGN_SECONDS", 120));
-    under_faults(cluster.for_faults(3).await, &ALL, &faults, time).await;
+    (cluster.for_faults(3).await, time)
 }
 
-fn setting(name: &str, default: u64) -> u64 {
+pub fn setting(name: &str, default: u64) -> u64 {
     env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
@@ -141,7 +148,7 @@ impl Run {
     }
 
     /// Waits until each of these has happened again.
-    async fn sees(&self, wanted: &[String]) {
+    pub async fn sees(&self, wanted: &[String]) {
         let before = self.counts.borrow().clone();
         eventually("every client makes progress", GENEROUS, async || {
             let counts = self.counts.borrow();

@@ -1,11 +1,23 @@
 //! The packages install outside the checkout, and the examples of the manual run with them.
 
-use std::{fs, path::PathBuf};
+use std::{env, fs, path::PathBuf, process::Stdio};
 
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{access::AccessFiles, binaries::workspace, cluster::Cluster, process};
-use tokio::process::Command;
+use test_support::{
+    access::AccessFiles,
+    binaries::{binaries, workspace},
+    cluster::Cluster,
+    command::LONG,
+    holder::pid,
+    process,
+};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, BufReader},
+    process::Command,
+    time::timeout,
+};
 
 use crate::{
     driver::{file, tool},
@@ -62,22 +74,57 @@ impl Project {
             .current_dir(&self.dir)
             .envs(self.environment.clone());
         command.env("PYTHONPATH", self.path("packages"));
+        let programs = binaries().ringd.parent().expect("a directory").display();
+        command.env(
+            "PATH",
+            format!("{programs}:{}", env::var("PATH").expect("a PATH")),
+        );
         command
     }
 
     /// Runs an example. It must print what its comments after `print` or `console.log` show.
     async fn run(&self, language: &str, code: &str) {
         let (program, name, print, comment) = match language {
+            "cjs" => (
+                tool("node_modules/.bin/jest"),
+                "example.test.cjs",
+                "console.log(",
+                " // ",
+            ),
             "python" => (tool("bin/python"), "example.py", "print(", "  # "),
             _ => ("node".into(), "example.js", "console.log(", " // "),
         };
         self.write(name, code);
-        let printed = output(self.command(program).arg(name)).await;
+        let mut command = self.command(program);
+        let printed = if code.contains("SIGTERM") {
+            output_with_sigterm(command.arg(name)).await
+        } else {
+            output(command.arg(name)).await
+        };
         let prints = code.lines().filter(|line| line.contains(print));
         for (_, shown) in prints.filter_map(|line| line.split_once(comment)) {
             assert!(printed.contains(shown), "{code}\nprinted {printed}");
         }
     }
+}
+
+/// Sends the signal after the first line. The program must then succeed.
+async fn output_with_sigterm(command: &mut Command) -> String {
+    command.env("PYTHONUNBUFFERED", "1").stdout(Stdio::piped());
+    let mut child = command.kill_on_drop(true).spawn().expect("it starts");
+    let (mut out, mut text) = (
+        BufReader::new(child.stdout.take().expect("piped")),
+        String::new(),
+    );
+    let run = async {
+        out.read_line(&mut text).await?;
+        kill_process(pid(&child.id().expect("it runs").to_string()), Signal::TERM)?;
+        out.read_to_string(&mut text).await?;
+        child.wait().await
+    };
+    let status = timeout(LONG, run).await.expect("it exits in time");
+    assert!(status.expect("a status").success(), "{command:?}: {text}");
+    text
 }
 
 /// All blocks of a page in this language. There must be some.
@@ -125,6 +172,7 @@ async fn the_examples_run_with_the_installed_packages() {
         ("docs/using/recipes.md", "python"),
         ("console/sdk/python/README.md", "python"),
         ("console/sdk/node/README.md", "js"),
+        ("console/sdk/node/README.md", "cjs"),
     ] {
         for code in examples(page, language) {
             let demo = ["localhost:8081", "localhost:8082", "localhost:8083"];
@@ -150,10 +198,23 @@ async fn the_installed_packages_have_types_and_python_installs_from_git() {
     for name in ["typed.py", "typed.ts"] {
         fs::copy(file("native").join(name), project.path(name)).expect("copied");
     }
+    project.write(
+        "typed.cts",
+        r#"import { Client } from "ringmaster-client"; new Client();"#,
+    );
     let mut mypy = project.command(tool("bin/mypy"));
     output(mypy.args(["--strict", "typed.py"])).await;
     let mut tsc = project.command(tool("node_modules/.bin/tsc"));
-    tsc.args(["--strict", "--noEmit", "--module", "nodenext", "typed.ts"]);
+    tsc.args([
+        "--strict",
+        "--noEmit",
+        "--module",
+        "node16",
+        "--target",
+        "es2022",
+        "typed.ts",
+        "typed.cts",
+    ]);
     output(&mut tsc).await;
 
     // a repository with only this directory, because the checkout may have uncommitted changes, or no history

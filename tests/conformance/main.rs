@@ -9,12 +9,18 @@ mod installed;
 mod native;
 mod outages;
 mod relay;
+mod released;
 mod rust_driver;
+mod sequences;
 mod sites;
+mod trust;
 
 use test_support::{cluster::Cluster, released::LATEST};
 
-use crate::driver::Language;
+use crate::{
+    cases::{OF_APPLICATION, OF_BURSTS, OF_CLUSTER},
+    driver::Language,
+};
 
 macro_rules! suite {
     ($module:ident, $language:expr $(, #[$mark:meta])?) => {
@@ -24,7 +30,14 @@ macro_rules! suite {
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             $(#[$mark])?
             async fn scripted_cases() {
-                cases::run($language, &Cluster::start(3).await).await;
+                let driver = driver::start($language);
+                // all cases together would overload one cluster
+                let (cluster, single) = tokio::join!(Cluster::start(3), Cluster::start(1));
+                tokio::join!(
+                    cases::run(&driver, &cluster, OF_CLUSTER),
+                    cases::run(&driver, &single, OF_APPLICATION),
+                );
+                cases::run(&driver, &cluster, OF_BURSTS).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -33,13 +46,26 @@ macro_rules! suite {
                 let mut cluster = Cluster::empty();
                 cluster.set_program(&LATEST.programs().ringd);
                 cluster.form(3).await;
-                cases::run($language, &cluster).await;
+                cases::run(&driver::start($language), &cluster, OF_CLUSTER).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             $(#[$mark])?
             async fn tls_and_tokens() {
                 access::tls_and_tokens($language).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            $(#[$mark])?
+            async fn a_burst_with_tls_shares_its_connections() {
+                // on a busy machine, reads time out and take new connections
+                assert!(access::connections_of_a_burst(&driver::start($language)).await < 1000);
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs a quiet machine"]
+            async fn long_run_a_burst_with_tls_opens_at_most_128_connections() {
+                assert!(access::connections_of_a_burst(&driver::start($language)).await <= 128);
             }
         }
     };

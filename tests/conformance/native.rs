@@ -3,7 +3,7 @@
 use test_support::{cluster::Cluster, command::LONG, process};
 use tokio::{process::Command, time::timeout};
 
-use crate::driver::{file, python};
+use crate::driver::{file, python, released_clients};
 
 /// The output of a command that must succeed.
 pub async fn output(command: &mut Command) -> String {
@@ -37,8 +37,23 @@ async fn the_node_client_follows_its_language() {
 }
 
 #[tokio::test]
+#[ignore = "needs .ci/clients --install"]
+async fn python_may_close_its_client_at_any_line() {
+    print!(
+        "{}",
+        run_with_a_node(python(), "native/close_at_each_line.py").await
+    );
+}
+
+#[tokio::test]
 #[ignore = "measures time"]
 async fn long_run_a_read_costs_little_more_than_the_http_library() {
-    print!("{}", run_with_a_node(python(), "native/read_cost.py").await);
-    print!("{}", run_with_a_node(node(), "native/read-cost.mjs").await);
+    let released = released_clients();
+    for (mut interpreter, script) in [
+        (python(), "native/read_cost.py"),
+        (node(), "native/read-cost.mjs"),
+    ] {
+        interpreter.env("RELEASED_CLIENTS", released.path());
+        print!("{}", run_with_a_node(interpreter, script).await);
+    }
 }

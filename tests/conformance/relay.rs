@@ -1,7 +1,7 @@
 //! An HTTP relay in front of each node. It records every request, and a rule decides what happens to it.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     io,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
@@ -19,6 +19,9 @@ use tokio::{
 
 /// The `request_id` of every error that a relay makes up.
 pub const REQUEST_ID: &str = "from-the-relay";
+
+/// In the text of a stream, half a second passes at this character.
+const PAUSE: char = '\u{c}';
 
 #[derive(Debug, Clone)]
 pub struct Request {
@@ -38,7 +41,15 @@ impl Request {
     }
 
     pub fn is_renewal(&self) -> bool {
-        self.head.starts_with("POST ")
+        self.head.starts_with("POST /api/v1/data/")
+    }
+
+    pub fn is_batch(&self) -> bool {
+        self.head.starts_with("POST /api/v1/batch/")
+    }
+
+    pub fn is_delete(&self) -> bool {
+        self.head.starts_with("DELETE ")
     }
 
     pub fn is_watch(&self) -> bool {
@@ -71,6 +82,12 @@ pub enum Action {
     Repeat,
     /// No response, and the node gets nothing.
     Silence,
+    /// The node gets the request, and the client no response.
+    Swallow,
+    /// Passes after this time.
+    Delay(Duration),
+    /// Passes once the gate is open, as at a paused node.
+    Hold(watch::Receiver<bool>),
     /// Passes a watch without its `reset` events.
     DropResets,
     /// Responds to a watch with this text, in chunks of one byte.
@@ -102,10 +119,14 @@ pub fn error(status: u16, code: &str, outcome: &str) -> String {
     response(status, "", &body.to_string())
 }
 
-/// The text of a watch with these events.
+/// The text of a watch with these events. Each `null` is a pause of half a second.
 pub fn lines(events: &Value) -> String {
     let events = events.as_array().expect("a list").iter();
-    events.map(|event| event.to_string() + "\n").collect()
+    let line = |event: &Value| match event {
+        Value::Null => PAUSE.to_string(),
+        _ => event.to_string() + "\n",
+    };
+    events.map(line).collect()
 }
 
 type Rule = Box<dyn FnMut(&mut Request) -> Action + Send>;
@@ -114,7 +135,9 @@ struct State {
     rule: Rule,
     requests: Vec<Request>,
     connections: usize,
-    open: HashSet<usize>,
+    /// The node of each connection.
+    open: HashMap<usize, usize>,
+    most_open: usize,
 }
 
 #[derive(Clone)]
@@ -125,6 +148,7 @@ struct Shared {
 
 pub struct Relays {
     pub endpoints: Vec<String>,
+    nodes: Vec<String>,
     shared: Shared,
     _listeners: JoinSet<()>,
 }
@@ -136,7 +160,8 @@ impl Relays {
                 rule: Box::new(|_| Action::Pass),
                 requests: Vec::new(),
                 connections: 0,
-                open: HashSet::new(),
+                open: HashMap::new(),
+                most_open: 0,
             })),
             disconnect: watch::Sender::new(()),
         };
@@ -148,6 +173,7 @@ impl Relays {
         }
         Self {
             endpoints,
+            nodes: nodes.to_vec(),
             shared,
             _listeners: listeners,
         }
@@ -196,10 +222,23 @@ impl Relays {
     /// Waits until the connection of a request is closed.
     pub async fn sees_closed(&self, request: &Request) {
         eventually("the connection is closed", GENEROUS, async || {
-            let is_open = self.shared.state().open.contains(&request.connection);
+            let is_open = self.shared.state().open.contains_key(&request.connection);
             holds(!is_open, "it is open")
         })
         .await;
+    }
+
+    /// The most connections that one relay has had at once.
+    pub fn most_connections(&self) -> usize {
+        self.shared.state().most_open
+    }
+
+    /// Gives a request to its node late, and returns the head of the response.
+    pub async fn deliver(&self, request: &Request) -> io::Result<String> {
+        let mut node = BufReader::new(TcpStream::connect(&self.nodes[request.node]).await?);
+        node.write_all(&[request.head.as_bytes(), &request.body].concat())
+            .await?;
+        Ok(read_message(&mut node).await?.0)
     }
 
     /// Begins to close all connections.
@@ -223,7 +262,9 @@ impl Shared {
             let mut state = self.state();
             state.connections += 1;
             let connection = state.connections;
-            state.open.insert(connection);
+            state.open.insert(connection, node);
+            let open = state.open.values().filter(|of| **of == node).count();
+            state.most_open = state.most_open.max(open);
             connections.spawn(async move {
                 tokio::select! {
                     _ = shared.serve(client, node, connection, &address) => {}
@@ -283,7 +324,7 @@ async fn read_message(from: &mut (impl AsyncBufReadExt + Unpin)) -> io::Result<(
 
 /// An error closes the client's connection.
 async fn carry_out(
-    action: Action,
+    mut action: Action,
     request: &Request,
     address: &str,
     client: &mut OwnedWriteHalf,
@@ -292,6 +333,8 @@ async fn carry_out(
         Action::Respond(response) => return client.write_all(response.as_bytes()).await,
         Action::Silence => return std::future::pending().await,
         Action::Stream(text, then) => return stream(&text, then, client).await,
+        Action::Delay(time) => sleep(time).await,
+        Action::Hold(ref mut gate) => drop(gate.wait_for(|is_open| *is_open).await),
         _ => {}
     }
     let Ok(node) = TcpStream::connect(address).await else {
@@ -301,11 +344,20 @@ async fn carry_out(
     };
     let mut node = BufReader::new(node);
     let message = [request.head.as_bytes(), &request.body].concat();
-    node.write_all(&message).await?;
-    let (head, body) = read_message(&mut node).await?;
+    let (head, body) = loop {
+        node.write_all(&message).await?;
+        let (head, body) = read_message(&mut node).await?;
+        // only a rule refuses a request, and not the load of other cases
+        if !head.starts_with("HTTP/1.1 429") {
+            break (head, body);
+        }
+        sleep(Duration::from_millis(50)).await;
+        node = BufReader::new(TcpStream::connect(address).await?);
+    };
     match &action {
         Action::Replace(response) => return client.write_all(response.as_bytes()).await,
         Action::DropResponse => return Err(io::ErrorKind::ConnectionAborted.into()),
+        Action::Swallow => return std::future::pending().await,
         Action::Trickle(time) => {
             client.write_all(head.as_bytes()).await?;
             for byte in &body {
@@ -347,7 +399,12 @@ async fn stream(text: &str, then: Then, client: &mut OwnedWriteHalf) -> io::Resu
     };
     let head = "HTTP/1.1 200 OK\r\nContent-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n";
     client.write_all(head.as_bytes()).await?;
-    client.write_all(&chunks(text)).await?;
+    for (number, part) in text.split(PAUSE).enumerate() {
+        if number > 0 {
+            sleep(Duration::from_millis(500)).await;
+        }
+        client.write_all(&chunks(part)).await?;
+    }
     let stale = chunks(&lines(&json!([{"type": "stale", "error": "behind"}])));
     loop {
         match then {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::TryStreamExt;
+use futures_util::{TryStreamExt, future::join_all};
 use ringmaster_client::{
     Client, Context, Error, ErrorKind, Event, LiveMap, Lock, Outcome, Registration, Result, Watch,
     Write,
@@ -69,14 +69,17 @@ fn context(value: &Value) -> Option<Context> {
     value.as_str().map(|text| text.to_owned().into())
 }
 
-fn describe(error: &Error) -> Value {
-    let outcome = match error.outcome() {
+fn outcome(error: &Error) -> &'static str {
+    match error.outcome() {
         Outcome::NotStored => "none",
         Outcome::Stored => "stored",
         Outcome::Unknown => "unknown",
-    };
+    }
+}
+
+fn describe(error: &Error) -> Value {
     let request_id = error.body().map(|body| &body.request_id);
-    json!({"outcome": outcome, "code": error.code(), "request_id": request_id, "message": error.to_string()})
+    json!({"outcome": outcome(error), "code": error.code(), "request_id": request_id, "message": error.to_string()})
 }
 
 impl Objects {
@@ -105,17 +108,42 @@ impl Objects {
             "release" => match self.take(on) {
                 Object::Lock(lock) => drop(lock.release().await),
                 Object::Registration(registration) => drop(registration.deregister().await),
-                _ => panic!("neither a lock nor a registration"),
+                _ => {}
             },
+            "exit" => {
+                let Object::Lock(lock) = self.take(on) else {
+                    panic!("not a lock");
+                };
+                let was_held = lock.check().is_ok();
+                let is_lost = lock.release().await == Ok(false) || !was_held;
+                return Ok(json!(
+                    (is_lost && command["fails"] != true).then_some("lost")
+                ));
+            }
             op => {
                 let client = match &self.0.lock().expect("not poisoned")[&number(on)] {
                     Object::Client(client) => client.clone(),
                     object => return Ok(inspect(object)),
                 };
+                if op == "burst" {
+                    return Ok(self.burst(&client, command).await);
+                }
                 return self.call(&client, op, command).await;
             }
         }
         Ok(Value::Null)
+    }
+
+    async fn burst(&self, client: &Client, burst: &Value) -> Value {
+        let command = &burst["command"];
+        let op = command["op"].as_str().expect("an operation");
+        let calls = (0..number(&burst["count"])).map(|_| self.call(client, op, command));
+        let mut outcomes = HashMap::<_, u64>::new();
+        for result in join_all(calls).await {
+            let outcome = result.as_ref().map_or_else(outcome, |_| "ok");
+            *outcomes.entry(outcome).or_default() += 1;
+        }
+        json!(outcomes)
     }
 
     async fn call(&self, client: &Client, op: &str, command: &Value) -> Result<Value> {
@@ -140,11 +168,14 @@ impl Objects {
             "list" => return Ok(json!(client.list(key).try_collect::<Vec<_>>().await?)),
             "watch" => Object::Watch(client.watch_prefix(key).await?),
             "watch_key" => Object::Watch(client.watch_key(key).await?),
-            "live_map" => Object::Map(client.live_map(key).await?),
+            "live_map" => Object::Map(match seconds(&command["linger"]) {
+                Some(linger) => client.live_map_lingering(key, linger).await?,
+                None => client.live_map(key).await?,
+            }),
             "register" => {
                 Object::Registration(client.register(key, &command["value"], ttl()).await?)
             }
-            "lock" => {
+            "lock" | "with_lock" => {
                 let lock = match seconds(&command["timeout"]).unwrap_or(Duration::MAX) {
                     Duration::ZERO => client.try_lock(key, "driver", ttl()).await?,
                     limit => {

@@ -21,9 +21,9 @@ super::cases![
     a_renewal_is_repeated_after_an_unknown_outcome,
     // synchronous calls cannot be cancelled
     a_cancelled_write_closes_its_connection except Python,
-    // the Rust client follows redirects, backs off by its own schedule, and leaves idle connections to hyper
+    a_node_is_left_alone_for_its_retry_after,
+    // the Rust client follows redirects, and leaves idle connections to hyper
     a_redirect_is_not_followed except Rust,
-    a_node_is_left_alone_for_its_retry_after except Rust,
     a_connection_is_kept_until_the_node_closes_it except Rust,
     a_node_that_forwards_is_left except Rust,
 ];
@@ -245,8 +245,9 @@ async fn a_node_is_left_alone_for_its_retry_after(scene: &Scene) {
 }
 
 async fn a_connection_is_kept_until_the_node_closes_it(scene: &Scene) {
-    let client = scene.open(json!({"endpoints": [scene.relays.endpoints[0]]}));
-    let client = client.await;
+    // with retries, a slow read would be sent again on a new connection
+    let settings = json!({"endpoints": [scene.relays.endpoints[0]], "retry_for": 0});
+    let client = scene.open(settings).await;
     for _ in 0..3 {
         client.ok("get", json!({"key": scene.key})).await;
     }

@@ -117,6 +117,11 @@ async fn a_ttl_is_set_renewed_and_kept(scene: &Scene) {
     let (client, key) = (&scene.client, scene.key);
     let ttl = async || get(scene).await["ttl"].as_f64();
     let put = |ttl: Option<f64>| json!({"key": key, "value": 1, "ttl": ttl});
+    // first, because a slow renewal is sent twice, and the late one could extend this value
+    client.ok("put", put(Some(1.0))).await;
+    scene.becomes(None).await;
+    let failure = client.fails("renew", json!({"key": key, "ttl": 9})).await;
+    assert!(failure.is("KEY_NOT_FOUND"), "{failure:?}");
     client.ok("put", put(Some(600.5))).await;
     assert!((300.0..602.0).contains(&ttl().await.expect("a TTL")));
     client.ok("renew", json!({"key": key, "ttl": 9000})).await;
@@ -125,10 +130,6 @@ async fn a_ttl_is_set_renewed_and_kept(scene: &Scene) {
     assert!(ttl().await > Some(8000.0));
     client.ok("put", put(None)).await;
     assert_eq!(ttl().await, None);
-    client.ok("put", put(Some(1.0))).await;
-    scene.becomes(None).await;
-    let failure = client.fails("renew", json!({"key": key, "ttl": 9})).await;
-    assert!(failure.is("KEY_NOT_FOUND"), "{failure:?}");
 }
 
 async fn concurrent_updates_all_count(scene: &Scene) {

@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use ringmaster_client::admin::is_lock_value;
 use serde_json::{Value, json};
-use test_support::{
-    command::{ringmaster, succeeds},
-    wait::{GENEROUS, eventually, same},
-};
+use test_support::command::{ringmaster, succeeds};
 
-use super::Scene;
+use super::{LONG, Scene, reaches};
 use crate::{
     driver::Handle,
     history::locks::ConsoleHolder,
@@ -31,9 +28,6 @@ super::cases![
     a_registration_returns_but_replaces_no_other_value,
 ];
 
-/// A TTL that no test outlasts.
-const LONG: u64 = 600;
-
 async fn lock(scene: &Scene, ttl: u64) -> Handle {
     let lock = json!({"key": scene.key, "ttl": ttl});
     scene.client.create("lock", lock).await
@@ -42,13 +36,6 @@ async fn lock(scene: &Scene, ttl: u64) -> Handle {
 async fn is_busy(scene: &Scene) -> bool {
     let lock = json!({"key": scene.key, "ttl": LONG, "timeout": 0});
     scene.client.ok("lock", lock).await == "busy"
-}
-
-async fn reaches(object: &Handle, field: &str, wanted: bool) {
-    eventually(field, GENEROUS, async || {
-        same(field, &object.ask("state").await[field], &json!(wanted))
-    })
-    .await;
 }
 
 fn is_blocking_read(request: &Request) -> bool {

@@ -19,15 +19,15 @@ super::cases![
     a_map_changes_only_at_synced_and_ages,
 ];
 
-fn put(key: &str, value: &str) -> Value {
+pub(super) fn put(key: &str, value: &str) -> Value {
     json!({"type": "put", "key": key, "value": value, "context": value})
 }
 
-fn reset() -> Value {
+pub(super) fn reset() -> Value {
     json!({"type": "reset"})
 }
 
-fn synced(id: &str) -> Value {
+pub(super) fn synced(id: &str) -> Value {
     json!({"type": "synced", "id": id, "age_ms": 0})
 }
 
@@ -37,7 +37,7 @@ async fn watch(scene: &Scene) -> Handle {
 }
 
 /// The next `reset`, `put` or `delete`. The other events come at any time.
-async fn next_change(watch: &Handle) -> Reply {
+pub(super) async fn next_change(watch: &Handle) -> Reply {
     let change = async {
         loop {
             let event = watch.call("next", json!({})).await?;

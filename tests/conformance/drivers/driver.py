@@ -4,29 +4,57 @@ import asyncio
 import inspect
 import json
 import logging
+import signal
 import sys
 import traceback
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 from dataclasses import asdict
 
-from ringmaster_client import AsyncClient, Client, LiveMap, LockHeldError, RingError, UnknownOutcomeError
+from ringmaster_client import AsyncClient, Client, LiveMap, LockHeldError, LockLostError, RingError, UnknownOutcomeError
 
 IS_ASYNC = "--asyncio" in sys.argv
-threads = ThreadPoolExecutor(256)
+threads = ContextVar("threads")
+threads.set(ThreadPoolExecutor(256))
 objects = {}
+blocks = {}
+signalled = []
 tasks = {}
 
 
 async def call(function, *arguments, **options):
     if not IS_ASYNC:
-        return await asyncio.wrap_future(threads.submit(function, *arguments, **options))
+        return await asyncio.wrap_future(threads.get().submit(function, *arguments, **options))
     result = function(*arguments, **options)
     return await result if inspect.isawaitable(result) else result
 
 
+async def collect(items):
+    return [item async for item in items] if IS_ASYNC else await call(list, items)
+
+
+async def enter(id, manager):
+    objects[id] = await call(manager.__aenter__ if IS_ASYNC else manager.__enter__)
+    blocks[id] = manager
+
+
+async def burst(on, count, command):
+    async def outcome():
+        try:
+            await execute(None, on, **command)
+            return "ok"
+        except RingError as error:
+            return error.outcome
+
+    with ThreadPoolExecutor(400) as pool:
+        threads.set(pool)
+        return Counter(await asyncio.gather(*(outcome() for _ in range(count))))
+
+
 def state(target):
     if isinstance(target, LiveMap):
-        return {"values": dict(target.items()), "age": target.age}
+        return {"values": dict(target.items()), "age": target.age, "failing": target.error is not None}
     if hasattr(target, "fence"):
         return {"held": target.held(), "fence": target.fence}
     return {"failing": target.error is not None}
@@ -53,22 +81,48 @@ async def execute(id, on, op, key=None, value=None, **options):
 
             return len(await call(target.update, key, append, default=[], **options))
         case "list":
-            return [key async for key in target.list(key)] if IS_ASYNC else await call(list, target.list(key))
+            return await collect(target.list(key))
+        case "items":
+            return [[key, entry.value] for key, entry in await collect(target.items(key))]
+        case "get_many":
+            return [[key, entry.value] for key, entry in (await call(target.get_many, options["keys"])).items()]
+        case "burst":
+            return await burst(on, **options)
+        case "with_lock":
+            await enter(id, target.lock(key, **options) if IS_ASYNC else await call(target.lock, key, **options))
+        case "enter":
+            try:
+                await enter(on, target)
+            except RuntimeError:
+                return "reused"
+        case "exit":
+            error = (ZeroDivisionError, ZeroDivisionError(), None) if options.get("fails") else (None, None, None)
+            await call(blocks[on].__aexit__ if IS_ASYNC else blocks[on].__exit__, *error)
+        case "close":
+            await call(target.close)
+        case "signal":
+            signal.signal(signal.SIGUSR1, lambda *_: signalled.append(target.close()))
+            signal.raise_signal(signal.SIGUSR1)
+            closing = signalled.pop()
+            if IS_ASYNC:
+                await closing
         case "watch" | "watch_key" | "live_map" | "lock":
             objects[id] = await call(getattr(target, op), key, **options)
         case "register":
             objects[id] = await call(target.register, key, value, **options)
         case "next":
-            event = await call(anext if IS_ASYNC else next, target)
+            event = await call(anext if IS_ASYNC else next, target, None)
+            if not event:
+                return ["ended"]
             fields = {"put": [event.key, event.value], "delete": [event.key]}
             return [event.type, *fields.get(event.type, [])]
         case "state":
             return state(target)
         case "release":
-            del objects[on]
             await call(target.release if hasattr(target, "fence") else target.close)
         case "cancel":
-            tasks[on].cancel()
+            if on in tasks:
+                tasks[on].cancel()
         case _:
             raise NotImplementedError(op)
 
@@ -80,8 +134,11 @@ async def answer(command):
         reply = {"ok": "cancelled"}
     except LockHeldError:
         reply = {"ok": "busy"}
+    except LockLostError:
+        reply = {"ok": "lost"}
     except RingError as error:
-        fields = {"outcome": error.outcome, "code": error.code, "request_id": error.request_id, "message": str(error)}
+        code = "closed" if type(error).__name__ == "ClosedError" else error.code
+        fields = {"outcome": error.outcome, "code": code, "request_id": error.request_id, "message": str(error)}
         has_right_type = isinstance(error, UnknownOutcomeError) == (error.outcome == "unknown")
         reply = {"error": fields} if has_right_type else {"crash": repr(error)}
     except ValueError as error:

@@ -99,8 +99,7 @@ impl<'a> Locks<'a> {
                 let fence = lock.ask("state").await["fence"].as_u64();
                 assert!(fence.is_some());
                 let is_held = async || lock.ask("state").await["held"] == true;
-                let holder = format!("{:?}", client.language);
-                self.hold(holder, fence, is_held).await;
+                self.hold(client.name(), fence, is_held).await;
                 lock.ask("release").await;
                 // the others get their turn
                 self.run.pause(200..600).await;

@@ -7,11 +7,15 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
+import { inspect } from "node:util";
+import { runInNewContext } from "node:vm";
 
 import { Client, LockHeldError, LockLostError, UnknownOutcomeError } from "../../../console/sdk/node/src/index.js";
 
 const ring = new Client();
 const source = new URL("../../../console/sdk/node/src/index.js", import.meta.url);
+
+const rejection = (promise) => promise.catch((error) => error.name);
 
 /** The arguments of `node` for a program with its own client. */
 const program = (text) => [
@@ -42,6 +46,9 @@ test("bad input is refused with its reason", async ({ name: key }) => {
     [/"ifmatch"/, () => ring.put(key, 1, { ifmatch: "c" })],
     [/ifAbsent/, () => ring.put(key, 1, { ifMatch: undefined })],
     [/header/, () => ring.put(key, 1, { ifMatch: "a\r\nb" })],
+    [/list of keys/, () => ring.getMany(key)],
+    [/empty/, () => ring.getMany([key, ""])],
+    [/linger/, () => ring.liveMap(key, { linger: -1 })],
     [/seconds/, () => ring.lock(key, { ttl: "30s" })],
     [/ttl/, () => ring.lock(key)],
     [/at least 1/, () => ring.register(key, 1, { ttl: 0 })],
@@ -58,6 +65,88 @@ test("values have JavaScript types", async ({ name: key }) => {
   const largest = randomBytes(1 << 20);
   await ring.put(key, largest);
   assert.ok(largest.equals((await ring.get(key)).value));
+});
+
+test("each built-in type is kept or refused", async ({ name: key }) => {
+  class Point {
+    x = 1;
+    get length() {
+      return this.x;
+    }
+  }
+  class Hidden {
+    #x = 1;
+    get x() {
+      return this.#x;
+    }
+  }
+  const kept = [
+    [{ a: undefined, b: [null] }, { b: [null] }],
+    [Object.create(null), {}],
+    [[Object(1), Object("a"), Object(false)], [1, "a", false]],
+    [[new Point(), new (class {})()], [{ x: 1 }, {}]],
+    [new Date(0), "1970-01-01T00:00:00.000Z"],
+    [new URL("http://a/"), "http://a/"],
+    [Object.assign(new Map(), { toJSON: () => 7 }), 7],
+    [new Proxy({ a: 1 }, {}), { a: 1 }],
+    [runInNewContext("({ a: [{}] })"), { a: [{}] }],
+  ];
+  for (const [value, stored] of kept) {
+    await ring.put(key, value);
+    assert.deepEqual((await ring.get(key)).value, stored);
+  }
+  await ring.put(key, runInNewContext("Uint8Array.of(7)"));
+  assert.deepEqual((await ring.get(key)).value, Buffer.of(7));
+
+  // the classes of the language itself, so that a new one needs a decision here
+  const classes = Object.getOwnPropertyNames(runInNewContext("globalThis")).filter((name) => /^[A-Z]/.test(name));
+  const keptClasses = ["Object", "Array", "Number", "String", "Boolean", "BigInt", "Date", "Proxy"];
+  const special = {
+    Symbol: () => Symbol(),
+    Promise: () => Promise.resolve(),
+    DataView: () => new DataView(new ArrayBuffer(1)),
+    WeakRef: () => new WeakRef({}),
+    FinalizationRegistry: () => new FinalizationRegistry(() => {}),
+    AggregateError: () => new AggregateError([]),
+    Iterator: () => [1].values(),
+  };
+  const create = (type) => (type.prototype ? new type() : type);
+  const instance = (name) => special[name]?.() ?? create(globalThis[name]);
+  const refused = classes.filter((name) => !keptClasses.includes(name)).map(instance);
+  refused.push(new Date(NaN), Object(NaN), Object(Symbol()), new Hidden(), new Array(1), [1].values());
+  refused.push((function* () {})(), runInNewContext("new Map()"), Object.assign(new Error("a"), { code: 1 }));
+  refused.push(new URLSearchParams("a=1"), new Headers({ a: "1" }), new Blob(["a"]), new FormData(), new Response());
+  for (const value of refused) await assert.rejects(ring.put(key, [value]), /JSON cannot hold/, inspect(value));
+  for (const value of [{ toJSON() {} }, new Int32Array(1)]) await assert.rejects(ring.put(key, value), TypeError);
+});
+
+test("an update may wait for another of its key", async ({ name: key }) => {
+  const change = async (value) => (value ?? (await ring.update(key, () => 10))) + 1;
+  assert.equal(await ring.update(key, change), 11);
+});
+
+test("an abort ends the calls that wait in a queue", async (t) => {
+  const controller = new AbortController();
+  const node = createServer(() => controller.abort());
+  await once(node.listen(0, "127.0.0.1"), "listening");
+  t.after(() => node.close());
+  const client = new Client(`127.0.0.1:${node.address().port}`, { retryFor: 0, timeout: 600 });
+  const running = Array.from({ length: 32 }, () => client.get("a").catch((error) => error.name));
+  const { signal } = controller;
+  for (const waiting of [client.get("a", { signal }), client.update("a", () => 1, { signal })].map(rejection)) {
+    assert.equal(await waiting, "AbortError");
+  }
+  await client.close();
+  assert.deepEqual(new Set(await Promise.all(running)), new Set(["ClosedError"]));
+});
+
+test("close may run inside a block, which then succeeds", async ({ name: key }) => {
+  const client = new Client();
+  const result = await client.withLock(key, { ttl: 600 }, async ({ signal }) => {
+    await client.close();
+    return [signal.reason.name, Boolean(await ring.get(key))];
+  });
+  assert.deepEqual([result, await ring.get(key)], [["AbortError", true], undefined]);
 });
 
 test("withLock releases its lock, and reports a loss", async ({ name: key }) => {

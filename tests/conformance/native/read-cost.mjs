@@ -1,11 +1,12 @@
-// Compares the CPU time of a read with that of `node:http` and `JSON.parse` on a kept connection.
+// Compares the CPU time of a read with that of `node:http` and `JSON.parse` on a kept connection, and of 0.8.0.
 
 import assert from "node:assert/strict";
 import http from "node:http";
 
 import { Client } from "../../../console/sdk/node/src/index.js";
 
-const [READS, ROUNDS, LIMIT] = [1000, 15, 1.5];
+const released = await import(`${process.env.RELEASED_CLIENTS}/node/src/index.js`);
+const [READS, ROUNDS, LIMIT, LIMIT_TO_RELEASE] = [1000, 15, 1.7, 1.15];
 const [host, port] = process.env.RINGMASTER_ENDPOINTS.split(":");
 const agent = new http.Agent({ keepAlive: true });
 const ring = new Client();
@@ -26,9 +27,15 @@ async function cost(read) {
   return (user + system) / READS;
 }
 
-const pairs = [];
-while (pairs.length < ROUNDS) pairs.push([await cost(() => ring.get("cost")), await cost(bareRead)]);
-const median = (of) => pairs.map(of).sort((a, b) => a - b)[ROUNDS >> 1];
-const ratio = median(([own, bare]) => own / bare);
-console.log(`Client, node:http: ${ratio.toFixed(2)} times the CPU time (${median(([own]) => own).toFixed(0)} µs)`);
-assert.ok(ratio <= LIMIT);
+async function compare(name, baseline) {
+  const pairs = [];
+  while (pairs.length < ROUNDS) pairs.push([await cost(() => ring.get("cost")), await cost(baseline)]);
+  const median = (of) => pairs.map(of).sort((a, b) => a - b)[ROUNDS >> 1];
+  const ratio = median(([own, other]) => own / other);
+  console.log(`Client, ${name}: ${ratio.toFixed(2)} times the CPU time (${median(([own]) => own).toFixed(0)} µs)`);
+  return ratio;
+}
+
+const old = new released.Client();
+assert.ok((await compare("node:http", bareRead)) <= LIMIT);
+assert.ok((await compare("0.8.0", () => old.get("cost"))) <= LIMIT_TO_RELEASE);

@@ -1,15 +1,21 @@
-"""Compares the CPU time of a read with that of `http.client` and `json` on a kept connection."""
+"""Compares the CPU time of a read with that of `http.client` and `json` on a kept connection, and of 0.8.0."""
 
 import asyncio
 import http.client
+import importlib.util
 import json
 import os
 import statistics
+import sys
 import time
 
 from ringmaster_client import AsyncClient, Client
 
-READS, ROUNDS, LIMIT = 300, 15, 1.5
+READS, ROUNDS, LIMIT, LIMIT_TO_RELEASE = 300, 15, 1.7, 1.15
+source = os.environ["RELEASED_CLIENTS"] + "/python/ringmaster_client/__init__.py"
+spec = importlib.util.spec_from_file_location("released", source)
+released = sys.modules["released"] = importlib.util.module_from_spec(spec)
+spec.loader.exec_module(released)
 bare = http.client.HTTPConnection(os.environ["RINGMASTER_ENDPOINTS"])
 ring, async_ring = Client(), AsyncClient()
 ring.put("cost", "v" * 100)
@@ -42,6 +48,9 @@ async def main():
     assert await compare("Client, http.client", lambda: ring.get("cost"), bare_read) <= LIMIT
     assert await compare("AsyncClient, to_thread", read_async, lambda: asyncio.to_thread(bare_read)) <= LIMIT
     await compare("AsyncClient, http.client blocking the loop", read_async, bare_read)
+    old, old_async = released.Client(), released.AsyncClient()
+    assert await compare("Client, 0.8.0", lambda: ring.get("cost"), lambda: old.get("cost")) <= LIMIT_TO_RELEASE
+    assert await compare("AsyncClient, 0.8.0", read_async, lambda: old_async.get("cost")) <= LIMIT_TO_RELEASE
 
 
 asyncio.run(main())

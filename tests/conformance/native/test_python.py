@@ -1,6 +1,11 @@
 """What only the Python client has. `RINGMASTER_ENDPOINTS` names a node."""
 
+import array
 import asyncio
+import builtins
+import collections
+import enum
+import gc
 import logging
 import os
 import subprocess
@@ -9,8 +14,10 @@ import threading
 import time
 import traceback
 import unittest
+import warnings
 from concurrent.futures import ThreadPoolExecutor
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 from itertools import islice
 
 from ringmaster_client import AsyncClient, Client, LockHeldError, LockLostError, RingError
@@ -60,6 +67,9 @@ class Synchronous(unittest.TestCase):
             (ValueError, "too large", lambda: ring.put(key, "v" * (7 << 20))),
             (ValueError, "header", lambda: ring.put(key, 1, if_match="a\r\nb")),
             (RingError, "if-match", lambda: ring.put(key, 1, if_match="")),
+            (TypeError, "list of keys", lambda: ring.get_many(key)),
+            (ValueError, "empty", lambda: ring.get_many([key, ""])),
+            (ValueError, "linger", lambda: ring.live_map(key, linger=-1)),
             (TypeError, "seconds", lambda: ring.lock(key, ttl="30s")),
             (ValueError, "at least 1", lambda: ring.register(key, 1, ttl=0)),
         ]:
@@ -76,6 +86,68 @@ class Synchronous(unittest.TestCase):
         with self.assertRaises(RingError) as caught:
             self.ring.put(self.key, largest * 4)
         self.assertEqual((caught.exception.code, caught.exception.outcome), ("TOO_LARGE", "none"))
+
+    def test_each_builtin_type_is_kept_or_refused(self):
+        same = [None, True, 2**70, 0.1, "é", [1], {"a": {}}, b"a", bytearray(b"a"), memoryview(b"abc")[::2]]
+        same += [collections.OrderedDict(a=1), collections.defaultdict(list, a=[]), collections.Counter("a")]
+        same += [enum.IntEnum("Number", "ONE").ONE, enum.StrEnum("Word", "a").a]
+        converted = [((1, 2), [1, 2]), ({1: 0, None: 0, False: 0}, {"1": 0, "null": 0, "false": 0})]
+        converted += [(collections.namedtuple("Point", "x")(1), [1])]
+        refused = [{1}, frozenset(), 1j, range(2), slice(1), object(), int, ..., NotImplemented, KeyError("a")]
+        refused += [enumerate("a"), filter(None, "a"), map(str, "a"), reversed("a"), zip("a", strict=True)]
+        refused += [property(), classmethod(len), staticmethod(len), super(), len, {}.keys(), (n for n in [1])]
+        refused += [float("inf"), "\ud83d", [b"a"], {(1,): 0}, {1: 0, "1": 1}, [{"a": {True: 0, "true": 1}}]]
+        refused += [Decimal(1), datetime.now(UTC), collections.deque([1]), array.array("i", [1])]
+        for value, stored in [(value, value) for value in same] + converted:
+            with self.subTest(value):
+                self.ring.put(self.key, value)
+                self.assertEqual(self.ring.get(self.key).value, stored)
+        for value in refused:
+            with self.subTest(repr(value)), self.assertRaises((TypeError, ValueError)):
+                self.ring.put(self.key, value)
+        classes = {item for name, item in vars(builtins).items() if isinstance(item, type) and name[0] != "_"}
+        missing = classes - {type(value) for value in same + refused + [value for value, _ in converted]}
+        self.assertEqual([item for item in missing if not issubclass(item, BaseException)], [])
+
+    def test_if_match_none_is_unconditional_with_a_warning(self):
+        ring, key = self.ring, self.key
+        with warnings.catch_warnings(action="error"):
+            ring.put(key, 1, if_match=None, if_absent=True)
+            ring.put(key, 2)
+        for call in [
+            lambda: ring.put(key, 3, ttl=600, if_match=None),
+            lambda: ring.renew(key, 600, if_match=None),
+            lambda: ring.delete(key, if_match=None),
+        ]:
+            with self.assertWarnsRegex(FutureWarning, "if_absent") as caught:
+                call()
+            self.assertEqual(caught.filename, __file__)
+        self.assertIsNone(ring.get(key))
+
+    def test_an_update_may_wait_for_another_of_its_key(self):
+        def change(value):
+            if value == 0:
+                self.ring.update(self.key, lambda _: 10)
+            return value + 1
+
+        self.assertEqual(self.ring.update(self.key, change, default=0), 11)
+
+    def test_python_withdraws_an_interrupted_claim_before_it_exits(self):
+        program = f"""
+import http.client, signal, ringmaster_client
+receive = http.client.HTTPConnection.getresponse
+def interrupt(connection):
+    response = receive(connection)
+    if connection._method == "PUT":
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        signal.raise_signal(signal.SIGINT)
+    return response
+http.client.HTTPConnection.getresponse = interrupt
+ringmaster_client.Client().lock({self.key!r}, ttl=600)
+"""
+        ended = subprocess.run([sys.executable, "-Bc", program], timeout=PATIENCE, capture_output=True)
+        self.assertIn(b"KeyboardInterrupt", ended.stderr)
+        self.assertIsNone(self.ring.get(self.key))
 
     def test_threads_and_forks_get_their_own_values(self):
         def read_own(number):
@@ -211,8 +283,34 @@ class Asynchronous(unittest.IsolatedAsyncioTestCase):
             await self.ring.get(self.key)
             return value + 1
 
-        updates = [self.ring.update(f"{self.key}/{number}", change, default=number) for number in range(100)]
-        self.assertEqual(await asyncio.wait_for(asyncio.gather(*updates), PATIENCE), list(range(1, 101)))
+        updates = [self.ring.update(f"{self.key}/{number}", change, default=number) for number in range(200)]
+        self.assertEqual(await asyncio.wait_for(asyncio.gather(*updates), PATIENCE), list(range(1, 201)))
+
+    async def test_one_opening_serves_one_block_at_a_time(self):
+        opening = self.ring.lock(self.key, ttl=600)
+        async with opening as first:
+            pass
+        with self.assertRaises(LockLostError):
+            async with opening as second:
+                self.assertGreater(second.fence, first.fence)
+                await self.ring.delete(self.key)
+                with self.assertRaisesRegex(RuntimeError, "another"):
+                    await opening.__aenter__()
+                self.assertIsNone(await self.ring.get(self.key))
+
+    async def test_a_watch_ends_when_it_is_closed_or_dropped(self):
+        events = self.ring.watch_key(self.key)
+        await anext(events)
+        await events.aclose()
+        self.assertEqual([event async for event in events], [])
+
+        events = self.ring.watch_key(self.key)
+        with self.assertRaises(TimeoutError):
+            while True:
+                await asyncio.wait_for(anext(events), 0.2)
+        scope = events._scope
+        del events
+        await asyncio.to_thread(eventually, lambda: gc.collect() is not None and scope.cancelled)
 
 
 unittest.main()

@@ -13,5 +13,7 @@ for await (const event of ring.watch<string>("config/")) {
   // @ts-expect-error only some events have a key
   event.key;
 }
+export const port: number | undefined = (await ring.getMany<number>(["port"])).get("port")?.value;
+await ring.liveMap("services/", { linger: 15 });
 // @ts-expect-error a lock needs a TTL
 await ring.lock("leader", {});

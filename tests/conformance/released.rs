@@ -1,0 +1,71 @@
+//! The Python and Node.js clients of 0.8.0 work with today's nodes, and beside today's clients.
+
+use futures_util::future::join_all;
+use serde_json::json;
+use test_support::{cluster::Cluster, command::endpoints};
+
+use crate::{
+    cases::{self, OF_APPLICATION, OF_BURSTS, OF_CLUSTER, open},
+    driver::{self, ALL, Handle},
+    history::{Run, locks::Locks},
+};
+
+pub fn drivers() -> Vec<Handle> {
+    ALL[1..]
+        .iter()
+        .copied()
+        .map(driver::start_released)
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs .ci/clients --install"]
+async fn the_released_clients_pass_their_scripted_cases() {
+    // the cases of all languages have the same keys
+    join_all(drivers().iter().map(async |driver| {
+        cases::run(driver, &Cluster::start(3).await, OF_CLUSTER).await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs .ci/clients --install"]
+async fn released_and_current_clients_exclude_each_other() {
+    let cluster = Cluster::start(1).await;
+    let mut clients = Vec::new();
+    for driver in ALL.map(driver::start).into_iter().chain(drivers()) {
+        clients.push(open(&driver, &endpoints(&cluster), json!({})).await);
+    }
+    let run = Run::new("released", 1);
+    let locks = Locks::new(&run, 600, u64::MAX);
+    let turns: Vec<_> = clients
+        .iter()
+        .map(|c| format!("{} lock", c.name()))
+        .collect();
+    let end = async {
+        for _ in 0..2 {
+            run.sees(&turns).await;
+        }
+        run.is_over.set(true);
+    };
+    tokio::join!(
+        end,
+        join_all(clients.iter().map(|client| locks.work(client)))
+    );
+    assert_eq!(locks.check(), []);
+}
+
+/// Shows that those cases can fail. Several fail only at the end of a long wait.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes"]
+async fn manual_run_the_released_clients_fail_the_cases_of_the_application() {
+    join_all(drivers().iter().map(async |driver| {
+        let cluster = Cluster::start(3).await;
+        for group in [OF_APPLICATION, OF_BURSTS] {
+            let failed = cases::failures(driver, &cluster, group).await;
+            println!("{} fails {failed:#?}", driver.name());
+            assert!(!failed.is_empty());
+        }
+    }))
+    .await;
+}
