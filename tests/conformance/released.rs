@@ -6,7 +6,7 @@ use test_support::{cluster::Cluster, command::endpoints};
 
 use crate::{
     cases::{self, OF_APPLICATION, OF_BURSTS, OF_CLUSTER, open},
-    driver::{self, ALL, Handle},
+    driver::{self, ALL, Handle, Language},
     history::{Run, locks::Locks},
 };
 
@@ -18,14 +18,27 @@ pub fn drivers() -> Vec<Handle> {
         .collect()
 }
 
+async fn passes_its_cases(language: Language) {
+    let driver = driver::start_released(language);
+    cases::run(&driver, &Cluster::start(3).await, OF_CLUSTER).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs .ci/clients --install"]
-async fn the_released_clients_pass_their_scripted_cases() {
-    // the cases of all languages have the same keys
-    join_all(drivers().iter().map(async |driver| {
-        cases::run(driver, &Cluster::start(3).await, OF_CLUSTER).await;
-    }))
-    .await;
+async fn the_released_python_client_passes_its_scripted_cases() {
+    passes_its_cases(Language::Python).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs .ci/clients --install"]
+async fn the_released_asyncio_client_passes_its_scripted_cases() {
+    passes_its_cases(Language::Asyncio).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs .ci/clients --install"]
+async fn the_released_node_client_passes_its_scripted_cases() {
+    passes_its_cases(Language::Node).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
