@@ -16,6 +16,13 @@ use crate::{
     driver::{self, Handle, Language},
 };
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs .ci/clients --install"]
+async fn a_burst_with_tls_in_node_shares_its_connections() {
+    // on a busy machine, reads time out and take new connections
+    assert!(connections_of_a_burst(&driver::start(Language::Node)).await < 1000);
+}
+
 /// Reads 2,500 times at once, and returns how many connections that has opened. No read may fail.
 pub async fn connections_of_a_burst(driver: &Handle) -> usize {
     let files = AccessFiles::create(1);

@@ -62,7 +62,8 @@ impl Control {
         let relays = Relays::start(&nodes).await;
         let mut random = StdRng::seed_from_u64(attempt);
         relays.rule(move |request| self.apply(request, random.random_bool(0.4)));
-        let client = open(&driver::start(Language::Rust), &relays.endpoints, json!({})).await;
+        let driver = driver::start(Language::Rust);
+        let client = open(&driver, &relays.endpoints, json!({})).await;
         let run = Run::new(&format!("{self:?}-{attempt}"), 1);
         let end = async {
             for _ in 0..10 * attempt {
@@ -90,10 +91,12 @@ impl Control {
                     Self::RemovedCondition => &["compare-and-set", "update"][..],
                     _ => &["put"],
                 };
-                tokio::join!(
-                    end,
-                    join_all((0..4).map(|_| registers.work(&client, kinds)))
-                );
+                // the updates of one client take turns
+                let work = async |_| {
+                    let client = open(&driver, &relays.endpoints, json!({})).await;
+                    registers.work(&client, kinds).await;
+                };
+                tokio::join!(end, join_all((0..4).map(work)));
                 registers.check(&cluster.api(0)).await
             }
         }

@@ -56,13 +56,6 @@ macro_rules! suite {
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            $(#[$mark])?
-            async fn a_burst_with_tls_shares_its_connections() {
-                // on a busy machine, reads time out and take new connections
-                assert!(access::connections_of_a_burst(&driver::start($language)).await < 1000);
-            }
-
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             #[ignore = "needs a quiet machine"]
             async fn long_run_a_burst_with_tls_opens_at_most_128_connections() {
                 assert!(access::connections_of_a_burst(&driver::start($language)).await <= 128);

@@ -54,7 +54,11 @@ async fn guest(scene: &Scene, ttl: u64) -> Handle {
 }
 
 async fn a_registration_renews_but_does_not_delete_its_successor(scene: &Scene) {
-    guest(scene, 6).await.ask("release").await;
+    let registration = guest(scene, 6).await;
+    let context = scene.context().await;
+    registration.ask("release").await;
+    let deletes = scene.relays.seen(Request::is_delete);
+    assert!(!deletes.iter().any(|delete| names(delete, &context)));
     assert_eq!(scene.stored().await, Some(json!("own")));
 }
 
