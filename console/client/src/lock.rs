@@ -93,10 +93,8 @@ impl Client {
             match self.lock_or_holder(acquisition.key()).await? {
                 Ok(lock) => return Ok(acquisition.won(lock)),
                 Err(held) => {
-                    acquisition
-                        .key()
-                        .wait_for_release(&held, &mut backoff)
-                        .await
+                    let key = acquisition.key();
+                    key.wait_for_release(&held, &mut backoff).await;
                 }
             }
         }

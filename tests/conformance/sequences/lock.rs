@@ -97,7 +97,7 @@ impl<'s, 'w> LockSequence<'s, 'w> {
                 self.acquired(lock, &pending.reply().await, event == "with_lock");
             }
             "cancel a claim" | "close at a claim" => {
-                self.abandon(event == "close at a claim").await
+                self.abandon(event == "close at a claim").await;
             }
             "enter" => {
                 let entered = self.lock.as_ref().expect("a lock").call("enter", json!({}));
