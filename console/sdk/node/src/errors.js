@@ -1,9 +1,13 @@
 // Why a call failed, and whether its write may be stored.
 
+"use strict";
+
 /** @import * as api from "../index.js" */
 
+const MAY_TAKE_EFFECT = "; the write may still take effect";
+
 /** @implements {api.RingError} */
-export class RingError extends Error {
+class RingError extends Error {
   /** @type {api.Outcome} */
   outcome = "none";
   /** @type {string | undefined} */
@@ -22,31 +26,33 @@ export class RingError extends Error {
   }
 }
 
-export class UnknownOutcomeError extends RingError {}
-export class LockHeldError extends RingError {}
-export class LockLostError extends RingError {}
+class UnknownOutcomeError extends RingError {}
+class ClosedError extends RingError {}
+class LockHeldError extends RingError {}
+class LockLostError extends RingError {}
 
 /**
  * What the choice of the next node needs beyond the public fields.
  * `isRejection`: the node refused the token, or the client refused the node's certificate.
  * @type {WeakMap<RingError, {retryAfter?: number, isTimeout?: boolean, isRejection?: boolean}>}
  */
-export const hints = new WeakMap();
+const hints = new WeakMap();
 
 /** @param {RingError} error @param {api.Outcome} outcome */
-export function withOutcome(error, outcome) {
-  if (outcome === error.outcome) return error;
+const withOutcome = (error, outcome) => (outcome === error.outcome ? error : restated(error, outcome));
+
+/** A copy with another outcome. @param {RingError} error @param {api.Outcome} outcome */
+function restated(error, outcome, introduction = "") {
+  const message = introduction + error.message.replace(MAY_TAKE_EFFECT, "");
   const cause = "cause" in error ? { cause: error.cause } : {};
   const changed =
-    outcome === "unknown"
-      ? new UnknownOutcomeError(`${error.message}; the write may still take effect`, cause)
-      : new RingError(error.message, cause);
+    outcome === "unknown" ? new UnknownOutcomeError(message + MAY_TAKE_EFFECT, cause) : new RingError(message, cause);
   hints.set(changed, hints.get(error) ?? {});
   return Object.assign(changed, error, { outcome });
 }
 
 /** @param {string} address @param {NodeJS.ErrnoException} cause */
-export function unreachable(address, cause) {
+function unreachable(address, cause) {
   const error = new RingError(`${address}: ${cause.message || cause.code}`, { cause });
   error.temporary = true;
   hints.set(error, { isTimeout: cause.code === "ETIMEDOUT" });
@@ -58,7 +64,7 @@ export function unreachable(address, cause) {
  * @param {string} address @param {number} status @param {string} body
  * @returns {[RingError, api.Outcome]}
  */
-export function ofResponse(address, status, body, retryAfter = 0) {
+function ofResponse(address, status, body, retryAfter = 0) {
   let fields;
   try {
     fields = JSON.parse(body);
@@ -85,12 +91,27 @@ export function ofResponse(address, status, body, retryAfter = 0) {
  * Throws anything but a `RingError` again, such as the reason of an abort.
  * @param {unknown} error
  */
-export function ringError(error) {
+function ringError(error) {
   if (error instanceof RingError) return error;
   throw error;
 }
 
 /** For a failure in the background. @param {string} message */
-export function warn(message) {
+function warn(message) {
   process.emitWarning(message, "RingmasterWarning");
 }
+
+module.exports = {
+  RingError,
+  UnknownOutcomeError,
+  ClosedError,
+  LockHeldError,
+  LockLostError,
+  hints,
+  withOutcome,
+  restated,
+  unreachable,
+  ofResponse,
+  ringError,
+  warn,
+};

@@ -1,20 +1,22 @@
-// The requests for one key, and updates.
+// The requests for keys, batches of reads, and updates.
 
-import { inspect } from "node:util";
+"use strict";
 
-import { RingError, ringError } from "./errors.js";
-import { seconds } from "./settings.js";
-import { Backoff, now } from "./time.js";
-import { decode, encode, parseNotingLoss, serialize } from "./values.js";
+const { inspect } = require("./builtins.js").util;
+const { RingError, ringError } = require("./errors.js");
+const { seconds } = require("./settings.js");
+const { Backoff, now } = require("./time.js");
+const { decode, encode, entry, parseNotingLoss, serialize } = require("./values.js");
 
 /** @import * as api from "../index.js" */
-/** @import { Nodes } from "./failover.js" */
+/** @import { CallOptions, Nodes } from "./failover.js" */
 /** @import { Request } from "./transport.js" */
 
 const KEY_BYTES = 1024;
+const BATCH_KEYS = 256;
 
 /** @param {string} prefix */
-export function encodePrefix(prefix) {
+function encodePrefix(prefix) {
   if (typeof prefix !== "string") throw new TypeError(`a key or prefix must be a string, not ${inspect(prefix)}`);
   if (Buffer.byteLength(prefix) > KEY_BYTES) throw new RangeError(`a key or prefix has at most ${KEY_BYTES} bytes`);
   if (/\p{Surrogate}/u.test(prefix)) throw new TypeError(`${inspect(prefix)} has half of a surrogate pair`);
@@ -22,7 +24,7 @@ export function encodePrefix(prefix) {
 }
 
 /** @param {string} key */
-export function encodeKey(key) {
+function encodeKey(key) {
   if (key === "") throw new RangeError("a key must not be empty");
   return encodePrefix(key);
 }
@@ -46,24 +48,24 @@ function request(kind, method, key, condition = {}, suffix = "") {
 }
 
 /** @param {string} key */
-export const get = (key) => request("read", "GET", key);
+const get = (key) => request("read", "GET", key);
 
 /** @param {string} key @param {api.ConditionOptions} condition */
-export const remove = (key, condition) => request("write", "DELETE", key, condition);
+const remove = (key, condition) => request("write", "DELETE", key, condition);
 
 /** @param {string} key @param {number} ttl @param {api.ConditionOptions} condition */
-export const renew = (key, ttl, condition) =>
+const renew = (key, ttl, condition) =>
   request("renewal", "POST", key, condition, `/renew?ttl=${seconds("ttl", ttl, 1)}`);
 
 /** @param {string} key @param {string} context @param {number} limit */
-export function wait(key, context, limit) {
+function wait(key, context, limit) {
   const read = request("read", "GET", key, {}, `?wait=${limit}`);
   read.headers["If-None-Match"] = `"${context}"`;
   return read;
 }
 
 /** @param {string} key @param {unknown} value @param {api.PutOptions} options */
-export function put(key, value, options) {
+function put(key, value, options) {
   const { ttl, keepTtl, context } = options;
   if (ttl !== undefined) seconds("ttl", ttl, 1);
   const write = request("write", "PUT", key, options);
@@ -74,29 +76,60 @@ export function put(key, value, options) {
 
 /**
  * The response to a read. For an absent key, that is the `details` of the 404, which have no `value`.
- * @param {Nodes} nodes @param {Request} request @param {AbortSignal} [signal]
+ * @param {Nodes} nodes @param {Request} request @param {CallOptions} options
  */
-export async function read(nodes, request, signal) {
+async function read(nodes, request, options) {
   try {
-    return (await nodes.call(request, { signal })).body;
+    return (await nodes.call(request, options)).body;
   } catch (error) {
     if (ringError(error).code === "KEY_NOT_FOUND") return ringError(error).details;
     throw error;
   }
 }
 
+/**
+ * The keys that exist, with their entries. One that has failed in its batch is read alone, with the usual retries.
+ * @param {Nodes} nodes @param {string[]} keys @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<[string, api.Entry<any>], void>}
+ */
+async function* readMany(nodes, keys, signal) {
+  const headers = { "Content-Type": "application/json" };
+  const batchGet = /** @type {const} */ ({ kind: "read", method: "POST", path: "/api/v1/batch/get", headers });
+  for (let start = 0; start < keys.length; start += BATCH_KEYS) {
+    const batch = keys.slice(start, start + BATCH_KEYS);
+    const body = serialize({ keys: batch });
+    const response = await nodes.call({ ...batchGet, body, expects: "results" }, { signal });
+    const results = new Map(/** @type {any[]} */ (response.body.results).map((result) => [result.key, result]));
+    for (const key of batch) {
+      const { status, answer } = results.get(key) ?? {};
+      if (answer?.code === "KEY_NOT_FOUND") continue;
+      const found = status === 200 ? answer : await read(nodes, get(key), { signal });
+      if ("value" in found) yield [key, entry(found)];
+    }
+  }
+}
+
 /** Whether the key lacks the version that the request named. @param {RingError} error */
-export const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_FAILED";
+const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_FAILED";
 
 /**
  * @param {Nodes} nodes @param {string} key @param {(value: any) => any} change
  * @param {api.CallOptions & {ttl?: number}} options
  */
-export async function update(nodes, key, change, { ttl, signal }) {
+function update(nodes, key, change, options) {
+  const began = now();
+  encodeKey(key);
+  return nodes.inTurn(key, options.signal, () => compareAndSet(nodes, key, change, options, began));
+}
+
+/**
+ * @param {Nodes} nodes @param {string} key @param {(value: any) => any} change
+ * @param {api.CallOptions & {ttl?: number}} options @param {number} began before the wait for its turn
+ */
+async function compareAndSet(nodes, key, change, { ttl, signal }, began) {
   const backoff = new Backoff(nodes.settings.retryFor, 0.002, 0.05);
-  for (;;) {
-    const began = now();
-    const found = await read(nodes, { ...get(key), parse: parseNotingLoss }, signal);
+  for (let paused = now(); ; began = paused = now()) {
+    const found = await read(nodes, { ...get(key), parse: parseNotingLoss }, { signal, began });
     if (typeof found.raw === "string") {
       throw new RingError(`cannot update ${inspect(key)}: it is a Redis ${found.raw}, and would become JSON`);
     }
@@ -109,9 +142,11 @@ export async function update(nodes, key, change, { ttl, signal }) {
     } catch (thrown) {
       const error = ringError(thrown);
       // only the pauses count, because a slow node is no sign of contention
-      backoff.deadline += now() - began;
+      backoff.deadline += now() - paused;
       if (error.code !== "PRECONDITION_FAILED" || error.outcome !== "none" || backoff.isOver()) throw error;
     }
     await backoff.pause(signal, nodes.closed);
   }
 }
+
+module.exports = { encodePrefix, encodeKey, get, remove, renew, wait, put, read, readMany, isGone, update };

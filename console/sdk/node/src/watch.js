@@ -1,8 +1,10 @@
 // Keeps a watch connected. It reads from one node at a time, so no key goes back to an older state.
 
-import { ofResponse, ringError } from "./errors.js";
-import { Backoff, now } from "./time.js";
-import { entry, parse } from "./values.js";
+"use strict";
+
+const { ofResponse, ringError } = require("./errors.js");
+const { Backoff, now } = require("./time.js");
+const { entry, parse } = require("./values.js");
 
 /** @import * as api from "../index.js" */
 /** @import { Nodes } from "./failover.js" */
@@ -54,7 +56,7 @@ async function readEvent(lines) {
  * @param {Nodes} nodes @param {string} query @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<api.WatchEvent<any>, void>}
  */
-export async function* follow(nodes, query, signal) {
+async function* follow(nodes, query, signal) {
   /** @type {string | undefined} */
   let lastId;
   /** @param {Backoff} [backoff] @param {Endpoint} [avoid] @returns {Promise<Lines>} */
@@ -75,7 +77,7 @@ export async function* follow(nodes, query, signal) {
   let patience = STALE_PATIENCE;
   let staleSince = Infinity;
   const close = () => lines?.close();
-  signal?.addEventListener("abort", close);
+  for (const ending of [signal, nodes.closed]) ending?.addEventListener("abort", close);
   try {
     for (;;) {
       let event, resumeId;
@@ -118,7 +120,9 @@ export async function* follow(nodes, query, signal) {
       }
     }
   } finally {
-    signal?.removeEventListener("abort", close);
+    for (const ending of [signal, nodes.closed]) ending?.removeEventListener("abort", close);
     close();
   }
 }
+
+module.exports = { follow };
