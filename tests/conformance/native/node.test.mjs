@@ -221,3 +221,16 @@ test("close ends everything, so that the process exits", async ({ name: key }) =
   assert.match(String(execFileSync("node", program(text))), /closed/);
   assert.deepEqual(await ring.list(key).next(), { done: true, value: undefined });
 });
+
+test("a process that exits at the error of a closed client has released its keys", async ({ name: key }) => {
+  const text = `await ring.register("${key}/own", 1, { ttl: 600 }); await ring.lock("${key}/lock", { ttl: 600 });
+    try { for await (const event of ring.watch("none/")) ring.close(); } finally { process.exit(0); }`;
+  execFileSync("node", program(text));
+  assert.deepEqual([await ring.get(`${key}/own`), await ring.get(`${key}/lock`)].filter(Boolean), []);
+});
+
+test("work that never settles keeps neither its lock nor the process after close", async ({ name: key }) => {
+  const text = `ring.withLock("${key}", { ttl: 600 }, () => { ring.close(); return new Promise(() => {}); });`;
+  execFileSync("node", program(text), { timeout: 60_000 });
+  assert.ok(!(await ring.get(key)));
+});

@@ -149,6 +149,19 @@ ringmaster_client.Client().lock({self.key!r}, ttl=600)
         self.assertIn(b"KeyboardInterrupt", ended.stderr)
         self.assertIsNone(self.ring.get(self.key))
 
+    def test_a_process_waits_for_the_releases_of_a_close_in_another_thread(self):
+        program = f"""
+import contextlib, threading, ringmaster_client
+ring = ringmaster_client.Client()
+ring.register({self.key!r} + "/own", 1, ttl=600), ring.lock({self.key!r} + "/lock", ttl=600)
+with contextlib.suppress(ringmaster_client.ClosedError):
+    for event in ring.watch("none/"):
+        if event.type == "synced":
+            threading.Thread(target=ring.close, daemon=True).start()
+"""
+        subprocess.run([sys.executable, "-Bc", program], check=True, timeout=PATIENCE, capture_output=True)
+        self.assertEqual(list(self.ring.list(self.key)), [])
+
     def test_threads_and_forks_get_their_own_values(self):
         def read_own(number):
             self.ring.put(f"{self.key}/{number}", number)

@@ -82,7 +82,7 @@ class Claim {
       });
       if (state.blockers.length && !state.isOwn) {
         [failure, races] = [undefined, new Backoff()];
-        await this.#wait(state, deadline, signal);
+        await this.#wait(state, deadline, signal).finally(() => this.nodes.released());
         continue;
       }
       const before = this.#named;

@@ -91,6 +91,8 @@ class Nodes {
   /** What ends with the client; `close` waits for the promise of each. @type {Set<() => unknown>} */
   closers = new Set();
   closed = this.#closing.signal;
+  /** @type {Set<Promise<unknown>>} */
+  #releases = new Set();
 
   /** @param {Settings} settings */
   constructor(settings) {
@@ -103,6 +105,11 @@ class Nodes {
     this.#closing.abort(new ClosedError("the client is closed"));
     this.#transport.close();
     await Promise.all([...this.closers].map((close) => close()));
+  }
+
+  /** A call that `close` has ended rejects only after the releases, because its error may end the process. */
+  async released() {
+    if (this.closed.aborted) await Promise.allSettled(this.#releases);
   }
 
   /** The signals that end a call. @param {Caller} caller */
@@ -154,6 +161,20 @@ class Nodes {
    * @param {Request} request @param {CallOptions} options
    */
   async call(request, options) {
+    const response = this.#call(request, options);
+    if (options.background === "release") this.#releases.add(response);
+    try {
+      return await response;
+    } catch (error) {
+      if (!options.background) await this.released();
+      throw error;
+    } finally {
+      this.#releases.delete(response);
+    }
+  }
+
+  /** @param {Request} request @param {CallOptions} options */
+  async #call(request, options) {
     const { endpoints, retryFor, timeout } = this.settings;
     const { backoff = new Backoff(retryFor), began = now() } = options;
     const queue = (this.#queues[options.background ?? request.kind] ??= new Queue(CALLS_AT_ONCE));

@@ -3,6 +3,7 @@
 
 "use strict";
 
+const { setTimeout: pause } = require("./builtins.js").timers;
 const { inspect } = require("./builtins.js").util;
 const { LockLostError, ringError } = require("./errors.js");
 const keys = require("./keys.js");
@@ -26,6 +27,8 @@ class Lock {
   #renewals = new AbortController();
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
+  /** Only this timer keeps the process running, so that work which never ends cannot do so after `close`. */
+  #keepAlive = setInterval(() => {}, 2 ** 30);
   /** Of the last renewal. @type {unknown} */
   #failure;
   /** @type {LockLostError | undefined} */
@@ -99,8 +102,12 @@ class Lock {
     if (!RENEWED.includes(phase)) {
       clearTimeout(this.#timer);
       this.#renewals.abort();
+      process.off("beforeExit", this.release);
     }
-    if (!WORKING.includes(phase)) this.#work.abort(this.#loss);
+    if (!WORKING.includes(phase)) {
+      clearInterval(this.#keepAlive);
+      this.#work.abort(this.#loss);
+    }
     return phase;
   }
 
@@ -109,14 +116,15 @@ class Lock {
   }
 
   #watchClock() {
-    if (this.#isRenewed()) this.#timer = after(this.#state.deadline - now(), () => this.#watchClock());
+    if (this.#isRenewed()) this.#timer = after(this.#state.deadline - now(), () => this.#watchClock()).unref();
   }
 
   async #keepRenewing() {
     const { signal } = this.#renewals;
     let backoff = new Backoff();
     while (this.#isRenewed()) {
-      await sleep(this.#state.renewed + this.#claim.ttl / 6 - now(), signal);
+      const due = this.#state.renewed + this.#claim.ttl / 6 - now();
+      await pause(Math.min(Math.max(due * 1000, 0), 2 ** 30), undefined, { signal, ref: false });
       try {
         if (this.#isRenewed() && (await this.#renew())) {
           [backoff, this.#failure] = [new Backoff(), undefined];
@@ -153,6 +161,8 @@ class Lock {
     // the renewals end with the block, or at a loss
     if (this.#apply("close") === "stopping") await sleep(GRACE, this.#renewals.signal).catch(() => {});
     if (!this.#isRenewed()) await this.release();
+    // with an empty event loop, the work cannot continue
+    else process.once("beforeExit", this.release);
   };
 
   async #release() {

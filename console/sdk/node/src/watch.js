@@ -122,6 +122,7 @@ async function* follow(nodes, query, signal) {
   } finally {
     for (const ending of [signal, nodes.closed]) ending?.removeEventListener("abort", close);
     close();
+    await nodes.released();
   }
 }
 

@@ -3,7 +3,9 @@
 A write goes to one node at a time, which has just responded, and to the next only if nothing was stored.
 """
 
+import atexit
 import math
+import os
 import random
 from functools import partial
 from time import monotonic
@@ -26,6 +28,16 @@ _FIRST_PATIENCE = 1.0
 
 # the module's own generator would disturb a program that has seeded it
 _jitter = random.SystemRandom()
+_closing: dict[Wakeup, int] = {}
+"""The calls of `close` that are running, each with its process ID."""
+
+
+@atexit.register
+def _await_closes() -> None:
+    """The `ClosedError` of a call may end the main thread while `close` still sends its releases from another."""
+    for done, pid in list(_closing.items()):
+        if pid == os.getpid():
+            done.wait(math.inf)
 
 
 class Backoff:
@@ -92,10 +104,14 @@ class Nodes:
 
     def close(self) -> None:
         process = self._process.get()
-        process.scope.cancel()
+        done = Wakeup()
         try:
+            _closing[done] = os.getpid()
+            process.scope.cancel()
             process.dependents.close()
         finally:
+            _closing.pop(done, None)
+            done.set()
             process.transport.close()
 
     def leave(self, endpoint: Endpoint) -> None:
@@ -227,7 +243,7 @@ class _Call:
         # a node that was slow in the first round may still accept the token
         is_hasty = has_timeout and self.patience <= _FIRST_PATIENCE < self.timeout
         reason = self.reason()
-        # a node's earlier reason says more than a closed port
+        # a node's earlier reason is more useful than a closed port
         if reason.code or reason._is_rejection:
             self._refusal = reason
         if is_last or (reason._is_rejection and not is_hasty):
