@@ -31,6 +31,15 @@ async fn change(
     keys: impl IntoIterator<Item = impl ToString>,
     value: Option<Value>,
 ) {
+    change_with(cluster, &[("user-agent", agent)], keys, value).await;
+}
+
+async fn change_with(
+    cluster: &Cluster,
+    headers: &[(&str, &str)],
+    keys: impl IntoIterator<Item = impl ToString>,
+    value: Option<Value>,
+) {
     let keys: Vec<String> = keys
         .into_iter()
         .map(|key| format!("c:{}", key.to_string()))
@@ -49,9 +58,9 @@ async fn change(
                 json!({"entries": keys.iter().map(|key| json!({"key": key})).collect::<Vec<_>>()}),
             ),
         };
-        let (api, headers) = (cluster.api(0), [("user-agent", agent)]);
+        let api = cluster.api(0);
         let reply = api
-            .send_with(Method::POST, route, &headers, Some(&body))
+            .send_with(Method::POST, route, headers, Some(&body))
             .await;
         assert_eq!(
             reply.expect("sent").json::<Value>().expect("JSON")["failed"],
@@ -229,25 +238,100 @@ async fn the_series_of_a_deploy_that_paused_are_named_and_undone_in_turn() {
     )
     .await;
     assert!(undone.out.contains("restored 2 keys"), "{undone:?}");
-    let values: Vec<Value> = export(&all)
-        .await
-        .into_iter()
-        .map(|entry| entry.1)
-        .collect();
-    assert_eq!(values, ["good", "by hand", "good"]);
-    let time = |text: &Value| {
-        text.as_str()
-            .and_then(|text| text.parse::<jiff::Timestamp>().ok())
-            .expect("a time")
+    assert_eq!(values(&all).await, ["good", "by hand", "good"]);
+    let left = "this leaves 2 changes that deploy made within 2 minutes";
+    assert!(undone.err.contains(left), "{undone:?}");
+}
+
+async fn values(all: &[String]) -> Vec<Value> {
+    export(all).await.into_iter().map(|entry| entry.1).collect()
+}
+
+/// Runs a revert with `--yes`, and then the command for what it has left. Returns the number of changes that it left.
+async fn undo_with_the_rest(cluster: &Cluster, line: &str) -> Value {
+    let line = format!("{line} --yes --output=json");
+    let undone = succeeds(&endpoints(cluster), &words(&line)).await;
+    let left = &undone.json()["left"];
+    if let Some(command) = left["command"].as_str() {
+        assert!(undone.err.contains(command), "{undone:?}");
+        let shell = bash(cluster, &format!("{command} --yes")).spawn();
+        let rest = command::wait(shell.expect("bash starts")).await;
+        assert!(rest.code == Some(0) && rest.err.is_empty(), "{rest:?}");
+    }
+    left["changes"].clone()
+}
+
+#[tokio::test]
+async fn a_deploy_from_several_addresses_is_undone_whole_or_the_rest_is_named() {
+    let (cluster, all) = lone_node(&[]).await;
+    history_has_a_pause(&all).await;
+    for folder in ["name", "address", "latest"] {
+        let keys = ["a", "b", "c"].map(|key| format!("{folder}:{key}"));
+        change(&cluster, "seed", &keys, Some(json!("good"))).await;
+        for (key, address) in keys.iter().zip(["10.0.0.1", "10.0.0.2", "10.0.0.3"]) {
+            let headers = [("user-agent", "deploy"), ("x-forwarded-for", address)];
+            change_with(&cluster, &headers, [key], Some(json!("bad"))).await;
+        }
+    }
+    let whole = "revert --prefix c:name: --client deploy --output=json";
+    let plan = succeeds(&all, &words(whole)).await.json();
+    // a slow machine may have paused
+    let changes = [&plan["series"]["changes"], &plan["left"]["changes"]];
+    assert_eq!(changes.iter().filter_map(|n| n.as_u64()).sum::<u64>(), 3);
+    let addresses = plan["series"]["clients"].as_array().expect("a list");
+    assert_eq!(plan["series"]["changes"], addresses.len(), "{plan}");
+
+    undo_with_the_rest(&cluster, "revert --prefix c:name: --client deploy").await;
+    for one_address in ["c:address: --client 10.0.0.2", "c:latest:"] {
+        let line = format!("revert --prefix {one_address}");
+        assert_eq!(undo_with_the_rest(&cluster, &line).await, 2, "{line}");
+    }
+    assert_eq!(values(&all).await, ["good"; 9]);
+}
+
+#[tokio::test]
+async fn two_runs_with_a_pause_stay_apart_and_one_printed_command_undoes_both() {
+    let (cluster, all) = lone_node(&[]).await;
+    history_has_a_pause(&all).await;
+    // the undo has the same name as the second of these clients
+    let clients = ["deploy", "ringmaster"];
+    let keys = |client: &str, keys: &str| -> Vec<String> {
+        keys.chars().map(|key| format!("{client}:{key}")).collect()
     };
-    let later = succeeds(&all, &words("history c:c --output=json"))
-        .await
-        .json();
-    let pause = time(&later["changes"][1]["at"]).duration_since(time(&rows["changes"][0]["at"]));
-    assert!(
-        pause.as_secs() >= 9 || undone.err.contains("a later series of it stays"),
-        "{undone:?}"
-    );
+    for client in clients {
+        change(&cluster, "seed", keys(client, "abcd"), Some(json!("good"))).await;
+        change(&cluster, client, keys(client, "abe"), Some(json!("first"))).await;
+        change(
+            &cluster,
+            "person",
+            keys(client, "d"),
+            Some(json!("by hand")),
+        )
+        .await;
+    }
+    // the preview returns after the pause
+    run(&all, "revert --prefix c: --client ringmaster").await;
+    for client in clients {
+        change(&cluster, client, keys(client, "bce"), Some(json!("second"))).await;
+    }
+    for client in clients {
+        let line = format!("revert --prefix c:{client}: --client {client}");
+        let plan = succeeds(&all, &words(&line)).await;
+        assert!(plan.out.starts_with("undo 3 changes"), "{plan:?}");
+        assert_eq!(undo_with_the_rest(&cluster, &line).await, 3);
+    }
+    let before = ["good", "good", "good", "by hand"];
+    assert_eq!(values(&all).await, [before, before].concat());
+
+    for (flags, code) in [
+        ("--client nobody --from 1h", 4),
+        ("--client deploy --from 1m --until 1h", 2),
+        ("--from 1h", 2),
+        ("--client deploy --until 1s", 2),
+    ] {
+        let ended = ringmaster(&all, &words(&format!("revert --prefix c: {flags}"))).await;
+        assert_eq!(ended.code, Some(code), "{flags}: {ended:?}");
+    }
 }
 
 #[tokio::test]

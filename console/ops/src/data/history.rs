@@ -190,27 +190,11 @@ impl Change {
 
     /// The arguments of `revert` that undo its series among the keys with this prefix. `None` if its client is unknown.
     pub fn series_arguments(&self, prefix: &str) -> Option<Vec<String>> {
-        let prefix = if prefix.is_empty() { ALL_KEYS } else { prefix };
-        let (client, at) = (
-            self.version.clients.first()?.name(),
-            time_text(self.version.at),
-        );
-        let flag = |(flag, value): (&str, &str)| {
-            if value.starts_with('-') {
-                vec![format!("{flag}={value}")]
-            } else {
-                vec![flag.to_owned(), value.to_owned()]
-            }
-        };
-        Some(
-            [
-                ("--prefix", prefix),
-                ("--client", client),
-                ("--series", &at),
-            ]
-            .map(flag)
-            .concat(),
-        )
+        let flags = [
+            ("--client", self.version.clients.first()?.name()),
+            ("--series", &time_text(self.version.at)),
+        ];
+        Some(revert_arguments(&Keys::Prefix(prefix.to_owned()), &flags))
     }
 
     /// One field of its clients, each text once; `-` for none.
@@ -231,6 +215,25 @@ impl Change {
             [first, ..] => format!("{first} and {} more", texts.len() - 1),
         }
     }
+}
+
+/// The arguments of `revert` for these keys, with these flags and their values.
+pub fn revert_arguments(keys: &Keys, flags: &[(&str, &str)]) -> Vec<String> {
+    let words = |&(flag, value): &(&str, &str)| {
+        if value.starts_with('-') {
+            vec![format!("{flag}={value}")]
+        } else {
+            vec![flag.to_owned(), value.to_owned()]
+        }
+    };
+    let flags = flags.iter().flat_map(words).collect();
+    match keys {
+        Keys::Key(key) if key.starts_with('-') => [flags, vec!["--".to_owned(), key.clone()]],
+        Keys::Key(key) => [vec![key.clone()], flags],
+        Keys::Prefix(prefix) if prefix.is_empty() => [words(&("--prefix", ALL_KEYS)), flags],
+        Keys::Prefix(prefix) => [words(&("--prefix", prefix)), flags],
+    }
+    .concat()
 }
 
 /// Whether no member keeps the history of all these keys.

@@ -73,9 +73,15 @@ pub struct RevertArgs {
     /// Undo the series of the change at this time; keys that were changed again stay
     #[arg(long, value_name = "TIME", conflicts_with_all = ["before", "to"])]
     pub series: Option<Moment>,
-    /// Undo a series of the client with this token, name or address
+    /// Undo a series of the client with this token, name or address; with a token or name, at any address
     #[arg(long, value_name = "NAME", conflicts_with_all = ["before", "to"])]
     pub client: Option<String>,
+    /// With --client: undo all its changes from this time on, whatever pauses they have
+    #[arg(long, value_name = "TIME", requires = "client", conflicts_with_all = ["before", "to", "series"])]
+    pub from: Option<Moment>,
+    /// With --from: only the changes up to this time
+    #[arg(long, value_name = "TIME", requires = "from", conflicts_with_all = ["before", "to", "series"])]
+    pub until: Option<Moment>,
     /// With --before or --to: also delete the keys that had no value then
     #[arg(long)]
     pub delete: bool,
@@ -86,7 +92,7 @@ pub struct RevertArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "yes")]
     pub plan: Option<PathBuf>,
     /// Carry out the plan of a preview
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "prefix", "before", "to", "series", "client", "delete", "incomplete", "plan", "yes"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "prefix", "before", "to", "series", "client", "from", "until", "delete", "incomplete", "plan", "yes"])]
     pub apply: Option<PathBuf>,
     /// Make the plan, and carry it out at once
     #[arg(long)]

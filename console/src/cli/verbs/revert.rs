@@ -8,8 +8,11 @@ use std::{
 };
 
 use anyhow::{Context, anyhow};
-use jiff::Timestamp;
-use ringmaster_client::{Client, admin::Node, history::Skip};
+use ringmaster_client::{
+    Client,
+    admin::Node,
+    history::{Keys, Skip},
+};
 use ringmaster_ops::{
     data::{
         bulk::cluster_time,
@@ -17,7 +20,7 @@ use ringmaster_ops::{
             self,
             plan::{self, Summary},
             revert::{self, Applied, Count, Preview, Wanted},
-            series::Series,
+            series::{JOB_PAUSE, Left, Series},
         },
     },
     format::{self, key_line},
@@ -25,6 +28,7 @@ use ringmaster_ops::{
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
+use self::choice::Choice;
 use super::history::{of_reading, prefix_hint, revert_command};
 use crate::{
     cli::{
@@ -45,8 +49,51 @@ struct Document<'a> {
     preview: Option<&'a Preview>,
     #[serde(skip_serializing_if = "Option::is_none")]
     series: Option<&'a Series>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    left: Option<&'a Remainder>,
     plan: Option<&'a Path>,
     applied: Option<&'a Applied>,
+}
+
+/// What the undo of a series leaves of its job.
+#[derive(Serialize)]
+struct Remainder {
+    #[serde(flatten)]
+    left: Left,
+    /// Shows the plan that also undoes the changes of the same client.
+    command: Option<String>,
+}
+
+impl Remainder {
+    fn of(client: &Client, keys: &Keys, left: Left) -> Self {
+        let [from, until] = [left.from, left.until].map(history::time_text);
+        let flags = [
+            ("--client", &*left.client),
+            ("--from", &from),
+            ("--until", &until),
+        ];
+        let arguments = history::revert_arguments(keys, &flags);
+        let command = (left.changes > 0).then(|| revert_command(client, arguments, None));
+        Self { left, command }
+    }
+
+    fn warn(&self) {
+        let near = format!("within {} minutes of this series", JOB_PAUSE.as_mins());
+        let changes = |count: u64| format::plural(count as usize, "change");
+        if let Some(command) = &self.command {
+            report!(
+                "warning: this leaves {} that {} made {near}; if that was the same job, see the plan for all of it: {command}",
+                changes(self.left.changes),
+                self.left.client
+            );
+        }
+        if self.left.unattributed > 0 {
+            report!(
+                "warning: this leaves {} of an unknown client {near}; see `history`, and --before TIME undoes the changes of all clients",
+                changes(self.left.unattributed)
+            );
+        }
+    }
 }
 
 pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
@@ -67,7 +114,11 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
         return apply(client, (path, summary), Document::default(), output).await;
     }
     let now = cluster_time(client).await.map_err(of_reading)?;
-    let (wanted, undone) = choice::of(client, args, now).await?;
+    let Choice {
+        wanted,
+        heading,
+        left,
+    } = choice::of(client, args, now).await?;
     let place = args.plan.as_deref().map(std::path::absolute).transpose();
     let place = place.context("cannot find the working directory")?;
     let plan = plan::create(place.as_deref().and_then(Path::parent))?;
@@ -75,25 +126,15 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     let preview = preview.map_err(of_reading)?;
     let summary = preview.summary(&wanted);
     check(client, &preview, &wanted, args.incomplete).await?;
-    let heading = undone.unwrap_or_else(|| format!("back to {}", shown(wanted.to)));
     let ago = format::age(format::between(wanted.to, now));
     output.lines(
         [format!("{heading}, {ago} ago")]
             .into_iter()
             .chain(lines(&preview)),
     );
-    for at in wanted.series.iter().flat_map(|series| &series.neighbours) {
-        let (which, at) = (
-            if *at < wanted.to {
-                "an earlier"
-            } else {
-                "a later"
-            },
-            history::time_text(*at),
-        );
-        report!(
-            "warning: the client paused, and {which} series of it stays; --series {at} undoes that one"
-        );
+    let left = left.map(|left| Remainder::of(client, &wanted.keys, left));
+    if let Some(left) = &left {
+        left.warn();
     }
     let path = save(plan, args.plan.as_deref(), args.yes || summary.steps > 0)?;
     if summary.steps == 0 {
@@ -115,6 +156,7 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     let document = Document {
         preview: Some(&preview),
         series: wanted.series.as_ref(),
+        left: left.as_ref(),
         ..Document::default()
     };
     if let Some(path) = path.as_deref().filter(|_| args.yes) {
@@ -226,14 +268,6 @@ async fn check(
     }
     report!("warning: {why}");
     Ok(())
-}
-
-/// A time between two versions of one millisecond needs all its digits.
-fn shown(time: Timestamp) -> String {
-    match time.subsec_nanosecond() % 1_000_000 {
-        ..=0xffff if time.subsec_nanosecond() > 0 => format!("{time:.9}"),
-        _ => history::time_text(time),
-    }
 }
 
 fn group(count: &Count, heading: impl FnOnce(String) -> String) -> Vec<String> {

@@ -54,7 +54,10 @@ pub struct Wanted {
 impl Wanted {
     /// The history must be complete from this time on. A gap within the pause before a series may hide its beginning.
     pub fn needed_since(&self) -> Timestamp {
-        self.series.as_ref().map_or(self.to, |_| self.to - PAUSE)
+        match &self.series {
+            Some(series) if !series.is_period() => self.to - PAUSE,
+            _ => self.to,
+        }
     }
 }
 
@@ -195,7 +198,10 @@ async fn plan_in_series(
     let Some(part) = series.part_in(client, &history).await? else {
         return Ok(None);
     };
-    let (mut to, mut still_holds) = (just_before(series.first), part.still_holds(&history));
+    let (mut to, mut still_holds) = (
+        just_before(series.first),
+        series.still_holds(&part, &history),
+    );
     if let Some(other) = part.other.filter(|_| still_holds) {
         // the series has replaced what another client wrote while it ran
         let query = Step::query(Keys::Key(history.key.clone()), other);

@@ -1,7 +1,9 @@
 //! Finds the change that an operator points at, and its *series*: all changes of its client around it, of any kind,
 //! between two pauses. The memory does not grow with the number of changes.
+//!
+//! The journal does not mark the run of a job. So a series also reports the changes near it that may belong to the same run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_client::{
@@ -19,8 +21,10 @@ use super::{CHANGES_MAX, Change, Changes, Wanted, changes, has_effect, just_befo
 pub const PAUSE: SignedDuration = SignedDuration::from_secs(2);
 /// The first search goes so far in both directions, and each further one four times as far.
 const REACH: SignedDuration = SignedDuration::from_secs(20);
-/// Another series of the client that is so near may belong to the same job.
+/// How far a neighbour of a series may be from it.
 const NEAR: SignedDuration = SignedDuration::from_secs(10);
+/// How long a job may pause, for example while it waits for a node that hangs.
+pub const JOB_PAUSE: SignedDuration = SignedDuration::from_mins(2);
 /// The change is usually among so many of the latest.
 const FEW: usize = 20;
 
@@ -34,6 +38,72 @@ pub struct Series {
     pub unattributed: u64,
     /// The nearest changes of the same client before and after it, within [`NEAR`].
     pub neighbours: Vec<Timestamp>,
+    #[serde(skip)]
+    authors: Authors,
+}
+
+/// Whose changes belong to a series.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Authors {
+    Exactly(Vec<ClientId>),
+    /// These tokens and agents. Behind NAT or a proxy, one client has several addresses.
+    AtAnyAddress(BTreeSet<(String, String)>),
+    /// Each client with this token, agent or address.
+    Named(String),
+}
+
+/// The changes within [`JOB_PAUSE`] of a series that do not belong to it, but may belong to its job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Left {
+    /// The token of the series, or else its agent, or else its address.
+    pub client: String,
+    /// By that client, at any address.
+    pub changes: u64,
+    /// Changes whose client is unknown.
+    pub unattributed: u64,
+    /// The period of the series and of that client's changes.
+    pub from: Timestamp,
+    pub until: Timestamp,
+}
+
+impl Authors {
+    /// For the series of a version that the operator has selected by this `name`.
+    fn of(clients: &[ClientId], name: Option<&str>) -> Self {
+        let is_token_or_agent = |name| {
+            clients
+                .iter()
+                .any(|id| id.token == name || id.agent == name)
+        };
+        if name.is_some_and(is_token_or_agent) {
+            Self::AtAnyAddress(without_addresses(clients))
+        } else {
+            Self::Exactly(clients.to_vec())
+        }
+    }
+
+    fn wrote(&self, version: &KeyVersion) -> bool {
+        match self {
+            Self::Exactly(clients) => version.clients == *clients,
+            Self::AtAnyAddress(clients) => without_addresses(&version.clients) == *clients,
+            Self::Named(name) => is_by(version, name),
+        }
+    }
+}
+
+fn without_addresses(clients: &[ClientId]) -> BTreeSet<(String, String)> {
+    let names = |id: &ClientId| (id.token.clone(), id.agent.clone());
+    clients.iter().map(names).collect()
+}
+
+/// Whether one of its clients has this token, agent or address.
+fn is_by(version: &KeyVersion, name: &str) -> bool {
+    let is_named = |id: &ClientId| id.token == name || id.agent == name || id.address == name;
+    version.clients.iter().any(is_named)
+}
+
+/// The author of a value with a TTL is never recorded.
+fn is_unattributed(version: &KeyVersion) -> bool {
+    version.clients.is_empty() && version.expires_at.is_none()
 }
 
 /// The latest changes of the client with this token, agent or address: those within a period, or else those that had an
@@ -44,14 +114,8 @@ pub async fn latest(
     period: Option<(Timestamp, Timestamp)>,
     client_name: Option<&str>,
 ) -> Result<Changes> {
-    let is_named = |id: &ClientId, name: &str| {
-        [&id.token, &id.agent, &id.address]
-            .iter()
-            .any(|field| *field == name)
-    };
     let is_wanted = |Change { version, .. }: &Change| {
-        let is_of_client =
-            client_name.is_none_or(|name| version.clients.iter().any(|id| is_named(id, name)));
+        let is_of_client = client_name.is_none_or(|name| is_by(version, name));
         // a time may point at any row
         is_of_client && (period.is_some() || has_effect(version))
     };
@@ -103,20 +167,23 @@ fn joined(seconds: &BTreeMap<i64, Second>, at: Timestamp) -> Second {
 }
 
 impl Series {
-    /// Of a version whose clients are known. `None` if they are still writing.
+    /// Of a version whose clients are known, and which the operator has selected by `client_name`. `None` if they are
+    /// still writing.
     pub async fn around(
         client: &Client,
         keys: &Keys,
         version: &KeyVersion,
+        client_name: Option<&str>,
     ) -> Result<Option<Self>> {
+        let authors = Authors::of(&version.clients, client_name);
         let (mut reach, mut has_waited) = (REACH, false);
         loop {
             let (from, to) = (version.at - reach, version.at + reach);
             let (mut own, mut unknown) = (BTreeMap::new(), BTreeMap::new());
-            let mut add = |other: &KeyVersion| {
-                if other.clients == version.clients {
+            let mut add = |_: &KeyHistory, other: &KeyVersion| {
+                if authors.wrote(other) {
                     count(&mut own, other.at);
-                } else if other.clients.is_empty() && other.expires_at.is_none() {
+                } else if is_unattributed(other) {
                     count(&mut unknown, other.at);
                 }
             };
@@ -150,9 +217,81 @@ impl Series {
                     changes,
                     unattributed: near.map(|(.., count)| count).sum(),
                     neighbours: earlier.into_iter().chain(later).collect(),
+                    authors,
                 }));
             }
         }
+    }
+
+    /// All changes of the client with this token, agent or address in a period, whatever pauses they have.
+    pub async fn within(
+        client: &Client,
+        keys: &Keys,
+        client_name: &str,
+        (first, last): (Timestamp, Timestamp),
+    ) -> Result<Self> {
+        let (mut changes, mut unattributed) = (0, 0);
+        let mut add = |_: &KeyHistory, version: &KeyVersion| {
+            changes += u64::from(is_by(version, client_name));
+            unattributed += u64::from(is_unattributed(version));
+        };
+        visit(client, keys, just_before(first), Some(last), &mut add).await?;
+        Ok(Self {
+            clients: Vec::new(),
+            first,
+            last,
+            changes,
+            unattributed,
+            neighbours: Vec::new(),
+            authors: Authors::Named(client_name.to_owned()),
+        })
+    }
+
+    /// Whether the operator has named its period, so that it needs no pauses.
+    pub fn is_period(&self) -> bool {
+        matches!(self.authors, Authors::Named(_))
+    }
+
+    fn has(&self, version: &KeyVersion) -> bool {
+        (self.first..=self.last).contains(&version.at) && self.authors.wrote(version)
+    }
+
+    /// Completes its clients, and returns what its undo leaves of its job; `None` if that is nothing.
+    pub async fn survey(&mut self, client: &Client, keys: &Keys) -> Result<Option<Left>> {
+        let name = match &self.authors {
+            Authors::Named(name) => name,
+            _ => self.clients.first().map_or("", ClientId::name),
+        };
+        let mut left = Left {
+            client: name.to_owned(),
+            changes: 0,
+            unattributed: 0,
+            from: self.first,
+            until: self.last,
+        };
+        let mut clients = BTreeSet::new();
+        let mut add = |history: &KeyHistory, version: &KeyVersion| {
+            // such as the undo of a part of the period; the plan names the key if it stays
+            let is_planned = || {
+                self.is_period()
+                    && version.at > self.last
+                    && history.versions.iter().any(|other| self.has(other))
+            };
+            if self.has(version) {
+                clients.extend(version.clients.iter().cloned());
+            } else if is_unattributed(version) {
+                left.unattributed += u64::from(has_effect(version));
+            } else if is_by(version, name) && has_effect(version) && !is_planned() {
+                left.changes += 1;
+                left.from = left.from.min(version.at);
+                left.until = left.until.max(version.at);
+            }
+        };
+        let (from, to) = (self.first - JOB_PAUSE, self.last + JOB_PAUSE);
+        visit(client, keys, from, Some(to), &mut add).await?;
+        clients.retain(|id| !self.clients.contains(id));
+        self.clients.extend(clients);
+        Ok((left.changes + left.unattributed > 0).then_some(left))
     }
 
     /// `None` if this series has not changed the key. `history` has its latest versions since the series began.
@@ -163,8 +302,8 @@ impl Series {
     ) -> Result<Option<Part>> {
         let mut part: Option<Part> = None;
         // the latest first
-        let mut add = |version: &KeyVersion| {
-            let is_own = version.clients == self.clients && version.at <= self.last;
+        let mut add = |_: &KeyHistory, version: &KeyVersion| {
+            let is_own = self.has(version);
             match &mut part {
                 _ if !has_effect(version) => {}
                 None if is_own => {
@@ -190,9 +329,20 @@ impl Series {
             )
             .await?;
         } else {
-            history.versions.iter().for_each(add);
+            for version in &history.versions {
+                add(history, version);
+            }
         }
         Ok(part)
+    }
+
+    /// Whether the key is as the series left it. Later changes do not count if they were undone.
+    pub(super) fn still_holds(&self, part: &Part, history: &KeyHistory) -> bool {
+        // the undo of the end of a period has put the key back to one of the earlier changes in it
+        let may_hold =
+            |own: &&KeyVersion| own.at == part.last || (self.is_period() && self.has(own));
+        let mut own = history.versions.iter().filter(may_hold);
+        own.any(|own| is_as_after(history, own))
     }
 }
 
@@ -204,28 +354,18 @@ pub(super) struct Part {
     pub other: Option<Timestamp>,
 }
 
-impl Part {
-    /// Whether the key is as the series left it. Later changes do not count if they were undone.
-    pub fn still_holds(&self, history: &KeyHistory) -> bool {
-        let Some(own) = history
-            .versions
-            .iter()
-            .find(|version| version.at == self.last)
-        else {
-            return false;
-        };
-        if !history.exists {
-            return own.change == ChangeKind::Deleted || own.expires_at.is_some();
-        }
-        let mut current = history
-            .versions
-            .iter()
-            .filter(|version| version.current)
-            .peekable();
-        current.peek().is_some()
-            && current
-                .all(|now| now.value.is_some() && (&now.value, now.raw) == (&own.value, own.raw))
+/// Whether the key has the value that `own` gave it, or like that none.
+fn is_as_after(history: &KeyHistory, own: &KeyVersion) -> bool {
+    if !history.exists {
+        return own.change == ChangeKind::Deleted || own.expires_at.is_some();
     }
+    let mut current = history
+        .versions
+        .iter()
+        .filter(|version| version.current)
+        .peekable();
+    current.peek().is_some()
+        && current.all(|now| now.value.is_some() && (&now.value, now.raw) == (&own.value, own.raw))
 }
 
 /// Visits all versions after `since`. Returns the node's time when it began.
@@ -234,7 +374,7 @@ async fn visit(
     keys: &Keys,
     since: Timestamp,
     until: Option<Timestamp>,
-    each: &mut impl FnMut(&KeyVersion),
+    each: &mut impl FnMut(&KeyHistory, &KeyVersion),
 ) -> Result<Timestamp> {
     let query_of = |keys, until| VersionsQuery {
         since: Some(since),
@@ -252,7 +392,9 @@ async fn visit(
             ..query
         }));
         for history in page.keys {
-            history.versions.iter().for_each(&mut *each);
+            for version in &history.versions {
+                each(&history, version);
+            }
             let earliest = history.versions.iter().map(|version| version.at).min();
             if let Some(earliest) = earliest.filter(|_| history.more) {
                 queries.push(query_of(
@@ -267,7 +409,32 @@ async fn visit(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn addresses_count_unless_the_operator_has_named_a_token_or_an_agent() {
+        let version = |token: &str, agent: &str, address: &str| -> KeyVersion {
+            let client = json!({"token": token, "agent": agent, "address": address});
+            let version = json!({
+                "at": "2027-01-31T14:07:31Z", "change": "changed", "node_id": "a", "clients": [client],
+            });
+            serde_json::from_value(version).expect("valid")
+        };
+        let own = version("deploy", "curl", "10.0.0.1");
+        for (name, has_other_addresses) in [
+            (Some("deploy"), true),
+            (Some("curl"), true),
+            (Some("10.0.0.1"), false),
+            (None, false),
+        ] {
+            let authors = Authors::of(&own.clients, name);
+            let elsewhere = version("deploy", "curl", "10.0.0.2");
+            assert_eq!(authors.wrote(&elsewhere), has_other_addresses, "{name:?}");
+            assert!(authors.wrote(&own) && !authors.wrote(&version("shop", "curl", "10.0.0.1")));
+        }
+    }
 
     #[test]
     fn a_series_reaches_to_a_pause_in_both_directions() {

@@ -9,7 +9,7 @@ use ringmaster_ops::{
     data::history::{
         self, CHANGES_MAX, authors_text, just_before,
         revert::Wanted,
-        series::{self, Series},
+        series::{self, Left, Series},
         time_text,
     },
     format,
@@ -26,59 +26,110 @@ use crate::{
     output::report,
 };
 
-/// Also returns the line that names the change, if the operator has pointed at one.
-pub async fn of(
-    client: &Client,
-    args: &RevertArgs,
-    now: Timestamp,
-) -> Result<(Wanted, Option<String>)> {
-    let since = |to, deletes| Wanted {
-        keys: args.keys(),
-        to,
-        deletes: deletes || args.delete,
-        series: None,
+pub struct Choice {
+    pub wanted: Wanted,
+    /// The first line of the plan.
+    pub heading: String,
+    pub left: Option<Left>,
+}
+
+pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Choice> {
+    let keys = args.keys();
+    let since = |to, deletes, heading| Choice {
+        wanted: Wanted {
+            keys: keys.clone(),
+            to,
+            deletes: deletes || args.delete,
+            series: None,
+        },
+        heading,
+        left: None,
     };
+    let back_to = |to| since(to, false, format!("back to {}", shown(to)));
     if let Some(to) = &args.to {
         if to.decimals() == 3 {
             report!("--to keeps the change of that time; --before undoes it, too");
         }
-        return Ok((since(including(to, now)?, false), None));
+        return Ok(back_to(including(to, now)?));
     }
     if let Some(before) = &args.before {
         let time = moment::read(before, now, BareTime::Utc)?.time;
-        return Ok((since(just_before(time), false), None));
+        return Ok(back_to(just_before(time)));
     }
-    let (keys, change) = (args.keys(), pointed_at(client, args, now).await?);
-    let (by, at) = (authors_text(&change.clients), time_text(change.at));
-    if matches!(keys, Keys::Key(_)) && args.series.is_none() && args.client.is_none() {
-        let wanted = since(just_before(change.at), change.change == ChangeKind::Created);
-        return Ok((wanted, Some(format!("undo the change by {by} at {at}"))));
+    let mut series = if let (Some(from), Some(name)) = (&args.from, &args.client) {
+        let from = moment::read(from, now, BareTime::Utc)?.time;
+        let until = args.until.as_ref().map(|until| including(until, now));
+        of_period(client, &keys, name, (from, until.unwrap_or(Ok(now))?)).await?
+    } else {
+        let change = pointed_at(client, args, now).await?;
+        if matches!(keys, Keys::Key(_)) && args.series.is_none() && args.client.is_none() {
+            let (by, at) = (authors_text(&change.clients), time_text(change.at));
+            let heading = format!("undo the change by {by} at {at}");
+            let is_created = change.change == ChangeKind::Created;
+            return Ok(since(just_before(change.at), is_created, heading));
+        }
+        around(client, &keys, &change, args.client.as_deref()).await?
+    };
+    let left = series.survey(client, &keys).await?;
+    let heading = format!(
+        "undo {} by {} in {} from {}",
+        format::plural(series.changes as usize, "change"),
+        authors_text(&series.clients),
+        format::age(format::between(series.first, series.last)),
+        time_text(series.first)
+    );
+    let mut choice = since(just_before(series.first), true, heading);
+    (choice.wanted.series, choice.left) = (Some(series), left);
+    Ok(choice)
+}
+
+/// A time between two versions of one millisecond needs all its digits.
+fn shown(time: Timestamp) -> String {
+    match time.subsec_nanosecond() % 1_000_000 {
+        ..=0xffff if time.subsec_nanosecond() > 0 => format!("{time:.9}"),
+        _ => time_text(time),
     }
+}
+
+async fn around(
+    client: &Client,
+    keys: &Keys,
+    change: &KeyVersion,
+    client_name: Option<&str>,
+) -> Result<Series> {
     let instead = "--before TIME undoes the changes of all clients since a time";
     if change.clients.is_empty() {
+        let at = time_text(change.at);
         return Err(CliError::refused(format!(
             "the client of the change at {at} is unknown; {instead}"
         )));
     }
-    let Some(series) = Series::around(client, &keys, &change).await? else {
-        return Err(CliError::refused(format!(
+    let series = Series::around(client, keys, change, client_name).await?;
+    series.ok_or_else(|| {
+        let by = authors_text(&change.clients);
+        CliError::refused(format!(
             "{by} is still writing these keys; stop it first, or {instead}"
+        ))
+    })
+}
+
+async fn of_period(
+    client: &Client,
+    keys: &Keys,
+    name: &str,
+    (from, until): (Timestamp, Timestamp),
+) -> Result<Series> {
+    if until < from {
+        return Err(CliError::usage("--until is earlier than --from"));
+    }
+    let series = Series::within(client, keys, name, (from, until)).await?;
+    if series.changes == 0 {
+        return Err(CliError::refused(format!(
+            "no change by {name:?} is known in that period{}",
+            prefix_hint(keys)
         )));
-    };
-    let changes = format::plural(series.changes as usize, "change");
-    let took = format::age(format::between(series.first, series.last));
-    let line = format!(
-        "undo {changes} by {by} in {took} from {}",
-        time_text(series.first)
-    );
-    let wanted = since(just_before(series.first), true);
-    Ok((
-        Wanted {
-            series: Some(series),
-            ..wanted
-        },
-        Some(line),
-    ))
+    }
+    Ok(series)
 }
 
 /// The change at the time of `--series`, or else the latest one.
