@@ -6,6 +6,7 @@ pub mod certificate;
 pub mod certificates;
 pub mod cluster_file;
 pub mod deploy;
+mod git;
 pub mod init;
 pub mod install;
 pub mod kubernetes;
@@ -44,6 +45,18 @@ fn refuse<T>(why: String) -> anyhow::Result<T> {
 
 /// `None` if there is no file.
 fn read(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    let content = read_with_conflicts(path)?;
+    if let Some(line) = content.as_deref().and_then(git::conflict_line) {
+        return refuse(format!(
+            "{} has a conflict of a Git merge in line {line}; resolve it",
+            path.display()
+        ));
+    }
+    Ok(content)
+}
+
+/// For a file that the commands can use or replace while it has both sides of a merge.
+fn read_with_conflicts(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
     let read = || {
         let file = match File::open(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

@@ -74,10 +74,12 @@ impl<'a> Directory<'a> {
     pub fn open(request: &'a Request) -> anyhow::Result<Self> {
         let (dir, path) = (&request.dir, request.dir.join(CLUSTER));
         if !init::has_cluster(dir) {
-            return refuse(format!(
-                "{} has no cluster; name the directory of `ringmaster init` with --dir",
-                dir.display()
-            ));
+            let why = if path.exists() {
+                "lacks the directories of its nodes; copy them back, or let `ringmaster init` write new ones"
+            } else {
+                "has no cluster; name the directory of `ringmaster init` with --dir"
+            };
+            return refuse(format!("{} {why}", dir.display()));
         }
         init::ensure_own(dir)?;
         let lock = staged::lock(dir)?;

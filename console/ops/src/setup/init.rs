@@ -134,6 +134,7 @@ pub(super) fn run_locked(
     let run = Run {
         request,
         secrets: Secrets::read(dir, tokens)?,
+        old_tokens: read(&dir.join(TOKENS))?.filter(|_| tokens.is_some()),
         shared,
         old: &old,
         new: &new,
@@ -151,8 +152,8 @@ pub(super) fn run_locked(
     let planned = nodes.iter().flat_map(|node| &node.updates);
     if let Some(files) = update::conflicts(planned.chain([&console, &own])) {
         return refuse(format!(
-            "{files}: changed by hand, and this run would change the same. Undo your change there; tokens, keys and \
-             CAs are changed at the top of {}",
+            "{files}: changed by hand, and this run would change the same. Undo your change there, or delete a copy \
+             that Git has merged; tokens, keys and CAs are changed at the top of {}",
             dir.display()
         ));
     }
@@ -168,13 +169,15 @@ pub(super) fn run_locked(
         }
     }
     let mut new = new.clone();
+    // a Git merge may have kept the lower one
+    new.serial = old.serial.max(revisions.highest_serial());
     if console.writes()
         || nodes
             .iter()
             .any(|node| node.report.state != State::Unchanged)
     {
         // with the time, a directory that is created again from the same secrets is not older
-        new.serial = (old.serial + 1).max(now.as_second());
+        new.serial = (new.serial + 1).max(now.as_second());
     }
 
     let mut report = Report {
@@ -324,6 +327,8 @@ fn apply(update: Update, kept: &mut Vec<Outcome>) -> anyhow::Result<()> {
 struct Run<'a> {
     request: &'a Request,
     secrets: Secrets,
+    /// The tokens file before this run, if the run changes it.
+    old_tokens: Option<Vec<u8>>,
     shared: Values,
     old: &'a ClusterFile,
     new: &'a ClusterFile,
@@ -346,6 +351,10 @@ impl Run<'_> {
         let settings = templates::node(self.new, id, machine);
         ringd.merge(SETTINGS, settings.as_bytes(), PRIVATE, |_, _| Values::new())?;
         ringd.inherit(SETTINGS, &self.shared, PRIVATE)?;
+        if let Some(old) = &self.old_tokens {
+            // Git may have merged the copy like the original
+            ringd.also_got(TOKENS, old);
+        }
         ringd.copy(TOKENS, &self.secrets.tokens, PRIVATE)?;
         ringd.copy(KEYRING, &self.secrets.keyring, PRIVATE)?;
         ringd.copy(TLS_CA, &self.secrets.ca, PRIVATE)?;

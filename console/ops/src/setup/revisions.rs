@@ -8,8 +8,9 @@ use anyhow::Context;
 use ringmaster_shared::id::NodeId;
 
 use super::{
+    git,
     layout::{CONSOLE, MANIFEST, Manifest, NODES, files_of_node},
-    read, sha256, update,
+    read, read_with_conflicts, sha256, update,
 };
 use crate::staged::cannot;
 
@@ -23,16 +24,16 @@ impl Revisions {
     /// Includes the present revision, which an earlier release may have written.
     pub fn read(dir: &Path) -> anyhow::Result<Self> {
         let path = dir.join(LIST);
-        let list = read(&path)?.unwrap_or_default();
+        let list = read_with_conflicts(&path)?.unwrap_or_default();
         let mut all = Self(Vec::new());
-        for line in String::from_utf8_lossy(&list).lines() {
+        for line in git::list_lines(&list).with_context(|| cannot("read", &path))? {
             let mut words = line.split_whitespace();
             let Some(serial) = words.next() else { continue };
             let serial = serial.parse().with_context(|| cannot("read", &path))?;
             all.0.push((serial, words.next().map(str::to_owned)));
         }
         // `init` repairs a damaged manifest
-        let present = read(&dir.join(CONSOLE).join(MANIFEST))?;
+        let present = read_with_conflicts(&dir.join(CONSOLE).join(MANIFEST))?;
         if let Some(Ok(present)) = present.as_deref().map(toml::from_slice) {
             all.add(&present);
         }
@@ -44,6 +45,10 @@ impl Revisions {
         if !self.0.contains(&revision) {
             self.0.push(revision);
         }
+    }
+
+    pub fn highest_serial(&self) -> i64 {
+        self.0.iter().map(|(serial, _)| *serial).max().unwrap_or(0)
     }
 
     pub fn write(&self, dir: &Path) -> anyhow::Result<()> {
@@ -79,7 +84,7 @@ pub(super) fn checksum<'a>(
     for id in nodes {
         for name in files_of_node() {
             let content = read(&dir.join(NODES).join(id.as_str()).join(name))?;
-            sums += &sha256(&content.unwrap_or_default());
+            sums += &sha256(&git::with_lf(&content.unwrap_or_default()));
         }
     }
     Ok(sha256(sums.as_bytes())[..CHECKSUM_DIGITS].to_owned())

@@ -1,6 +1,7 @@
 //! `init`, `install`, certificates and tokens on real directories: each touches only what is its own.
 
 mod examples;
+mod git;
 mod properties;
 mod revisions;
 mod shared_settings;

@@ -10,7 +10,7 @@
 //! | yes | yes | a conflict: nothing is written |
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
@@ -19,8 +19,9 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    git,
     layout::PRIVATE,
-    read,
+    read, read_with_conflicts,
     settings::{self, Settings, Values},
     sha256, unused_name,
 };
@@ -68,7 +69,9 @@ pub(super) struct Update {
     dir_rights: Rights,
     /// Replace changed files too, after saving them.
     overwrite: bool,
-    /// By the name of the file.
+    /// Names of files, with the checksums of what they last got. After a Git merge, a file has several.
+    last: BTreeSet<(String, String)>,
+    /// What is remembered after this update, by the name of the file.
     checksums: BTreeMap<String, String>,
     steps: Vec<(Outcome, Vec<u8>, Rights)>,
     /// The sources of the files of settings, by the names under which they are remembered.
@@ -78,35 +81,53 @@ pub(super) struct Update {
 
 impl Update {
     pub fn of(dir: &Path, dir_rights: Rights, overwrite: bool) -> anyhow::Result<Self> {
-        let list = read(&dir.join(CHECKSUMS))?.unwrap_or_default();
-        let list = String::from_utf8_lossy(&list);
-        let lines = list.lines().filter_map(|line| line.split_once("  "));
+        let content = read_with_conflicts(&dir.join(CHECKSUMS))?.unwrap_or_default();
+        let lines = git::list_lines(&content).into_iter().flatten();
+        let last: BTreeSet<_> = lines
+            .filter_map(|line| line.split_once("  "))
+            .map(|(sum, name)| (name.to_owned(), sum.to_owned()))
+            .collect();
         Ok(Self {
             dir: dir.to_owned(),
             dir_rights,
             overwrite,
-            checksums: lines
-                .map(|(sum, name)| (name.to_owned(), sum.to_owned()))
-                .collect(),
+            checksums: last.iter().cloned().collect(),
+            last,
             steps: Vec::new(),
             sources: Vec::new(),
             conflicts: Vec::new(),
         })
     }
 
+    /// Before [`Self::copy`]: a file with this content has no change of its own either.
+    pub fn also_got(&mut self, name: &str, content: &[u8]) {
+        self.last.insert((name.to_owned(), sha256(content)));
+    }
+
+    /// Whether a file last got this content, apart from its line ends.
+    fn last_got(&self, name: &str, content: &[u8]) -> bool {
+        let forms = [content, &git::with_lf(content), &git::with_crlf(content)];
+        let entry = |form: &[u8]| (name.to_owned(), sha256(form));
+        forms.iter().any(|form| self.last.contains(&entry(form)))
+    }
+
     /// Plans a file that is a copy of `content`.
     pub fn copy(&mut self, name: &str, content: &[u8], rights: Rights) -> anyhow::Result<()> {
         let path = self.dir.join(name);
-        let checksum = sha256(content);
-        let last = self.checksums.insert(name.to_owned(), checksum.clone());
-        let action = match read(&path)? {
+        self.checksums.insert(name.to_owned(), sha256(content));
+        let action = match read_with_conflicts(&path)? {
             None => Action::Created,
-            Some(old) if old == content => return Ok(()),
+            Some(old) if git::with_lf(&old) == git::with_lf(content) => {
+                self.checksums.insert(name.to_owned(), sha256(&old));
+                return Ok(());
+            }
             Some(_) if self.overwrite => Action::Overwritten {
                 saved_as: unused_name(&path),
             },
-            Some(old) if last == Some(sha256(&old)) => Action::Updated,
-            Some(_) if last == Some(checksum) => Action::Kept,
+            Some(old) if self.last_got(name, &old) || git::conflict_line(&old).is_some() => {
+                Action::Updated
+            }
+            Some(_) if self.last_got(name, content) => Action::Kept,
             Some(_) => {
                 self.conflicts.push(path.display().to_string());
                 return Ok(());
@@ -269,7 +290,7 @@ impl Update {
 
 /// Writes a file that only the commands read, unless it has this content.
 pub(super) fn remember(path: &Path, content: &[u8]) -> anyhow::Result<()> {
-    if read(path)?.as_deref() == Some(content) {
+    if read_with_conflicts(path)?.as_deref() == Some(content) {
         return Ok(());
     }
     staged::replace(path, content, PRIVATE)
