@@ -12,6 +12,7 @@ pub mod install;
 pub mod kubernetes;
 mod layout;
 mod revisions;
+mod revoked;
 mod settings;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! `deploy`: runs `init`, and then `install` on the machine of each node, over ssh.
 //!
 //! - A copy of the directory that lacks the changes of another copy is refused before any write.
+//! - A token that the directory or any machine lists as revoked is not installed, also with `--overwrite`.
 //! - A machine that fails does not keep the others from their update.
 //! - A node counts as updated only when it reports the new tokens itself. No node is started or restarted.
 
@@ -20,7 +21,7 @@ use thiserror::Error;
 
 use self::machine::Found;
 pub use self::{
-    report::{NodeReport, Report, State},
+    report::{NodeReport, Report, State, TokenChanges},
     ssh::Ssh,
 };
 use super::{
@@ -31,15 +32,13 @@ use super::{
     layout::{CLUSTER, CONFIG, CONSOLE_TOKEN, NODES, TOKENS},
     read, refuse,
     revisions::Revisions,
+    revoked::Revoked,
     tokens::{self, Edit},
-    update,
 };
 use crate::staged::{self, cannot};
 
 /// Below the number of logins at which the sshd of a jump host begins to drop connections.
 const MACHINES_AT_ONCE: usize = 8;
-/// The names of the revoked tokens, one in each line. They distinguish a repeated revocation from a misspelt name.
-const REVOKED: &str = ".revoked";
 
 #[derive(Debug, Clone)]
 pub struct Request {
@@ -67,6 +66,7 @@ pub struct Directory<'a> {
 pub struct Prepared<'a> {
     directory: Directory<'a>,
     found: BTreeMap<NodeId, Result<Found, String>>,
+    revoked: Revoked,
     pub init: init::Report,
 }
 
@@ -108,11 +108,9 @@ impl<'a> Directory<'a> {
     /// Inspects the machines, edits the tokens, and runs `init`. A refusal changes nothing.
     pub async fn prepare(self, edit: Option<Edit<'_>>) -> anyhow::Result<Prepared<'a>> {
         let Request { dir, ssh, .. } = self.request;
-        let revoked = read(&dir.join(REVOKED))?.unwrap_or_default();
-        let revoked = String::from_utf8_lossy(&revoked);
-        let was_revoked = |name: &str| revoked.lines().any(|line| line == name);
+        let mut revoked = Revoked::read(dir)?;
         let tokens = match edit {
-            Some(Edit::Remove(name)) if was_revoked(name) && !self.has_token(name)? => None,
+            Some(Edit::Remove(name)) if revoked.has_name(name) && !self.has_token(name)? => None,
             Some(edit) => Some(edit.planned(&dir.join(TOKENS))?),
             None => None,
         };
@@ -128,6 +126,16 @@ impl<'a> Directory<'a> {
             return Err(NoMachine(reasons.collect()).into());
         }
         self.ensure_current(&found)?;
+        for machine in found.values().flatten() {
+            revoked.merge(&machine.revoked);
+        }
+        if let Some(Edit::Remove(name)) = edit {
+            revoked.add(name, &read(&dir.join(TOKENS))?.unwrap_or_default());
+            // another copy may have given the name to another token
+            for machine in found.values().flatten() {
+                revoked.add(name, &machine.tokens);
+            }
+        }
 
         let request = init::Request {
             dir: dir.clone(),
@@ -137,15 +145,11 @@ impl<'a> Directory<'a> {
             days: DAYS_DEFAULT,
             ringd: self.request.ringd.clone(),
         };
-        let init = init::run_locked(&request, tokens.as_deref(), Timestamp::now())?;
-        if let Some(Edit::Remove(name)) = edit
-            && !was_revoked(name)
-        {
-            update::remember(&dir.join(REVOKED), format!("{revoked}{name}\n").as_bytes())?;
-        }
+        let init = init::run_locked(&request, tokens.as_deref(), &revoked, Timestamp::now())?;
         Ok(Prepared {
             directory: self,
             found,
+            revoked,
             init,
         })
     }
@@ -201,7 +205,7 @@ impl Prepared<'_> {
         let install = async |id: &NodeId| {
             let found = self.found[id].as_ref().map_err(String::clone)?;
             let source = request.dir.join(NODES).join(id.as_str());
-            machine::install(request, &cluster.nodes[id], found, &source).await
+            machine::install(request, &cluster.nodes[id], found, &source, &self.revoked).await
         };
         let machines = self.directory.on_each_machine(install).await;
         Ok(members::confirm(client, &machines, &expected, request.ssh.timeout).await)

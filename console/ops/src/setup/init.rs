@@ -31,6 +31,7 @@ use super::{
     },
     read, refuse,
     revisions::{self, Revisions},
+    revoked::Revoked,
     settings::{self, Settings, Values},
     tokens,
     trial::Trial,
@@ -75,6 +76,9 @@ pub struct Report {
     /// Lines for `settings.toml`: the settings that the new nodes lack, although all others have them.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub unshared_settings: String,
+    /// The revoked tokens that the tokens file had again, and that this run has removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revoked_tokens: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -113,13 +117,14 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     cluster_before_and_after(request)?;
     PRIVATE_DIR.create_dir(dir)?;
     let _lock = staged::lock(dir)?;
-    run_locked(request, None, now)
+    run_locked(request, None, &Revoked::read(dir)?, now)
 }
 
-/// For a caller that has locked the directory. `tokens` replaces its tokens file, unless the run is refused.
+/// For a caller that has locked the directory. `tokens` and `revoked` replace its files, unless the run is refused.
 pub(super) fn run_locked(
     request: &Request,
     tokens: Option<&[u8]>,
+    revoked: &Revoked,
     now: Timestamp,
 ) -> anyhow::Result<Report> {
     let dir = &request.dir;
@@ -131,10 +136,12 @@ pub(super) fn run_locked(
         staged::replace(&dir.join(CLUSTER), old.text()?.as_bytes(), PRIVATE)?;
         secrets::create_missing(dir, now)?;
     }
+    let secrets = Secrets::read(dir, tokens, revoked)?;
     let run = Run {
         request,
-        secrets: Secrets::read(dir, tokens)?,
-        old_tokens: read(&dir.join(TOKENS))?.filter(|_| tokens.is_some()),
+        old_tokens: read(&dir.join(TOKENS))?.filter(|old| *old != secrets.tokens),
+        secrets,
+        revoked,
         shared,
         old: &old,
         new: &new,
@@ -191,9 +198,12 @@ pub(super) fn run_locked(
         removed: Vec::new(),
         kept: Vec::new(),
         unshared_settings: unshared_settings(&nodes)?,
+        revoked_tokens: run.secrets.revived.clone(),
     };
-    if let Some(tokens) = tokens {
-        staged::replace(&dir.join(TOKENS), tokens, tokens::RIGHTS)?;
+    // first, so that the next run completes an interrupted revocation
+    revoked.write(dir)?;
+    if run.old_tokens.is_some() {
+        staged::replace(&dir.join(TOKENS), &run.secrets.tokens, tokens::RIGHTS)?;
     }
     shared_settings::create_if_missing(dir)?;
     for id in old.nodes.keys().filter(|id| !new.nodes.contains_key(id)) {
@@ -329,6 +339,7 @@ struct Run<'a> {
     secrets: Secrets,
     /// The tokens file before this run, if the run changes it.
     old_tokens: Option<Vec<u8>>,
+    revoked: &'a Revoked,
     shared: Values,
     old: &'a ClusterFile,
     new: &'a ClusterFile,
@@ -356,6 +367,7 @@ impl Run<'_> {
             ringd.also_got(TOKENS, old);
         }
         ringd.copy(TOKENS, &self.secrets.tokens, PRIVATE)?;
+        ringd.edit_kept(TOKENS, |own| Ok(!self.revoked.remove_from(own)?.is_empty()))?;
         ringd.copy(KEYRING, &self.secrets.keyring, PRIVATE)?;
         ringd.copy(TLS_CA, &self.secrets.ca, PRIVATE)?;
 

@@ -2,6 +2,7 @@
 //!
 //! - Only root can change the new files, and only the node can read its secrets.
 //! - Files and settings that were changed on the machine stay.
+//! - A token that `deploy` has listed as revoked on the machine is not installed again.
 //! - The directory of another node or cluster, an outdated one, and a change on both sides are refused before any write.
 //!   So are files with which the node could not start.
 
@@ -16,9 +17,10 @@ use super::{
     certificates::CA,
     layout::{
         BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, MANIFEST, Manifest, OF_RINGD, RINGD, RINGMASTER,
-        SEEDS, SETTINGS, TLS_CA,
+        SEEDS, SETTINGS, TLS_CA, TOKENS,
     },
     read, refuse,
+    revoked::Revoked,
     settings::{Settings, Values, key},
     trial::Trial,
     update::{self, Outcome, Update},
@@ -50,6 +52,9 @@ pub struct Report {
     pub needs_restart: bool,
     /// The files that were not up to date.
     pub files: Vec<Outcome>,
+    /// The tokens of the directory that were left out, because the machine lists them as revoked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_tokens: Vec<String>,
 }
 
 pub fn run(request: &Request) -> anyhow::Result<Report> {
@@ -62,12 +67,15 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
     } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
     let before = update::read_settings(&install.etc.join(RINGD).join(SETTINGS));
     let (mut updates, mut is_first, mut old_values) = (Vec::new(), false, Values::new());
+    let mut revoked_tokens = Vec::new();
     if let Some(id) = &node_id {
         let before = before?;
         old_values.extend(before.iter().flat_map(|file| file.values.clone()));
         let own_id = before.as_ref().and_then(Settings::node_id);
         is_first = own_id != Some(id.as_str());
-        updates.push(install.plan_node(id, own_id)?);
+        let mut tokens = install.source(RINGD, TOKENS)?;
+        revoked_tokens = install.remove_revoked(&mut tokens)?;
+        updates.push(install.plan_node(id, own_id, &tokens)?);
     }
     updates.push(install.plan_console()?);
     let last = install.etc.join(RINGMASTER).join(format!(".{MANIFEST}"));
@@ -109,6 +117,7 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         is_first,
         needs_restart,
         files,
+        revoked_tokens,
     })
 }
 
@@ -160,7 +169,26 @@ struct Install<'a> {
 }
 
 impl Install<'_> {
-    fn plan_node(&self, id: &NodeId, own_id: Option<&str>) -> anyhow::Result<Update> {
+    /// Returns the names of the tokens that it has removed.
+    fn remove_revoked(&self, tokens: &mut Vec<u8>) -> anyhow::Result<Vec<String>> {
+        let revoked = Revoked::read(&self.etc.join(RINGMASTER))?;
+        for name in [CONSOLE_TOKEN, BACKUP_TOKEN] {
+            if revoked.has_token(&self.source(RINGMASTER, name)?) {
+                return refuse(format!(
+                    "{} has a revoked {name}; copy the directory again from where you run `ringmaster init`",
+                    self.request.source.display()
+                ));
+            }
+        }
+        revoked.remove_from(tokens)
+    }
+
+    fn plan_node(
+        &self,
+        id: &NodeId,
+        own_id: Option<&str>,
+        tokens: &[u8],
+    ) -> anyhow::Result<Update> {
         if let Some(other) = own_id.filter(|own| *own != id.as_str() && !self.request.overwrite) {
             return refuse(format!(
                 "this machine has the settings of {other}, and {} is for {id}. Check the directory and the machine; \
@@ -187,7 +215,8 @@ impl Install<'_> {
             readable(0o750),
             self.request.overwrite,
         )?;
-        for name in OF_RINGD {
+        update.copy(TOKENS, tokens, readable(0o640))?;
+        for name in OF_RINGD.into_iter().filter(|name| *name != TOKENS) {
             update.copy(name, &self.source(RINGD, name)?, readable(0o640))?;
         }
         // last: with its settings, the node can start

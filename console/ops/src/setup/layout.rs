@@ -19,6 +19,8 @@ pub const TOKENS: &str = "tokens.toml";
 pub const ADMIN_TOKEN: &str = "admin.token";
 pub const CONSOLE_TOKEN: &str = "console.token";
 pub const BACKUP_TOKEN: &str = "backup.token";
+/// The tokens that `init` gives to consoles. Every node must accept them.
+pub const OF_CONSOLES: [&str; 3] = [ADMIN_TOKEN, CONSOLE_TOKEN, BACKUP_TOKEN];
 
 /// The directory of the daemon, and its group.
 pub const RINGD: &str = "ringd";

@@ -14,8 +14,10 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use super::{
-    layout::{ADMIN_TOKEN, BACKUP_TOKEN, CLUSTER, CONSOLE_TOKEN},
-    read, refuse, sha256,
+    layout::{CLUSTER, OF_CONSOLES, TOKENS},
+    read, refuse,
+    revoked::Revoked,
+    sha256,
 };
 use crate::staged::{self, Rights};
 
@@ -72,9 +74,21 @@ pub enum Edit<'a> {
 }
 
 impl Edit<'_> {
+    /// In the directory of `init`, it also lists a removed token as revoked.
     pub fn apply(self, file: &Path) -> anyhow::Result<()> {
-        let _lock = staged::lock(staged::parent(&staged::target_of(file)?))?;
-        staged::replace(file, &self.planned(file)?, RIGHTS)
+        let target = staged::target_of(file)?;
+        let _lock = staged::lock(staged::parent(&target))?;
+        let new = self.planned(file)?;
+        let mut dirs = [file, &target].into_iter().filter_map(|path| {
+            let dir = staged::parent(path);
+            (path.ends_with(TOKENS) && dir.join(CLUSTER).exists()).then_some(dir)
+        });
+        if let (Self::Remove(name), Some(dir)) = (self, dirs.next()) {
+            let mut revoked = Revoked::read(dir)?;
+            revoked.add(name, &read(file)?.unwrap_or_default());
+            revoked.write(dir)?;
+        }
+        staged::replace(file, &new, RIGHTS)
     }
 
     /// The content of the file after this edit.
@@ -128,7 +142,7 @@ fn ensure_consoles_keep_access(file: &Path, old: &[u8], new: &[u8]) -> anyhow::R
     }
     // an invalid file may become valid by this edit
     let [old, new] = [old, new].map(|content| entries(content).unwrap_or_default());
-    for path in [ADMIN_TOKEN, CONSOLE_TOKEN, BACKUP_TOKEN].map(|name| dir.join(name)) {
+    for path in OF_CONSOLES.map(|name| dir.join(name)) {
         let held = read(&path)?.unwrap_or_default();
         let held = text::decode(&held).unwrap_or_default().trim();
         if accepts(&old, held) && !accepts(&new, held) {
@@ -152,6 +166,21 @@ fn token(random: [u8; 32]) -> String {
 /// The tokens of a file, or why a node would refuse it. Errors show no token.
 pub(super) fn entries(file: &[u8]) -> anyhow::Result<Vec<Entry>> {
     Ok(tokens_file::parse(text::decode(file)?)?)
+}
+
+/// The hash of each token in a tokens file, by its name. Other mistakes in the file do not matter.
+pub(super) fn hashes(file: &[u8]) -> BTreeMap<String, String> {
+    let tables = text::decode(file).ok().map(tokens_file::tables);
+    let tables = tables.into_iter().flatten().flatten();
+    let hash = |table: &toml::Value| Some(table.get("sha256")?.as_str()?.to_ascii_lowercase());
+    tables
+        .filter_map(|(name, table)| Some((name, hash(&table)?)))
+        .collect()
+}
+
+/// `held` is the content of a file with one token.
+pub(super) fn hash_of_token(held: &[u8]) -> String {
+    sha256(text::strip_bom(held).trim_ascii())
 }
 
 pub(super) fn accepts(entries: &[Entry], token: &str) -> bool {
@@ -184,7 +213,7 @@ pub(crate) fn with_entry(old: &[u8], token: &str, grant: &Grant) -> anyhow::Resu
 }
 
 /// The file without the lines of one token, and the blank line before them. Lines with only a comment stay.
-fn without_entry(old: &[u8], name: &str) -> anyhow::Result<Vec<u8>> {
+pub(super) fn without_entry(old: &[u8], name: &str) -> anyhow::Result<Vec<u8>> {
     let text = text::decode(old)?;
     // the message of the parser would quote the file
     let document = toml_edit::Document::parse(text).ok();

@@ -142,6 +142,26 @@ impl Update {
         self.plan(outcome, content.to_vec(), rights)
     }
 
+    /// After [`Self::copy`], edits a file that would be kept. `edit` returns whether it has changed the content.
+    pub fn edit_kept(
+        &mut self,
+        name: &str,
+        edit: impl FnOnce(&mut Vec<u8>) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<()> {
+        let path = self.dir.join(name);
+        let mut kept = self
+            .steps
+            .iter_mut()
+            .filter(|(file, ..)| !file.is_written());
+        if let Some((file, content, _)) = kept.find(|(file, ..)| file.path == path) {
+            *content = read(&path)?.unwrap_or_default();
+            if edit(content)? {
+                file.action = Action::Updated;
+            }
+        }
+        Ok(())
+    }
+
     /// Plans a file of settings. For a file that this directory did not get from a source, `first_base` says from
     /// its values and those of `source` which values count as unchanged.
     pub fn merge(

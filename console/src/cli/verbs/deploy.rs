@@ -8,14 +8,14 @@ use ringmaster_ops::{
     collect::connect,
     format::{plural, shell_word},
     setup::{
-        deploy::{Directory, NoMachine, NodeReport, Report, Request, Ssh, State},
+        deploy::{Directory, NoMachine, NodeReport, Report, Request, Ssh, State, TokenChanges},
         tokens::Edit,
         update::{Action, Outcome},
     },
 };
 use ringmaster_shared::{id::NodeId, list::with_commas};
 
-use super::install::kept;
+use super::install::{kept, warn_of_revoked};
 use crate::{
     cli::{
         args::{Common, DeployArgs, MachinesArgs},
@@ -69,6 +69,7 @@ pub(super) async fn deploy(
         _ = interrupts.next() => return Err(CliError::interrupted()),
     };
     when_prepared()?;
+    warn_of_revoked(&prepared.init.revoked_tokens, &args.dir);
     for file in &prepared.init.kept {
         report!("{}", kept(file));
     }
@@ -78,13 +79,49 @@ pub(super) async fn deploy(
             prepared.init.console.display()
         );
     }
-    tokio::select! {
-        done = prepared.finish(&client) => Ok(done?),
+    let done = tokio::select! {
+        done = prepared.finish(&client) => done?,
         _ = interrupts.next() => {
             report!("some machines may lack the change; `{}` does the rest", command("deploy", &args.dir));
-            Err(CliError::interrupted())
+            return Err(CliError::interrupted());
+        }
+    };
+    for line in token_lines(&done, edit) {
+        report!("{line}");
+    }
+    Ok(done)
+}
+
+/// How the tokens of each machine have changed, apart from the `edit` that the operator has asked for.
+fn token_lines(done: &Report, edit: Option<Edit<'_>>) -> Vec<String> {
+    let edited = edit.map(|edit| match edit {
+        Edit::Add { grant, .. } => &grant.name,
+        Edit::Remove(name) => name,
+    });
+    let mut lines = Vec::new();
+    for node in &done.nodes {
+        let TokenChanges {
+            added,
+            removed,
+            changed,
+            possibly_revoked,
+        } = &node.tokens;
+        // every token is new to a new machine
+        let added: &[String] = if node.is_first { &[] } else { added };
+        for (what, names) in [
+            ("new tokens", added),
+            ("removed tokens", removed),
+            ("tokens with other permissions or another expiry", changed),
+            (
+                "warning: these new tokens have the names of revoked ones, so check that no merge has brought them back",
+                possibly_revoked,
+            ),
+        ] {
+            let names = with_commas(names.iter().filter(|name| Some(name.as_str()) != edited));
+            lines.extend((!names.is_empty()).then(|| (&node.node_id, format!("{what}: {names}"))));
         }
     }
+    grouped(lines)
 }
 
 /// For the endpoints in the directory's own config file, whichever cluster the environment names.
@@ -278,6 +315,7 @@ mod tests {
                 },
                 is_first,
                 files: Vec::new(),
+                tokens: TokenChanges::default(),
                 pending_settings: Vec::new(),
             };
             let steps = next_steps(&Report { nodes: vec![node] }, Path::new("ring"), REPEAT);

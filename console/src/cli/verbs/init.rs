@@ -11,7 +11,10 @@ use ringmaster_ops::{
     },
 };
 
-use super::{deploy::command, install::kept};
+use super::{
+    deploy::command,
+    install::{kept, warn_of_revoked},
+};
 use crate::{
     cli::{
         args::InitArgs,
@@ -42,6 +45,7 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
     // a run takes a moment; ended halfway and followed by another command, it could leave a wrong address behind
     let _uninterrupted = Signals::stops()?;
     let done = init::run(&request, Timestamp::now()).map_err(CliError::of_setup)?;
+    warn_of_revoked(&done.revoked_tokens, &args.dir);
     for file in &done.kept {
         report!("{}", kept(file));
     }

@@ -1,6 +1,9 @@
 //! `ringmaster install`: copies a directory of `init` to `/etc`, and names each file that it changed or kept.
 
-use std::io::{self, ErrorKind};
+use std::{
+    io::{self, ErrorKind},
+    path::Path,
+};
 
 use ringmaster_ops::setup::{
     install::{self, Report, Request},
@@ -14,6 +17,7 @@ use crate::{
     },
     demo::daemon,
     exit::{self, Exit},
+    output::report,
 };
 
 pub fn run(args: &InstallArgs) -> Result<Exit> {
@@ -31,6 +35,7 @@ pub fn run(args: &InstallArgs) -> Result<Exit> {
         }
         CliError::of_setup(error)
     })?;
+    warn_of_revoked(&done.revoked_tokens, &args.source);
     args.output.output.print(&done, lines(&done, args))?;
     Ok(exit::OK)
 }
@@ -73,6 +78,15 @@ fn lines(done: &Report, args: &InstallArgs) -> Vec<String> {
         args.source.display()
     ));
     lines
+}
+
+pub(super) fn warn_of_revoked(names: &[String], dir: &Path) {
+    for name in names {
+        report!(
+            "warning: {} had the revoked token {name} again, as after a Git merge or in an older copy; it stays revoked",
+            dir.display()
+        );
+    }
 }
 
 /// What the operator has changed in a file, and stays.

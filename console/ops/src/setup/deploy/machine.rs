@@ -11,19 +11,23 @@ use ringmaster_shared::id::NodeId;
 
 use super::{
     Request,
+    report::TokenChanges,
     ssh::{Reported, Ssh},
 };
 use crate::setup::{
     cluster_file::Machine,
     install,
-    layout::{MANIFEST, Manifest, files_of_node},
+    layout::{MANIFEST, Manifest, RINGD, TOKENS, files_of_node},
     read,
+    revoked::Revoked,
+    tokens,
 };
 
 const PRELUDE: &str = r#"
 umask 077
 PATH=$PATH:/usr/local/bin
 manifest=/etc/ringmaster/.machine.toml
+revoked=/etc/ringmaster/.revoked
 encoded() { [ ! -e "$1" ] || base64 <"$1" | tr -d '\n'; }
 fail() { echo "$1" >&2; exit 1; }
 "#;
@@ -32,6 +36,8 @@ const INSPECT: &str = r#"
 command -v ringmaster >/dev/null || fail "ringmaster is not installed; install the packages first"
 report manifest "$(encoded $manifest)"
 report ca "$(encoded /etc/ringd/tls/ca.crt)"
+report tokens "$(encoded /etc/ringd/tokens.toml)"
+report revoked "$(encoded $revoked)"
 report sudo "${SUDO_UID:+yes}"
 "#;
 
@@ -47,8 +53,15 @@ rm -rf $copy
 mkdir -p $copy/ringd/tls $copy/ringmaster
 "#;
 
+/// The script extends the list of revoked tokens itself, because `install` of an earlier release does not know it.
 /// Without the reload, a node still loads its files within 20 s.
 const AFTER_FILES: &str = r#"
+if [ -s $copy/revoked ]; then
+  [ -d /etc/ringmaster ] || mkdir -m 755 /etc/ringmaster
+  touch $revoked
+  LC_ALL=C sort -u $revoked $copy/revoked >$revoked.new
+  mv $revoked.new $revoked
+fi
 ringmaster install $copy --output json $flags >$copy/report
 report installed "$(encoded $copy/report)"
 service=$(systemctl is-active ringd 2>/dev/null || :)
@@ -61,6 +74,9 @@ pub(super) struct Found {
     /// Of its last `install`.
     pub manifest: Option<Manifest>,
     manifest_file: Vec<u8>,
+    /// The content of its tokens file.
+    pub tokens: Vec<u8>,
+    pub revoked: Revoked,
     needs_sudo: bool,
 }
 
@@ -69,6 +85,7 @@ pub(super) struct Updated {
     /// At which its node should run.
     pub address: String,
     pub installed: install::Report,
+    pub tokens: TokenChanges,
     /// The command that starts its node, if the service does not run.
     pub start: Option<String>,
 }
@@ -95,9 +112,13 @@ pub(super) async fn inspect(
             "{host} has the files of {other}; {IF_MEANT}, and move the data of {other} away before the start"
         ));
     }
+    let revoked = Revoked::parse(&file(&reported, "revoked")?)
+        .map_err(|why| format!("cannot read /etc/ringmaster/.revoked: {why}"))?;
     Ok(Found {
         manifest,
         manifest_file,
+        tokens: file(&reported, "tokens")?,
+        revoked,
         needs_sudo: reported.get("sudo").is_some_and(|used| !used.is_empty()),
     })
 }
@@ -108,9 +129,11 @@ pub(super) async fn install(
     machine: &Machine,
     found: &Found,
     source: &Path,
+    revoked: &Revoked,
 ) -> Result<Updated, String> {
-    let script =
-        install_script(found, source, request.overwrite).map_err(|why| format!("{why:#}"))?;
+    let script = install_script(found, source, revoked, request.overwrite);
+    let script = script.map_err(|why| format!("{why:#}"))?;
+    let new_tokens = read(&source.join(RINGD).join(TOKENS)).map_err(|why| format!("{why:#}"))?;
     let reported = request.ssh.run(&machine.host, &script).await?;
     let installed: install::Report = serde_json::from_slice(&file(&reported, "installed")?)
         .map_err(|why| format!("cannot read the report of `ringmaster install`: {why}"))?;
@@ -118,28 +141,37 @@ pub(super) async fn install(
     let is_stopped = installed.is_first || matches!(service, Some("inactive" | "failed"));
     let sudo = if found.needs_sudo { "sudo " } else { "" };
     let start = format!("{sudo}systemctl enable --now ringd");
+    let mut written = installed.files.iter().filter(|file| file.is_written());
+    let new_tokens = new_tokens.filter(|_| written.any(|file| file.path.ends_with(TOKENS)));
+    let [old, new] = [&found.tokens, new_tokens.as_ref().unwrap_or(&found.tokens)]
+        .map(|file| tokens::entries(file).unwrap_or_default());
     Ok(Updated {
         address: machine.address(),
         installed,
+        tokens: TokenChanges::between(&old, &new, |name| revoked.has_only_name(name)),
         start: is_stopped.then(|| request.ssh.command_line(&machine.host, &start)),
     })
 }
 
-fn install_script(found: &Found, source: &Path, overwrite: bool) -> anyhow::Result<String> {
+fn install_script(
+    found: &Found,
+    source: &Path,
+    revoked: &Revoked,
+    overwrite: bool,
+) -> anyhow::Result<String> {
     let inspected = STANDARD.encode(&found.manifest_file);
     let flags = if overwrite { "--overwrite" } else { "" };
-    let mut parts = vec![format!(
-        "{PRELUDE}inspected={inspected} flags={flags}{BEFORE_FILES}"
-    )];
+    let write = |name: &str, content: &[u8]| {
+        let content = STANDARD.encode(content);
+        format!("base64 -d >$copy/{name} <<'END_OF_FILE'\n{content}\nEND_OF_FILE\n")
+    };
+    let mut script = format!("{PRELUDE}inspected={inspected} flags={flags}{BEFORE_FILES}");
     for name in files_of_node().chain([MANIFEST.to_owned()]) {
         let path = source.join(&name);
         let content = read(&path)?.with_context(|| format!("{} is missing", path.display()))?;
-        let content = STANDARD.encode(content);
-        parts.push(format!(
-            "base64 -d >$copy/{name} <<'END_OF_FILE'\n{content}\nEND_OF_FILE\n"
-        ));
+        script += &write(&name, &content);
     }
-    Ok(parts.concat() + AFTER_FILES)
+    Ok(script + &write("revoked", revoked.text().as_bytes()) + AFTER_FILES)
 }
 
 /// A file that a script has reported; empty if the machine lacks it.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     machine::Updated,
-    report::{NodeReport, Report, State},
+    report::{NodeReport, Report, State, TokenChanges},
 };
 use crate::{
     cluster::same_address,
@@ -80,6 +80,8 @@ impl Case<'_> {
                 state,
                 is_first: updated.is_some_and(|machine| machine.installed.is_first),
                 files: updated.map_or(Vec::new(), |machine| machine.installed.files.clone()),
+                tokens: updated
+                    .map_or_else(TokenChanges::default, |machine| machine.tokens.clone()),
                 pending_settings: running
                     .map_or(Vec::new(), |machine| self.pending_settings(id, machine)),
             }
@@ -235,7 +237,9 @@ mod tests {
                 is_first: false,
                 needs_restart: false,
                 files: Vec::new(),
+                revoked_tokens: Vec::new(),
             },
+            tokens: TokenChanges::default(),
             start: has("inactive").then(String::new),
         };
         let machine = if has("missed") {

@@ -1,8 +1,11 @@
 //! What `deploy` has achieved on each node, and what is left to the operator. Pure.
 
+use std::collections::BTreeMap;
+
 use ringmaster_shared::{
     id::NodeId,
     settings::{self, TakesEffect},
+    tokens_file::Entry,
 };
 use serde::Serialize;
 
@@ -30,6 +33,46 @@ pub struct NodeReport {
     pub files: Vec<Outcome>,
     /// The settings that it applies only at its next start.
     pub pending_settings: Vec<String>,
+    #[serde(skip_serializing_if = "TokenChanges::is_empty")]
+    pub tokens: TokenChanges,
+}
+
+/// How the tokens file of a machine has changed, by the names of the tokens.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct TokenChanges {
+    pub added: Vec<String>,
+    pub removed: Vec<String>,
+    /// They have other permissions, or another expiry.
+    pub changed: Vec<String>,
+    /// Added tokens with the name of a revoked one whose hash is unknown.
+    pub possibly_revoked: Vec<String>,
+}
+
+impl TokenChanges {
+    pub(super) fn between(
+        old: &[Entry],
+        new: &[Entry],
+        may_be_revoked: impl Fn(&str) -> bool,
+    ) -> Self {
+        let id = |entry: &Entry| (entry.name.clone(), entry.hash);
+        let mut old: BTreeMap<_, _> = old.iter().map(|entry| (id(entry), entry)).collect();
+        let mut changes = Self::default();
+        for entry in new {
+            match old.remove(&id(entry)) {
+                None => changes.added.push(entry.name.clone()),
+                Some(old) if old.fingerprint() == entry.fingerprint() => {}
+                Some(_) => changes.changed.push(entry.name.clone()),
+            }
+        }
+        changes.removed = old.into_keys().map(|(name, _)| name).collect();
+        let added = changes.added.iter().cloned();
+        changes.possibly_revoked = added.filter(|name| may_be_revoked(name)).collect();
+        changes
+    }
+
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -137,6 +180,7 @@ mod tests {
                 },
                 is_first: false,
                 files: Vec::new(),
+                tokens: TokenChanges::default(),
                 pending_settings: pending
                     .split_whitespace()
                     .filter(|_| number == 0)

@@ -32,7 +32,8 @@ const MARK: &str = "ringmaster-deploy";
 const SSH_FAILED: i32 = 255;
 /// Of an error of `ssh`: a jump host reports the cause before the last line.
 const ERROR_LINES: usize = 3;
-const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+/// A machine reports its tokens file, which may have 16 MiB.
+const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 
 #[derive(Debug, Clone)]
 pub struct Ssh {

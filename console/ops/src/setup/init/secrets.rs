@@ -12,9 +12,11 @@ use crate::{
         Refused,
         certificates::{self, CA, CA_KEY},
         layout::{
-            ADMIN_TOKEN, BACKUP_TOKEN, CONSOLE_TOKEN, KEYRING, PRIVATE, SHARED_SETTINGS, TOKENS,
+            ADMIN_TOKEN, BACKUP_TOKEN, CONSOLE_TOKEN, KEYRING, OF_CONSOLES, PRIVATE,
+            SHARED_SETTINGS, TOKENS,
         },
         read, refuse,
+        revoked::Revoked,
         tokens::{self, Grant},
     },
     staged::{self, cannot},
@@ -39,13 +41,15 @@ pub struct Secrets {
     pub ca: Vec<u8>,
     pub keyring: Vec<u8>,
     pub tokens: Vec<u8>,
+    /// The names of the revoked tokens that were removed from `tokens`.
+    pub revived: Vec<String>,
     pub console_token: Vec<u8>,
     pub backup_token: Vec<u8>,
 }
 
 impl Secrets {
     /// A missing one is not created again: the running nodes would refuse it. `tokens` stands in for that file.
-    pub fn read(dir: &Path, tokens: Option<&[u8]>) -> anyhow::Result<Self> {
+    pub fn read(dir: &Path, tokens: Option<&[u8]>, revoked: &Revoked) -> anyhow::Result<Self> {
         let file = |name: &str| {
             let path = dir.join(name);
             match read(&path)? {
@@ -56,13 +60,15 @@ impl Secrets {
                 )),
             }
         };
-        let secrets = Self {
+        let mut secrets = Self {
             ca: file(CA)?,
             keyring: file(KEYRING)?,
             tokens: tokens.map_or_else(|| file(TOKENS), |new| Ok(new.to_vec()))?,
+            revived: Vec::new(),
             console_token: file(CONSOLE_TOKEN)?,
             backup_token: file(BACKUP_TOKEN)?,
         };
+        secrets.revived = revoked.remove_from(&mut secrets.tokens)?;
         let list = dir.join(TOKENS);
         let unusable = |name: &str, why: anyhow::Error| {
             Refused(format!(
@@ -72,9 +78,18 @@ impl Secrets {
         };
         let known = tokens::entries(&secrets.tokens).map_err(|why| unusable(TOKENS, why))?;
         keyring::check_file(&secrets.keyring).map_err(|why| unusable(KEYRING, why))?;
-        for name in [ADMIN_TOKEN, CONSOLE_TOKEN, BACKUP_TOKEN] {
+        for name in OF_CONSOLES {
             let path = dir.join(name);
             let Some(token) = read(&path)? else { continue };
+            if revoked.has_token(&token) {
+                return refuse(format!(
+                    "{} holds a revoked token. Get the current copy of {}, or write a token of `ringmaster token \
+                     create --file {}` into it",
+                    path.display(),
+                    dir.display(),
+                    list.display()
+                ));
+            }
             let token = text::decode(&token).with_context(|| cannot("read", &path))?;
             if !tokens::accepts(&known, token.trim()) {
                 return refuse(format!(

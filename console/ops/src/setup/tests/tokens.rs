@@ -1,4 +1,4 @@
-//! The tokens that cannot be revoked.
+//! The tokens that cannot be revoked, and those that stay revoked.
 
 use super::*;
 use crate::setup::tokens::{Edit, Grant, create};
@@ -32,4 +32,88 @@ fn a_revocation_leaves_the_consoles_their_tokens_and_the_file_one() {
 
     add("tokens.toml", "only");
     site.refuses("last token", || revoke("tokens.toml", "only"));
+}
+
+fn add_token(site: &Site, name: &str) {
+    create(&site.path("ring/tokens.toml"), &Grant::standard(name)).expect("added");
+}
+
+fn revoke(site: &Site, name: &str) {
+    let removed = Edit::Remove(name).apply(&site.path("ring/tokens.toml"));
+    removed.expect("revoked");
+}
+
+#[test]
+fn init_removes_a_revoked_token_from_every_file_that_has_it_again() {
+    let copy = "ring/nodes/node-1/ringd/tokens.toml";
+    for files in [
+        &["ring/tokens.toml"][..],
+        &[copy],
+        &["ring/tokens.toml", copy],
+    ] {
+        let site = Site::new();
+        add_token(&site, "shop");
+        let earlier = site.read("ring/tokens.toml") + "# merged\n";
+        revoke(&site, "shop");
+        site.init(&[], &[]).expect("updated");
+        for file in files {
+            site.write(file, &earlier.replace("[shop]", "[renamed]"));
+        }
+        let done = site.init(&[], &[]).expect("updated");
+        assert_eq!(done.revoked_tokens.is_empty(), files == [copy]);
+        for file in files {
+            let text = site.read(file);
+            assert!(
+                !text.contains("renamed") && text.contains("# merged"),
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_revoked_name_can_have_a_new_token() {
+    let site = Site::new();
+    add_token(&site, "shop");
+    revoke(&site, "shop");
+    add_token(&site, "shop");
+    assert!(
+        site.init(&[], &[])
+            .expect("updated")
+            .revoked_tokens
+            .is_empty()
+    );
+    assert!(
+        site.read("ring/nodes/node-1/ringd/tokens.toml")
+            .contains("[shop]")
+    );
+}
+
+#[test]
+fn install_leaves_out_what_the_machine_lists_and_no_console_gets_a_revoked_token() {
+    let site = Site::new();
+    let list_on_machine =
+        || site.write("root/etc/ringmaster/.revoked", &site.read("ring/.revoked"));
+    revoke(&site, "metrics");
+    list_on_machine();
+    let done = site.install("ring/nodes/node-1", true).expect("installed");
+    assert_eq!(done.revoked_tokens, ["metrics"]);
+    assert_eq!(
+        site.read("root/etc/ringd/tokens.toml"),
+        site.read("ring/tokens.toml")
+    );
+
+    let older = ["ring/console.token", "ring/tokens.toml"].map(|name| (name, site.read(name)));
+    site.write("ring/console.token", &site.read("ring/admin.token"));
+    revoke(&site, "console");
+    list_on_machine();
+    site.refuses("revoked console.token", || {
+        site.install("ring/nodes/node-1", true)
+    });
+    for (name, text) in older {
+        site.write(name, &text);
+    }
+    site.refuses("console.token holds a revoked token", || {
+        site.init(&[], &[])
+    });
 }
