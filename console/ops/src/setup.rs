@@ -7,6 +7,7 @@ pub mod certificates;
 pub mod cluster_file;
 pub mod deploy;
 mod git;
+pub mod identity;
 pub mod init;
 pub mod install;
 pub mod kubernetes;

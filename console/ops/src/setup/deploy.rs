@@ -19,7 +19,7 @@ use ringmaster_client::{Client, admin::Access};
 use ringmaster_shared::{id::NodeId, list::with_commas, tokens_file};
 use thiserror::Error;
 
-use self::machine::Found;
+use self::machine::{Found, Marks};
 pub use self::{
     report::{NodeReport, Report, State, TokenChanges},
     ssh::Ssh,
@@ -115,9 +115,10 @@ impl<'a> Directory<'a> {
             None => None,
         };
 
-        let ca = read(&dir.join(CA))?.unwrap_or_default();
-        let inspect =
-            async |id: &NodeId| machine::inspect(ssh, &self.cluster.nodes[id].host, id, &ca).await;
+        let marks = Marks::of(dir)?;
+        let inspect = async |id: &NodeId| {
+            machine::inspect(ssh, &self.cluster.nodes[id].host, id, &marks).await
+        };
         let found = self.on_each_machine(inspect).await;
         if found.values().all(Result::is_err) {
             let reasons = found
@@ -125,7 +126,7 @@ impl<'a> Directory<'a> {
                 .filter_map(|(id, found)| Some((id, found.err()?)));
             return Err(NoMachine(reasons.collect()).into());
         }
-        self.ensure_current(&found)?;
+        self.ensure_current(&found, &marks.revisions)?;
         for machine in found.values().flatten() {
             revoked.merge(&machine.revoked);
         }
@@ -158,8 +159,8 @@ impl<'a> Directory<'a> {
     fn ensure_current(
         &self,
         found: &BTreeMap<NodeId, Result<Found, String>>,
+        revisions: &Revisions,
     ) -> anyhow::Result<()> {
-        let revisions = Revisions::read(&self.request.dir)?;
         let foreign = found.iter().filter_map(|(id, found)| {
             let manifest = found.as_ref().ok()?.manifest.as_ref()?;
             (!revisions.include(manifest)).then_some(id)

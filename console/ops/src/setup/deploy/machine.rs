@@ -15,10 +15,13 @@ use super::{
     ssh::{Reported, Ssh},
 };
 use crate::setup::{
+    certificates::CA,
     cluster_file::Machine,
+    identity::Identity,
     install,
     layout::{MANIFEST, Manifest, RINGD, TOKENS, files_of_node},
     read,
+    revisions::Revisions,
     revoked::Revoked,
     tokens,
 };
@@ -90,37 +93,70 @@ pub(super) struct Updated {
     pub start: Option<String>,
 }
 
-/// Fails for the machine of another node or cluster, which `--overwrite` must not take over. `ca` is that of this cluster.
+/// What distinguishes the machines of this cluster from those of another.
+pub(super) struct Marks {
+    ca: Vec<u8>,
+    identity: Identity,
+    pub revisions: Revisions,
+}
+
+impl Marks {
+    pub fn of(dir: &Path) -> anyhow::Result<Self> {
+        Ok(Self {
+            ca: read(&dir.join(CA))?.unwrap_or_default(),
+            identity: Identity::of(dir)?,
+            revisions: Revisions::read(dir)?,
+        })
+    }
+
+    /// A machine without a CA or tokens fits every cluster.
+    fn fit(&self, machine: &Found, ca: &[u8]) -> bool {
+        let hashes: Vec<String> = tokens::hashes(&machine.tokens).into_values().collect();
+        let has_own_tokens = match &machine.manifest {
+            // it was set up by hand, before `init` created the tokens of the consoles
+            None => self.identity.shares_a_token(&hashes),
+            Some(manifest) => {
+                // it may have been down while those tokens were replaced
+                let is_own_revision =
+                    manifest.checksum.is_some() && self.revisions.include(manifest);
+                is_own_revision || self.identity.has_console_in(&hashes, &machine.revoked)
+            }
+        };
+        (ca.is_empty() || install::share_a_ca(ca, &self.ca))
+            && (hashes.is_empty() || has_own_tokens)
+    }
+}
+
+/// Fails for the machine of another node or cluster, which `--overwrite` must not take over.
 pub(super) async fn inspect(
     ssh: &Ssh,
     host: &str,
     id: &NodeId,
-    ca: &[u8],
+    marks: &Marks,
 ) -> Result<Found, String> {
     const IF_MEANT: &str =
         "check the address, or copy the files by hand and run `ringmaster install --overwrite`";
     let reported = ssh.run(host, &[PRELUDE, INSPECT].concat()).await?;
-    let (manifest_file, own_ca) = (file(&reported, "manifest")?, file(&reported, "ca")?);
-    if !own_ca.is_empty() && !install::share_a_ca(&own_ca, ca) {
+    let manifest_file = file(&reported, "manifest")?;
+    let found = Found {
+        // `install` refuses a damaged manifest, unless it may overwrite it
+        manifest: toml::from_slice(&manifest_file).ok(),
+        manifest_file,
+        tokens: file(&reported, "tokens")?,
+        revoked: Revoked::parse(&file(&reported, "revoked")?)
+            .map_err(|why| format!("cannot read /etc/ringmaster/.revoked: {why}"))?,
+        needs_sudo: reported.get("sudo").is_some_and(|used| !used.is_empty()),
+    };
+    if !marks.fit(&found, &file(&reported, "ca")?) {
         return Err(format!("{host} belongs to another cluster; {IF_MEANT}"));
     }
-    // `install` refuses a damaged manifest, unless it may overwrite it
-    let manifest: Option<Manifest> = toml::from_slice(&manifest_file).ok();
-    let own_id = manifest.as_ref().and_then(|own| own.node_id.as_ref());
+    let own_id = found.manifest.as_ref().and_then(|own| own.node_id.as_ref());
     if let Some(other) = own_id.filter(|own| *own != id) {
         return Err(format!(
             "{host} has the files of {other}; {IF_MEANT}, and move the data of {other} away before the start"
         ));
     }
-    let revoked = Revoked::parse(&file(&reported, "revoked")?)
-        .map_err(|why| format!("cannot read /etc/ringmaster/.revoked: {why}"))?;
-    Ok(Found {
-        manifest,
-        manifest_file,
-        tokens: file(&reported, "tokens")?,
-        revoked,
-        needs_sudo: reported.get("sudo").is_some_and(|used| !used.is_empty()),
-    })
+    Ok(found)
 }
 
 /// Installs the directory `source`, unless the machine has changed since it was `found`.
