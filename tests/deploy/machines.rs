@@ -8,20 +8,21 @@ use super::site::{Site, programs};
 #[tokio::test]
 #[ignore = "needs root, sshd and sudo"]
 async fn a_machine_that_fails_costs_a_message_and_no_other_update() {
-    let mut site = Site::new(8).await;
+    let mut site = Site::new(9).await;
     site.ok("cp -a ring saved").await;
     let nothing = ["Connection refused", "nothing was changed"];
     site.expect("ringmaster token create shop", 3, &nothing)
         .await;
     site.ok("diff -r ring saved").await;
 
-    for number in 1..=8 {
+    for number in 1..=9 {
         site.boot(number).await;
     }
     site.ok(r#"
         : > 127.0.0.3/etc/authorized_keys
         sed -i '1i Host 127.0.0.4\n  UserKnownHostsFile /dev/null\nHost 127.0.0.5\n  User guest' ssh_config
         sed -i '1s/^/command="sleep 1000" /' 127.0.0.6/etc/authorized_keys
+        sed -i '1s/^/command="echo Please login as ubuntu; exit 142" /' 127.0.0.9/etc/authorized_keys
         ringmaster install ring/nodes/node-1 --root 127.0.0.7
         ringmaster init --dir other node-8=127.0.0.8 --single; ringmaster install other/nodes/node-8 --root 127.0.0.8
         sed -i '1s/^/command="printf greeting; eval \\"$SSH_ORIGINAL_COMMAND\\"" /' 127.0.0.1/etc/authorized_keys"#)
@@ -40,6 +41,7 @@ async fn a_machine_that_fails_costs_a_message_and_no_other_update() {
         ("node-6", "did not finish within 15 s"),
         ("node-7", "has the files of node-1"),
         ("node-8", "belongs to another cluster"),
+        ("node-9", "Please login as ubuntu"),
     ] {
         let is_its = |line: &&str| line.starts_with(&format!("{node}: not updated: "));
         assert!(
@@ -124,7 +126,10 @@ async fn secrets_are_in_no_argument_list_or_log_and_no_copy_stays() {
     site.expect(
         "ringmaster token revoke shop",
         1,
-        &["node-2: not updated: refused: /etc/ringd/tokens.toml"],
+        &[
+            "node-2: not updated: refused: /etc/ringd/tokens.toml",
+            "ring/nodes/node-2 has another version",
+        ],
     )
     .await;
     site.ok("for n in 1 2; do on $n test ! -e /run/ringmaster-deploy; done")

@@ -170,8 +170,9 @@ impl<'a> Directory<'a> {
             return Ok(());
         }
         refuse(format!(
-            "another copy of {} has updated {foreign}, and this one lacks those changes, so it could bring back a \
-             revoked token. Get that copy, and make your change there; or use --overwrite, which discards its changes",
+            "another copy of {} has updated {foreign}, and this one lacks those changes. Get that copy, and make \
+             your change there. If it is gone, as after a pipeline or `git restore`, use --overwrite, which discards \
+             its changes",
             self.request.dir.display()
         ))
     }

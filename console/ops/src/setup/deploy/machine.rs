@@ -44,9 +44,11 @@ report revoked "$(encoded $revoked)"
 report sudo "${SUDO_UID:+yes}"
 "#;
 
-/// Only root can write to `/run`, and it is in memory. The next run removes a copy that SIGKILL has left there.
+/// Where a script puts the directory of the node. Only root can write to `/run`, and it is in memory.
+const COPY: &str = "/run/ringmaster-deploy";
+
+/// The next run removes a copy that SIGKILL has left.
 const BEFORE_FILES: &str = r#"
-copy=/run/ringmaster-deploy
 exec 9>$copy.lock
 flock 9
 [ "$(encoded $manifest)" = "$inspected" ] || fail "another command has updated the machine meanwhile"
@@ -170,7 +172,9 @@ pub(super) async fn install(
     let script = install_script(found, source, revoked, request.overwrite);
     let script = script.map_err(|why| format!("{why:#}"))?;
     let new_tokens = read(&source.join(RINGD).join(TOKENS)).map_err(|why| format!("{why:#}"))?;
-    let reported = request.ssh.run(&machine.host, &script).await?;
+    let reported = request.ssh.run(&machine.host, &script).await;
+    // the copy is gone when the operator reads the message
+    let reported = reported.map_err(|why| why.replace(COPY, &source.to_string_lossy()))?;
     let installed: install::Report = serde_json::from_slice(&file(&reported, "installed")?)
         .map_err(|why| format!("cannot read the report of `ringmaster install`: {why}"))?;
     let service = reported.get("service").map(String::as_str);
@@ -201,7 +205,8 @@ fn install_script(
         let content = STANDARD.encode(content);
         format!("base64 -d >$copy/{name} <<'END_OF_FILE'\n{content}\nEND_OF_FILE\n")
     };
-    let mut script = format!("{PRELUDE}inspected={inspected} flags={flags}{BEFORE_FILES}");
+    let mut script =
+        format!("{PRELUDE}copy={COPY} inspected={inspected} flags={flags}{BEFORE_FILES}");
     for name in files_of_node().chain([MANIFEST.to_owned()]) {
         let path = source.join(&name);
         let content = read(&path)?.with_context(|| format!("{} is missing", path.display()))?;

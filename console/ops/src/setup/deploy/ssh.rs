@@ -30,7 +30,7 @@ const OPTIONS: [&str; 4] = [
 const MARK: &str = "ringmaster-deploy";
 /// The exit code of `ssh` for its own errors.
 const SSH_FAILED: i32 = 255;
-/// Of an error of `ssh`: a jump host reports the cause before the last line.
+/// Of a failed login: a jump host or a login script may report the cause before the last line.
 const ERROR_LINES: usize = 3;
 /// A machine reports its tokens file, which may have 16 MiB.
 const OUTPUT_BYTES_MAX: u64 = 32 << 20;
@@ -78,8 +78,12 @@ impl Ssh {
         if status.success() && has_started {
             return Ok(reported);
         }
+        // a login that only prints a notice, such as the user to log in as, uses standard output
+        let printed = if has_started { err } else { out + "\n" + &err };
         let last = |count: usize| {
-            let lines = err.lines().map(|line| line.trim().trim_end_matches('.'));
+            let lines = printed
+                .lines()
+                .map(|line| line.trim().trim_end_matches('.'));
             let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
             match &lines[lines.len().saturating_sub(count)..] {
                 [] => format!("{} ended with {status}", self.program),
@@ -94,7 +98,7 @@ impl Ssh {
             ),
             (_, false) => format!(
                 "{}; the user must be root, or have sudo without a password",
-                last(1)
+                last(ERROR_LINES)
             ),
             (_, true) => last(1).trim_start_matches("ringmaster: ").to_owned(),
         })
