@@ -66,29 +66,41 @@ struct Written {
 }
 
 impl Written {
-    /// `dir` is the directory of the config file.
-    fn read(mut self, dir: &Path) -> NamedCluster {
+    fn read(mut self, file: &Path) -> NamedCluster {
         let https = take_https(&mut self.endpoints);
         NamedCluster {
             endpoints: self.endpoints,
             read_only: self.read_only,
             color: self.color,
             access: Access {
-                ca_file: self.ca_file.map(|path| resolve(&path, dir)),
+                ca_file: self.ca_file.map(|path| resolve(&path, file)),
                 https,
-                token_file: self.token_file.map(|path| resolve(&path, dir)),
+                token_file: self.token_file.map(|path| resolve(&path, file)),
             },
         }
     }
 }
 
-/// A relative path starts at the directory of the config file, and `~/` at the home directory.
-fn resolve(path: &Path, dir: &Path) -> PathBuf {
-    let home = env::var_os("HOME").map(PathBuf::from);
-    match (path.strip_prefix("~"), home) {
-        (Ok(below), Some(home)) => home.join(below),
-        _ => dir.join(path),
+/// `~/` starts at the home directory, and a relative path at the directory of the config file.
+/// If the config file is a link, and nothing has that path beside it, the path starts beside its target.
+fn resolve(path: &Path, file: &Path) -> PathBuf {
+    if let (Ok(below), Some(home)) = (path.strip_prefix("~"), env::var_os("HOME")) {
+        return Path::new(&home).join(below);
     }
+    let usual = file.parent().unwrap_or(Path::new("")).join(path);
+    let linked = real_dir(file).join(path);
+    if usual.symlink_metadata().is_err() && linked.exists() {
+        linked
+    } else {
+        usual
+    }
+}
+
+/// The directory of a file, or that of its target if it is a link.
+fn real_dir(file: &Path) -> PathBuf {
+    let target = file.canonicalize().ok().filter(|_| file.is_symlink());
+    let dir = target.as_deref().unwrap_or(file).parent();
+    dir.unwrap_or(Path::new("")).to_owned()
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -153,21 +165,20 @@ fn read(paths: &[PathBuf]) -> anyhow::Result<Config> {
             .to_str()
             .context("the path of the config file is not UTF-8")?;
         let text = source::text(name, BYTES_MAX)?;
-        let dir = path.parent().unwrap_or(Path::new(""));
         config
-            .add(&text, dir)
+            .add(&text, path)
             .with_context(|| format!("config file {name}"))?;
     }
     Ok(config)
 }
 
 impl Config {
-    fn add(&mut self, text: &str, dir: &Path) -> anyhow::Result<()> {
+    fn add(&mut self, text: &str, path: &Path) -> anyhow::Result<()> {
         let file: File = toml::from_str(text)?;
         for (name, cluster) in file.clusters {
             let is_word = !name.is_empty() && !name.contains(char::is_whitespace);
             ensure!(is_word, "the name of a cluster is one word, not {name:?}");
-            self.clusters.insert(name, cluster.read(dir));
+            self.clusters.insert(name, cluster.read(path));
         }
         self.theme = file.theme.or(self.theme);
         match file.default {
@@ -197,9 +208,9 @@ pub fn find<'a>(clusters: &'a Clusters, name: &str) -> Result<&'a NamedCluster, 
 mod tests {
     use super::*;
 
-    fn parse(text: &str, dir: &Path) -> anyhow::Result<Clusters> {
+    fn parse(text: &str, file: &Path) -> anyhow::Result<Clusters> {
         let mut config = Config::default();
-        config.add(text, dir).map(|()| config.clusters)
+        config.add(text, file).map(|()| config.clusters)
     }
 
     #[test]
@@ -236,13 +247,29 @@ mod tests {
     }
 
     #[test]
+    fn a_linked_file_finds_its_files_beside_the_link_or_else_beside_itself() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let dir = temporary.path().canonicalize().expect("it exists");
+        std::fs::create_dir(dir.join("ring")).expect("created");
+        let text = "[clusters.a]\nendpoints = ['a:1']\nca_file = 'ca'\ntoken_file = 'token'";
+        for name in ["ring/config.toml", "ring/ca", "ring/token", "token"] {
+            std::fs::write(dir.join(name), text).expect("written");
+        }
+        std::os::unix::fs::symlink("ring/config.toml", dir.join("link")).expect("linked");
+        let config = load(Some(&dir.join("link"))).expect("valid");
+        let access = &config.clusters["a"].access;
+        assert_eq!(access.ca_file, Some(dir.join("ring/ca")));
+        assert_eq!(access.token_file, Some(dir.join("token")));
+    }
+
+    #[test]
     fn clusters_are_read_or_the_mistake_is_named() {
         let text = "[clusters.prod]\nendpoints = ['db-1:8081', 'http://db-2:8081/']\n\
                     read_only = true\ncolor = 'red'\n[clusters.test]\nendpoints = ['8081']\n\
                     [clusters.safe]\nendpoints = ['https://a:1', 'b:1']\nca_file = 'ca.crt'\n\
                     token_file = '/token'\n";
         for text in [text.to_owned(), text.replace('\n', "\r\n")] {
-            let clusters = parse(&text, Path::new("/etc/it")).expect("valid");
+            let clusters = parse(&text, Path::new("/etc/it/config.toml")).expect("valid");
             let prod = find(&clusters, "prod").expect("named");
             assert_eq!(prod.endpoints, ["db-1:8081", "db-2:8081"]);
             assert!(prod.read_only && prod.color == NameColor::Red);
