@@ -6,6 +6,7 @@ pub mod args;
 pub mod error;
 pub mod long_work;
 mod many;
+mod mistake;
 mod moment;
 mod one_cluster;
 pub mod supervisor;

@@ -24,6 +24,7 @@ mod sync;
 mod token;
 mod top;
 mod values;
+mod words;
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
@@ -56,6 +57,8 @@ pub use sync::SyncArgs;
 pub use token::{RevokeArgs, TokenArgs, TokenVerb};
 pub use top::{DuArgs, TopArgs};
 pub use values::{OutputArgs, ttl};
+
+use super::mistake::refusal_or_warning;
 
 /// Operator's console of a ringd cluster.
 ///
@@ -130,6 +133,13 @@ impl Cli {
         common.warnings.extend(prefix::warnings(&matches));
         common.use_cluster(purpose, source).map_err(refused)?;
         common.check_spelling(purpose, source).map_err(refused)?;
+        if let Some(verb) = &cli.verb {
+            let warning = words::mistaken_path(verb).map(refusal_or_warning);
+            common
+                .warnings
+                .extend(warning.transpose().map_err(refused)?);
+            common.warnings.extend(words::tip_for_key(verb, &words));
+        }
         if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
             args.losing_access = common.take_named(&mut args.losing).map_err(refused)?;
             args.into_access = common.take_named(&mut args.into).map_err(refused)?;

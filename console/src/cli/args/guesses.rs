@@ -6,12 +6,15 @@
 use std::ffi::OsString;
 
 use clap::{
-    CommandFactory,
+    Command, CommandFactory,
     error::{ContextKind, ContextValue, ErrorKind},
 };
 use ringmaster_shared::variables::is_slip;
 
-use super::{BEFORE_VERB, Cli};
+use super::{
+    BEFORE_VERB, Cli,
+    words::{OF_BACKUPS, OF_BUNDLES},
+};
 
 /// The first words of a guess, separated by `|`, and the subcommand that reads the same.
 #[rustfmt::skip]
@@ -55,6 +58,7 @@ const SUBCOMMAND_TIPS: [(&str, &str); 20] = [
 ];
 
 /// The subcommands (empty for all), the flags that they refuse, and the tip. The first row that fits counts.
+/// A tip that begins with a flag fits only the subcommands that use that flag.
 #[rustfmt::skip]
 const FLAG_TIPS: [(&str, &str, &str); 18] = [
     ("get", "--recurse|--recursive|--from-key|-r", "`ringmaster list PREFIX --values` prints keys with their values"),
@@ -69,13 +73,17 @@ const FLAG_TIPS: [(&str, &str, &str); 18] = [
     ("sync", "--to-dir", "sync writes no files; `ringmaster export` prints keys and values, and `ringmaster get KEY` one value"),
     ("logs|log|events", "-n|--lines", "--limit NUMBER chooses how many lines"),
     ("logs|log", "--since|--level", "`ringmaster events --since 10m` has the important lines with their severity, and the journal of a machine has all"),
+    ("deploy|token", "--user|--port|-p|-l|-i", "--ssh 'ssh -l USER -p PORT -i KEY' sets how it logs in to the machines"),
     ("", "-w|--write-out|--format|--json", "--output json prints JSON"),
     ("", "--host|--port|-p|--addr|--http-addr|--server|--url", "--endpoint HOST:PORT chooses the node"),
     ("", "--cacert|--ca|--ca-cert|--tls", "--ca-file FILE turns on TLS"),
     ("", "--token|--user|--password", "--token-file FILE sends a token"),
     ("", "--context", "--cluster NAME chooses a cluster of the config file"),
-    ("", "--dry-run", "a subcommand that takes --yes only shows its plan without it"),
 ];
+
+/// These use no endpoints, although they accept the shared flags.
+const WITHOUT_ENDPOINTS: &str = "init|deploy|install|cert|token create|token revoke|keyring generate|kubernetes|demo|\
+    open|verify|completions|man";
 
 /// The subcommands that change nothing. Only these are offered after a typo.
 const HARMLESS: [&str; 25] = [
@@ -228,12 +236,34 @@ fn flag_tip(words: &[OsString], flag: &str) -> Option<&'static str> {
     if leading("lock|watch", words).is_some() && !flag.starts_with('-') {
         return Some("put -- before the command, as in `ringmaster lock NAME -- COMMAND`");
     }
+    if leading("backup verify|backup restore|backup list", words).is_some() {
+        return Some(OF_BACKUPS);
+    }
+    if leading("bundle open", words).is_some() {
+        return Some(OF_BUNDLES);
+    }
     let mut rows = FLAG_TIPS.iter();
-    let found = rows.find(|(subcommands, flags, _)| {
+    let found = rows.find(|(subcommands, flags, tip)| {
+        let offered = tip.strip_prefix("--").and_then(|tip| tip.split(' ').next());
         (subcommands.is_empty() || leading(subcommands, words).is_some())
             && flags.split('|').any(|known| known == flag)
+            && offered.is_none_or(|offered| uses_flag(words, offered))
     });
     found.map(|(.., tip)| *tip)
+}
+
+/// Whether the flag has an effect on the subcommand with which `words` begin.
+fn uses_flag(words: &[OsString], long: &str) -> bool {
+    let root = Cli::command();
+    let has_it = |command: &Command| {
+        command
+            .get_arguments()
+            .any(|arg| arg.get_long() == Some(long))
+    };
+    let typed = words.iter().fold(&root, |command, word| {
+        command.find_subcommand(word).unwrap_or(command)
+    });
+    has_it(typed) || (has_it(&root) && leading(WITHOUT_ENDPOINTS, words).is_none())
 }
 
 #[cfg(test)]
@@ -298,6 +328,8 @@ mod tests {
         let mut lines = vec![
             ("lock k echo hi".to_owned(), "put -- before"),
             ("put k --file x".to_owned(), "standard input"),
+            ("backup verify dir".to_owned(), OF_BACKUPS),
+            ("bundle open file".to_owned(), OF_BUNDLES),
         ];
         for (guesses, tip) in SUBCOMMAND_TIPS {
             lines.extend(guesses.split('|').map(|guess| (format!("{guess} x"), tip)));
@@ -319,6 +351,33 @@ mod tests {
                 told.contains(tip) && told.matches("tip:").count() == 1,
                 "{line}: {told}"
             );
+        }
+    }
+
+    #[test]
+    fn no_tip_offers_a_flag_that_the_subcommand_refuses_or_ignores() {
+        for line in [
+            "export --json",
+            "token create a --json",
+            "deploy --context prod",
+            "token revoke a --host db",
+            "init --port 9000",
+            "cert create --ca x",
+            "demo --port 9000",
+        ] {
+            let told = outcome(line).expect_err(line);
+            assert!(!told.contains("tip: --"), "{line}: {told}");
+        }
+        for (line, flag) in [
+            ("token list --user a", "--token-file"),
+            ("token revoke a --user b", "--ssh"),
+            ("ring plan leave a --json", "--output"),
+        ] {
+            let told = outcome(line).expect_err(line);
+            let offered = told
+                .split_once("tip: ")
+                .and_then(|(_, tip)| tip.split(' ').next());
+            assert_eq!(offered, Some(flag), "{line}: {told}");
         }
     }
 

@@ -35,6 +35,7 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
     let mut cursor = args.cursor.clone();
     let (mut keys, mut folders) = (Vec::new(), Vec::new());
     let (mut lost_quorum, mut is_partial) = (None, false);
+    let mut is_empty = cursor.is_none();
     while left > 0 {
         let query = ListQuery {
             prefix: &args.prefix,
@@ -54,6 +55,7 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
             Err(error) => return Err(lost_quorum.unwrap_or(error).into()),
         };
         is_partial |= page.partial;
+        is_empty &= page.keys.is_empty() && page.folders.is_empty();
         left = left.saturating_sub((page.keys.len() + page.folders.len()) as u64);
         if args.output.output == Output::Json {
             keys.extend(page.keys);
@@ -81,7 +83,25 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
         );
         return Ok(exit::FAILED);
     }
+    if let Some(meant) = subcommand_for(&args.prefix).filter(|_| is_empty) {
+        report!(
+            "tip: no key begins with {:?}; you may mean `ringmaster {meant}`",
+            &*args.prefix
+        );
+    }
     Ok(exit::OK)
+}
+
+/// The subcommand that lists what a prefix seems to name.
+fn subcommand_for(prefix: &str) -> Option<&'static str> {
+    Some(match prefix {
+        "nodes" | "members" => "members",
+        "tokens" => "token list",
+        "locks" => "list --locks",
+        "limits" => "limit list",
+        "keys" => "list",
+        _ => return None,
+    })
 }
 
 /// Keys and folders together, in byte order.
