@@ -3,6 +3,7 @@
 //! The other modules are what several verbs share. They import no verb.
 
 pub mod args;
+mod directory;
 pub mod error;
 pub mod long_work;
 mod many;

@@ -40,8 +40,8 @@ pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};
 pub use bundle::{BundleArgs, OpenArgs};
 pub use cert::{CertArgs, CertVerb};
 pub use cluster::{AdoptArgs, KeyringVerb, RefillArgs, RestartArgs};
-pub use common::Common;
 use common::Purpose;
+pub use common::{Common, Naming, Origin, Rank};
 pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
@@ -103,15 +103,6 @@ impl Cli {
         let source = |id: &str| matches.value_source(id);
         let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
         let refused = |why: String| Self::command().error(ErrorKind::ValueValidation, why);
-        match (is_flag("endpoints"), is_flag("cluster")) {
-            (true, true) => {
-                let why = "give either --endpoint or --cluster, not both".to_owned();
-                return Err(refused(why));
-            }
-            // a flag counts more than RINGMASTER_CLUSTER
-            (true, false) => cli.common.cluster = None,
-            (false, _) => {}
-        }
         let deploys = matches!(&cli.verb, Some(Verb::Deploy(_)))
             || matches!(&cli.verb, Some(Verb::Token(verb)) if verb.deploys());
         if deploys && (is_flag("endpoints") || is_flag("cluster")) {
@@ -124,15 +115,29 @@ impl Cli {
             Some(Verb::Batch(BatchVerb::Top(top))) if top.opens_dashboard() => Purpose::Dashboard,
             Some(Verb::Batch(verb)) if !verb.is_local() => Purpose::Verb,
             Some(Verb::Token(TokenVerb::List(_))) => Purpose::Verb,
-            Some(_) => Purpose::Local,
+            Some(Verb::Init(_)) => Purpose::Directory,
+            Some(_) if deploys => Purpose::Directory,
+            Some(Verb::Batch(_) | Verb::Open(_) | Verb::Completions { .. } | Verb::Man { .. }) => {
+                Purpose::Local
+            }
+            Some(_) => Purpose::Files,
+        };
+        let reads_config = match &cli.verb {
+            Some(Verb::Batch(BatchVerb::Sync(args))) => args.from_cluster.is_some(),
+            Some(Verb::Batch(BatchVerb::Adopt(_)) | Verb::Demo(_) | Verb::Open(_)) => true,
+            _ => false,
         };
         let common = &mut cli.common;
-        common
-            .warnings
-            .extend(overridden_endpoints(&words, &common.endpoints));
+        common.has_dir_flag = purpose == Purpose::Directory
+            && levels(&matches)
+                .last()
+                .and_then(|last| last.value_source("dir"))
+                == Some(ValueSource::CommandLine);
+        common.warnings = overridden_flags(&words, levels(&matches).count() - 1, common);
         common.warnings.extend(prefix::warnings(&matches));
-        common.use_cluster(purpose, source).map_err(refused)?;
-        common.check_spelling(purpose, source).map_err(refused)?;
+        common
+            .choose_target(purpose, reads_config, source)
+            .map_err(refused)?;
         if let Some(verb) = &cli.verb {
             let warning = words::mistaken_path(verb).map(refusal_or_warning);
             common
@@ -163,6 +168,11 @@ impl Cli {
         }
         Ok(self)
     }
+}
+
+/// The arguments before the subcommand, and those of each subcommand.
+fn levels(matches: &ArgMatches) -> impl Iterator<Item = &ArgMatches> {
+    std::iter::successors(Some(matches), |above| Some(above.subcommand()?.1))
 }
 
 fn matches_of(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
@@ -227,31 +237,40 @@ fn with_format_after_verb(mut words: Vec<OsString>) -> Vec<OsString> {
     words
 }
 
-/// An option after the subcommand overrides the same one before it, which an alias may rely on.
-fn overridden_endpoints(words: &[OsString], used: &[String]) -> Option<String> {
+/// An option after a subcommand overrides the same one before it, which an alias may rely on.
+fn overridden_flags(words: &[OsString], mut subcommands: usize, used: &Common) -> Vec<String> {
     let mut words = words.iter().skip(1).map(|word| word.to_string_lossy());
-    let mut ignored = Vec::new();
-    while let Some(word) = words.next().filter(|word| word.starts_with('-')) {
-        let value = BEFORE_VERB
-            .contains(&&*word)
-            .then(|| words.next())
-            .flatten();
-        let list = match &*word {
-            "-e" | "--endpoint" | "--endpoints" => value.as_deref(),
-            word => ["--endpoint=", "--endpoints=", "-e"]
-                .iter()
-                .find_map(|flag| word.strip_prefix(flag)),
+    let mut warnings = Vec::new();
+    while let Some(word) = words.next().filter(|_| subcommands > 0) {
+        let next;
+        let (flag, value) = match word.split_once('=') {
+            _ if !word.starts_with('-') => {
+                subcommands -= 1;
+                continue;
+            }
+            Some(parts) => parts,
+            None if BEFORE_VERB.contains(&&*word) || word == "-o" || word == "--output" => {
+                next = words.next().unwrap_or_default();
+                (&*word, &*next)
+            }
+            None => word.split_at_checked(2).unwrap_or_default(),
         };
-        let given = list
-            .into_iter()
-            .flat_map(|list| list.split(','))
-            .flat_map(crate::config::endpoint::endpoint);
-        ignored.extend(given.filter(|given| !used.contains(given)));
+        let (flag, ignored) = match flag {
+            "-e" | "--endpoint" | "--endpoints" => {
+                let given = value.split(',').flat_map(crate::config::endpoint::endpoint);
+                let ignored: Vec<String> =
+                    given.filter(|at| !used.endpoints.contains(at)).collect();
+                ("--endpoint", ignored.join(","))
+            }
+            "--cluster" if used.cluster.as_deref() != Some(value) => (flag, value.to_owned()),
+            "--config" if used.config != Some(value.into()) => (flag, value.to_owned()),
+            _ => continue,
+        };
+        warnings.extend((!ignored.is_empty()).then(|| {
+            format!("warning: {flag} {ignored} is ignored, because another follows the subcommand")
+        }));
     }
-    let ignored = Some(ignored.join(",")).filter(|ignored| !ignored.is_empty())?;
-    Some(format!(
-        "warning: --endpoint {ignored} is ignored, because another follows the subcommand"
-    ))
+    warnings
 }
 
 const HOW_TO_RESTART: &str = "say how to restart:\n  \

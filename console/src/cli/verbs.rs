@@ -52,7 +52,13 @@ mod verify;
 mod wait;
 mod watch;
 
-use std::{collections::BTreeSet, pin::pin, process::ExitCode, sync::Mutex};
+use std::{
+    collections::BTreeSet,
+    io::{IsTerminal, stderr},
+    pin::pin,
+    process::ExitCode,
+    sync::Mutex,
+};
 
 use futures_util::{StreamExt, future::LocalBoxFuture};
 use ringmaster_client::{
@@ -171,7 +177,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Members(args) => reads(members::run(client, args)),
         V::Ring(args) => {
             let applies = matches!(args.verb, Some(RingVerb::Apply(_)));
-            changes_if(applies, ring::run(client, args))
+            changes_if(applies, ring::run(client, common, args))
         }
         V::Quorum(args) => reads(quorum::run(client, args)),
         V::Check(args) => reads(check::run(client, args)),
@@ -216,26 +222,43 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Import(args) => changes_if(args.yes, import::run(client, args))
             .or_plans()
             .interruptible(),
-        V::Restart(args) => changes_if(args.yes || args.dismiss, restart::run(client, args)),
+        V::Restart(args) => {
+            changes_if(args.yes || args.dismiss, restart::run(client, args)).or_plans()
+        }
         V::Drain(args) => changes(orders::drain(client, args)),
         V::Resume(args) => changes(orders::resume(client, args)),
-        V::Standby(args) => changes_if(args.yes, orders::standby(client, args)),
+        V::Standby(args) => changes_if(args.yes, orders::standby(client, args)).or_plans(),
         V::Start(args) => changes(orders::start(client, args)),
         V::Change(verb) => match verb.clone().into_parts() {
-            (Some(wanted), flags) => changes_if(flags.yes, change::run(client, wanted, flags)),
-            (None, flags) => reads(replicas::run(client, flags)),
+            (Some(wanted), flags) => {
+                changes_if(flags.yes, change::run(client, common, wanted, flags)).or_plans()
+            }
+            (None, flags) => reads(replicas::run(client, common, flags)),
         },
-        V::Adopt(args) => changes_if(args.yes, adopt::run(client, args)),
+        V::Adopt(args) => changes_if(args.yes, adopt::run(client, args))
+            .or_plans()
+            .with_own_target(),
         V::Repair(args) if args.wait => changes(repair::run(client, args)).interruptible(),
         V::Repair(args) => changes(repair::run(client, args)),
-        V::EnableDatabases(args) => changes(databases::run(client, args)),
+        V::EnableDatabases(args) => changes_if(args.yes, databases::run(client, args)).or_plans(),
         V::Jobs(args) => changes_if(args.share.is_some(), jobs::run(client, args)),
-        V::Refill(args) => changes_if(args.yes, refill::run(client, args)),
+        V::Refill(args) => changes_if(args.yes, refill::run(client, args)).or_plans(),
         V::Keyring(args) => {
             let shows = matches!(args, KeyringVerb::List(_) | KeyringVerb::Generate);
             changes_if(!shows, keyring::run(client, args))
         }
     }
+}
+
+/// Refuses a change of a read-only cluster, and warns for a plan.
+fn ensure_may_change(is_read_only: bool, changes: bool) -> Result<()> {
+    let why = "this cluster is read-only, by --read-only or by the config file";
+    match (is_read_only, changes) {
+        (true, true) => return Err(CliError::refused(why)),
+        (true, false) => report!("warning: the change itself would be refused: {why}"),
+        (false, _) => {}
+    }
+    Ok(())
 }
 
 /// A verb that has not begun.
@@ -244,6 +267,8 @@ struct Call<'a> {
     /// It may change the cluster or its data; showing a plan does not.
     changes: bool,
     is_plan: bool,
+    /// Its own arguments name the cluster.
+    has_own_target: bool,
     on_split: OnSplit,
 }
 
@@ -267,14 +292,20 @@ fn changes_if<'a>(changes: bool, work: impl Future<Output = Result<Exit>> + 'a) 
         work: Box::pin(work),
         changes,
         is_plan: false,
+        has_own_target: false,
         on_split: OnSplit::Ignore,
     }
 }
 
 impl Call<'_> {
-    /// Unless it changes keys, it shows what `--yes` would do.
+    /// Unless it changes something, it shows what `--yes` would do.
     fn or_plans(mut self) -> Self {
         self.is_plan = !self.changes;
+        self
+    }
+
+    fn with_own_target(mut self) -> Self {
+        self.has_own_target = true;
         self
     }
 
@@ -312,14 +343,12 @@ impl Call<'_> {
     }
 
     async fn run(self, client: &Client, common: &Common) -> Result<Exit> {
-        if common.refuses_changes() {
-            let why = "this cluster is read-only, by --read-only or by the config file";
-            if self.changes {
-                return Err(CliError::refused(why));
+        if self.changes || self.is_plan {
+            // not for a script, because cron would mail it
+            if stderr().is_terminal() && !self.has_own_target {
+                report!("{}", common.target_line());
             }
-            if self.is_plan {
-                report!("warning: --yes would be refused: {why}");
-            }
+            ensure_may_change(common.refuses_changes(), self.changes)?;
         }
         match self.on_split {
             OnSplit::Ignore => self.work.await,

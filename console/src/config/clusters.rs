@@ -49,6 +49,8 @@ pub struct NamedCluster {
     /// The colour of its name in the header.
     pub color: NameColor,
     pub access: Access,
+    /// The directory of its config file, if that also has its CA or its token.
+    pub home: Option<PathBuf>,
 }
 
 /// A cluster as the file describes it.
@@ -68,15 +70,29 @@ struct Written {
 impl Written {
     fn read(mut self, file: &Path) -> NamedCluster {
         let https = take_https(&mut self.endpoints);
+        let [ca_file, token_file] =
+            [self.ca_file, self.token_file].map(|path| Some(resolve(&path?, file)));
+        let dir = real_dir(file);
+        let is_at_home = ca_file
+            .iter()
+            .chain(&token_file)
+            .any(|path| path.parent() == Some(&dir));
         NamedCluster {
             endpoints: self.endpoints,
             read_only: self.read_only,
             color: self.color,
             access: Access {
-                ca_file: self.ca_file.map(|path| resolve(&path, file)),
+                ca_file,
                 https,
-                token_file: self.token_file.map(|path| resolve(&path, file)),
+                token_file,
             },
+            home: is_at_home.then(|| {
+                if dir.as_os_str().is_empty() {
+                    ".".into()
+                } else {
+                    dir
+                }
+            }),
         }
     }
 }

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, fs::File, path::PathBuf};
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
-use ringmaster_client::{Client, admin::Access};
+use ringmaster_client::Client;
 use ringmaster_shared::{id::NodeId, list::with_commas, tokens_file};
 use thiserror::Error;
 
@@ -26,10 +26,9 @@ pub use self::{
 };
 use super::{
     certificate::DAYS_DEFAULT,
-    certificates::CA,
     cluster_file::{Change, ClusterFile},
     init,
-    layout::{CLUSTER, CONFIG, CONSOLE_TOKEN, NODES, TOKENS},
+    layout::{CLUSTER, NODES, TOKENS},
     read, refuse,
     revisions::Revisions,
     revoked::Revoked,
@@ -89,20 +88,6 @@ impl<'a> Directory<'a> {
             cluster: cluster.with_context(|| cannot("read", &path))?,
             _lock: lock,
         })
-    }
-
-    /// The config file for the console on this machine, and the name of the cluster in it.
-    pub fn config(&self) -> (PathBuf, &str) {
-        (self.request.dir.join(CONFIG), &self.cluster.name)
-    }
-
-    /// Every updated node accepts this token, and it cannot be revoked.
-    pub fn access(&self) -> Access {
-        Access {
-            ca_file: Some(self.request.dir.join(CA)),
-            https: true,
-            token_file: Some(self.request.dir.join(CONSOLE_TOKEN)),
-        }
     }
 
     /// Inspects the machines, edits the tokens, and runs `init`. A refusal changes nothing.

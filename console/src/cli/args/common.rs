@@ -1,5 +1,7 @@
 //! The options of all verbs: which cluster, and how it is shown.
 
+mod target;
+
 use std::path::PathBuf;
 
 use clap::{
@@ -11,6 +13,7 @@ use ringmaster_client::admin::Access;
 use ringmaster_ops::cluster::link::ENDPOINTS_DEFAULT;
 use ringmaster_shared::settings::{self, IN_IMAGE};
 
+pub use self::target::{Naming, Origin, Rank};
 use crate::config::{
     background::ThemeChoice,
     clusters::{self, Clusters, NamedCluster},
@@ -61,6 +64,17 @@ pub struct Common {
     is_cluster_read_only: bool,
     #[arg(skip)]
     pub clusters: Clusters,
+    #[arg(skip)]
+    default_cluster: Option<String>,
+    /// What has chosen the endpoints; `None` for the built-in ones.
+    #[arg(skip)]
+    pub origin: Option<Origin>,
+    /// For a subcommand that works on a directory of `init`: the cluster that any other would use.
+    #[arg(skip)]
+    pub naming: Option<Naming>,
+    /// The subcommand has `--dir` on the command line.
+    #[arg(skip)]
+    pub has_dir_flag: bool,
     /// About settings that have no effect.
     #[arg(skip)]
     pub warnings: Vec<String>,
@@ -94,14 +108,24 @@ pub struct Common {
 pub(super) enum Purpose {
     Dashboard,
     Verb,
-    /// It works on files, or starts its own cluster.
+    /// It works on the cluster of a directory of `init`.
+    Directory,
+    /// It changes other files, or starts its own cluster.
+    Files,
+    /// It only reads files.
     Local,
+}
+
+impl Purpose {
+    fn uses_endpoints(self) -> bool {
+        matches!(self, Self::Dashboard | Self::Verb)
+    }
 }
 
 impl Common {
     /// Reads the config file, and takes the endpoints of the named or the default cluster. `source` says how an option
     /// was given.
-    pub(super) fn use_cluster(
+    fn use_cluster(
         &mut self,
         purpose: Purpose,
         source: impl Fn(&str) -> Option<ValueSource>,
@@ -117,7 +141,7 @@ impl Common {
         {
             self.endpoints = vec![format!("localhost:{port}")];
         }
-        if self.cluster.is_none() && purpose == Purpose::Local {
+        if self.cluster.is_none() && !purpose.uses_endpoints() {
             return Ok(());
         }
         let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
@@ -129,13 +153,14 @@ impl Common {
                 return Err(format!("{error:#}"));
             }
             Err(error) => {
-                let lacks_clusters = purpose == Purpose::Dashboard;
+                let is_missed = purpose == Purpose::Dashboard || is_flag("config");
                 self.warnings
-                    .extend(lacks_clusters.then(|| format!("{error:#}")));
+                    .extend(is_missed.then(|| format!("{error:#}")));
                 return Ok(());
             }
         };
         self.clusters = config.clusters;
+        self.default_cluster.clone_from(&config.default);
         if let Some(name) = self.cluster.clone() {
             let named = &clusters::find(&self.clusters, &name)?.endpoints;
             let mut endpoints = self.endpoints.iter().filter(|e| !e.is_empty());
@@ -164,13 +189,7 @@ impl Common {
         }
         // some nodes of the default cluster, as in `ringmaster -e 10.0.0.2:8081 status`
         let cluster = clusters::find(&self.clusters, &name)?;
-        let mut endpoints = self.endpoints.iter().filter(|e| !e.is_empty());
-        if endpoints.all(|e| {
-            cluster
-                .endpoints
-                .iter()
-                .any(|own| own.eq_ignore_ascii_case(e))
-        }) {
+        if self.is_within(cluster) {
             let https = self.access.https;
             self.access = self.access_to(cluster, is_given);
             self.access.https |= https;
@@ -178,8 +197,22 @@ impl Common {
         Ok(())
     }
 
+    /// Whether all endpoints belong to this cluster.
+    fn is_within(&self, cluster: &NamedCluster) -> bool {
+        let is_own = |at: &String| {
+            cluster
+                .endpoints
+                .iter()
+                .any(|own| own.eq_ignore_ascii_case(at))
+        };
+        self.endpoints
+            .iter()
+            .filter(|at| !at.is_empty())
+            .all(is_own)
+    }
+
     /// A misspelt variable was meant to choose or protect the cluster, so a warning is not enough.
-    pub(super) fn check_spelling(
+    fn check_spelling(
         &mut self,
         purpose: Purpose,
         source: impl Fn(&str) -> Option<ValueSource>,
@@ -189,7 +222,7 @@ impl Common {
             !["0", "false", "no", "off"].contains(&value.to_lowercase().as_str())
         };
         self.read_only |= misspelt("RINGMASTER_READ_ONLY").is_some_and(is_on);
-        if purpose == Purpose::Local || is_given("endpoints") || is_given("cluster") {
+        if !purpose.uses_endpoints() || is_given("endpoints") || is_given("cluster") {
             return Ok(());
         }
         for meant in [

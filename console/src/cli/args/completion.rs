@@ -1,22 +1,20 @@
 //! What the shell completes beyond flags and verbs: names of nodes, clusters and keys. The shell runs this program
 //! for it, with [`VARIABLE`] set.
 
-use std::{collections::BTreeMap, env, ffi::OsStr, time::Duration};
-
-use clap::{Arg, Command, CommandFactory};
-use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell, env::Shells};
-use ringmaster_client::{
-    Client, Error as ClientError,
-    admin::{Access, Node},
+use std::{
+    collections::BTreeMap,
+    env,
+    ffi::{OsStr, OsString},
+    time::Duration,
 };
-use ringmaster_ops::cluster::link::ENDPOINTS_DEFAULT;
+
+use clap::{Arg, Command, CommandFactory, FromArgMatches};
+use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell, env::Shells};
+use ringmaster_client::{Client, Error as ClientError, admin::Node};
 use ringmaster_shared::id::NodeId;
 
-use super::Cli;
-use crate::config::{
-    clusters::{self, Clusters},
-    endpoint::take_https,
-};
+use super::{Cli, Common, Purpose};
+use crate::config::clusters::Clusters;
 
 const NAME: &str = "ringmaster";
 /// Without the prefix of the settings, which are checked.
@@ -105,9 +103,8 @@ fn is_one_word(key: &str) -> bool {
 fn ask<T>(question: impl AsyncFnOnce(&Client) -> Result<T, ClientError>) -> Option<T> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().ok()?;
-    let words: Vec<String> = env::args().collect();
-    let (endpoints, access) = target(&words, &named_clusters());
-    let client = ringmaster_ops::collect::connect::client(&endpoints, &access)
+    let common = unfinished_line().filter(|common| !common.endpoints.is_empty())?;
+    let client = ringmaster_ops::collect::connect::client(&common.endpoints, &common.access)
         .ok()?
         .with_timeout(ANSWER_TIME);
     let answer = question(&client);
@@ -118,50 +115,28 @@ fn ask<T>(question: impl AsyncFnOnce(&Client) -> Result<T, ClientError>) -> Opti
 }
 
 fn named_clusters() -> Clusters {
-    clusters::load(None).unwrap_or_default().clusters
+    let common = unfinished_line();
+    common.map(|common| common.clusters).unwrap_or_default()
 }
 
-/// The endpoints that the unfinished command line names, else those of the environment, and how they are reached.
-fn target(words: &[String], clusters: &Clusters) -> (Vec<String>, Access) {
-    let value = |flags: &[&str]| {
-        words.iter().enumerate().find_map(|(at, word)| {
-            let (flag, value) = word.split_once('=').unwrap_or((word, ""));
-            match value {
-                _ if !flags.contains(&flag) => None,
-                "" => words.get(at + 1).cloned(),
-                _ => Some(value.to_owned()),
-            }
-        })
-    };
-    let set = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
-    let cluster = value(&["--cluster"]).or_else(|| set("RINGMASTER_CLUSTER"));
-    let given = value(&["-e", "--endpoint"]);
-    let ca_file = value(&["--ca-file"]);
-    let token_file = value(&["--token-file"]);
-    if given.is_none()
-        && let Some(cluster) = cluster.and_then(|name| clusters.get(&name).cloned())
-    {
-        let own = cluster.access;
-        let access = Access {
-            ca_file: ca_file.map(Into::into).or(own.ca_file),
-            https: own.https,
-            token_file: token_file.map(Into::into).or(own.token_file),
-        };
-        return (cluster.endpoints, access);
+/// The shell passes the line after `--`.
+fn unfinished_line() -> Option<Common> {
+    let words = env::args_os().skip_while(|word| word != "--").skip(1);
+    // an empty word is the one to complete
+    target(words.filter(|word| !word.is_empty()))
+}
+
+/// The options of an unfinished command line, with the cluster that it would use.
+fn target(words: impl Iterator<Item = OsString>) -> Option<Common> {
+    let command = Cli::command().ignore_errors(true);
+    let matches = command.try_get_matches_from(words).ok()?;
+    let mut common = Common::from_arg_matches(&matches).ok()?;
+    // after an unfinished name, it still has the clusters
+    let chosen = common.choose_target(Purpose::Verb, false, |id| matches.value_source(id));
+    if chosen.is_err() {
+        common.endpoints.clear();
     }
-    let text = given.or_else(|| set("RINGMASTER_ENDPOINTS"));
-    let text = text.unwrap_or_else(|| ENDPOINTS_DEFAULT.to_owned());
-    let mut endpoints: Vec<String> = text.split(',').map(str::to_owned).collect();
-    let access = Access {
-        https: take_https(&mut endpoints),
-        ca_file: ca_file
-            .or_else(|| set("RINGMASTER_CA_FILE"))
-            .map(Into::into),
-        token_file: token_file
-            .or_else(|| set("RINGMASTER_TOKEN_FILE"))
-            .map(Into::into),
-    };
-    (endpoints, access)
+    Some(common)
 }
 
 #[cfg(test)]
@@ -171,13 +146,26 @@ mod tests {
     #[test]
     fn the_unfinished_line_names_the_cluster() {
         let of = |line: &str| {
-            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            target(&words, &Clusters::new())
+            let common = target(line.split(' ').map(OsString::from)).expect(line);
+            (common.endpoints, common.access)
         };
         assert_eq!(of("ringmaster -e a:1,b:1 drain n").0, ["a:1", "b:1"]);
         let (endpoints, access) = of("ringmaster drain --endpoint=https://a:1 --ca-file f n");
         assert_eq!(endpoints, ["a:1"]);
         assert!(access.https && access.ca_file == Some("f".into()));
+
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let text =
+            "default = 'a'\n[clusters.a]\nendpoints = ['a:1']\n[clusters.b]\nendpoints = ['b:1']";
+        std::fs::write(&file, text).expect("written");
+        let config = format!("ringmaster --config {}", file.path().display());
+        assert_eq!(of(&format!("{config} get")).0, ["a:1"]);
+        assert_eq!(of(&format!("{config} drain --cluster b")).0, ["b:1"]);
+        for unfinished in ["--cluster", "--cluster c", "get k --cluster"] {
+            let line = format!("{config} {unfinished}");
+            let common = target(line.split(' ').map(OsString::from)).expect(unfinished);
+            assert_eq!(common.clusters.len(), 2, "{unfinished}");
+        }
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub struct SyncArgs {
     pub from_prefix: Option<Prefix>,
     /// Read those keys from this cluster of the config file, with its own CA and token
     #[arg(long, value_name = "NAME")]
-    from_cluster: Option<String>,
+    pub from_cluster: Option<String>,
     /// Keep the names of the files exactly, and store their contents as raw bytes
     #[arg(long, conflicts_with_all = ["from_prefix", "from_cluster"])]
     pub raw: bool,

@@ -22,7 +22,8 @@ use serde::Serialize;
 
 use crate::{
     cli::{
-        args::{ApplyArgs, ApplyFlags},
+        args::{ApplyArgs, ApplyFlags, Common},
+        directory::init_command,
         error::{CliError, Result},
         table::{Table, or_dash},
     },
@@ -45,13 +46,19 @@ struct Outcome {
 }
 
 /// `ring plan`: shows the plan; exit code 0 if it can be applied.
-pub async fn plan(client: &Client, change: &Change, output: Output) -> Result<Exit> {
+pub async fn plan(
+    client: &Client,
+    common: &Common,
+    change: &Change,
+    output: Output,
+) -> Result<Exit> {
     let (plan, _) = planned(client, change).await?;
     let mut lines = lines(&plan);
     if plan.obstacles.is_empty() {
         lines.push(format!(
-            "apply with: ringmaster ring apply {}",
-            plan.plan_id
+            "apply with: ringmaster ring apply {}{}",
+            plan.plan_id,
+            common.typed_flags()
         ));
     }
     output.print(&plan, lines)?;
@@ -81,7 +88,12 @@ fn verdict(plan: &PlanResponse) -> Exit {
 }
 
 /// `ring apply`: applies a plan, and with `--wait` waits until it is done.
-pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<Exit> {
+pub async fn apply(
+    client: &Client,
+    common: &Common,
+    args: &ApplyArgs,
+    output: Output,
+) -> Result<Exit> {
     let applied = change::apply(client, &args.plan_id, args.force)
         .await
         .map_err(CliError::Order)?;
@@ -93,11 +105,16 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
     let watch = Watch::new(applied.change.clone(), applied.epoch);
     let outcome = follow(client, watch, args.timeout, output).await;
     output.json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
-    Ok(ended(&outcome, &applied.change, output))
+    Ok(ended(common, &outcome, &applied.change, output))
 }
 
 /// The short forms: plan, show, and with `--yes` apply and wait.
-pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<Exit> {
+pub async fn run(
+    client: &Client,
+    common: &Common,
+    change: Change,
+    flags: ApplyFlags,
+) -> Result<Exit> {
     let output = flags.output.output;
     let mut attempt = 1;
     let (plan, planner, applied) = loop {
@@ -134,7 +151,7 @@ pub async fn run(client: &Client, change: Change, flags: ApplyFlags) -> Result<E
     let watch = Watch::new(applied.change.clone(), applied.epoch).planned(&plan);
     let outcome = follow(&planner, watch, flags.timeout, output).await;
     output.json(&serde_json::json!({"plan": plan, "applied": applied, "outcome": outcome}))?;
-    Ok(ended(&outcome, &applied.change, output))
+    Ok(ended(common, &outcome, &applied.change, output))
 }
 
 /// Whether the ring is as the change would make it, so that a script may repeat the command.
@@ -147,7 +164,7 @@ fn is_in_force(plan: &PlanResponse) -> bool {
         }
 }
 
-fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
+fn ended(common: &Common, outcome: &Outcome, change: &Change, output: Output) -> Exit {
     if outcome.ok {
         output.lines([outcome.message.clone()]);
         if let Change::Leave { node }
@@ -155,13 +172,15 @@ fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
         | Change::Replace { dead: node, .. } = change
         {
             report!(
-                "take {node} out of the seeds of all nodes; for a cluster of `init`: ringmaster init --remove {node}"
+                "take {node} out of the seeds of all nodes; for a cluster of `init`: {}",
+                init_command(common, &format!("--remove {node}"))
             );
         }
         if let Change::Replicas { count } = change {
             report!(
                 "also set replication_factor to {count}, which a cluster uses if it is ever founded again; for a \
-                 cluster of `init`: ringmaster init --replication-factor={count}"
+                 cluster of `init`: {}",
+                init_command(common, &format!("--replication-factor={count}"))
             );
         }
     } else {

@@ -1,27 +1,30 @@
 //! `ringmaster deploy`: updates all machines, and prints what happened on each and what is left to do.
 
-use std::{env, fs, path::Path, pin::pin};
+use std::pin::pin;
 
 use futures_util::StreamExt;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    collect::connect,
     format::{plural, shell_word},
     setup::{
-        deploy::{Directory, NoMachine, NodeReport, Report, Request, Ssh, State, TokenChanges},
+        deploy::{self, NoMachine, NodeReport, Report, Request, Ssh, State, TokenChanges},
+        identity,
         tokens::Edit,
         update::{Action, Outcome},
     },
 };
 use ringmaster_shared::{id::NodeId, list::with_commas};
 
-use super::install::{kept, warn_of_revoked};
+use super::{
+    ensure_may_change,
+    install::{kept, warn_of_revoked},
+};
 use crate::{
     cli::{
         args::{Common, DeployArgs, MachinesArgs},
+        directory::{Directory, Task},
         error::{CliError, Result},
     },
-    config::clusters,
     demo::daemon,
     exit::{self, Exit},
     output::report,
@@ -31,7 +34,8 @@ use crate::{
 pub(super) const REPEAT: &str = "repeat this command";
 
 pub async fn run(common: &Common, args: &DeployArgs) -> Result<Exit> {
-    let done = deploy(common, &args.machines, None, || Ok(())).await?;
+    let dir = Directory::choose(common, &args.machines.dir, Task::Deploy).await?;
+    let done = deploy(common, &dir, &args.machines, None, || Ok(())).await?;
     let is_confirmed = |node: &&NodeReport| matches!(node.state, State::Confirmed { .. });
     let confirmed = done.nodes.iter().filter(is_confirmed).count();
     let mut lines = node_lines(&done, |_| true);
@@ -39,7 +43,7 @@ pub async fn run(common: &Common, args: &DeployArgs) -> Result<Exit> {
         "tokens confirmed by {confirmed} of {}",
         plural(done.nodes.len(), "node")
     ));
-    lines.extend(next_steps(&done, &args.machines.dir, REPEAT));
+    lines.extend(next_steps(&done, &dir, REPEAT));
     args.output.output.print(&done, lines)?;
     Ok(exit::ok_if(done.is_complete()))
 }
@@ -47,12 +51,13 @@ pub async fn run(common: &Common, args: &DeployArgs) -> Result<Exit> {
 /// `when_prepared` runs when the directory has the edit, and no machine has it yet.
 pub(super) async fn deploy(
     common: &Common,
+    dir: &Directory,
     args: &MachinesArgs,
     edit: Option<Edit<'_>>,
     when_prepared: impl FnOnce() -> Result<()>,
 ) -> Result<Report> {
     let request = Request {
-        dir: args.dir.clone(),
+        dir: dir.path.clone(),
         ssh: Ssh {
             program: args.ssh.program.clone(),
             arguments: args.ssh.arguments.clone(),
@@ -61,15 +66,15 @@ pub(super) async fn deploy(
         overwrite: args.overwrite,
         ringd: daemon::find().ok(),
     };
-    let directory = Directory::open(&request).map_err(CliError::of_setup)?;
-    let client = client(common, &directory)?;
+    let directory = deploy::Directory::open(&request).map_err(CliError::of_setup)?;
+    let client = client(common, dir)?;
     let mut interrupts = pin!(signals::interrupts()?);
     let prepared = tokio::select! {
         prepared = directory.prepare(edit) => prepared.map_err(not_prepared)?,
         _ = interrupts.next() => return Err(CliError::interrupted()),
     };
     when_prepared()?;
-    warn_of_revoked(&prepared.init.revoked_tokens, &args.dir);
+    warn_of_revoked(&prepared.init.revoked_tokens, &dir.path);
     for file in &prepared.init.kept {
         report!("{}", kept(file));
     }
@@ -82,7 +87,7 @@ pub(super) async fn deploy(
     let done = tokio::select! {
         done = prepared.finish(&client) => done?,
         _ = interrupts.next() => {
-            report!("some machines may lack the change; `{}` does the rest", command("deploy", &args.dir));
+            report!("some machines may lack the change; `{}` does the rest", dir.command("deploy"));
             return Err(CliError::interrupted());
         }
     };
@@ -124,28 +129,24 @@ fn token_lines(done: &Report, edit: Option<Edit<'_>>) -> Vec<String> {
     grouped(lines)
 }
 
-/// For the endpoints in the directory's own config file, whichever cluster the environment names.
-fn client(common: &Common, directory: &Directory) -> Result<Client> {
-    let (file, name) = directory.config();
-    if let Some(other) = common.cluster.as_ref().filter(|named| *named != name) {
+/// For the endpoints in the directory's own config file.
+fn client(common: &Common, dir: &Directory) -> Result<Client> {
+    let name = identity::config_of(&dir.path).1;
+    if let Some(other) = common.cluster.as_ref().filter(|named| **named != name) {
         return Err(CliError::usage(format!(
             "RINGMASTER_CLUSTER names {other}, but --dir has the cluster {name}; correct one of them"
         )));
     }
-    let config = clusters::load(Some(&file))?;
-    let renamed = || config.clusters.get(config.default.as_ref()?);
-    let Some(cluster) = config.clusters.get(name).or_else(renamed) else {
-        return Err(CliError::refused(format!(
-            "{} lacks the cluster {name}",
-            file.display()
-        )));
-    };
-    if common.refuses_changes() || cluster.read_only {
-        return Err(CliError::refused(
-            "this cluster is read-only, by --read-only or by the config file",
-        ));
+    let (_, cluster) = dir.cluster()?;
+    report!("{}", dir.target_line());
+    ensure_may_change(common.refuses_changes() || cluster.read_only, true)?;
+    if identity::is_exposed(&dir.path) {
+        let path = shell_word(&dir.path.to_string_lossy());
+        report!(
+            "warning: other users can read the secrets in {path}, as after `git clone`; run: chmod -R go= {path}"
+        );
     }
-    connect::client(&cluster.endpoints, &directory.access()).map_err(CliError::usage)
+    identity::client(&dir.path, &cluster.endpoints).map_err(CliError::usage)
 }
 
 fn not_prepared(error: anyhow::Error) -> CliError {
@@ -229,7 +230,7 @@ fn grouped<'a>(lines: impl IntoIterator<Item = (&'a NodeId, String)>) -> Vec<Str
 }
 
 /// The commands that the operator still has to run. `retry` says how to reach the nodes that were missed.
-pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> {
+pub(super) fn next_steps(done: &Report, dir: &Directory, retry: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for node in &done.nodes {
         let node_id = &node.node_id;
@@ -239,7 +240,7 @@ pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> 
                 runs_at: None,
             } if !node.is_member && !node.is_first => Some(format!(
                 "{node_id} is no member; if it has left the ring, run `{}`; if it is new, start it with: {start}",
-                command(&format!("init --remove {node_id}"), dir)
+                dir.command(&format!("init --remove {node_id}"))
             )),
             State::Stopped {
                 start,
@@ -258,37 +259,11 @@ pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> 
         lines.push(format!("correct that, and then {retry}"));
     }
     let restarts = done.restarts().into_iter();
-    lines.extend(restarts.map(|restart| {
-        format!(
-            "apply the settings with: {}",
-            cluster_command(&restart, dir)
-        )
-    }));
+    lines.extend(
+        restarts
+            .map(|restart| format!("apply the settings with: {}", dir.cluster_command(&restart))),
+    );
     lines
-}
-
-/// The command line of a subcommand that takes `--dir`.
-pub(super) fn command(subcommand: &str, dir: &Path) -> String {
-    if dir == Path::new("ring") {
-        return format!("ringmaster {subcommand}");
-    }
-    format!(
-        "ringmaster {subcommand} --dir={}",
-        shell_word(&dir.to_string_lossy())
-    )
-}
-
-/// The command line of a subcommand that asks the cluster of `dir`.
-pub(super) fn cluster_command(subcommand: &str, dir: &Path) -> String {
-    let file = dir.join("config.toml");
-    let usual = env::var_os("RINGMASTER_CONFIG").and_then(|path| fs::canonicalize(path).ok());
-    if usual.is_some() && usual == fs::canonicalize(&file).ok() {
-        return format!("ringmaster {subcommand}");
-    }
-    format!(
-        "ringmaster {subcommand} --config={}",
-        shell_word(&file.to_string_lossy())
-    )
 }
 
 #[cfg(test)]
@@ -318,7 +293,11 @@ mod tests {
                 tokens: TokenChanges::default(),
                 pending_settings: Vec::new(),
             };
-            let steps = next_steps(&Report { nodes: vec![node] }, Path::new("ring"), REPEAT);
+            let steps = next_steps(
+                &Report { nodes: vec![node] },
+                &Directory::at("ring".as_ref()),
+                REPEAT,
+            );
             assert!(steps[0].starts_with(beginning), "{steps:?}");
         }
     }

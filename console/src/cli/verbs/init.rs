@@ -1,6 +1,9 @@
 //! `ringmaster init`: writes the files of a cluster, and prints how they get to the machines.
 
-use std::path::Path;
+use std::{
+    io::{IsTerminal, stderr},
+    path::Path,
+};
 
 use jiff::Timestamp;
 use ringmaster_ops::{
@@ -11,13 +14,11 @@ use ringmaster_ops::{
     },
 };
 
-use super::{
-    deploy::command,
-    install::{kept, warn_of_revoked},
-};
+use super::install::{kept, warn_of_revoked};
 use crate::{
     cli::{
-        args::InitArgs,
+        args::{Common, InitArgs},
+        directory::{Directory, Task},
         error::{CliError, Result},
         table::Table,
     },
@@ -27,7 +28,11 @@ use crate::{
     signals::Signals,
 };
 
-pub fn run(args: &InitArgs) -> Result<Exit> {
+pub async fn run(common: &Common, args: &InitArgs) -> Result<Exit> {
+    let dir = Directory::choose(common, &args.dir, Task::Init).await?;
+    if stderr().is_terminal() {
+        report!("{}", dir.target_line());
+    }
     let request = Request {
         dir: args.dir.clone(),
         change: Change {
@@ -52,7 +57,8 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
     if let Some(count) = args.replication_factor.filter(|_| !done.created) {
         report!(
             "--replication-factor counts only when a cluster is founded; if the running one has another factor, \
-             change it with: ringmaster replicas {count}"
+             change it with: {}",
+            dir.cluster_command(&format!("replicas {count}"))
         );
     }
     let ports = done.nodes.iter().map(|node| node.machine.port);
@@ -65,11 +71,11 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
              AmbientCapabilities and CapabilityBoundingSet with `systemctl edit ringd`"
         );
     }
-    args.output.output.print(&done, lines(&done))?;
+    args.output.output.print(&done, lines(&done, &dir))?;
     Ok(exit::OK)
 }
 
-fn lines(done: &Report) -> Vec<String> {
+fn lines(done: &Report, directory: &Directory) -> Vec<String> {
     let dir = done.dir.join("");
     let dir = dir.display();
     let size = plural(done.nodes.len(), "node");
@@ -142,7 +148,7 @@ fn lines(done: &Report) -> Vec<String> {
     } else {
         "Install the two packages on each new machine. This brings the files over ssh, and prints how to start a node:"
     };
-    step(title, vec![command("deploy", &done.dir)]);
+    step(title, vec![directory.command("deploy")]);
     step(
         "Or do it by hand. Copy each directory to its machine:",
         new.iter().chain(&updated).copied().map(copy).collect(),

@@ -9,7 +9,7 @@ use ringmaster_ops::{
 
 use crate::{
     cli::{
-        args::ApplyFlags,
+        args::{ApplyFlags, Common},
         error::{CliError, Result},
     },
     exit::{self, Exit},
@@ -17,7 +17,7 @@ use crate::{
 
 pub(super) const NEEDS_NUMBER: &str = "name the number of replicas, as in: ringmaster replicas 5";
 
-pub async fn run(client: &Client, flags: ApplyFlags) -> Result<Exit> {
+pub async fn run(client: &Client, common: &Common, flags: ApplyFlags) -> Result<Exit> {
     if flags.yes || flags.force {
         return Err(CliError::usage(NEEDS_NUMBER));
     }
@@ -29,11 +29,14 @@ pub async fn run(client: &Client, flags: ApplyFlags) -> Result<Exit> {
         )));
     }
     let now = Replication::of(&view.ring);
-    flags.output.output.print(&now, lines(now))?;
+    flags
+        .output
+        .output
+        .print(&now, lines(now, &common.typed_flags()))?;
     Ok(exit::OK)
 }
 
-fn lines(now: Replication) -> Vec<String> {
+fn lines(now: Replication, flags: &str) -> Vec<String> {
     let (factor, members) = (now.replication_factor, plural(now.members, "member"));
     let mut lines = vec![
         if now.replicas == usize::from(factor) {
@@ -56,7 +59,7 @@ fn lines(now: Replication) -> Vec<String> {
     );
     lines.extend(now.safer().map(|count| {
         format!(
-            "with {count} replicas, {} may fail; see the plan with: ringmaster replicas {count}",
+            "with {count} replicas, {} may fail; see the plan with: ringmaster replicas {count}{flags}",
             tolerated(count.into())
         )
     }));

@@ -10,7 +10,7 @@ use ringmaster_shared::api::ring::LocateResponse;
 use super::{change, replicas};
 use crate::{
     cli::{
-        args::{RingArgs, RingVerb},
+        args::{Common, RingArgs, RingVerb},
         error::{CliError, Result},
         table::{Table, or_dash},
     },
@@ -18,7 +18,7 @@ use crate::{
     output::Output,
 };
 
-pub async fn run(client: &Client, args: &RingArgs) -> Result<Exit> {
+pub async fn run(client: &Client, common: &Common, args: &RingArgs) -> Result<Exit> {
     let before = args.output.output;
     // the format may stand before `plan` or `apply`, and after it
     let format = |after| match before {
@@ -32,10 +32,10 @@ pub async fn run(client: &Client, args: &RingArgs) -> Result<Exit> {
         (Some(RingVerb::Plan(verb)), None) => {
             let (change, after) = verb.clone().into_parts();
             let change = change.ok_or_else(|| CliError::usage(replicas::NEEDS_NUMBER))?;
-            change::plan(client, &change, format(after.output)).await
+            change::plan(client, common, &change, format(after.output)).await
         }
         (Some(RingVerb::Apply(args)), None) => {
-            change::apply(client, args, format(args.output.output)).await
+            change::apply(client, common, args, format(args.output.output)).await
         }
     }
 }

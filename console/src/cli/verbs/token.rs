@@ -19,10 +19,11 @@ use ringmaster_ops::{
 use ringmaster_shared::list::with_commas;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
-use super::deploy::{self, REPEAT, cluster_command, command, next_steps, node_lines};
+use super::deploy::{self, REPEAT, next_steps, node_lines};
 use crate::{
     cli::{
         args::{BatchVerb, Common, RevokeArgs, TokenArgs, TokenVerb},
+        directory::{Directory, Task},
         error::{CliError, Result, end},
     },
     exit::{self, Exit},
@@ -62,21 +63,25 @@ async fn create(common: &Common, args: &TokenArgs) -> Result<Exit> {
     if let Some(file) = &args.file {
         return add_to_file(file, &grant);
     }
-    let (token, dir) = (tokens::generate(), &args.machines.dir);
+    let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
+    let token = tokens::generate();
     make_output_private()?;
     let edit = Edit::Add {
         token: &token,
         grant: &grant,
     };
-    let undo = command(&format!("token revoke {name}"), dir);
-    let done = deploy::deploy(common, &args.machines, Some(edit), || print(&token, &undo)).await?;
+    let undo = dir.command(&format!("token revoke {name}"));
+    let done = deploy::deploy(common, dir, &args.machines, Some(edit), || {
+        print(&token, &undo)
+    })
+    .await?;
     let (valid, others) = split(&done, NodeReport::may_have_other_tokens);
     let all = plural(valid.len() + others.len(), "member");
     let verdict = format!(
         "{name} is valid on {} of {all}; the token is not shown again",
         valid.len()
     );
-    let retry = format!("run: {}", command("deploy", dir));
+    let retry = format!("run: {}", dir.command("deploy"));
     for line in [
         other_changes(&done),
         vec![verdict],
@@ -128,7 +133,7 @@ fn make_output_private() -> anyhow::Result<()> {
 }
 
 async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
-    let (name, dir) = (args.name().map_err(CliError::usage)?, &args.machines.dir);
+    let name = args.name().map_err(CliError::usage)?;
     let edit = Edit::Remove(&name);
     if let Some(file) = &args.file {
         edit.apply(file).map_err(CliError::of_setup)?;
@@ -139,12 +144,10 @@ async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
         );
         return Ok(exit::OK);
     }
-    let block = cluster_command(
-        &format!("limit add --token-name={name} --rate 0 --for 24h"),
-        dir,
-    );
+    let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
+    let block = dir.cluster_command(&format!("limit add --token-name={name} --rate 0 --for 24h"));
     let block = format!("to block it for a day, unless it may operate: {block}");
-    let done = deploy::deploy(common, &args.machines, Some(edit), || Ok(())).await;
+    let done = deploy::deploy(common, dir, &args.machines, Some(edit), || Ok(())).await;
     if let Err(CliError::Stopped(exit::UNREACHABLE, _)) = &done {
         report!("all members may still accept {name}; {block}");
     }
@@ -187,7 +190,10 @@ fn other_changes(done: &Report) -> Vec<String> {
 fn way_to_nodes(file: &Path) -> String {
     let dir = staged::parent(file);
     if init::has_cluster(dir) {
-        format!("`{}` brings it to the nodes", command("deploy", dir))
+        format!(
+            "`{}` brings it to the nodes",
+            Directory::at(dir).command("deploy")
+        )
     } else {
         "copy the file to all nodes".to_owned()
     }

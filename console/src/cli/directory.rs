@@ -1,0 +1,219 @@
+//! The directory on which `init`, `deploy` and `token` work. They never change it in silence while another cluster is named.
+
+use std::{
+    env,
+    path::{self, Path, PathBuf},
+};
+
+use ringmaster_ops::{
+    format::shell_word,
+    setup::identity::{self, Relation},
+};
+
+use super::{
+    args::{Common, Naming, Origin, Rank},
+    error::{CliError, Result},
+    mistake::{is_person, refusal_or_warning},
+};
+use crate::{
+    config::clusters::{self, NamedCluster},
+    output::report,
+};
+
+const USUAL: &str = "ring";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Task {
+    Init,
+    Deploy,
+    Token,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Response {
+    Warn,
+    /// Refuses a person, and warns a script.
+    RefusePerson,
+    Refuse,
+}
+
+/// For a command without `--dir`. `None` if the named cluster is that of the directory.
+fn response(task: Task, rank: Rank, relation: Relation) -> Option<Response> {
+    let if_other = match (rank, task) {
+        (Rank::Flag, _) | (Rank::Variable, Task::Token) => Response::Refuse,
+        // a script deploys a new cluster before it exports the variable for it
+        (Rank::Variable, _) => Response::Warn,
+        (Rank::Default, _) => Response::RefusePerson,
+    };
+    match (relation, if_other) {
+        (Relation::Same, _) => None,
+        (Relation::Other, _) => Some(if_other),
+        (Relation::Unknown, Response::Refuse) => Some(Response::RefusePerson),
+        (Relation::Unknown, _) => Some(Response::Warn),
+    }
+}
+
+pub struct Directory {
+    pub path: PathBuf,
+    /// A printed command needs `--dir` even for the usual path.
+    is_in_doubt: bool,
+}
+
+impl Directory {
+    pub fn at(path: &Path) -> Self {
+        Self {
+            path: path.to_owned(),
+            is_in_doubt: false,
+        }
+    }
+
+    /// `given` is the value of `--dir`, or its default.
+    pub async fn choose(common: &Common, given: &Path, task: Task) -> Result<Self> {
+        let mut dir = Self::at(given);
+        let Some(naming) = &common.naming else {
+            return Ok(dir);
+        };
+        let Origin { rank, name } = naming.origin;
+        let home = naming
+            .cluster
+            .as_ref()
+            .ok()
+            .and_then(|named| named.home.as_deref());
+        if common.has_dir_flag {
+            if rank == Rank::Flag && dir.relation(common, naming).await != Relation::Same {
+                report!(
+                    "warning: {name} is ignored, because --dir names the cluster of this command"
+                );
+            }
+            dir.is_in_doubt = true;
+            return Ok(dir);
+        }
+        let is_new = !identity::is_cluster(given);
+        if is_new && task != Task::Init {
+            let home =
+                home.filter(|home| given.symlink_metadata().is_err() && !is_in_other_cluster(home));
+            return Ok(home.map_or(dir, Self::at));
+        }
+        let relation = dir.relation(common, naming).await;
+        let Some(response) = response(task, rank, relation) else {
+            return Ok(dir);
+        };
+        dir.is_in_doubt = true;
+        let claim = match (&naming.cluster, relation) {
+            // no other cluster can be the target of a new directory, and its config file may be exported in advance
+            (Err(_), _) if is_new => return Ok(dir),
+            _ if is_new && rank == Rank::Default => return Ok(dir),
+            (Err(why), _) => format!("the cluster of {name} is unknown ({why})"),
+            (_, Relation::Other) => format!("{name} names another cluster"),
+            _ => format!("{name} may name another cluster"),
+        };
+        let for_other = home.map_or(String::new(), |home| {
+            format!(", or {} for the other", dir_flag(home))
+        });
+        let why = format!(
+            "{claim}, but this command works on {}; add {} if you mean that{for_other}",
+            dir.absolute().display(),
+            dir_flag(given)
+        );
+        let warning = match response {
+            Response::Warn => Ok(format!("warning: {why}")),
+            Response::RefusePerson => refusal_or_warning(why),
+            Response::Refuse => Err(why),
+        };
+        report!("{}", warning.map_err(CliError::usage)?);
+        Ok(dir)
+    }
+
+    async fn relation(&self, common: &Common, naming: &Naming) -> Relation {
+        let is_own = |config: &Path| {
+            let own = identity::config_of(&self.path).0;
+            let [own, config] = [&own, config].map(|file| path::absolute(file).ok());
+            own == config
+        };
+        match &naming.cluster {
+            // `init` writes that file
+            Err(_) if common.config.as_deref().is_some_and(is_own) => Relation::Same,
+            Err(_) if naming.origin.rank == Rank::Flag => Relation::Other,
+            Ok(named) if identity::is_cluster(&self.path) => {
+                let endpoints = self.cluster().map(|(_, own)| own.endpoints);
+                identity::relation(&self.path, &endpoints.unwrap_or_default(), named).await
+            }
+            _ => Relation::Unknown,
+        }
+    }
+
+    fn absolute(&self) -> PathBuf {
+        path::absolute(&self.path).unwrap_or_else(|_| self.path.clone())
+    }
+
+    /// Its cluster in its own config file, with the name that it has there.
+    pub fn cluster(&self) -> Result<(String, NamedCluster)> {
+        let (file, name) = identity::config_of(&self.path);
+        let mut config = clusters::load(Some(&file))?;
+        let own = config.clusters.remove_entry(&name);
+        let own = own.or_else(|| config.clusters.remove_entry(config.default.as_ref()?));
+        own.ok_or_else(|| CliError::refused(format!("{} lacks the cluster {name}", file.display())))
+    }
+
+    /// The line with which a change or a preview begins.
+    pub fn target_line(&self) -> String {
+        let cluster = match self.cluster() {
+            Ok((name, own)) => format!("cluster {name} at {}", own.endpoints[0]),
+            Err(_) if identity::is_cluster(&self.path) => "cluster".to_owned(),
+            Err(_) => "new cluster".to_owned(),
+        };
+        format!(
+            "{cluster}, from the directory {}",
+            self.absolute().display()
+        )
+    }
+
+    /// The command line of a subcommand that takes `--dir`.
+    pub fn command(&self, subcommand: &str) -> String {
+        if self.path == Path::new(USUAL) && !(self.is_in_doubt && is_person()) {
+            return format!("ringmaster {subcommand}");
+        }
+        format!("ringmaster {subcommand} {}", dir_flag(&self.path))
+    }
+
+    /// The command line of a subcommand that asks its cluster, whatever the environment names.
+    pub fn cluster_command(&self, subcommand: &str) -> String {
+        let file = identity::config_of(&self.path).0;
+        let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+        let mut words = vec!["ringmaster".to_owned(), subcommand.to_owned()];
+        if !variable("RINGMASTER_CONFIG")
+            .is_some_and(|usual| identity::is_same_path(usual.as_ref(), &file))
+        {
+            words.push(format!("--config={}", shell_word(&file.to_string_lossy())));
+        }
+        if let Ok((name, _)) = self.cluster() {
+            let default = || clusters::load(Some(&file)).ok()?.default.map(Into::into);
+            let chosen = variable("RINGMASTER_CLUSTER")
+                .or_else(|| default().filter(|_| variable("RINGMASTER_ENDPOINTS").is_none()));
+            if chosen.is_none_or(|chosen| chosen != *name) {
+                words.push(format!("--cluster={}", shell_word(&name)));
+            }
+        }
+        words.join(" ")
+    }
+}
+
+/// The command line of `init` for the target of another subcommand.
+pub fn init_command(common: &Common, arguments: &str) -> String {
+    let usual = Path::new(USUAL);
+    let home = common
+        .home()
+        .filter(|home| !identity::is_same_path(home, usual));
+    Directory::at(home.as_deref().unwrap_or(usual)).command(&format!("init {arguments}"))
+}
+
+/// Whether the working directory is within the directory of another cluster than that in `home`.
+fn is_in_other_cluster(home: &Path) -> bool {
+    let here = env::current_dir().unwrap_or_default();
+    let around = here.ancestors().find(|dir| identity::is_cluster(dir));
+    around.is_some_and(|around| !identity::is_same_path(around, home))
+}
+
+fn dir_flag(dir: &Path) -> String {
+    format!("--dir={}", shell_word(&dir.to_string_lossy()))
+}
