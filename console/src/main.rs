@@ -79,8 +79,11 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
         Some(args::Verb::Open(args)) => Box::pin(tui::viewer::open(&args.file, &cli.common)).await,
         Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, &verb).await,
         Some(args::Verb::Init(args)) => end(verbs::init::run(&cli.common, &args).await, false),
-        Some(args::Verb::Deploy(args)) => end(verbs::deploy::run(&cli.common, &args).await, true),
-        Some(args::Verb::Install(args)) => end(verbs::install::run(&args), false),
+        Some(args::Verb::Deploy(args)) => end(
+            verbs::deploy::run(&cli.common, &args).await,
+            !cli.common.dry_run,
+        ),
+        Some(args::Verb::Install(args)) => end(verbs::install::run(&cli.common, &args), false),
         Some(args::Verb::Cert(verb)) => end(verbs::cert::run(&verb), false),
         Some(args::Verb::Token(verb)) => verbs::token::run(&cli.common, verb).await,
         Some(args::Verb::Kubernetes(verb)) => end(verbs::kubernetes::run(&verb).await, false),

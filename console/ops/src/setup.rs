@@ -14,6 +14,7 @@ pub mod kubernetes;
 mod layout;
 mod revisions;
 mod revoked;
+mod scratch;
 mod settings;
 #[cfg(test)]
 mod tests;

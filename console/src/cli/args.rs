@@ -8,6 +8,7 @@ mod common;
 pub mod completion;
 mod data;
 mod deploy;
+mod dry_run;
 mod groups;
 mod guesses;
 mod history;
@@ -46,6 +47,7 @@ pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
 pub use deploy::{DeployArgs, MachinesArgs, SSH_VARIABLE};
+pub use dry_run::NO_PLAN;
 pub use history::{HistoryArgs, RevertArgs};
 pub use kubernetes::{KubernetesVerb, UpdateArgs};
 pub use limit::{LimitVerb, seconds as limit_seconds};
@@ -98,7 +100,7 @@ impl Cli {
 
     fn parsed() -> Result<Self, clap::Error> {
         let words = with_format_after_verb(std::env::args_os().collect());
-        let matches = matches_of(&words)?;
+        let (matches, dry_run_warning) = dry_run::parse(&words)?;
         let mut cli = Self::from_arg_matches(&matches)?;
         let source = |id: &str| matches.value_source(id);
         let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
@@ -134,11 +136,16 @@ impl Cli {
                 .and_then(|last| last.value_source("dir"))
                 == Some(ValueSource::CommandLine);
         common.warnings = overridden_flags(&words, levels(&matches).count() - 1, common);
+        common.warnings.extend(dry_run_warning);
+        common.read_only |= common.dry_run && purpose == Purpose::Dashboard;
         common.warnings.extend(prefix::warnings(&matches));
         common
             .choose_target(purpose, reads_config, source)
             .map_err(refused)?;
         if let Some(verb) = &cli.verb {
+            if common.dry_run && dry_run::acts_on_this_machine(verb) {
+                return Err(refused(NO_PLAN.to_owned()));
+            }
             let warning = words::mistaken_path(verb).map(refusal_or_warning);
             common
                 .warnings

@@ -66,10 +66,11 @@ use ringmaster_client::{
     admin::{Access, REPORT_SILENCE_AFTER},
 };
 use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect};
+use serde::Serialize;
 
 use crate::{
     cli::{
-        args::{BatchVerb, Common, KeyringVerb, RingVerb},
+        args::{BatchVerb, Common, KeyringVerb, NO_PLAN, RingVerb},
         error::{CliError, Result, end, exit_of},
         one_cluster,
     },
@@ -203,7 +204,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
             .or_plans()
             .refuses_split(),
         V::History(args) => reads(history::run(client, args)).warns_of_split(),
-        V::Revert(args) => changes_if(args.writes(), revert::run(client, args))
+        V::Revert(args) => changes_if(args.writes(), revert::run(client, common, args))
             .or_plans()
             .refuses_split()
             .ends_at_a_signal(false),
@@ -249,6 +250,27 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         }
     }
 }
+
+/// The JSON document of a preview: that of the command itself, and a mark.
+#[derive(Serialize)]
+struct Preview<'a, T> {
+    dry_run: bool,
+    #[serde(flatten)]
+    report: &'a T,
+}
+
+impl<'a, T> Preview<'a, T> {
+    fn of(report: &'a T) -> Self {
+        Self {
+            dry_run: true,
+            report,
+        }
+    }
+}
+
+/// The last line of a preview.
+const ONLY_A_PREVIEW: &str =
+    "this is only a preview, nothing was changed; repeat the command without --dry-run to do it";
 
 /// Refuses a change of a read-only cluster, and warns for a plan.
 fn ensure_may_change(is_read_only: bool, changes: bool) -> Result<()> {
@@ -343,9 +365,12 @@ impl Call<'_> {
     }
 
     async fn run(self, client: &Client, common: &Common) -> Result<Exit> {
+        if self.changes && common.dry_run {
+            return Err(CliError::usage(NO_PLAN));
+        }
         if self.changes || self.is_plan {
             // not for a script, because cron would mail it
-            if stderr().is_terminal() && !self.has_own_target {
+            if (stderr().is_terminal() || common.dry_run) && !self.has_own_target {
                 report!("{}", common.target_line());
             }
             ensure_may_change(common.refuses_changes(), self.changes)?;

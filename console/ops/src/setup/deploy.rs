@@ -10,7 +10,11 @@ mod members;
 mod report;
 mod ssh;
 
-use std::{collections::BTreeMap, fs::File, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
@@ -32,6 +36,7 @@ use super::{
     read, refuse,
     revisions::Revisions,
     revoked::Revoked,
+    scratch::Scratch,
     tokens::{self, Edit},
 };
 use crate::staged::{self, cannot};
@@ -45,6 +50,8 @@ pub struct Request {
     pub ssh: Ssh,
     /// Replace the files of another copy of the directory, and those that were changed on a machine.
     pub overwrite: bool,
+    /// Work on copies of the directory and of the machines' files, and report what would happen.
+    pub dry_run: bool,
     /// The daemon's binary, which tests the planned files.
     pub ringd: Option<PathBuf>,
 }
@@ -66,6 +73,8 @@ pub struct Prepared<'a> {
     directory: Directory<'a>,
     found: BTreeMap<NodeId, Result<Found, String>>,
     revoked: Revoked,
+    /// In a preview, this is up to date instead of the directory.
+    copy: Option<Scratch>,
     pub init: init::Report,
 }
 
@@ -131,11 +140,18 @@ impl<'a> Directory<'a> {
             days: DAYS_DEFAULT,
             ringd: self.request.ringd.clone(),
         };
-        let init = init::run_locked(&request, tokens.as_deref(), &revoked, Timestamp::now())?;
+        let (tokens, now) = (tokens.as_deref(), Timestamp::now());
+        let (init, copy) = if self.request.dry_run {
+            let (init, copy) = init::run_on_copy(&request, tokens, &revoked, now)?;
+            (init, Some(copy))
+        } else {
+            (init::run_locked(&request, tokens, &revoked, now)?, None)
+        };
         Ok(Prepared {
             directory: self,
             found,
             revoked,
+            copy,
             init,
         })
     }
@@ -162,13 +178,10 @@ impl<'a> Directory<'a> {
         ))
     }
 
-    fn tokens(&self) -> anyhow::Result<Vec<tokens_file::Entry>> {
-        let path = self.request.dir.join(TOKENS);
-        tokens::entries(&read(&path)?.unwrap_or_default()).with_context(|| cannot("read", &path))
-    }
-
     fn has_token(&self, name: &str) -> anyhow::Result<bool> {
-        Ok(self.tokens()?.iter().any(|entry| entry.name == name))
+        Ok(tokens_of(&self.request.dir)?
+            .iter()
+            .any(|entry| entry.name == name))
     }
 
     async fn on_each_machine<T>(&self, work: impl AsyncFn(&NodeId) -> T) -> BTreeMap<NodeId, T> {
@@ -182,19 +195,29 @@ impl<'a> Directory<'a> {
     }
 }
 
+fn tokens_of(dir: &Path) -> anyhow::Result<Vec<tokens_file::Entry>> {
+    let path = dir.join(TOKENS);
+    tokens::entries(&read(&path)?.unwrap_or_default()).with_context(|| cannot("read", &path))
+}
+
 impl Prepared<'_> {
     /// Installs the files on the machines, and waits until their nodes report the tokens through `client`.
     pub async fn finish(self, client: &Client) -> anyhow::Result<Report> {
         let Directory {
             request, cluster, ..
         } = &self.directory;
-        let expected = tokens_file::summary(&self.directory.tokens()?);
+        let dir = self.copy.as_ref().map_or(&request.dir, |copy| &copy.dir);
+        let expected = tokens_file::summary(&tokens_of(dir)?);
         let install = async |id: &NodeId| {
             let found = self.found[id].as_ref().map_err(String::clone)?;
-            let source = request.dir.join(NODES).join(id.as_str());
-            machine::install(request, &cluster.nodes[id], found, &source, &self.revoked).await
+            let source = Path::new(NODES).join(id.as_str());
+            let (machine, files) = (&cluster.nodes[id], dir.join(&source));
+            let updated = machine::install(request, machine, found, &files, &self.revoked).await;
+            // the copy on the machine is gone when the operator reads the message
+            let shown = request.dir.join(source);
+            updated.map_err(|why| why.replace(machine::COPY, &shown.to_string_lossy()))
         };
         let machines = self.directory.on_each_machine(install).await;
-        Ok(members::confirm(client, &machines, &expected, request.ssh.timeout).await)
+        Ok(members::confirm(client, &machines, &expected, request).await)
     }
 }

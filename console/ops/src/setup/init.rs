@@ -27,11 +27,12 @@ use super::{
     cluster_file::{Change, ClusterFile, Machine},
     layout::{
         ADMIN_TOKEN, BACKUP_TOKEN, CLUSTER, CONFIG, CONSOLE, CONSOLE_TOKEN, KEYRING, MANIFEST,
-        Manifest, NODES, PRIVATE, RINGD, RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
+        Manifest, NODES, PRIVATE, REMOVED, RINGD, RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
     },
     read, refuse,
     revisions::{self, Revisions},
     revoked::Revoked,
+    scratch::Scratch,
     settings::{self, Settings, Values},
     tokens,
     trial::Trial,
@@ -40,7 +41,6 @@ use super::{
 };
 use crate::staged::{self, cannot};
 
-const REMOVED: &str = "removed";
 /// For a directory whose name cannot be that of a cluster.
 const NAME_DEFAULT: &str = "ring";
 
@@ -118,6 +118,41 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     PRIVATE_DIR.create_dir(dir)?;
     let _lock = staged::lock(dir)?;
     run_locked(request, None, &Revoked::read(dir)?, now)
+}
+
+/// Reports or refuses as [`run`] would, and changes nothing. Also returns the files that a run would write.
+pub fn preview(request: &Request, now: Timestamp) -> anyhow::Result<(Report, Vec<PathBuf>)> {
+    let dir = &request.dir;
+    ensure_own(dir)?;
+    cluster_before_and_after(request)?;
+    let _lock = dir.exists().then(|| staged::lock(dir)).transpose()?;
+    let (report, copy) = run_on_copy(request, None, &Revoked::read(dir)?, now)?;
+    Ok((report, copy.changed_files()?))
+}
+
+/// [`run_locked`] on a private copy of the directory. The report and the errors name the original.
+pub(super) fn run_on_copy(
+    request: &Request,
+    tokens: Option<&[u8]>,
+    revoked: &Revoked,
+    now: Timestamp,
+) -> anyhow::Result<(Report, Scratch)> {
+    let copy = Scratch::of(&request.dir, &cluster_name(&request.dir))?;
+    let request = Request {
+        dir: copy.dir.clone(),
+        ..request.clone()
+    };
+    let report = run_locked(&request, tokens, revoked, now);
+    let mut report = report.map_err(|error| copy.error_in_original(&error))?;
+    let paths = [&mut report.dir, &mut report.config, &mut report.console]
+        .into_iter()
+        .chain(report.nodes.iter_mut().map(|node| &mut node.directory))
+        .chain(report.removed.iter_mut().map(|node| &mut node.directory))
+        .chain(report.kept.iter_mut().map(|file| &mut file.path));
+    for path in paths {
+        *path = copy.in_original(path);
+    }
+    Ok((report, copy))
 }
 
 /// For a caller that has locked the directory. `tokens` and `revoked` replace its files, unless the run is refused.

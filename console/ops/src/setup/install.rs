@@ -37,6 +37,8 @@ pub struct Request {
     pub root: PathBuf,
     /// Replace what would be refused, and copies that would be kept. Each replaced file is saved.
     pub overwrite: bool,
+    /// Only report what would happen.
+    pub dry_run: bool,
     /// The daemon's binary, which tests the planned files.
     pub ringd: Option<PathBuf>,
 }
@@ -96,21 +98,21 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         };
         trial.ensure_starts(|name| updates[0].planned(name))?;
     }
-    let mut files = Vec::new();
-    for update in updates {
-        files.extend(update.apply()?);
-    }
-    update::remember(&last, &manifest)?;
+    let files: Vec<Outcome> = updates.iter().flat_map(Update::outcomes).cloned().collect();
     let settings = files.iter().find(|file| file.path.ends_with(SETTINGS));
     let mut needs_restart = false;
     if let Some(file) = settings.filter(|_| !is_first) {
-        let new_values = update::read_settings(&file.path)?
-            .map(|file| file.values)
-            .unwrap_or_default();
+        let new_values = Settings::parse(&updates[0].planned(SETTINGS)?)?.values;
         needs_restart = file
             .changed
             .iter()
             .any(|name| takes_a_restart(name, [&old_values, &new_values]));
+    }
+    if !request.dry_run {
+        for update in updates {
+            update.apply()?;
+        }
+        update::remember(&last, &manifest)?;
     }
     Ok(Report {
         node_id,

@@ -11,6 +11,8 @@ pub const CLUSTER: &str = "cluster.toml";
 pub const SHARED_SETTINGS: &str = "settings.toml";
 /// Has a directory for each node.
 pub const NODES: &str = "nodes";
+/// Has the directories of the nodes that were removed.
+pub const REMOVED: &str = "removed";
 /// For a machine that has the console and no node.
 pub const CONSOLE: &str = "console";
 

@@ -2,6 +2,7 @@
 
 mod examples;
 mod git;
+mod previews;
 mod properties;
 mod revisions;
 mod shared_settings;
@@ -136,6 +137,7 @@ impl Site {
             source: self.path(source),
             root: self.path("root"),
             overwrite,
+            dry_run: false,
             ringd: None,
         })
     }

@@ -92,7 +92,7 @@ impl Edit<'_> {
     }
 
     /// The content of the file after this edit.
-    pub(super) fn planned(self, file: &Path) -> anyhow::Result<Vec<u8>> {
+    pub fn planned(self, file: &Path) -> anyhow::Result<Vec<u8>> {
         let (old, shown) = (read(file)?.unwrap_or_default(), file.display());
         let text = text::decode(&old).with_context(|| shown.to_string())?;
         let tables = tokens_file::tables(text).with_context(|| shown.to_string())?;

@@ -272,8 +272,13 @@ impl Update {
         }
     }
 
+    /// What [`Self::apply`] returns.
+    pub fn outcomes(&self) -> impl Iterator<Item = &Outcome> {
+        self.steps.iter().map(|(outcome, ..)| outcome)
+    }
+
     pub fn writes(&self) -> bool {
-        self.steps.iter().any(|(outcome, ..)| outcome.is_written())
+        self.outcomes().any(Outcome::is_written)
     }
 
     /// An interrupted update can be run again: what it got is remembered last, and a file that is up to date is no

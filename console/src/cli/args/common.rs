@@ -83,6 +83,9 @@ pub struct Common {
     // any other value enables it, too: it was meant to protect
     #[arg(long, global = true, env = "RINGMASTER_READ_ONLY", value_parser = FalseyValueParser::new())]
     pub read_only: bool,
+    /// Change nothing: show the plan, or exit 2 if the command has none. It overrides --yes
+    #[arg(long, global = true)]
+    pub dry_run: bool,
     /// Colours: auto, never, 16, 256 or true
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto")]
     pub color: ColorChoice,

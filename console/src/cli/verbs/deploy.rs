@@ -16,8 +16,8 @@ use ringmaster_ops::{
 use ringmaster_shared::{id::NodeId, list::with_commas};
 
 use super::{
-    ensure_may_change,
-    install::{kept, warn_of_revoked},
+    ONLY_A_PREVIEW, ensure_may_change,
+    install::{kept, warn_of_revoked, what_changes},
 };
 use crate::{
     cli::{
@@ -39,10 +39,10 @@ pub async fn run(common: &Common, args: &DeployArgs) -> Result<Exit> {
     let is_confirmed = |node: &&NodeReport| matches!(node.state, State::Confirmed { .. });
     let confirmed = done.nodes.iter().filter(is_confirmed).count();
     let mut lines = node_lines(&done, |_| true);
-    lines.push(format!(
-        "tokens confirmed by {confirmed} of {}",
-        plural(done.nodes.len(), "node")
-    ));
+    if !done.dry_run {
+        let all = plural(done.nodes.len(), "node");
+        lines.push(format!("tokens confirmed by {confirmed} of {all}"));
+    }
     lines.extend(next_steps(&done, &dir, REPEAT));
     args.output.output.print(&done, lines)?;
     Ok(exit::ok_if(done.is_complete()))
@@ -64,6 +64,7 @@ pub(super) async fn deploy(
             timeout: args.timeout,
         },
         overwrite: args.overwrite,
+        dry_run: common.dry_run,
         ringd: daemon::find().ok(),
     };
     let directory = deploy::Directory::open(&request).map_err(CliError::of_setup)?;
@@ -78,7 +79,7 @@ pub(super) async fn deploy(
     for file in &prepared.init.kept {
         report!("{}", kept(file));
     }
-    if prepared.init.console_changed {
+    if prepared.init.console_changed && !common.dry_run {
         report!(
             "on a backup server, install {} again by hand",
             prepared.init.console.display()
@@ -87,18 +88,22 @@ pub(super) async fn deploy(
     let done = tokio::select! {
         done = prepared.finish(&client) => done?,
         _ = interrupts.next() => {
-            report!("some machines may lack the change; `{}` does the rest", dir.command("deploy"));
+            if !common.dry_run {
+                report!("some machines may lack the change; `{}` does the rest", dir.command("deploy"));
+            }
             return Err(CliError::interrupted());
         }
     };
-    for line in token_lines(&done, edit) {
-        report!("{line}");
+    if !done.dry_run {
+        for line in grouped(token_lines(&done, edit)) {
+            report!("{line}");
+        }
     }
     Ok(done)
 }
 
 /// How the tokens of each machine have changed, apart from the `edit` that the operator has asked for.
-fn token_lines(done: &Report, edit: Option<Edit<'_>>) -> Vec<String> {
+fn token_lines<'a>(done: &'a Report, edit: Option<Edit<'_>>) -> Vec<(&'a NodeId, String)> {
     let edited = edit.map(|edit| match edit {
         Edit::Add { grant, .. } => &grant.name,
         Edit::Remove(name) => name,
@@ -112,7 +117,11 @@ fn token_lines(done: &Report, edit: Option<Edit<'_>>) -> Vec<String> {
             possibly_revoked,
         } = &node.tokens;
         // every token is new to a new machine
-        let added: &[String] = if node.is_first { &[] } else { added };
+        let added: &[String] = if node.is_first && !done.dry_run {
+            &[]
+        } else {
+            added
+        };
         for (what, names) in [
             ("new tokens", added),
             ("removed tokens", removed),
@@ -126,7 +135,7 @@ fn token_lines(done: &Report, edit: Option<Edit<'_>>) -> Vec<String> {
             lines.extend((!names.is_empty()).then(|| (&node.node_id, format!("{what}: {names}"))));
         }
     }
-    grouped(lines)
+    lines
 }
 
 /// For the endpoints in the directory's own config file.
@@ -139,7 +148,10 @@ fn client(common: &Common, dir: &Directory) -> Result<Client> {
     }
     let (_, cluster) = dir.cluster()?;
     report!("{}", dir.target_line());
-    ensure_may_change(common.refuses_changes() || cluster.read_only, true)?;
+    ensure_may_change(
+        common.refuses_changes() || cluster.read_only,
+        !common.dry_run,
+    )?;
     if identity::is_exposed(&dir.path) {
         let path = shell_word(&dir.path.to_string_lossy());
         report!(
@@ -159,19 +171,25 @@ fn not_prepared(error: anyhow::Error) -> CliError {
     CliError::Stopped(exit::UNREACHABLE, error.to_string())
 }
 
-/// What happened on each node. `is_news` selects the written files to name.
+/// What happened on each node. `is_news` selects the written files to name; a preview names all.
 pub(super) fn node_lines(done: &Report, is_news: fn(&Outcome) -> bool) -> Vec<String> {
     let mut lines = Vec::new();
     for node in &done.nodes {
         let news = node
             .files
             .iter()
-            .filter(|file| file.is_written() && is_news(file));
-        let news = with_commas(news.map(what_changed));
-        let updated = if node.is_first {
-            Some("files installed".to_owned())
+            .filter(|file| file.is_written() && (done.dry_run || is_news(file)));
+        let news = with_commas(news.map(if done.dry_run {
+            what_changes
         } else {
-            (!news.is_empty()).then(|| format!("updated {news}"))
+            what_changed
+        }));
+        let updated = match (done.dry_run, &node.state) {
+            (_, State::Missed { .. }) => None,
+            (false, _) if node.is_first => Some("files installed".to_owned()),
+            (false, _) => (!news.is_empty()).then(|| format!("updated {news}")),
+            (true, _) if news.is_empty() => Some("no file would change".to_owned()),
+            (true, _) => Some(format!("would write {news}")),
         };
         let own = node
             .files
@@ -182,6 +200,9 @@ pub(super) fn node_lines(done: &Report, is_news: fn(&Outcome) -> bool) -> Vec<St
             .chain(own.map(kept))
             .chain(remark(&node.state));
         lines.extend(texts.map(|text| (&node.node_id, text)));
+    }
+    if done.dry_run {
+        lines.extend(token_lines(done, None));
     }
     grouped(lines)
 }
@@ -255,7 +276,7 @@ pub(super) fn next_steps(done: &Report, dir: &Directory, retry: &str) -> Vec<Str
             _ => None,
         });
     }
-    if !done.is_complete() {
+    if !done.is_complete() && !done.dry_run {
         lines.push(format!("correct that, and then {retry}"));
     }
     let restarts = done.restarts().into_iter();
@@ -263,6 +284,13 @@ pub(super) fn next_steps(done: &Report, dir: &Directory, retry: &str) -> Vec<Str
         restarts
             .map(|restart| format!("apply the settings with: {}", dir.cluster_command(&restart))),
     );
+    if done.dry_run {
+        lines = lines
+            .iter()
+            .map(|step| format!("afterwards, {step}"))
+            .collect();
+        lines.push(ONLY_A_PREVIEW.to_owned());
+    }
     lines
 }
 
@@ -294,7 +322,10 @@ mod tests {
                 pending_settings: Vec::new(),
             };
             let steps = next_steps(
-                &Report { nodes: vec![node] },
+                &Report {
+                    dry_run: false,
+                    nodes: vec![node],
+                },
                 &Directory::at("ring".as_ref()),
                 REPEAT,
             );

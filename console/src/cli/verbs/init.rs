@@ -14,7 +14,10 @@ use ringmaster_ops::{
     },
 };
 
-use super::install::{kept, warn_of_revoked};
+use super::{
+    ONLY_A_PREVIEW, Preview,
+    install::{kept, warn_of_revoked},
+};
 use crate::{
     cli::{
         args::{Common, InitArgs},
@@ -30,7 +33,7 @@ use crate::{
 
 pub async fn run(common: &Common, args: &InitArgs) -> Result<Exit> {
     let dir = Directory::choose(common, &args.dir, Task::Init).await?;
-    if stderr().is_terminal() {
+    if stderr().is_terminal() || common.dry_run {
         report!("{}", dir.target_line());
     }
     let request = Request {
@@ -49,6 +52,9 @@ pub async fn run(common: &Common, args: &InitArgs) -> Result<Exit> {
     };
     // a run takes a moment; ended halfway and followed by another command, it could leave a wrong address behind
     let _uninterrupted = Signals::stops()?;
+    if common.dry_run {
+        return preview(&request, args);
+    }
     let done = init::run(&request, Timestamp::now()).map_err(CliError::of_setup)?;
     warn_of_revoked(&done.revoked_tokens, &args.dir);
     for file in &done.kept {
@@ -75,6 +81,37 @@ pub async fn run(common: &Common, args: &InitArgs) -> Result<Exit> {
     Ok(exit::OK)
 }
 
+fn preview(request: &Request, args: &InitArgs) -> Result<Exit> {
+    let (done, files) = init::preview(request, Timestamp::now()).map_err(CliError::of_setup)?;
+    warn_of_revoked(&done.revoked_tokens, &args.dir);
+    let mut lines = table(&done);
+    lines.extend(
+        done.removed
+            .iter()
+            .map(|node| format!("would remove {}", node.node_id)),
+    );
+    lines.extend(
+        files
+            .iter()
+            .map(|file| format!("would write {}", file.display())),
+    );
+    lines.extend(done.kept.iter().map(kept));
+    lines.push(ONLY_A_PREVIEW.to_owned());
+    let mut document = serde_json::to_value(Preview::of(&done)).map_err(anyhow::Error::from)?;
+    document["files"] = files.iter().map(|file| file.to_string_lossy()).collect();
+    args.output.output.print(&document, lines)?;
+    Ok(exit::OK)
+}
+
+fn table(done: &Report) -> Vec<String> {
+    Table::of(&done.nodes)
+        .left("NODE", |node| &node.node_id)
+        .left("ADDRESS", |node| node.machine.address())
+        .left("DIRECTORY", |node| node.directory.display())
+        .left("FILES", |node| format::word(&node.state))
+        .lines()
+}
+
 fn lines(done: &Report, directory: &Directory) -> Vec<String> {
     let dir = done.dir.join("");
     let dir = dir.display();
@@ -86,12 +123,7 @@ fn lines(done: &Report, directory: &Directory) -> Vec<String> {
     } else {
         format!("the cluster in {dir} has {size}, and keeps its secrets")
     }];
-    let table = Table::of(&done.nodes)
-        .left("NODE", |node| &node.node_id)
-        .left("ADDRESS", |node| node.machine.address())
-        .left("DIRECTORY", |node| node.directory.display())
-        .left("FILES", |node| format::word(&node.state));
-    lines.extend(table.lines());
+    lines.extend(table(done));
     for node in &done.removed {
         lines.push(format!(
             "removed {}; its files are in {}",

@@ -10,9 +10,10 @@ use ringmaster_ops::setup::{
     update::{Action, Outcome},
 };
 
+use super::{ONLY_A_PREVIEW, Preview};
 use crate::{
     cli::{
-        args::InstallArgs,
+        args::{Common, InstallArgs},
         error::{CliError, Result},
     },
     demo::daemon,
@@ -20,11 +21,12 @@ use crate::{
     output::report,
 };
 
-pub fn run(args: &InstallArgs) -> Result<Exit> {
+pub fn run(common: &Common, args: &InstallArgs) -> Result<Exit> {
     let request = Request {
         source: args.source.clone(),
         root: args.root.clone(),
         overwrite: args.overwrite,
+        dry_run: common.dry_run,
         ringd: daemon::find().ok(),
     };
     let done = install::run(&request).map_err(|error| {
@@ -36,18 +38,47 @@ pub fn run(args: &InstallArgs) -> Result<Exit> {
         CliError::of_setup(error)
     })?;
     warn_of_revoked(&done.revoked_tokens, &args.source);
-    args.output.output.print(&done, lines(&done, args))?;
+    let output = args.output.output;
+    if common.dry_run {
+        output.print(&Preview::of(&done), preview_lines(&done))?;
+    } else {
+        output.print(&done, lines(&done, args))?;
+    }
     Ok(exit::OK)
+}
+
+/// A file, or its settings that change.
+pub(super) fn what_changes(file: &Outcome) -> String {
+    let path = file.path.display();
+    match &file.changed[..] {
+        [] => path.to_string(),
+        settings => format!("{} in {path}", settings.join(", ")),
+    }
+}
+
+fn preview_lines(done: &Report) -> Vec<String> {
+    let written = done.files.iter().filter(|file| file.is_written());
+    let mut lines: Vec<String> = written
+        .map(|file| format!("would write {}", what_changes(file)))
+        .collect();
+    if lines.is_empty() {
+        lines.push("no file would change".to_owned());
+    }
+    let own = done
+        .files
+        .iter()
+        .filter(|file| !file.is_written() || !file.kept.is_empty());
+    lines.extend(own.map(kept));
+    let restarts = done.node_id.iter().filter(|_| done.needs_restart);
+    lines.extend(restarts.map(|id| format!("{id} would need a restart for its settings")));
+    lines.push(ONLY_A_PREVIEW.to_owned());
+    lines
 }
 
 fn lines(done: &Report, args: &InstallArgs) -> Vec<String> {
     let mut lines = Vec::new();
     for file in &done.files {
-        let path = file.path.display();
-        let what = match &file.changed[..] {
-            [] => path.to_string(),
-            settings => format!("{} in {path}", settings.join(", ")),
-        };
+        let what = what_changes(file);
         match &file.action {
             Action::Created => lines.push(format!("created {what}")),
             Action::Updated => lines.push(format!("updated {what}")),

@@ -32,7 +32,7 @@ use self::choice::Choice;
 use super::history::{of_reading, prefix_hint, revert_command};
 use crate::{
     cli::{
-        args::RevertArgs,
+        args::{Common, RevertArgs},
         error::{CliError, Result},
         long_work::OBSERVER,
     },
@@ -96,7 +96,7 @@ impl Remainder {
     }
 }
 
-pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
+pub async fn run(client: &Client, common: &Common, args: &RevertArgs) -> Result<Exit> {
     let output = args.output.output;
     if let Some(path) = &args.apply {
         let refuse = |why: anyhow::Error| CliError::refused(format!("{}: {why:#}", path.display()));
@@ -119,7 +119,8 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
         heading,
         left,
     } = choice::of(client, args, now).await?;
-    let place = args.plan.as_deref().map(std::path::absolute).transpose();
+    let named = args.plan.as_deref().filter(|_| !common.dry_run);
+    let place = named.map(std::path::absolute).transpose();
     let place = place.context("cannot find the working directory")?;
     let plan = plan::create(place.as_deref().and_then(Path::parent))?;
     let preview = revert::preview(client, &wanted, plan.as_file(), OBSERVER).await;
@@ -136,7 +137,8 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     if let Some(left) = &left {
         left.warn();
     }
-    let path = save(plan, args.plan.as_deref(), args.yes || summary.steps > 0)?;
+    let is_needed = !common.dry_run && (args.yes || summary.steps > 0);
+    let path = save(plan, named, is_needed)?;
     if summary.steps == 0 {
         let is_equal = preview.skipped.is_empty() && preview.created.count == 0;
         match shortfall(summary, 0, 0) {
@@ -169,6 +171,10 @@ pub async fn run(client: &Client, args: &RevertArgs) -> Result<Exit> {
     if let Some(path) = path.filter(|_| summary.steps > 0) {
         let command = command(client, &path);
         report!("this is only the plan, nothing was changed; to apply it: {command}");
+    } else if summary.steps > 0 {
+        report!(
+            "this is only the plan, and --dry-run does not save it; without that flag, --yes applies it"
+        );
     }
     Ok(exit::OK)
 }

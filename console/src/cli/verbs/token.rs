@@ -19,7 +19,10 @@ use ringmaster_ops::{
 use ringmaster_shared::list::with_commas;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
-use super::deploy::{self, REPEAT, next_steps, node_lines};
+use super::{
+    ONLY_A_PREVIEW,
+    deploy::{self, REPEAT, next_steps, node_lines},
+};
 use crate::{
     cli::{
         args::{BatchVerb, Common, RevokeArgs, TokenArgs, TokenVerb},
@@ -34,7 +37,7 @@ pub async fn run(common: &Common, verb: TokenVerb) -> ExitCode {
     match verb {
         TokenVerb::Create(args) => end(create(common, &args).await, false),
         TokenVerb::List(args) => super::run(common, &BatchVerb::ListTokens(args)).await,
-        TokenVerb::Revoke(args) => end(revoke(common, &args).await, true),
+        TokenVerb::Revoke(args) => end(revoke(common, &args).await, !common.dry_run),
     }
 }
 
@@ -60,27 +63,37 @@ async fn create(common: &Common, args: &TokenArgs) -> Result<Exit> {
             );
         }
     }
-    if let Some(file) = &args.file {
-        return add_to_file(file, &grant);
-    }
-    let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
     let token = tokens::generate();
-    make_output_private()?;
     let edit = Edit::Add {
         token: &token,
         grant: &grant,
     };
+    match &args.file {
+        Some(file) if common.dry_run => return preview_edit(file, edit, &format!("add {name} to")),
+        Some(file) => return add_to_file(file, &grant),
+        None => {}
+    }
+    let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
+    if !common.dry_run {
+        make_output_private()?;
+    }
     let undo = dir.command(&format!("token revoke {name}"));
     let done = deploy::deploy(common, dir, &args.machines, Some(edit), || {
-        print(&token, &undo)
+        if common.dry_run {
+            Ok(())
+        } else {
+            print(&token, &undo)
+        }
     })
     .await?;
     let (valid, others) = split(&done, NodeReport::may_have_other_tokens);
     let all = plural(valid.len() + others.len(), "member");
-    let verdict = format!(
-        "{name} is valid on {} of {all}; the token is not shown again",
-        valid.len()
-    );
+    let members = format!("on {} of {all}", valid.len());
+    let verdict = if done.dry_run {
+        format!("{name} would be valid {members}")
+    } else {
+        format!("{name} is valid {members}; the token is not shown again")
+    };
     let retry = format!("run: {}", dir.command("deploy"));
     for line in [
         other_changes(&done),
@@ -92,6 +105,13 @@ async fn create(common: &Common, args: &TokenArgs) -> Result<Exit> {
         report!("{line}");
     }
     Ok(exit::ok_if(others.is_empty()))
+}
+
+fn preview_edit(file: &Path, edit: Edit<'_>, what: &str) -> Result<Exit> {
+    edit.planned(file).map_err(CliError::of_setup)?;
+    report!("would {what} {}", file.display());
+    report!("{ONLY_A_PREVIEW}");
+    Ok(exit::OK)
 }
 
 fn add_to_file(file: &Path, grant: &Grant) -> Result<Exit> {
@@ -136,6 +156,9 @@ async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
     let name = args.name().map_err(CliError::usage)?;
     let edit = Edit::Remove(&name);
     if let Some(file) = &args.file {
+        if common.dry_run {
+            return preview_edit(file, edit, &format!("remove {name} from"));
+        }
         edit.apply(file).map_err(CliError::of_setup)?;
         let next = way_to_nodes(file);
         report!(
@@ -155,12 +178,14 @@ async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
     let (refusing, others) = split(&done, NodeReport::may_accept_revoked_tokens);
     let mut lines = other_changes(&done);
     let all = plural(refusing.len() + others.len(), "member");
-    lines.push(format!("{name} is revoked on {} of {all}", refusing.len()));
+    let is = if done.dry_run { "would be" } else { "is" };
+    lines.push(format!(
+        "{name} {is} revoked on {} of {all}",
+        refusing.len()
+    ));
     if !others.is_empty() {
-        lines.extend([
-            format!("{} may still accept it", with_commas(&others)),
-            block,
-        ]);
+        lines.push(format!("{} may still accept it", with_commas(&others)));
+        lines.extend((!done.dry_run).then_some(block));
     }
     lines.extend(next_steps(&done, dir, REPEAT));
     args.output.output.print(&done, lines)?;

@@ -45,7 +45,7 @@ report sudo "${SUDO_UID:+yes}"
 "#;
 
 /// Where a script puts the directory of the node. Only root can write to `/run`, and it is in memory.
-const COPY: &str = "/run/ringmaster-deploy";
+pub(super) const COPY: &str = "/run/ringmaster-deploy";
 
 /// The next run removes a copy that SIGKILL has left.
 const BEFORE_FILES: &str = r#"
@@ -58,19 +58,30 @@ rm -rf $copy
 mkdir -p $copy/ringd/tls $copy/ringmaster
 "#;
 
+/// A preview installs into a copy of the machine's files. It has no links, so that no write can leave it.
+const COPY_MACHINE: &str = r#"
+root=$copy/root
+flags="$flags --root=$root"
+mkdir -p $root/etc
+for name in group ringd ringmaster; do
+  [ ! -e /etc/$name ] || cp -RL /etc/$name $root/etc
+done
+"#;
+
 /// The script extends the list of revoked tokens itself, because `install` of an earlier release does not know it.
 /// Without the reload, a node still loads its files within 20 s.
 const AFTER_FILES: &str = r#"
 if [ -s $copy/revoked ]; then
-  [ -d /etc/ringmaster ] || mkdir -m 755 /etc/ringmaster
-  touch $revoked
-  LC_ALL=C sort -u $revoked $copy/revoked >$revoked.new
-  mv $revoked.new $revoked
+  list=$root$revoked
+  [ -d $root/etc/ringmaster ] || mkdir -m 755 $root/etc/ringmaster
+  touch $list
+  LC_ALL=C sort -u $list $copy/revoked >$list.new
+  mv $list.new $list
 fi
 ringmaster install $copy --output json $flags >$copy/report
 report installed "$(encoded $copy/report)"
 service=$(systemctl is-active ringd 2>/dev/null || :)
-[ "$service" != active ] || systemctl reload ringd || :
+[ "$service" != active ] || [ -n "$root" ] || systemctl reload ringd || :
 report service "$service"
 "#;
 
@@ -169,13 +180,14 @@ pub(super) async fn install(
     source: &Path,
     revoked: &Revoked,
 ) -> Result<Updated, String> {
-    let script = install_script(found, source, revoked, request.overwrite);
+    let script = install_script(found, source, revoked, request);
     let script = script.map_err(|why| format!("{why:#}"))?;
     let new_tokens = read(&source.join(RINGD).join(TOKENS)).map_err(|why| format!("{why:#}"))?;
+    let in_original = |text: &str| text.replace(&format!("{COPY}/root/"), "/");
     let reported = request.ssh.run(&machine.host, &script).await;
-    // the copy is gone when the operator reads the message
-    let reported = reported.map_err(|why| why.replace(COPY, &source.to_string_lossy()))?;
-    let installed: install::Report = serde_json::from_slice(&file(&reported, "installed")?)
+    let reported = reported.map_err(|why| in_original(&why))?;
+    let installed = in_original(&String::from_utf8_lossy(&file(&reported, "installed")?));
+    let installed: install::Report = serde_json::from_str(&installed)
         .map_err(|why| format!("cannot read the report of `ringmaster install`: {why}"))?;
     let service = reported.get("service").map(String::as_str);
     let is_stopped = installed.is_first || matches!(service, Some("inactive" | "failed"));
@@ -197,16 +209,19 @@ fn install_script(
     found: &Found,
     source: &Path,
     revoked: &Revoked,
-    overwrite: bool,
+    request: &Request,
 ) -> anyhow::Result<String> {
     let inspected = STANDARD.encode(&found.manifest_file);
-    let flags = if overwrite { "--overwrite" } else { "" };
+    let flags = if request.overwrite { "--overwrite" } else { "" };
     let write = |name: &str, content: &[u8]| {
         let content = STANDARD.encode(content);
         format!("base64 -d >$copy/{name} <<'END_OF_FILE'\n{content}\nEND_OF_FILE\n")
     };
     let mut script =
-        format!("{PRELUDE}copy={COPY} inspected={inspected} flags={flags}{BEFORE_FILES}");
+        format!("{PRELUDE}copy={COPY} root= inspected={inspected} flags={flags}{BEFORE_FILES}");
+    if request.dry_run {
+        script += COPY_MACHINE;
+    }
     for name in files_of_node().chain([MANIFEST.to_owned()]) {
         let path = source.join(&name);
         let content = read(&path)?.with_context(|| format!("{} is missing", path.display()))?;

@@ -12,13 +12,17 @@ use ringmaster_shared::{api::health::StatusResponse, id::NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::{
+    Request,
     machine::Updated,
     report::{NodeReport, Report, State, TokenChanges},
 };
 use crate::{
     cluster::same_address,
     collect::{Collector, Probes, Snapshot},
-    setup::layout::{CLUSTER, SEEDS, SETTINGS, TOKENS},
+    setup::{
+        layout::{CLUSTER, SEEDS, SETTINGS, TOKENS},
+        update::Outcome,
+    },
 };
 
 const POLL: Duration = Duration::from_millis(250);
@@ -26,12 +30,12 @@ const POLL: Duration = Duration::from_millis(250);
 /// Each machine after its update, or why that failed.
 type Machines = BTreeMap<NodeId, Result<Updated, String>>;
 
-/// Waits up to `time` until the nodes of the updated machines report the summary `tokens`.
+/// Waits until the nodes of the updated machines report the summary `tokens`. A preview asks them once.
 pub(super) async fn confirm(
     client: &Client,
     machines: &Machines,
     tokens: &str,
-    time: Duration,
+    request: &Request,
 ) -> Report {
     let began = Instant::now();
     loop {
@@ -40,10 +44,14 @@ pub(super) async fn confirm(
             machines,
             tokens,
             snapshot: snapshot.as_ref(),
+            is_preview: request.dry_run,
         }
         .report();
         let is_awaited = |node: &NodeReport| matches!(node.state, State::Unconfirmed { .. });
-        if !report.nodes.iter().any(is_awaited) || began.elapsed() >= time {
+        if !report.nodes.iter().any(is_awaited)
+            || request.dry_run
+            || began.elapsed() >= request.ssh.timeout
+        {
             return report;
         }
         sleep(POLL).await;
@@ -55,6 +63,7 @@ struct Case<'a> {
     tokens: &'a str,
     /// An error if no node has responded.
     snapshot: Result<&'a Snapshot, &'a ClientError>,
+    is_preview: bool,
 }
 
 impl Case<'_> {
@@ -87,6 +96,7 @@ impl Case<'_> {
             }
         };
         Report {
+            dry_run: self.is_preview,
             nodes: all.into_iter().map(node).collect(),
         }
     }
@@ -134,8 +144,10 @@ impl Case<'_> {
                 .get("tokens")
                 .is_some_and(|own| own == self.tokens)
         };
-        let is_current = !statuses.is_empty() && statuses.iter().all(is_current);
         let mut files = machine.installed.files.iter();
+        let tokens_file = files.find(|file| file.path.ends_with(TOKENS));
+        let would_load = self.is_preview && tokens_file.is_some_and(Outcome::is_written);
+        let is_current = !statuses.is_empty() && (would_load || statuses.iter().all(is_current));
         let reason = match (&machine.start, elsewhere) {
             (Some(start), _) if is_down || (is_current && elsewhere.is_some()) => {
                 return State::Stopped {
@@ -155,7 +167,7 @@ impl Case<'_> {
             (Some(_), Some(at)) => {
                 format!("it still runs at {at} with other tokens; stop it there")
             }
-            _ if files.any(|file| file.path.ends_with(TOKENS) && !file.is_written()) => {
+            _ if tokens_file.is_some_and(|file| !file.is_written()) => {
                 format!("{TOKENS} was changed on its machine; --overwrite replaces that file")
             }
             _ => "it does not report the new tokens; check its setting tokens_file, and its log"
@@ -251,6 +263,7 @@ mod tests {
             machines: &Machines::from_iter((!has("unlisted")).then_some((id("c"), machine))),
             tokens: "new",
             snapshot: Ok(&Snapshot::of(answers)),
+            is_preview: false,
         };
         let node = case.report().nodes.pop().expect("a node");
         assert_eq!(node.node_id, id("c"), "{facts}");

@@ -16,6 +16,9 @@ const ROLLING_MEMBERS_MIN: usize = 3;
 
 #[derive(Debug, Serialize)]
 pub struct Report {
+    /// Nothing was changed, and the report has what is expected to happen.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
     /// The nodes of the directory, and all other members.
     pub nodes: Vec<NodeReport>,
 }
@@ -188,6 +191,7 @@ mod tests {
                     .collect(),
             };
             let report = Report {
+                dry_run: false,
                 nodes: (0..members).map(node).collect(),
             };
             assert_eq!(
