@@ -16,7 +16,7 @@ pub fn conflict_line(content: &[u8]) -> Option<usize> {
 /// The lines of a list, including both sides of each conflict.
 pub fn list_lines(content: &[u8]) -> Result<impl Iterator<Item = &str>> {
     let is_marker = |line: &str| MARKERS.iter().any(|marker| line.starts_with(marker));
-    let lines = text::decode(content)?.lines().map(str::trim);
+    let lines = text::decode(content)?.split(['\r', '\n']).map(str::trim);
     Ok(lines.filter(move |line| !line.is_empty() && !is_marker(line)))
 }
 

@@ -261,6 +261,7 @@ pub(super) fn run_locked(
     write_manifest(&report.console, &manifest)?;
     for node in &report.nodes {
         manifest.node_id = Some(node.node_id.clone());
+        revoked.write(&node.directory)?;
         write_manifest(&node.directory, &manifest)?;
     }
     apply(own, &mut report.kept)?;

@@ -2,7 +2,7 @@
 //!
 //! - Only root can change the new files, and only the node can read its secrets.
 //! - Files and settings that were changed on the machine stay.
-//! - A token that `deploy` has listed as revoked on the machine is not installed again.
+//! - The machine remembers the revoked tokens of each directory, and never gets one of them again.
 //! - The directory of another node or cluster, an outdated one, and a change on both sides are refused before any write.
 //!   So are files with which the node could not start.
 
@@ -69,6 +69,8 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
     } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
     let before = update::read_settings(&install.etc.join(RINGD).join(SETTINGS));
     let (mut updates, mut is_first, mut old_values) = (Vec::new(), false, Values::new());
+    let mut revoked = Revoked::read(&install.etc.join(RINGMASTER))?;
+    revoked.merge(&Revoked::read(&request.source)?);
     let mut revoked_tokens = Vec::new();
     if let Some(id) = &node_id {
         let before = before?;
@@ -76,7 +78,7 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         let own_id = before.as_ref().and_then(Settings::node_id);
         is_first = own_id != Some(id.as_str());
         let mut tokens = install.source(RINGD, TOKENS)?;
-        revoked_tokens = install.remove_revoked(&mut tokens)?;
+        revoked_tokens = install.remove_revoked(&revoked, &mut tokens)?;
         updates.push(install.plan_node(id, own_id, &tokens)?);
     }
     updates.push(install.plan_console()?);
@@ -112,6 +114,7 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         for update in updates {
             update.apply()?;
         }
+        revoked.write(&install.etc.join(RINGMASTER))?;
         update::remember(&last, &manifest)?;
     }
     Ok(Report {
@@ -172,8 +175,11 @@ struct Install<'a> {
 
 impl Install<'_> {
     /// Returns the names of the tokens that it has removed.
-    fn remove_revoked(&self, tokens: &mut Vec<u8>) -> anyhow::Result<Vec<String>> {
-        let revoked = Revoked::read(&self.etc.join(RINGMASTER))?;
+    fn remove_revoked(
+        &self,
+        revoked: &Revoked,
+        tokens: &mut Vec<u8>,
+    ) -> anyhow::Result<Vec<String>> {
         for name in [CONSOLE_TOKEN, BACKUP_TOKEN] {
             if revoked.has_token(&self.source(RINGMASTER, name)?) {
                 return refuse(format!(

@@ -56,6 +56,11 @@ fn init_removes_a_revoked_token_from_every_file_that_has_it_again() {
         let earlier = site.read("ring/tokens.toml") + "# merged\n";
         revoke(&site, "shop");
         site.init(&[], &[]).expect("updated");
+        let list = site.read("ring/.revoked").replace('\n', "\r");
+        site.write(
+            "ring/.revoked",
+            &format!("<<<<<<< HEAD\n=======\n{list}>>>>>>> b\n"),
+        );
         for file in files {
             site.write(file, &earlier.replace("[shop]", "[renamed]"));
         }
@@ -90,29 +95,32 @@ fn a_revoked_name_can_have_a_new_token() {
 }
 
 #[test]
-fn install_leaves_out_what_the_machine_lists_and_no_console_gets_a_revoked_token() {
+fn an_older_directory_brings_no_revoked_token_to_a_machine_or_a_console() {
     let site = Site::new();
-    let list_on_machine =
-        || site.write("root/etc/ringmaster/.revoked", &site.read("ring/.revoked"));
+    let mut cp = std::process::Command::new("cp");
+    cp.arg("-a").args([site.path("ring"), site.path("older")]);
+    assert!(cp.status().expect("cp runs").success());
+    let update = || {
+        site.init(&[], &[]).expect("updated");
+        site.install("ring/nodes/node-1", true).expect("installed");
+    };
     revoke(&site, "metrics");
-    list_on_machine();
-    let done = site.install("ring/nodes/node-1", true).expect("installed");
+    update();
+    let done = site.install("older/nodes/node-1", true).expect("installed");
     assert_eq!(done.revoked_tokens, ["metrics"]);
     assert_eq!(
         site.read("root/etc/ringd/tokens.toml"),
         site.read("ring/tokens.toml")
     );
 
-    let older = ["ring/console.token", "ring/tokens.toml"].map(|name| (name, site.read(name)));
     site.write("ring/console.token", &site.read("ring/admin.token"));
     revoke(&site, "console");
-    list_on_machine();
+    update();
     site.refuses("revoked console.token", || {
-        site.install("ring/nodes/node-1", true)
+        site.install("older/nodes/node-1", true)
     });
-    for (name, text) in older {
-        site.write(name, &text);
-    }
+    site.write("ring/console.token", &site.read("older/console.token"));
+    site.write("ring/tokens.toml", &site.read("older/tokens.toml"));
     site.refuses("console.token holds a revoked token", || {
         site.init(&[], &[])
     });
