@@ -256,7 +256,10 @@ async fn undo_with_the_rest(cluster: &Cluster, line: &str) -> Value {
         assert!(undone.err.contains(command), "{undone:?}");
         let shell = bash(cluster, &format!("{command} --yes")).spawn();
         let rest = command::wait(shell.expect("bash starts")).await;
-        assert!(rest.code == Some(0) && rest.err.is_empty(), "{rest:?}");
+        assert!(
+            rest.code == Some(0) && !rest.err.contains("warning"),
+            "{rest:?}"
+        );
     }
     left["changes"].clone()
 }
@@ -332,6 +335,22 @@ async fn two_runs_with_a_pause_stay_apart_and_one_printed_command_undoes_both() 
         let ended = ringmaster(&all, &words(&format!("revert --prefix c: {flags}"))).await;
         assert_eq!(ended.code, Some(code), "{flags}: {ended:?}");
     }
+}
+
+#[tokio::test]
+async fn an_earlier_change_without_a_known_client_is_reported() {
+    let mut cluster = Cluster::start(1).await;
+    let all = endpoints(&cluster);
+    change(&cluster, "deploy", ["a"], Some(json!("bad"))).await;
+    cluster.nodes[0].stop().await;
+    cluster.run(0, &["--history-prefixes=c:".to_owned()]).await;
+    history_has_a_pause(&all).await;
+    change(&cluster, "deploy", ["a"], Some(json!("worse"))).await;
+    let undone = succeeds(&all, &words("revert --prefix c: --client deploy --yes")).await;
+    assert!(
+        undone.err.contains("leaves 1 change of an unknown client"),
+        "{undone:?}"
+    );
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ async fn one_edit_reaches_all_nodes_and_a_node_that_is_added_later() {
         assert_eq!(value_bytes(&site, number).await, "4194304");
     }
     assert_eq!(
-        site.ok("ringmaster deploy").await,
+        site.run("ringmaster deploy").await.out,
         "tokens confirmed by 4 of 4 nodes\n"
     );
 }

@@ -13,6 +13,7 @@ use test_support::{
     binaries::{binaries, workspace},
     command::{self, Ended},
     process,
+    released::LATEST,
     wait::{GENEROUS, eventually, holds},
 };
 use tokio::{net::TcpStream, process::Child};
@@ -52,6 +53,17 @@ impl Site {
             site.boot(number).await;
         }
         site.start_nodes(3).await;
+        site
+    }
+
+    /// Three machines without files.
+    pub async fn with_the_latest_release_on_node_3() -> Self {
+        let mut site = Self::new(3).await;
+        site.boot(1).await;
+        site.boot(2).await;
+        let released = LATEST.programs().ringmaster;
+        site.boot_with(3, released.parent().expect("a directory"), &[])
+            .await;
         site
     }
 

@@ -5,6 +5,7 @@ use std::{os::unix::fs::PermissionsExt, sync::Arc};
 use test_support::{
     client::provider,
     redis::{Redis, Resp},
+    released::LATEST,
 };
 use tokio::net::TcpStream;
 use tokio_rustls::{
@@ -104,6 +105,61 @@ async fn an_older_copy_of_the_directory_brings_no_revoked_token_back() {
     site.expect("ringmaster deploy --overwrite", 0, &["tokens.toml.old"])
         .await;
     assert_eq!(site.accepting("shop").await, NONE);
+}
+
+#[tokio::test]
+#[ignore = "needs root, sshd, sudo, git and the released binaries"]
+async fn neither_a_merge_nor_an_older_clone_revives_a_token() {
+    let site = Site::with_the_latest_release_on_node_3().await;
+    site.start_nodes(3).await;
+    let old = LATEST.programs().ringmaster.display().to_string();
+    site.ok(r"for name in web shop; do ringmaster token create $name --file ring/tokens.toml > $name.token; done
+        ringmaster deploy; cd ring; git init -b main; git config user.name a; git config user.email a@example.net
+        git add -A; git commit -m first; git branch billing; cd ..; git clone -c core.autocrlf=true ring older
+        ringmaster token revoke shop; cd ring; git add -A; git commit -m revoke; git checkout billing; cd ..
+        ringmaster token create billing --file ring/tokens.toml > billing.token; ringmaster init
+        cd ring; git commit -am billing; git checkout main; ! git merge billing")
+        .await;
+    site.expect("ringmaster deploy", 4, &["has a conflict of a Git merge"])
+        .await;
+    let keep_both = r"git -C ring checkout --theirs cluster.toml; sed -i '/^[<=>]\{7\}/d' ring/tokens.toml
+        grep -F '[shop]' ring/tokens.toml; ringmaster deploy";
+    let parts = [
+        "had the revoked token shop again",
+        "node-1, node-2, node-3: new tokens: billing",
+    ];
+    site.expect(keep_both, 0, &parts).await;
+    assert_eq!(site.accepting("shop").await, NONE);
+    assert_eq!(site.accepting("billing").await, [1, 2, 3]);
+
+    site.ok("ringmaster token revoke web; ringmaster token create web > web-2.token")
+        .await;
+    assert_eq!(site.accepting("web-2").await, [1, 2, 3]);
+    // the earlier console repeats a revocation, and keeps the list
+    site.ok(&format!("{old} token revoke shop; {old} token revoke billing; {old} deploy; grep ' web$' ring/.revoked"))
+        .await;
+    let again = "ringmaster token create billing --file ring/tokens.toml > billing.token; ringmaster deploy";
+    site.expect(again, 0, &["names of revoked ones"]).await;
+
+    site.expect("ringmaster deploy --dir older", 4, &["another copy"])
+        .await;
+    // one machine with the list is enough, and it has the earlier release
+    let overwrite =
+        "rm 127.0.0.[12]/etc/ringmaster/.revoked; ringmaster deploy --dir older --overwrite";
+    site.expect(
+        overwrite,
+        0,
+        &[
+            "revoked token shop",
+            "revoked token web",
+            "chmod -R go= older",
+        ],
+    )
+    .await;
+    for token in ["shop", "web"] {
+        assert_eq!(site.accepting(token).await, NONE, "{token}");
+    }
+    site.ok("cmp 127.0.0.{1,3}/etc/ringmaster/.revoked").await;
 }
 
 #[tokio::test]

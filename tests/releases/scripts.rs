@@ -208,6 +208,15 @@ const SCRIPTS: &[Script] = &[
         result: "1 exit 4 k=1",
         wrong: &[],
     },
+    Script {
+        since: V0_2_0,
+        text: "quiet ringmaster put a --dry-run
+            quiet ringmaster put b --dry-run=true
+            quiet ringmaster backup verify; quiet ringmaster verify verify; ls
+            ringmaster lock job -- echo --dry-run --yes",
+        result: r#"verify --dry-run --yes a="--dry-run" b="--dry-run=true""#,
+        wrong: &[],
+    },
     // no node has the built-in endpoints, so a console that tries them exits with 3
     Script {
         since: V0_2_0,
