@@ -3,9 +3,11 @@
 //! The other modules are what several verbs share. They import no verb.
 
 pub mod args;
+mod directory;
 pub mod error;
 pub mod long_work;
 mod many;
+mod mistake;
 mod moment;
 mod one_cluster;
 pub mod supervisor;

@@ -1,6 +1,7 @@
 //! `deploy`: runs `init`, and then `install` on the machine of each node, over ssh.
 //!
 //! - A copy of the directory that lacks the changes of another copy is refused before any write.
+//! - A token that the directory or any machine lists as revoked is not installed, also with `--overwrite`.
 //! - A machine that fails does not keep the others from their update.
 //! - A node counts as updated only when it reports the new tokens itself. No node is started or restarted.
 
@@ -9,37 +10,39 @@ mod members;
 mod report;
 mod ssh;
 
-use std::{collections::BTreeMap, fs::File, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
-use ringmaster_client::{Client, admin::Access};
+use ringmaster_client::Client;
 use ringmaster_shared::{id::NodeId, list::with_commas, tokens_file};
 use thiserror::Error;
 
-use self::machine::Found;
+use self::machine::{Found, Marks};
 pub use self::{
-    report::{NodeReport, Report, State},
+    report::{NodeReport, Report, State, TokenChanges},
     ssh::Ssh,
 };
 use super::{
     certificate::DAYS_DEFAULT,
-    certificates::CA,
     cluster_file::{Change, ClusterFile},
     init,
-    layout::{CLUSTER, CONFIG, CONSOLE_TOKEN, NODES, TOKENS},
+    layout::{CLUSTER, NODES, TOKENS},
     read, refuse,
     revisions::Revisions,
+    revoked::Revoked,
+    scratch::Scratch,
     tokens::{self, Edit},
-    update,
 };
 use crate::staged::{self, cannot};
 
 /// Below the number of logins at which the sshd of a jump host begins to drop connections.
 const MACHINES_AT_ONCE: usize = 8;
-/// The names of the revoked tokens, one in each line. They distinguish a repeated revocation from a misspelt name.
-const REVOKED: &str = ".revoked";
 
 #[derive(Debug, Clone)]
 pub struct Request {
@@ -47,6 +50,8 @@ pub struct Request {
     pub ssh: Ssh,
     /// Replace the files of another copy of the directory, and those that were changed on a machine.
     pub overwrite: bool,
+    /// Work on copies of the directory and of the machines' files, and report what would happen.
+    pub dry_run: bool,
     /// The daemon's binary, which tests the planned files.
     pub ringd: Option<PathBuf>,
 }
@@ -67,6 +72,9 @@ pub struct Directory<'a> {
 pub struct Prepared<'a> {
     directory: Directory<'a>,
     found: BTreeMap<NodeId, Result<Found, String>>,
+    revoked: Revoked,
+    /// In a preview, this is up to date instead of the directory.
+    copy: Option<Scratch>,
     pub init: init::Report,
 }
 
@@ -74,10 +82,12 @@ impl<'a> Directory<'a> {
     pub fn open(request: &'a Request) -> anyhow::Result<Self> {
         let (dir, path) = (&request.dir, request.dir.join(CLUSTER));
         if !init::has_cluster(dir) {
-            return refuse(format!(
-                "{} has no cluster; name the directory of `ringmaster init` with --dir",
-                dir.display()
-            ));
+            let why = if path.exists() {
+                "lacks the directories of its nodes; copy them back, or let `ringmaster init` write new ones"
+            } else {
+                "has no cluster; name the directory of `ringmaster init` with --dir"
+            };
+            return refuse(format!("{} {why}", dir.display()));
         }
         init::ensure_own(dir)?;
         let lock = staged::lock(dir)?;
@@ -89,35 +99,20 @@ impl<'a> Directory<'a> {
         })
     }
 
-    /// The config file for the console on this machine, and the name of the cluster in it.
-    pub fn config(&self) -> (PathBuf, &str) {
-        (self.request.dir.join(CONFIG), &self.cluster.name)
-    }
-
-    /// Every updated node accepts this token, and it cannot be revoked.
-    pub fn access(&self) -> Access {
-        Access {
-            ca_file: Some(self.request.dir.join(CA)),
-            https: true,
-            token_file: Some(self.request.dir.join(CONSOLE_TOKEN)),
-        }
-    }
-
     /// Inspects the machines, edits the tokens, and runs `init`. A refusal changes nothing.
     pub async fn prepare(self, edit: Option<Edit<'_>>) -> anyhow::Result<Prepared<'a>> {
         let Request { dir, ssh, .. } = self.request;
-        let revoked = read(&dir.join(REVOKED))?.unwrap_or_default();
-        let revoked = String::from_utf8_lossy(&revoked);
-        let was_revoked = |name: &str| revoked.lines().any(|line| line == name);
+        let mut revoked = Revoked::read(dir)?;
         let tokens = match edit {
-            Some(Edit::Remove(name)) if was_revoked(name) && !self.has_token(name)? => None,
+            Some(Edit::Remove(name)) if revoked.has_name(name) && !self.has_token(name)? => None,
             Some(edit) => Some(edit.planned(&dir.join(TOKENS))?),
             None => None,
         };
 
-        let ca = read(&dir.join(CA))?.unwrap_or_default();
-        let inspect =
-            async |id: &NodeId| machine::inspect(ssh, &self.cluster.nodes[id].host, id, &ca).await;
+        let marks = Marks::of(dir)?;
+        let inspect = async |id: &NodeId| {
+            machine::inspect(ssh, &self.cluster.nodes[id].host, id, &marks).await
+        };
         let found = self.on_each_machine(inspect).await;
         if found.values().all(Result::is_err) {
             let reasons = found
@@ -125,7 +120,17 @@ impl<'a> Directory<'a> {
                 .filter_map(|(id, found)| Some((id, found.err()?)));
             return Err(NoMachine(reasons.collect()).into());
         }
-        self.ensure_current(&found)?;
+        self.ensure_current(&found, &marks.revisions)?;
+        for machine in found.values().flatten() {
+            revoked.merge(&machine.revoked);
+        }
+        if let Some(Edit::Remove(name)) = edit {
+            revoked.add(name, &read(&dir.join(TOKENS))?.unwrap_or_default());
+            // another copy may have given the name to another token
+            for machine in found.values().flatten() {
+                revoked.add(name, &machine.tokens);
+            }
+        }
 
         let request = init::Request {
             dir: dir.clone(),
@@ -135,15 +140,18 @@ impl<'a> Directory<'a> {
             days: DAYS_DEFAULT,
             ringd: self.request.ringd.clone(),
         };
-        let init = init::run_locked(&request, tokens.as_deref(), Timestamp::now())?;
-        if let Some(Edit::Remove(name)) = edit
-            && !was_revoked(name)
-        {
-            update::remember(&dir.join(REVOKED), format!("{revoked}{name}\n").as_bytes())?;
-        }
+        let (tokens, now) = (tokens.as_deref(), Timestamp::now());
+        let (init, copy) = if self.request.dry_run {
+            let (init, copy) = init::run_on_copy(&request, tokens, &revoked, now)?;
+            (init, Some(copy))
+        } else {
+            (init::run_locked(&request, tokens, &revoked, now)?, None)
+        };
         Ok(Prepared {
             directory: self,
             found,
+            revoked,
+            copy,
             init,
         })
     }
@@ -152,8 +160,8 @@ impl<'a> Directory<'a> {
     fn ensure_current(
         &self,
         found: &BTreeMap<NodeId, Result<Found, String>>,
+        revisions: &Revisions,
     ) -> anyhow::Result<()> {
-        let revisions = Revisions::read(&self.request.dir)?;
         let foreign = found.iter().filter_map(|(id, found)| {
             let manifest = found.as_ref().ok()?.manifest.as_ref()?;
             (!revisions.include(manifest)).then_some(id)
@@ -163,19 +171,17 @@ impl<'a> Directory<'a> {
             return Ok(());
         }
         refuse(format!(
-            "another copy of {} has updated {foreign}, and this one lacks those changes, so it could bring back a \
-             revoked token. Get that copy, and make your change there; or use --overwrite, which discards its changes",
+            "another copy of {} has updated {foreign}, and this one lacks those changes. Get that copy, and make \
+             your change there. If it is gone, as after a pipeline or `git restore`, use --overwrite, which discards \
+             its changes",
             self.request.dir.display()
         ))
     }
 
-    fn tokens(&self) -> anyhow::Result<Vec<tokens_file::Entry>> {
-        let path = self.request.dir.join(TOKENS);
-        tokens::entries(&read(&path)?.unwrap_or_default()).with_context(|| cannot("read", &path))
-    }
-
     fn has_token(&self, name: &str) -> anyhow::Result<bool> {
-        Ok(self.tokens()?.iter().any(|entry| entry.name == name))
+        Ok(tokens_of(&self.request.dir)?
+            .iter()
+            .any(|entry| entry.name == name))
     }
 
     async fn on_each_machine<T>(&self, work: impl AsyncFn(&NodeId) -> T) -> BTreeMap<NodeId, T> {
@@ -189,19 +195,29 @@ impl<'a> Directory<'a> {
     }
 }
 
+fn tokens_of(dir: &Path) -> anyhow::Result<Vec<tokens_file::Entry>> {
+    let path = dir.join(TOKENS);
+    tokens::entries(&read(&path)?.unwrap_or_default()).with_context(|| cannot("read", &path))
+}
+
 impl Prepared<'_> {
     /// Installs the files on the machines, and waits until their nodes report the tokens through `client`.
     pub async fn finish(self, client: &Client) -> anyhow::Result<Report> {
         let Directory {
             request, cluster, ..
         } = &self.directory;
-        let expected = tokens_file::summary(&self.directory.tokens()?);
+        let dir = self.copy.as_ref().map_or(&request.dir, |copy| &copy.dir);
+        let expected = tokens_file::summary(&tokens_of(dir)?);
         let install = async |id: &NodeId| {
             let found = self.found[id].as_ref().map_err(String::clone)?;
-            let source = request.dir.join(NODES).join(id.as_str());
-            machine::install(request, &cluster.nodes[id], found, &source).await
+            let source = Path::new(NODES).join(id.as_str());
+            let (machine, files) = (&cluster.nodes[id], dir.join(&source));
+            let updated = machine::install(request, machine, found, &files, &self.revoked).await;
+            // the copy on the machine is gone when the operator reads the message
+            let shown = request.dir.join(source);
+            updated.map_err(|why| why.replace(machine::COPY, &shown.to_string_lossy()))
         };
         let machines = self.directory.on_each_machine(install).await;
-        Ok(members::confirm(client, &machines, &expected, request.ssh.timeout).await)
+        Ok(members::confirm(client, &machines, &expected, request).await)
     }
 }

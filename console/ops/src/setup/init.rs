@@ -27,10 +27,12 @@ use super::{
     cluster_file::{Change, ClusterFile, Machine},
     layout::{
         ADMIN_TOKEN, BACKUP_TOKEN, CLUSTER, CONFIG, CONSOLE, CONSOLE_TOKEN, KEYRING, MANIFEST,
-        Manifest, NODES, PRIVATE, RINGD, RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
+        Manifest, NODES, PRIVATE, REMOVED, RINGD, RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
     },
     read, refuse,
     revisions::{self, Revisions},
+    revoked::Revoked,
+    scratch::Scratch,
     settings::{self, Settings, Values},
     tokens,
     trial::Trial,
@@ -39,7 +41,6 @@ use super::{
 };
 use crate::staged::{self, cannot};
 
-const REMOVED: &str = "removed";
 /// For a directory whose name cannot be that of a cluster.
 const NAME_DEFAULT: &str = "ring";
 
@@ -75,6 +76,9 @@ pub struct Report {
     /// Lines for `settings.toml`: the settings that the new nodes lack, although all others have them.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub unshared_settings: String,
+    /// The revoked tokens that the tokens file had again, and that this run has removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revoked_tokens: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -113,13 +117,49 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     cluster_before_and_after(request)?;
     PRIVATE_DIR.create_dir(dir)?;
     let _lock = staged::lock(dir)?;
-    run_locked(request, None, now)
+    run_locked(request, None, &Revoked::read(dir)?, now)
 }
 
-/// For a caller that has locked the directory. `tokens` replaces its tokens file, unless the run is refused.
+/// Reports or refuses as [`run`] would, and changes nothing. Also returns the files that a run would write.
+pub fn preview(request: &Request, now: Timestamp) -> anyhow::Result<(Report, Vec<PathBuf>)> {
+    let dir = &request.dir;
+    ensure_own(dir)?;
+    cluster_before_and_after(request)?;
+    let _lock = dir.exists().then(|| staged::lock(dir)).transpose()?;
+    let (report, copy) = run_on_copy(request, None, &Revoked::read(dir)?, now)?;
+    Ok((report, copy.changed_files()?))
+}
+
+/// [`run_locked`] on a private copy of the directory. The report and the errors name the original.
+pub(super) fn run_on_copy(
+    request: &Request,
+    tokens: Option<&[u8]>,
+    revoked: &Revoked,
+    now: Timestamp,
+) -> anyhow::Result<(Report, Scratch)> {
+    let copy = Scratch::of(&request.dir, &cluster_name(&request.dir))?;
+    let request = Request {
+        dir: copy.dir.clone(),
+        ..request.clone()
+    };
+    let report = run_locked(&request, tokens, revoked, now);
+    let mut report = report.map_err(|error| copy.error_in_original(&error))?;
+    let paths = [&mut report.dir, &mut report.config, &mut report.console]
+        .into_iter()
+        .chain(report.nodes.iter_mut().map(|node| &mut node.directory))
+        .chain(report.removed.iter_mut().map(|node| &mut node.directory))
+        .chain(report.kept.iter_mut().map(|file| &mut file.path));
+    for path in paths {
+        *path = copy.in_original(path);
+    }
+    Ok((report, copy))
+}
+
+/// For a caller that has locked the directory. `tokens` and `revoked` replace its files, unless the run is refused.
 pub(super) fn run_locked(
     request: &Request,
     tokens: Option<&[u8]>,
+    revoked: &Revoked,
     now: Timestamp,
 ) -> anyhow::Result<Report> {
     let dir = &request.dir;
@@ -131,9 +171,12 @@ pub(super) fn run_locked(
         staged::replace(&dir.join(CLUSTER), old.text()?.as_bytes(), PRIVATE)?;
         secrets::create_missing(dir, now)?;
     }
+    let secrets = Secrets::read(dir, tokens, revoked)?;
     let run = Run {
         request,
-        secrets: Secrets::read(dir, tokens)?,
+        old_tokens: read(&dir.join(TOKENS))?.filter(|old| *old != secrets.tokens),
+        secrets,
+        revoked,
         shared,
         old: &old,
         new: &new,
@@ -151,8 +194,8 @@ pub(super) fn run_locked(
     let planned = nodes.iter().flat_map(|node| &node.updates);
     if let Some(files) = update::conflicts(planned.chain([&console, &own])) {
         return refuse(format!(
-            "{files}: changed by hand, and this run would change the same. Undo your change there; tokens, keys and \
-             CAs are changed at the top of {}",
+            "{files}: changed by hand, and this run would change the same. Undo your change there, or delete a copy \
+             that Git has merged; tokens, keys and CAs are changed at the top of {}",
             dir.display()
         ));
     }
@@ -168,13 +211,15 @@ pub(super) fn run_locked(
         }
     }
     let mut new = new.clone();
+    // a Git merge may have kept the lower one
+    new.serial = old.serial.max(revisions.highest_serial());
     if console.writes()
         || nodes
             .iter()
             .any(|node| node.report.state != State::Unchanged)
     {
         // with the time, a directory that is created again from the same secrets is not older
-        new.serial = (old.serial + 1).max(now.as_second());
+        new.serial = (new.serial + 1).max(now.as_second());
     }
 
     let mut report = Report {
@@ -188,9 +233,12 @@ pub(super) fn run_locked(
         removed: Vec::new(),
         kept: Vec::new(),
         unshared_settings: unshared_settings(&nodes)?,
+        revoked_tokens: run.secrets.revived.clone(),
     };
-    if let Some(tokens) = tokens {
-        staged::replace(&dir.join(TOKENS), tokens, tokens::RIGHTS)?;
+    // first, so that the next run completes an interrupted revocation
+    revoked.write(dir)?;
+    if run.old_tokens.is_some() {
+        staged::replace(&dir.join(TOKENS), &run.secrets.tokens, tokens::RIGHTS)?;
     }
     shared_settings::create_if_missing(dir)?;
     for id in old.nodes.keys().filter(|id| !new.nodes.contains_key(id)) {
@@ -213,6 +261,7 @@ pub(super) fn run_locked(
     write_manifest(&report.console, &manifest)?;
     for node in &report.nodes {
         manifest.node_id = Some(node.node_id.clone());
+        revoked.write(&node.directory)?;
         write_manifest(&node.directory, &manifest)?;
     }
     apply(own, &mut report.kept)?;
@@ -324,6 +373,9 @@ fn apply(update: Update, kept: &mut Vec<Outcome>) -> anyhow::Result<()> {
 struct Run<'a> {
     request: &'a Request,
     secrets: Secrets,
+    /// The tokens file before this run, if the run changes it.
+    old_tokens: Option<Vec<u8>>,
+    revoked: &'a Revoked,
     shared: Values,
     old: &'a ClusterFile,
     new: &'a ClusterFile,
@@ -346,7 +398,12 @@ impl Run<'_> {
         let settings = templates::node(self.new, id, machine);
         ringd.merge(SETTINGS, settings.as_bytes(), PRIVATE, |_, _| Values::new())?;
         ringd.inherit(SETTINGS, &self.shared, PRIVATE)?;
+        if let Some(old) = &self.old_tokens {
+            // Git may have merged the copy like the original
+            ringd.also_got(TOKENS, old);
+        }
         ringd.copy(TOKENS, &self.secrets.tokens, PRIVATE)?;
+        ringd.edit_kept(TOKENS, |own| Ok(!self.revoked.remove_from(own)?.is_empty()))?;
         ringd.copy(KEYRING, &self.secrets.keyring, PRIVATE)?;
         ringd.copy(TLS_CA, &self.secrets.ca, PRIVATE)?;
 

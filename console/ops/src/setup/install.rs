@@ -2,6 +2,7 @@
 //!
 //! - Only root can change the new files, and only the node can read its secrets.
 //! - Files and settings that were changed on the machine stay.
+//! - The machine remembers the revoked tokens of each directory, and never gets one of them again.
 //! - The directory of another node or cluster, an outdated one, and a change on both sides are refused before any write.
 //!   So are files with which the node could not start.
 
@@ -16,9 +17,10 @@ use super::{
     certificates::CA,
     layout::{
         BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, MANIFEST, Manifest, OF_RINGD, RINGD, RINGMASTER,
-        SEEDS, SETTINGS, TLS_CA,
+        SEEDS, SETTINGS, TLS_CA, TOKENS,
     },
     read, refuse,
+    revoked::Revoked,
     settings::{Settings, Values, key},
     trial::Trial,
     update::{self, Outcome, Update},
@@ -35,6 +37,8 @@ pub struct Request {
     pub root: PathBuf,
     /// Replace what would be refused, and copies that would be kept. Each replaced file is saved.
     pub overwrite: bool,
+    /// Only report what would happen.
+    pub dry_run: bool,
     /// The daemon's binary, which tests the planned files.
     pub ringd: Option<PathBuf>,
 }
@@ -50,6 +54,9 @@ pub struct Report {
     pub needs_restart: bool,
     /// The files that were not up to date.
     pub files: Vec<Outcome>,
+    /// The tokens of the directory that were left out, because the machine lists them as revoked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_tokens: Vec<String>,
 }
 
 pub fn run(request: &Request) -> anyhow::Result<Report> {
@@ -62,12 +69,17 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
     } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
     let before = update::read_settings(&install.etc.join(RINGD).join(SETTINGS));
     let (mut updates, mut is_first, mut old_values) = (Vec::new(), false, Values::new());
+    let mut revoked = Revoked::read(&install.etc.join(RINGMASTER))?;
+    revoked.merge(&Revoked::read(&request.source)?);
+    let mut revoked_tokens = Vec::new();
     if let Some(id) = &node_id {
         let before = before?;
         old_values.extend(before.iter().flat_map(|file| file.values.clone()));
         let own_id = before.as_ref().and_then(Settings::node_id);
         is_first = own_id != Some(id.as_str());
-        updates.push(install.plan_node(id, own_id)?);
+        let mut tokens = install.source(RINGD, TOKENS)?;
+        revoked_tokens = install.remove_revoked(&revoked, &mut tokens)?;
+        updates.push(install.plan_node(id, own_id, &tokens)?);
     }
     updates.push(install.plan_console()?);
     let last = install.etc.join(RINGMASTER).join(format!(".{MANIFEST}"));
@@ -88,27 +100,29 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         };
         trial.ensure_starts(|name| updates[0].planned(name))?;
     }
-    let mut files = Vec::new();
-    for update in updates {
-        files.extend(update.apply()?);
-    }
-    update::remember(&last, &manifest)?;
+    let files: Vec<Outcome> = updates.iter().flat_map(Update::outcomes).cloned().collect();
     let settings = files.iter().find(|file| file.path.ends_with(SETTINGS));
     let mut needs_restart = false;
     if let Some(file) = settings.filter(|_| !is_first) {
-        let new_values = update::read_settings(&file.path)?
-            .map(|file| file.values)
-            .unwrap_or_default();
+        let new_values = Settings::parse(&updates[0].planned(SETTINGS)?)?.values;
         needs_restart = file
             .changed
             .iter()
             .any(|name| takes_a_restart(name, [&old_values, &new_values]));
+    }
+    if !request.dry_run {
+        for update in updates {
+            update.apply()?;
+        }
+        revoked.write(&install.etc.join(RINGMASTER))?;
+        update::remember(&last, &manifest)?;
     }
     Ok(Report {
         node_id,
         is_first,
         needs_restart,
         files,
+        revoked_tokens,
     })
 }
 
@@ -160,7 +174,29 @@ struct Install<'a> {
 }
 
 impl Install<'_> {
-    fn plan_node(&self, id: &NodeId, own_id: Option<&str>) -> anyhow::Result<Update> {
+    /// Returns the names of the tokens that it has removed.
+    fn remove_revoked(
+        &self,
+        revoked: &Revoked,
+        tokens: &mut Vec<u8>,
+    ) -> anyhow::Result<Vec<String>> {
+        for name in [CONSOLE_TOKEN, BACKUP_TOKEN] {
+            if revoked.has_token(&self.source(RINGMASTER, name)?) {
+                return refuse(format!(
+                    "{} has a revoked {name}; copy the directory again from where you run `ringmaster init`",
+                    self.request.source.display()
+                ));
+            }
+        }
+        revoked.remove_from(tokens)
+    }
+
+    fn plan_node(
+        &self,
+        id: &NodeId,
+        own_id: Option<&str>,
+        tokens: &[u8],
+    ) -> anyhow::Result<Update> {
         if let Some(other) = own_id.filter(|own| *own != id.as_str() && !self.request.overwrite) {
             return refuse(format!(
                 "this machine has the settings of {other}, and {} is for {id}. Check the directory and the machine; \
@@ -187,7 +223,8 @@ impl Install<'_> {
             readable(0o750),
             self.request.overwrite,
         )?;
-        for name in OF_RINGD {
+        update.copy(TOKENS, tokens, readable(0o640))?;
+        for name in OF_RINGD.into_iter().filter(|name| *name != TOKENS) {
             update.copy(name, &self.source(RINGD, name)?, readable(0o640))?;
         }
         // last: with its settings, the node can start

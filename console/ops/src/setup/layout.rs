@@ -11,6 +11,8 @@ pub const CLUSTER: &str = "cluster.toml";
 pub const SHARED_SETTINGS: &str = "settings.toml";
 /// Has a directory for each node.
 pub const NODES: &str = "nodes";
+/// Has the directories of the nodes that were removed.
+pub const REMOVED: &str = "removed";
 /// For a machine that has the console and no node.
 pub const CONSOLE: &str = "console";
 
@@ -19,6 +21,8 @@ pub const TOKENS: &str = "tokens.toml";
 pub const ADMIN_TOKEN: &str = "admin.token";
 pub const CONSOLE_TOKEN: &str = "console.token";
 pub const BACKUP_TOKEN: &str = "backup.token";
+/// The tokens that `init` gives to consoles. Every node must accept them.
+pub const OF_CONSOLES: [&str; 3] = [ADMIN_TOKEN, CONSOLE_TOKEN, BACKUP_TOKEN];
 
 /// The directory of the daemon, and its group.
 pub const RINGD: &str = "ringd";

@@ -1,6 +1,8 @@
 //! `init`, `install`, certificates and tokens on real directories: each touches only what is its own.
 
 mod examples;
+mod git;
+mod previews;
 mod properties;
 mod revisions;
 mod shared_settings;
@@ -135,6 +137,7 @@ impl Site {
             source: self.path(source),
             root: self.path("root"),
             overwrite,
+            dry_run: false,
             ringd: None,
         })
     }

@@ -1,27 +1,30 @@
 //! `ringmaster deploy`: updates all machines, and prints what happened on each and what is left to do.
 
-use std::{env, fs, path::Path, pin::pin};
+use std::pin::pin;
 
 use futures_util::StreamExt;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    collect::connect,
     format::{plural, shell_word},
     setup::{
-        deploy::{Directory, NoMachine, NodeReport, Report, Request, Ssh, State},
+        deploy::{self, NoMachine, NodeReport, Report, Request, Ssh, State, TokenChanges},
+        identity,
         tokens::Edit,
         update::{Action, Outcome},
     },
 };
 use ringmaster_shared::{id::NodeId, list::with_commas};
 
-use super::install::kept;
+use super::{
+    ONLY_A_PREVIEW, ensure_may_change,
+    install::{kept, warn_of_revoked, what_changes},
+};
 use crate::{
     cli::{
         args::{Common, DeployArgs, MachinesArgs},
+        directory::{Directory, Task},
         error::{CliError, Result},
     },
-    config::clusters,
     demo::daemon,
     exit::{self, Exit},
     output::report,
@@ -31,15 +34,16 @@ use crate::{
 pub(super) const REPEAT: &str = "repeat this command";
 
 pub async fn run(common: &Common, args: &DeployArgs) -> Result<Exit> {
-    let done = deploy(common, &args.machines, None, || Ok(())).await?;
+    let dir = Directory::choose(common, &args.machines.dir, Task::Deploy).await?;
+    let done = deploy(common, &dir, &args.machines, None, || Ok(())).await?;
     let is_confirmed = |node: &&NodeReport| matches!(node.state, State::Confirmed { .. });
     let confirmed = done.nodes.iter().filter(is_confirmed).count();
     let mut lines = node_lines(&done, |_| true);
-    lines.push(format!(
-        "tokens confirmed by {confirmed} of {}",
-        plural(done.nodes.len(), "node")
-    ));
-    lines.extend(next_steps(&done, &args.machines.dir, REPEAT));
+    if !done.dry_run {
+        let all = plural(done.nodes.len(), "node");
+        lines.push(format!("tokens confirmed by {confirmed} of {all}"));
+    }
+    lines.extend(next_steps(&done, &dir, REPEAT));
     args.output.output.print(&done, lines)?;
     Ok(exit::ok_if(done.is_complete()))
 }
@@ -47,68 +51,114 @@ pub async fn run(common: &Common, args: &DeployArgs) -> Result<Exit> {
 /// `when_prepared` runs when the directory has the edit, and no machine has it yet.
 pub(super) async fn deploy(
     common: &Common,
+    dir: &Directory,
     args: &MachinesArgs,
     edit: Option<Edit<'_>>,
     when_prepared: impl FnOnce() -> Result<()>,
 ) -> Result<Report> {
     let request = Request {
-        dir: args.dir.clone(),
+        dir: dir.path.clone(),
         ssh: Ssh {
             program: args.ssh.program.clone(),
             arguments: args.ssh.arguments.clone(),
             timeout: args.timeout,
         },
         overwrite: args.overwrite,
+        dry_run: common.dry_run,
         ringd: daemon::find().ok(),
     };
-    let directory = Directory::open(&request).map_err(CliError::of_setup)?;
-    let client = client(common, &directory)?;
+    let directory = deploy::Directory::open(&request).map_err(CliError::of_setup)?;
+    let client = client(common, dir)?;
     let mut interrupts = pin!(signals::interrupts()?);
     let prepared = tokio::select! {
         prepared = directory.prepare(edit) => prepared.map_err(not_prepared)?,
         _ = interrupts.next() => return Err(CliError::interrupted()),
     };
     when_prepared()?;
+    warn_of_revoked(&prepared.init.revoked_tokens, &dir.path);
     for file in &prepared.init.kept {
         report!("{}", kept(file));
     }
-    if prepared.init.console_changed {
+    if prepared.init.console_changed && !common.dry_run {
         report!(
             "on a backup server, install {} again by hand",
             prepared.init.console.display()
         );
     }
-    tokio::select! {
-        done = prepared.finish(&client) => Ok(done?),
+    let done = tokio::select! {
+        done = prepared.finish(&client) => done?,
         _ = interrupts.next() => {
-            report!("some machines may lack the change; `{}` does the rest", command("deploy", &args.dir));
-            Err(CliError::interrupted())
+            if !common.dry_run {
+                report!("some machines may lack the change; `{}` does the rest", dir.command("deploy"));
+            }
+            return Err(CliError::interrupted());
+        }
+    };
+    if !done.dry_run {
+        for line in grouped(token_lines(&done, edit)) {
+            report!("{line}");
         }
     }
+    Ok(done)
 }
 
-/// For the endpoints in the directory's own config file, whichever cluster the environment names.
-fn client(common: &Common, directory: &Directory) -> Result<Client> {
-    let (file, name) = directory.config();
-    if let Some(other) = common.cluster.as_ref().filter(|named| *named != name) {
+/// How the tokens of each machine have changed, apart from the `edit` that the operator has asked for.
+fn token_lines<'a>(done: &'a Report, edit: Option<Edit<'_>>) -> Vec<(&'a NodeId, String)> {
+    let edited = edit.map(|edit| match edit {
+        Edit::Add { grant, .. } => &grant.name,
+        Edit::Remove(name) => name,
+    });
+    let mut lines = Vec::new();
+    for node in &done.nodes {
+        let TokenChanges {
+            added,
+            removed,
+            changed,
+            possibly_revoked,
+        } = &node.tokens;
+        // every token is new to a new machine
+        let added: &[String] = if node.is_first && !done.dry_run {
+            &[]
+        } else {
+            added
+        };
+        for (what, names) in [
+            ("new tokens", added),
+            ("removed tokens", removed),
+            ("tokens with other permissions or another expiry", changed),
+            (
+                "warning: these new tokens have the names of revoked ones, so check that no merge has brought them back",
+                possibly_revoked,
+            ),
+        ] {
+            let names = with_commas(names.iter().filter(|name| Some(name.as_str()) != edited));
+            lines.extend((!names.is_empty()).then(|| (&node.node_id, format!("{what}: {names}"))));
+        }
+    }
+    lines
+}
+
+/// For the endpoints in the directory's own config file.
+fn client(common: &Common, dir: &Directory) -> Result<Client> {
+    let name = identity::config_of(&dir.path).1;
+    if let Some(other) = common.cluster.as_ref().filter(|named| **named != name) {
         return Err(CliError::usage(format!(
             "RINGMASTER_CLUSTER names {other}, but --dir has the cluster {name}; correct one of them"
         )));
     }
-    let config = clusters::load(Some(&file))?;
-    let renamed = || config.clusters.get(config.default.as_ref()?);
-    let Some(cluster) = config.clusters.get(name).or_else(renamed) else {
-        return Err(CliError::refused(format!(
-            "{} lacks the cluster {name}",
-            file.display()
-        )));
-    };
-    if common.refuses_changes() || cluster.read_only {
-        return Err(CliError::refused(
-            "this cluster is read-only, by --read-only or by the config file",
-        ));
+    let (_, cluster) = dir.cluster()?;
+    report!("{}", dir.target_line());
+    ensure_may_change(
+        common.refuses_changes() || cluster.read_only,
+        !common.dry_run,
+    )?;
+    if identity::is_exposed(&dir.path) {
+        let path = shell_word(&dir.path.to_string_lossy());
+        report!(
+            "warning: other users can read the secrets in {path}, as after `git clone`; run: chmod -R go= {path}"
+        );
     }
-    connect::client(&cluster.endpoints, &directory.access()).map_err(CliError::usage)
+    identity::client(&dir.path, &cluster.endpoints).map_err(CliError::usage)
 }
 
 fn not_prepared(error: anyhow::Error) -> CliError {
@@ -121,19 +171,25 @@ fn not_prepared(error: anyhow::Error) -> CliError {
     CliError::Stopped(exit::UNREACHABLE, error.to_string())
 }
 
-/// What happened on each node. `is_news` selects the written files to name.
+/// What happened on each node. `is_news` selects the written files to name; a preview names all.
 pub(super) fn node_lines(done: &Report, is_news: fn(&Outcome) -> bool) -> Vec<String> {
     let mut lines = Vec::new();
     for node in &done.nodes {
         let news = node
             .files
             .iter()
-            .filter(|file| file.is_written() && is_news(file));
-        let news = with_commas(news.map(what_changed));
-        let updated = if node.is_first {
-            Some("files installed".to_owned())
+            .filter(|file| file.is_written() && (done.dry_run || is_news(file)));
+        let news = with_commas(news.map(if done.dry_run {
+            what_changes
         } else {
-            (!news.is_empty()).then(|| format!("updated {news}"))
+            what_changed
+        }));
+        let updated = match (done.dry_run, &node.state) {
+            (_, State::Missed { .. }) => None,
+            (false, _) if node.is_first => Some("files installed".to_owned()),
+            (false, _) => (!news.is_empty()).then(|| format!("updated {news}")),
+            (true, _) if news.is_empty() => Some("no file would change".to_owned()),
+            (true, _) => Some(format!("would write {news}")),
         };
         let own = node
             .files
@@ -144,6 +200,9 @@ pub(super) fn node_lines(done: &Report, is_news: fn(&Outcome) -> bool) -> Vec<St
             .chain(own.map(kept))
             .chain(remark(&node.state));
         lines.extend(texts.map(|text| (&node.node_id, text)));
+    }
+    if done.dry_run {
+        lines.extend(token_lines(done, None));
     }
     grouped(lines)
 }
@@ -192,7 +251,7 @@ fn grouped<'a>(lines: impl IntoIterator<Item = (&'a NodeId, String)>) -> Vec<Str
 }
 
 /// The commands that the operator still has to run. `retry` says how to reach the nodes that were missed.
-pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> {
+pub(super) fn next_steps(done: &Report, dir: &Directory, retry: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for node in &done.nodes {
         let node_id = &node.node_id;
@@ -202,7 +261,7 @@ pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> 
                 runs_at: None,
             } if !node.is_member && !node.is_first => Some(format!(
                 "{node_id} is no member; if it has left the ring, run `{}`; if it is new, start it with: {start}",
-                command(&format!("init --remove {node_id}"), dir)
+                dir.command(&format!("init --remove {node_id}"))
             )),
             State::Stopped {
                 start,
@@ -217,41 +276,22 @@ pub(super) fn next_steps(done: &Report, dir: &Path, retry: &str) -> Vec<String> 
             _ => None,
         });
     }
-    if !done.is_complete() {
+    if !done.is_complete() && !done.dry_run {
         lines.push(format!("correct that, and then {retry}"));
     }
     let restarts = done.restarts().into_iter();
-    lines.extend(restarts.map(|restart| {
-        format!(
-            "apply the settings with: {}",
-            cluster_command(&restart, dir)
-        )
-    }));
+    lines.extend(
+        restarts
+            .map(|restart| format!("apply the settings with: {}", dir.cluster_command(&restart))),
+    );
+    if done.dry_run {
+        lines = lines
+            .iter()
+            .map(|step| format!("afterwards, {step}"))
+            .collect();
+        lines.push(ONLY_A_PREVIEW.to_owned());
+    }
     lines
-}
-
-/// The command line of a subcommand that takes `--dir`.
-pub(super) fn command(subcommand: &str, dir: &Path) -> String {
-    if dir == Path::new("ring") {
-        return format!("ringmaster {subcommand}");
-    }
-    format!(
-        "ringmaster {subcommand} --dir={}",
-        shell_word(&dir.to_string_lossy())
-    )
-}
-
-/// The command line of a subcommand that asks the cluster of `dir`.
-pub(super) fn cluster_command(subcommand: &str, dir: &Path) -> String {
-    let file = dir.join("config.toml");
-    let usual = env::var_os("RINGMASTER_CONFIG").and_then(|path| fs::canonicalize(path).ok());
-    if usual.is_some() && usual == fs::canonicalize(&file).ok() {
-        return format!("ringmaster {subcommand}");
-    }
-    format!(
-        "ringmaster {subcommand} --config={}",
-        shell_word(&file.to_string_lossy())
-    )
 }
 
 #[cfg(test)]
@@ -278,9 +318,17 @@ mod tests {
                 },
                 is_first,
                 files: Vec::new(),
+                tokens: TokenChanges::default(),
                 pending_settings: Vec::new(),
             };
-            let steps = next_steps(&Report { nodes: vec![node] }, Path::new("ring"), REPEAT);
+            let steps = next_steps(
+                &Report {
+                    dry_run: false,
+                    nodes: vec![node],
+                },
+                &Directory::at("ring".as_ref()),
+                REPEAT,
+            );
             assert!(steps[0].starts_with(beginning), "{steps:?}");
         }
     }

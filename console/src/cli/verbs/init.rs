@@ -1,6 +1,9 @@
 //! `ringmaster init`: writes the files of a cluster, and prints how they get to the machines.
 
-use std::path::Path;
+use std::{
+    io::{IsTerminal, stderr},
+    path::Path,
+};
 
 use jiff::Timestamp;
 use ringmaster_ops::{
@@ -11,10 +14,14 @@ use ringmaster_ops::{
     },
 };
 
-use super::{deploy::command, install::kept};
+use super::{
+    ONLY_A_PREVIEW, Preview,
+    install::{kept, warn_of_revoked},
+};
 use crate::{
     cli::{
-        args::InitArgs,
+        args::{Common, InitArgs},
+        directory::{Directory, Task},
         error::{CliError, Result},
         table::Table,
     },
@@ -24,7 +31,11 @@ use crate::{
     signals::Signals,
 };
 
-pub fn run(args: &InitArgs) -> Result<Exit> {
+pub async fn run(common: &Common, args: &InitArgs) -> Result<Exit> {
+    let dir = Directory::choose(common, &args.dir, Task::Init).await?;
+    if stderr().is_terminal() || common.dry_run {
+        report!("{}", dir.target_line());
+    }
     let request = Request {
         dir: args.dir.clone(),
         change: Change {
@@ -41,14 +52,19 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
     };
     // a run takes a moment; ended halfway and followed by another command, it could leave a wrong address behind
     let _uninterrupted = Signals::stops()?;
+    if common.dry_run {
+        return preview(&request, args);
+    }
     let done = init::run(&request, Timestamp::now()).map_err(CliError::of_setup)?;
+    warn_of_revoked(&done.revoked_tokens, &args.dir);
     for file in &done.kept {
         report!("{}", kept(file));
     }
     if let Some(count) = args.replication_factor.filter(|_| !done.created) {
         report!(
             "--replication-factor counts only when a cluster is founded; if the running one has another factor, \
-             change it with: ringmaster replicas {count}"
+             change it with: {}",
+            dir.cluster_command(&format!("replicas {count}"))
         );
     }
     let ports = done.nodes.iter().map(|node| node.machine.port);
@@ -61,11 +77,42 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
              AmbientCapabilities and CapabilityBoundingSet with `systemctl edit ringd`"
         );
     }
-    args.output.output.print(&done, lines(&done))?;
+    args.output.output.print(&done, lines(&done, &dir))?;
     Ok(exit::OK)
 }
 
-fn lines(done: &Report) -> Vec<String> {
+fn preview(request: &Request, args: &InitArgs) -> Result<Exit> {
+    let (done, files) = init::preview(request, Timestamp::now()).map_err(CliError::of_setup)?;
+    warn_of_revoked(&done.revoked_tokens, &args.dir);
+    let mut lines = table(&done);
+    lines.extend(
+        done.removed
+            .iter()
+            .map(|node| format!("would remove {}", node.node_id)),
+    );
+    lines.extend(
+        files
+            .iter()
+            .map(|file| format!("would write {}", file.display())),
+    );
+    lines.extend(done.kept.iter().map(kept));
+    lines.push(ONLY_A_PREVIEW.to_owned());
+    let mut document = serde_json::to_value(Preview::of(&done)).map_err(anyhow::Error::from)?;
+    document["files"] = files.iter().map(|file| file.to_string_lossy()).collect();
+    args.output.output.print(&document, lines)?;
+    Ok(exit::OK)
+}
+
+fn table(done: &Report) -> Vec<String> {
+    Table::of(&done.nodes)
+        .left("NODE", |node| &node.node_id)
+        .left("ADDRESS", |node| node.machine.address())
+        .left("DIRECTORY", |node| node.directory.display())
+        .left("FILES", |node| format::word(&node.state))
+        .lines()
+}
+
+fn lines(done: &Report, directory: &Directory) -> Vec<String> {
     let dir = done.dir.join("");
     let dir = dir.display();
     let size = plural(done.nodes.len(), "node");
@@ -76,12 +123,7 @@ fn lines(done: &Report) -> Vec<String> {
     } else {
         format!("the cluster in {dir} has {size}, and keeps its secrets")
     }];
-    let table = Table::of(&done.nodes)
-        .left("NODE", |node| &node.node_id)
-        .left("ADDRESS", |node| node.machine.address())
-        .left("DIRECTORY", |node| node.directory.display())
-        .left("FILES", |node| format::word(&node.state));
-    lines.extend(table.lines());
+    lines.extend(table(done));
     for node in &done.removed {
         lines.push(format!(
             "removed {}; its files are in {}",
@@ -138,7 +180,7 @@ fn lines(done: &Report) -> Vec<String> {
     } else {
         "Install the two packages on each new machine. This brings the files over ssh, and prints how to start a node:"
     };
-    step(title, vec![command("deploy", &done.dir)]);
+    step(title, vec![directory.command("deploy")]);
     step(
         "Or do it by hand. Copy each directory to its machine:",
         new.iter().chain(&updated).copied().map(copy).collect(),
