@@ -6,7 +6,7 @@ use test_support::{
     binaries::binaries,
     cluster::{Cluster, id},
     command::{endpoints, ringmaster, succeeds},
-    released::{LATEST, V0_6_0},
+    released::{LATEST, Release, V0_6_0, V0_7_0},
     wait::GENEROUS,
 };
 
@@ -86,7 +86,17 @@ async fn earlier_release_members_of_0_6_0_count_as_missing() {
 #[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn latest_release_and_this_one_read_the_journals_of_each_other() {
-    let (mut cluster, old) = (Cluster::empty(), LATEST.programs().ringd);
+    share_journals(LATEST).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn an_earlier_release_shares_the_journals_but_keeps_no_current_value_in_a_purge() {
+    share_journals(V0_7_0).await;
+}
+
+async fn share_journals(release: Release) {
+    let (mut cluster, old) = (Cluster::empty(), release.programs().ringd);
     cluster.set_program(&old);
     cluster.set_env("RINGD_HISTORY_PREFIXES", "c:");
     cluster.form(3).await;
@@ -130,7 +140,7 @@ async fn latest_release_and_this_one_read_the_journals_of_each_other() {
                     .contains("hunter2")
             );
         }
-        if step == 2 {
+        if step == 2 && release == V0_7_0 {
             let purge = ringmaster(
                 &all,
                 &["history", "c:other", "--purge", "--keep-current", "--yes"],
