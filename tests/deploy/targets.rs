@@ -198,6 +198,8 @@ async fn the_directory_is_not_changed_in_silence_while_another_cluster_is_named(
         .await;
     let inside = "cd ring; RINGMASTER_CONFIG=$prod/config.toml ringmaster token revoke t1";
     clusters.expect(inside, 4, &["with --dir"]).await;
+    let below = "mkdir notes; cd notes; XDG_CONFIG_HOME=$site/linked ringmaster token revoke t1";
+    clusters.expect(below, 4, &["with --dir"]).await;
     assert_eq!(clusters.expect(state, 0, &[]).await, before);
 
     let tunnel = r#"$RINGMASTER_SSH -fN -L 127.0.0.9:9000:127.0.0.1:8081 127.0.0.1 &>/dev/null

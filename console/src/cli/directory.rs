@@ -90,8 +90,9 @@ impl Directory {
         }
         let is_new = !identity::is_cluster(given);
         if is_new && task != Task::Init {
-            let home =
-                home.filter(|home| given.symlink_metadata().is_err() && !is_in_other_cluster(home));
+            let home = home.filter(|home| {
+                given.symlink_metadata().is_err() && !is_in_other_cluster(home, rank)
+            });
             return Ok(home.map_or(dir, Self::at));
         }
         let relation = dir.relation(common, naming).await;
@@ -208,10 +209,18 @@ pub fn init_command(common: &Common, arguments: &str) -> String {
 }
 
 /// Whether the working directory is within the directory of another cluster than that in `home`.
-fn is_in_other_cluster(home: &Path) -> bool {
+/// Unless a flag has named `home`, the `ring` of a directory further up counts too.
+fn is_in_other_cluster(home: &Path, rank: Rank) -> bool {
     let here = env::current_dir().unwrap_or_default();
-    let around = here.ancestors().find(|dir| identity::is_cluster(dir));
-    around.is_some_and(|around| !identity::is_same_path(around, home))
+    let with_ring = |dir: &Path| {
+        [
+            Some(dir.to_owned()),
+            (rank != Rank::Flag).then(|| dir.join(USUAL)),
+        ]
+    };
+    let mut around = here.ancestors().flat_map(with_ring).flatten();
+    let nearest = around.find(|dir| identity::is_cluster(dir));
+    nearest.is_some_and(|nearest| !identity::is_same_path(&nearest, home))
 }
 
 fn dir_flag(dir: &Path) -> String {
