@@ -121,7 +121,10 @@ async fn a_probable_mistake_is_refused_at_a_terminal_and_works_in_a_script() {
         ("bundle open".to_owned(), "test -f open".to_owned()),
         ("man sync".to_owned(), "test -d sync".to_owned()),
     ];
-    let words = ["verify", "list", "ls", "status", "restore", "open", "help"];
+    let words = [
+        "verify", "check", "list", "ls", "show", "status", "create", "prune", "restore", "open",
+        "help",
+    ];
     cases.extend(words.map(|word| (format!("backup {word}"), format!("test -d {word}"))));
     for (line, effect) in cases {
         let dir = tempfile::tempdir().expect("a directory");

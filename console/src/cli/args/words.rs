@@ -8,7 +8,9 @@ use ringmaster_client::history::Keys;
 use super::{BatchVerb, Cli, Verb};
 
 /// Other tools have these below their subcommands that write files.
-const QUESTIONS: [&str; 7] = ["verify", "list", "ls", "status", "restore", "open", "help"];
+const QUESTIONS: [&str; 11] = [
+    "verify", "check", "list", "ls", "show", "status", "create", "prune", "restore", "open", "help",
+];
 
 pub(super) const OF_BACKUPS: &str = "`ringmaster verify DIR` checks the latest backup in a directory, and `ringmaster restore DIR` compares it with the cluster";
 pub(super) const OF_BUNDLES: &str = "`ringmaster open FILE` shows a bundle";
