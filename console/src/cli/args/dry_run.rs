@@ -35,7 +35,7 @@ pub(super) fn parse(words: &[OsString]) -> Result<(ArgMatches, Option<String>), 
     }
     let own = own.iter().filter(|word| *word != "--yes");
     let words: Vec<OsString> = own.chain(escaped).cloned().collect();
-    let warning = "--dry-run overrides --yes, so leave it out to apply a plan".to_owned();
+    let warning = "--dry-run overrides --yes; to apply a plan, omit --dry-run".to_owned();
     Ok((matches_of(&words)?, Some(warning)))
 }
 

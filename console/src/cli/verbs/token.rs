@@ -165,6 +165,9 @@ async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
             "removed {name} from {}; {next}. Until then they accept the token",
             file.display()
         );
+        if init::has_cluster(staged::parent(file)) {
+            report!("its hash is in .revoked, so restoring the file does not undo this");
+        }
         return Ok(exit::OK);
     }
     let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
