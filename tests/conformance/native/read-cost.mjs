@@ -6,7 +6,7 @@ import http from "node:http";
 import { Client } from "../../../console/sdk/node/src/index.js";
 
 const released = await import(`${process.env.RELEASED_CLIENTS}/node/src/index.js`);
-const [READS, ROUNDS, LIMIT, LIMIT_TO_RELEASE] = [1000, 15, 1.7, 1.15];
+const [READS, ROUNDS, LIMIT, LIMIT_TO_RELEASE] = [1000, 15, 1.5, 1.15];
 const [host, port] = process.env.RINGMASTER_ENDPOINTS.split(":");
 const agent = new http.Agent({ keepAlive: true });
 const ring = new Client();

@@ -11,7 +11,7 @@ import time
 
 from ringmaster_client import AsyncClient, Client
 
-READS, ROUNDS, LIMIT, LIMIT_TO_RELEASE = 300, 15, 1.7, 1.15
+READS, ROUNDS, LIMIT, LIMIT_TO_RELEASE = 300, 15, 1.5, 1.15
 source = os.environ["RELEASED_CLIENTS"] + "/python/ringmaster_client/__init__.py"
 spec = importlib.util.spec_from_file_location("released", source)
 released = sys.modules["released"] = importlib.util.module_from_spec(spec)
