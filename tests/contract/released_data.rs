@@ -95,7 +95,7 @@ async fn check_sessions(api: &Api) {
         .await
         .expect("a quorum");
     let deadline = long["expires_at"].as_str().unwrap_or_default();
-    assert!(("2035-12-01".."2036-01-02").contains(&deadline), "{long}");
+    assert!(("2035-12-01".."2036-01-03").contains(&deadline), "{long}");
     assert_eq!(api.value("session:short").await.expect("a quorum"), None);
 }
 

@@ -336,13 +336,15 @@ async fn recover(
     if !incomplete.is_empty() {
         let not_intact = decision.have_blocked();
         let with_watermark = |p| (p, scanned.gc_watermark(p, &not_intact));
-        let loss = Loss {
+        let missing = Loss {
             partitions: incomplete.into_iter().map(with_watermark).collect(),
             of_all: wanted,
             lacks_any_copy,
             is_accepted: accepted,
         };
-        let continued = loss.continue_with(ctx, topology, fallback.as_ref()).await;
+        let continued = missing
+            .continue_with(ctx, topology, fallback.as_ref())
+            .await;
         continued.map_err(|error| format!("{error:#}"))?;
     }
     let store = ctx.replica.store.clone();

@@ -9,7 +9,7 @@ mod site;
 use futures_util::future::join_all;
 use test_support::{
     binaries::binaries,
-    released::{V0_7_0, V0_8_0},
+    released::{Release, V0_7_0, V0_8_0},
 };
 
 use site::{History, KEYS, Seen, Site};
@@ -164,7 +164,7 @@ async fn check(replicas: usize, history: History, cells: &[Cell]) -> Site {
 
 /// Prints each cell with this version and with the releases, and marks those in which deleted keys are the price of others.
 async fn check_all_and_compare(replicas: usize, history: History) {
-    let releases = [V0_7_0, V0_8_0].map(|release| release.programs());
+    let releases = [V0_7_0, V0_8_0].map(Release::programs);
     let programs = [binaries(), &releases[0], &releases[1]];
     let mut sites = join_all(programs.map(|own| Site::new(own, replicas, history))).await;
     let mut failed = Vec::new();

@@ -155,8 +155,7 @@ async fn a_snapshot_from_before_a_join_re_replicates_each_time() {
     let mut site = site().await;
     site.write("kept").await;
     site.save(1..2, "snapshot");
-    let seed = site.cluster.seed(0);
-    site.cluster.add(&seed).await;
+    site.cluster.add(&site.cluster.seed(0)).await;
     site.cluster.agree().await;
     site.write("later").await;
     for _ in 0..2 {

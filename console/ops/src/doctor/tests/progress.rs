@@ -141,10 +141,10 @@ fn requests_that_a_drained_node_refuses_are_a_consequence() {
 #[test]
 fn an_overload_is_a_warning_only_while_it_lasts() {
     for (mut scene, logged_ago, lasts) in [
-        (fixture::healthy(), 20, true),
-        (failed("TOO_BUSY", 20), 50, true),
-        (failed("DEADLINE_EXCEEDED", 20), 50, false),
-        (fixture::healthy(), 50, false),
+        (Box::new(fixture::healthy()), 20, true),
+        (Box::new(failed("TOO_BUSY", 20)), 50, true),
+        (Box::new(failed("DEADLINE_EXCEEDED", 20)), 50, false),
+        (Box::new(fixture::healthy()), 50, false),
     ] {
         log(
             &mut scene,
