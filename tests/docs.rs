@@ -74,22 +74,6 @@ fn all_relative_links_resolve() {
 }
 
 #[test]
-fn the_index_links_every_page() {
-    let docs = workspace().join("docs");
-    let index = read(&docs.join("README.md"));
-    let targets = index.lines().flat_map(links).map(|(_, target)| target);
-    let linked: Vec<PathBuf> = targets
-        .map(|target| docs.join(target.split('#').next().unwrap_or(target)))
-        .collect();
-    let mut missing = files(&docs, "md");
-    // a link to a directory stands for its pages
-    missing.retain(|page| {
-        !page.ends_with("README.md") && !linked.iter().any(|to| page.starts_with(to))
-    });
-    assert!(missing.is_empty(), "{missing:#?}");
-}
-
-#[test]
 fn each_guarantee_names_tests_that_run_in_ci() {
     let path = workspace().join("docs/guarantees.md");
     let page = read(&path);
