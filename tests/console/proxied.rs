@@ -13,7 +13,7 @@ use test_support::{
     wait::GENEROUS,
 };
 
-const PAGE: &str = include_str!("../../docs/operations/deploy.md");
+const PAGE: &str = include_str!("../../docs/operations/load-balancer.md");
 
 #[tokio::test]
 #[ignore = "needs root and nginx"]

@@ -1,4 +1,4 @@
-//! A cluster with TLS and a login behind a real nginx, with the settings of the deploy page.
+//! A cluster with TLS and a login behind a real nginx, with the settings of the manual.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use crate::{
     wait::{GENEROUS, eventually},
 };
 
-const PAGE: &str = include_str!("../../../docs/operations/deploy.md");
+const PAGE: &str = include_str!("../../../docs/operations/load-balancer.md");
 
 pub struct Balanced {
     _nginx: Program,
@@ -25,7 +25,7 @@ pub struct Balanced {
 
 /// The settings of the page for these nodes, within the least that nginx needs around them.
 fn settings(cluster: &Cluster, dir: &str, port: u16, more: &str) -> String {
-    let printed = fenced(PAGE, "Load balancer", "nginx")[0];
+    let printed = fenced(PAGE, "nginx", "nginx")[0];
     let line = |line: &str| match line {
         _ if line.contains("10.0.0.1:8081") => {
             let ports = cluster.nodes.iter().map(|node| node.port);

@@ -558,7 +558,7 @@ fn host_refusal<B>(request: &hyper::Request<B>) -> Option<ApiError> {
 fn decoded_key_refusal<B>(request: &hyper::Request<B>) -> Option<ApiError> {
     let is_decoded = request.headers().contains_key(HEADER_ENCODED_SLASH)
         && !request.uri().path().to_ascii_uppercase().contains("%2F");
-    let why = "a proxy has decoded the %2F in the key; see \"A path prefix\" in docs/operations/deploy.md";
+    let why = "a proxy has decoded the %2F in the key; see \"A path prefix\" in docs/operations/load-balancer.md";
     is_decoded.then(|| ApiError::bad_request(why))
 }
 

@@ -64,7 +64,7 @@ pub fn wrap(routes: Router, frame: Arc<Frame>) -> Router {
 async fn no_such_path(method: Method, uri: Uri) -> ApiError {
     let path: String = uri.path().chars().take(200).collect();
     let hint = if path.starts_with("/api/v1/data/") {
-        "; a '/' inside a key is written %2F, and a proxy must not decode it (docs/operations/deploy.md, \"A path prefix\")"
+        "; a '/' inside a key is written %2F, and a proxy must not decode it (docs/operations/load-balancer.md, \"A path prefix\")"
     } else {
         "; /api/v1/openapi.json lists all paths"
     };
