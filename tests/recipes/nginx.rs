@@ -1,4 +1,4 @@
-//! The load balancer of the deploy page, while nodes are down, paused, drained and restarted.
+//! The load balancer of the manual, while nodes are down, paused, drained and restarted.
 
 use std::{fs, time::Duration};
 
