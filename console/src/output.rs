@@ -16,13 +16,17 @@ use std::{
 };
 
 use clap::ValueEnum;
+use jiff::tz::TimeZone;
 use ringmaster_ops::format::{escape, printable};
-use ringmaster_shared::json_text::pretty;
+use ringmaster_shared::{json_text::pretty, time::TimeFormat};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::Errno,
 };
 use serde::Serialize;
+
+/// The dashboard sets this variable for a subcommand whose output it shows.
+pub const IN_DASHBOARD: &str = "_RINGMASTER_IN_DASHBOARD";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
@@ -32,6 +36,16 @@ pub enum Output {
 }
 
 impl Output {
+    /// Local times for a person. A pipe and JSON get the same text in every zone.
+    pub fn times(self) -> TimeFormat {
+        let is_shown = std::io::stdout().is_terminal() || std::env::var_os(IN_DASHBOARD).is_some();
+        if self == Self::Table && is_shown {
+            TimeFormat::Local(TimeZone::system())
+        } else {
+            TimeFormat::Script
+        }
+    }
+
     /// Prints an answer, as a document or as lines.
     pub fn print(
         self,

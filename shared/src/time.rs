@@ -2,6 +2,7 @@
 //!
 //! A text with two readings is refused. An error names the accepted forms, and does not repeat the text.
 
+mod format;
 mod moment;
 
 use std::{fmt, time::Duration};
@@ -13,7 +14,10 @@ use serde::{
 };
 use thiserror::Error;
 
-pub use self::moment::{BareTime, Moment, Reading};
+pub use self::{
+    format::TimeFormat,
+    moment::{BareTime, Moment, Reading},
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TimeError {
@@ -28,7 +32,7 @@ pub enum TimeError {
     #[error("expected a date as YYYY-MM-DD, such as 2027-06-30")]
     Date,
     #[error(
-        "expected an age such as 10m, a time of day with its zone such as 14:07:31Z or 15:07:31+01:00, or a time such as 2027-01-31T14:07:31Z"
+        "expected an age such as 10m, a local time such as 09:30 or 14:07, or a time with its offset such as 14:07:31Z or 2027-01-31T15:07:31+01:00"
     )]
     Moment,
     #[error("it is in the future")]

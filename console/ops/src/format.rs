@@ -6,7 +6,7 @@ pub(crate) mod keys;
 
 use std::{borrow::Borrow, fmt::Write, time::Duration};
 
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::Timestamp;
 pub use ringmaster_shared::plural::thousands as count;
 use ringmaster_shared::{id::NodeId, list, plural};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
@@ -153,21 +153,6 @@ pub fn capitalised(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().into_iter().flat_map(char::to_uppercase);
     first.chain(letters).collect()
-}
-
-/// `12:04:31`, UTC.
-pub fn clock(t: Timestamp) -> String {
-    t.to_zoned(TimeZone::UTC).strftime("%H:%M:%S").to_string()
-}
-
-/// `12:04:17` for today, `11-21 12:04` for other days; UTC.
-pub fn event_time(t: Timestamp, now: Timestamp) -> String {
-    let (then, today) = (t.to_zoned(TimeZone::UTC), now.to_zoned(TimeZone::UTC));
-    if then.date() == today.date() {
-        clock(t)
-    } else {
-        then.strftime("%m-%d %H:%M").to_string()
-    }
 }
 
 /// The width of `text` in cells.

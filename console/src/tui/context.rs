@@ -16,6 +16,7 @@ use ringmaster_ops::{
     format::shell_word,
     operations::progress::Progress,
 };
+use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId};
 
 pub use crate::tui::theme::Tone;
@@ -110,6 +111,7 @@ pub struct Context {
     /// This console's monotonic clock.
     pub now_ms: u64,
     pub utc: Timestamp,
+    pub times: TimeFormat,
     /// Screens to go back to.
     pub trail: Vec<ScreenId>,
     /// Requested while a message is handled; the update returns them.

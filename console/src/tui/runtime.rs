@@ -17,7 +17,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use jiff::Timestamp;
+use jiff::{Timestamp, tz::TimeZone};
 use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::{Report, Target},
@@ -33,6 +33,7 @@ use ringmaster_ops::{
         progress::{ProcedureCommand, Progress},
     },
 };
+use ringmaster_shared::time::TimeFormat;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinHandle,
@@ -150,6 +151,7 @@ impl Loop {
         let link = driver::spawn(&client, epoch, sender.clone());
         let ctx = Context::new(settings.display, settings.read_only, Timestamp::now());
         let mut app = App::new(ctx);
+        app.ctx.times = TimeFormat::Local(TimeZone::system());
         app.ctx.size = screen.size()?;
         app.ctx.clusters.clone_from(&settings.clusters);
         app.ctx.name.clone_from(&settings.name);

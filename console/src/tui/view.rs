@@ -121,6 +121,11 @@ impl<'a> View<'a> {
         self.cluster.topology.as_ref()
     }
 
+    /// The local time of day, with the day if it is not the one that is shown.
+    pub fn time(&self, time: Timestamp) -> String {
+        self.ctx.times.recent(time, self.utc)
+    }
+
     /// The time from `then` to the moment that is shown.
     pub fn since(&self, then: Timestamp) -> Duration {
         format::between(then, self.utc)

@@ -3,10 +3,12 @@
 use std::{fs::File, path::Path, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
+use jiff::tz::TimeZone;
 use ringmaster_ops::{
     cluster::{link::IS_FILE, log::NodeLog},
     collect::bundle::Bundle,
 };
+use ringmaster_shared::time::TimeFormat;
 use tokio::{
     task::block_in_place,
     time::{MissedTickBehavior, interval},
@@ -40,7 +42,8 @@ pub async fn open(path: &Path, common: &Common) -> ExitCode {
         }
     };
     let settings = Settings::new(common, Vec::new());
-    let app = dashboard(&bundle, settings.display);
+    let mut app = dashboard(&bundle, settings.display);
+    app.ctx.times = TimeFormat::Local(TimeZone::system());
     let mut screen = match enter(&settings).await {
         Ok(screen) => screen,
         Err(exit) => return exit.into(),

@@ -20,7 +20,7 @@ use std::{
 
 use ringd_base::failure::Failure;
 use ringd_node::config::LogConfig;
-use ringmaster_shared::api::log::LogLine;
+use ringmaster_shared::{api::log::LogLine, time::TimeFormat};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
@@ -93,7 +93,8 @@ pub fn start(log: &LogConfig) -> Result<LogGuard, Failure> {
     let _ = if log.json {
         registry.with(lines.json().flatten_event(true)).try_init()
     } else if io::stdout().is_terminal() {
-        let lines = lines.event_format(terminal::ForTerminal);
+        let times = TimeFormat::Local(jiff::tz::TimeZone::system());
+        let lines = lines.event_format(terminal::ForTerminal(times));
         registry.with(lines.with_ansi(takes_colours())).try_init()
     } else {
         let lines = lines.event_format(journal::WithPriority::new(text_format()));

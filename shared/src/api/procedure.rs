@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::id::NodeId;
+use crate::time::TimeFormat;
 
 /// Request header with the ID of the procedure that a request belongs to.
 pub const HEADER_PROCEDURE: &str = "x-procedure-id";
@@ -115,15 +116,20 @@ pub struct ProcedureStatus {
 
 impl ProcedureStatus {
     /// `clean restart by alice@laptop since 12:04:29 UTC (step: start node-2)`
-    pub fn sentence(&self) -> String {
+    pub fn sentence(&self, times: &TimeFormat) -> String {
         let Procedure {
             kind,
             operator,
             title,
             ..
         } = &self.procedure;
-        let since = self.since.strftime("%H:%M:%S");
-        format!("{kind} by {operator} since {since} UTC (step: {title})")
+        let since = times.clock(self.since);
+        let zone = if *times == TimeFormat::Script {
+            " UTC"
+        } else {
+            ""
+        };
+        format!("{kind} by {operator} since {since}{zone} (step: {title})")
     }
 }
 

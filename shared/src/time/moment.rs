@@ -5,16 +5,18 @@ use std::{str::FromStr, time::Duration};
 
 use jiff::{
     SignedDuration, Timestamp, civil,
+    fmt::temporal::Pieces,
     tz::{Offset, TimeZone},
 };
 
 use super::{TimeError, duration, timestamp};
 
-/// A node's clock may be so far ahead.
+/// How far a node's clock may be ahead.
 const SKEW: Duration = Duration::from_secs(60);
 const DAY: SignedDuration = SignedDuration::from_hours(24);
+const LEAP_YEAR: i16 = 2000;
 
-/// An age such as `10m`, a time of day such as `14:07:30+01:00`, or an RFC 3339 time.
+/// An age such as `10m`, a time of day such as `14:07` or `14:07:30+01:00`, or a time with its date.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moment {
     text: String,
@@ -25,7 +27,11 @@ pub struct Moment {
 enum Form {
     Age(Duration),
     Time(Timestamp),
+    /// `01-31T14:07+01`, as the time that it is in [`LEAP_YEAR`].
+    DayOfYear(civil::DateTime, Offset),
     TimeOfDay(civil::Time, Offset),
+    /// `14:07`, in the operator's zone.
+    Local(civil::Time),
     /// `14:07:30`, or `36:00:00`, which is no time of day.
     Bare(Option<civil::Time>, Duration),
 }
@@ -46,7 +52,7 @@ pub struct Reading {
     /// The last nanosecond that has the typed digits: `14:07:30Z` is a whole second.
     pub end: Timestamp,
     pub is_age: bool,
-    /// For a time of day without a zone: how to write it as local time.
+    /// For a time without an offset that is not read as local time: how to write it as that.
     pub as_local: Option<String>,
 }
 
@@ -55,30 +61,49 @@ impl FromStr for Moment {
 
     fn from_str(text: &str) -> Result<Self, TimeError> {
         let text = text.trim();
-        let (clock, zone) = text.split_at(text.find(['Z', 'z', '+', '-']).unwrap_or(text.len()));
-        // 14:07 without a zone may be a time of day or an age
-        let is_clock = clock.matches(':').count() == 2 || (clock.contains(':') && !zone.is_empty());
-        let of_day = clock.parse().ok().filter(|_| is_clock);
-        let zoned = || {
-            let (time, epoch) = (of_day?, civil::date(1970, 1, 1));
-            let as_utc = Offset::UTC.to_timestamp(epoch.to_datetime(time)).ok()?;
-            let offset = as_utc.duration_since(timestamp(&format!("{epoch}T{text}")).ok()?);
-            Some(Form::TimeOfDay(time, Offset::try_from(offset).ok()?))
-        };
+        let zoned = text.replace(" UTC", "Z");
         let unzoned = || match duration(text).ok()? {
-            age if text.contains(':') => Some(Form::Bare(of_day, age)),
+            age if text.contains(':') => Some(Form::Bare(text.parse().ok(), age)),
             age => Some(Form::Age(age)),
         };
-        let form = timestamp(text)
-            .ok()
-            .map(Form::Time)
-            .or_else(zoned)
-            .or_else(unzoned);
+        // without its leading zero, 2:30 may be in the afternoon
+        let local = || {
+            text.parse()
+                .ok()
+                .filter(|_| matches!(text.as_bytes(), [_, _, b':', _, _]))
+        };
+        let of_day = || {
+            let (time, offset) = with_offset(&format!("{LEAP_YEAR}-01-01T{zoned}"))?;
+            text.contains(':')
+                .then(|| Form::TimeOfDay(time.time(), offset))
+        };
+        let of_year = |suffix| {
+            let (time, offset) = with_offset(&format!("{LEAP_YEAR}-{zoned}{suffix}"))?;
+            Some(Form::DayOfYear(time, offset))
+        };
+        let form = (timestamp(&zoned).ok().map(Form::Time))
+            .or_else(of_day)
+            .or_else(|| of_year(""))
+            .or_else(|| of_year("Z").filter(|_| is_piped_day(text)))
+            .or_else(unzoned)
+            .or_else(|| local().map(Form::Local));
         Ok(Self {
             text: text.to_owned(),
             form: form.ok_or(TimeError::Moment)?,
         })
     }
+}
+
+/// The clock and the offset of a [`timestamp`].
+fn with_offset(text: &str) -> Option<(civil::DateTime, Offset)> {
+    let time = timestamp(text).ok()?;
+    let offset = Pieces::parse(text).ok()?.to_numeric_offset()?;
+    Some((offset.to_datetime(time), offset))
+}
+
+/// `01-31 14:07`, which `top` prints into a pipe. It is UTC.
+fn is_piped_day(text: &str) -> bool {
+    text.len() == "01-31 14:07".len() && text.contains(' ') && text.contains(':')
 }
 
 impl Moment {
@@ -87,7 +112,12 @@ impl Moment {
     }
 
     pub fn has_date(&self) -> bool {
-        matches!(self.form, Form::Time(_))
+        matches!(self.form, Form::Time(_) | Form::DayOfYear(..))
+    }
+
+    /// Whether it is read in the operator's zone.
+    pub fn is_local(&self) -> bool {
+        matches!(self.form, Form::Local(_))
     }
 
     /// The digits after the seconds.
@@ -99,7 +129,7 @@ impl Moment {
         rest.bytes().take_while(u8::is_ascii_digit).take(9).count() as u32
     }
 
-    /// A time of day that is still to come means yesterday. `local` is the operator's zone.
+    /// A time that is still to come means yesterday, or last year. `local` is the operator's zone.
     pub fn read(
         &self,
         now: Timestamp,
@@ -111,7 +141,9 @@ impl Moment {
         let found = match self.form {
             Form::Age(age) => ago(age),
             Form::Time(time) => Some((time, false)),
+            Form::DayOfYear(day, offset) => last_day(day, offset, now).map(|time| (time, false)),
             Form::TimeOfDay(clock, offset) => in_zone(clock, &TimeZone::fixed(offset)),
+            Form::Local(clock) => in_zone(clock, local),
             Form::Bare(clock, age) => {
                 let in_utc = clock.and_then(|clock| in_zone(clock, &TimeZone::UTC));
                 match bare {
@@ -139,12 +171,14 @@ impl Moment {
             }
             decimals => 10_i64.pow(9 - decimals),
         };
+        // with the offset of that time, which a change to or from summer time makes another than today's
+        let spelled = |time: Timestamp| {
+            let offset = time.to_zoned(local.clone()).strftime("%:z").to_string();
+            self.text.replace(' ', "T") + if offset == "+00:00" { "Z" } else { &offset }
+        };
         let as_local = match self.form {
-            // with the offset of that time, which a change to or from summer time makes another than today's
-            Form::Bare(Some(clock), _) => last(clock, local, now).map(|time| {
-                let offset = time.to_zoned(local.clone()).strftime("%:z").to_string();
-                self.text.clone() + if offset == "+00:00" { "Z" } else { &offset }
-            }),
+            Form::Bare(Some(clock), _) => last(clock, local, now).map(spelled),
+            Form::DayOfYear(..) if is_piped_day(&self.text) => Some(spelled(time)),
             _ => None,
         };
         Ok(Reading {
@@ -174,6 +208,17 @@ fn last(clock: civil::Time, zone: &TimeZone, now: Timestamp) -> Option<Timestamp
         [shown.earlier(), shown.later()]
     });
     times.flatten().filter(|time| *time <= latest).max()
+}
+
+/// The last time at which the calendar and the clocks of an offset showed this, in any year.
+fn last_day(day: civil::DateTime, offset: Offset, now: Timestamp) -> Option<Timestamp> {
+    let latest = now + SKEW;
+    let years = (LEAP_YEAR..=offset.to_datetime(latest).year()).rev();
+    let mut times = years.filter_map(|year| {
+        let day = day.with().year(year).build().ok()?;
+        offset.to_timestamp(day).ok()
+    });
+    times.find(|time| *time <= latest)
 }
 
 #[cfg(test)]
@@ -208,7 +253,16 @@ mod tests {
             ("36:00:00", BareTime::Utc, None),
             ("2027-01-31T10:30:00Z", BareTime::Utc, None),
             ("2027-01-31T09:30:00", BareTime::Utc, None),
-            ("09:07", BareTime::Utc, None),
+            ("09:30:00 UTC", BareTime::Age, Some("31T09:30:00Z")),
+            ("01-30T04:30-05", BareTime::Age, Some("30T09:30:00Z")),
+            ("01-30 09:30", BareTime::Age, Some("30T09:30:00Z")),
+            ("2027-01-30T093000Z", BareTime::Age, Some("30T09:30:00Z")),
+            ("01-30T09:30", BareTime::Utc, None),
+            ("01-30", BareTime::Utc, None),
+            ("9:07", BareTime::Utc, None),
+            ("24:00", BareTime::Utc, None),
+            ("T0907", BareTime::Utc, None),
+            ("09Z", BareTime::Utc, None),
             ("90", BareTime::Age, None),
             ("", BareTime::Utc, None),
         ] {
@@ -220,6 +274,23 @@ mod tests {
                     meant,
                     "{text} in {zone}"
                 );
+            }
+        }
+    }
+
+    #[test]
+    fn hours_and_minutes_alone_are_the_latest_such_local_time() {
+        // summer time ended at 06:00 UTC
+        let (new_york, now) = ("EST5EDT,M3.2.0,M11.1.0", "2027-11-07T15:47:00Z");
+        for (text, zone, meant) in [
+            ("10:45", new_york, "07T15:45:00Z"),
+            ("10:50", new_york, "06T14:50:00Z"),
+            ("01:30", new_york, "07T06:30:00Z"),
+            ("10:45", "UTC0", "07T10:45:00Z"),
+        ] {
+            for bare in [BareTime::Utc, BareTime::Age, HOUR] {
+                let found = read(text, now, bare, zone).expect(text);
+                assert_eq!(found.time.to_string(), format!("2027-11-{meant}"));
             }
         }
     }
@@ -249,6 +320,7 @@ mod tests {
             ("23:00:00", berlin, Some("23:00:00+01:00")),
             ("03:30:00", "EST5", Some("03:30:00-05:00")),
             ("03:30:00", "UTC0", Some("03:30:00Z")),
+            ("03-27 03:30", berlin, Some("03-27T03:30+01:00")),
             ("03:30:00Z", berlin, None),
         ] {
             let found = read(text, "2027-03-28T10:00:00Z", BareTime::Utc, zone).expect(text);

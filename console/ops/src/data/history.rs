@@ -14,6 +14,7 @@ use ringmaster_client::{
     admin::{Node, PAGE_MAX},
     history::{ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, VersionsQuery},
 };
+use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::{top::ClientId, versions::ALL_KEYS},
     id::NodeId,
@@ -128,8 +129,8 @@ fn weaker(so_far: Option<Coverage>, page: Coverage) -> Coverage {
 }
 
 /// With milliseconds. As an argument, this text stands for the end of its millisecond, so it includes that version.
-pub fn time_text(at: Timestamp) -> String {
-    format!("{at:.3}")
+pub fn time_text(at: Timestamp, times: &TimeFormat) -> String {
+    times.full(at, 3)
 }
 
 pub fn just_before(at: Timestamp) -> Timestamp {
@@ -169,16 +170,16 @@ impl Change {
     }
 
     /// The arguments of `revert` that put its key back as it was before.
-    pub fn undo_arguments(&self) -> Vec<String> {
+    pub fn undo_arguments(&self, times: &TimeFormat) -> Vec<String> {
         let at = self.version.at;
         let is_ambiguous = self
             .previous
             .as_ref()
-            .is_some_and(|previous| time_text(previous.at) == time_text(at));
+            .is_some_and(|previous| time_text(previous.at, times) == time_text(at, times));
         let time = if is_ambiguous {
-            format!("{at:.9}")
+            times.full(at, 9)
         } else {
-            time_text(at)
+            time_text(at, times)
         };
         let mut words = vec!["--before".to_owned(), time];
         words.extend((self.version.change == ChangeKind::Created).then(|| "--delete".to_owned()));
@@ -189,10 +190,10 @@ impl Change {
     }
 
     /// The arguments of `revert` that undo its series among the keys with this prefix. `None` if its client is unknown.
-    pub fn series_arguments(&self, prefix: &str) -> Option<Vec<String>> {
+    pub fn series_arguments(&self, prefix: &str, times: &TimeFormat) -> Option<Vec<String>> {
         let flags = [
             ("--client", self.version.clients.first()?.name()),
-            ("--series", &time_text(self.version.at)),
+            ("--series", &time_text(self.version.at, times)),
         ];
         Some(revert_arguments(&Keys::Prefix(prefix.to_owned()), &flags))
     }
@@ -245,9 +246,9 @@ pub fn is_off(coverage: &Coverage) -> bool {
 }
 
 /// `the history is complete since …`, or why it is not.
-pub fn completeness(coverage: &Coverage) -> String {
+pub fn completeness(coverage: &Coverage, times: &TimeFormat) -> String {
     match coverage.complete_since {
-        Some(since) => format!("the history is complete since {}", time_text(since)),
+        Some(since) => format!("the history is complete since {}", time_text(since, times)),
         None => format!("the history is incomplete: {}", gaps(coverage)),
     }
 }
@@ -318,7 +319,7 @@ pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String>
     };
     let coverage = client.history(&query).await.ok()?.coverage;
     if coverage.complete_since.is_none() {
-        let why = completeness(&coverage);
+        let why = completeness(&coverage, &TimeFormat::Script);
         return Some(format!("{why}, so `revert` may not undo the delete"));
     }
     let members = client.read(Node::members).await.ok()?.cluster_members;

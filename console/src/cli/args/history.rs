@@ -51,8 +51,8 @@ pub struct HistoryArgs {
 /// Undo a change or a series of changes, or put keys back as they were at some time.
 ///
 /// Without a TIME, it undoes the latest change of a key, or the latest series among the keys of a prefix. A series is
-/// all changes of one client between two pauses of 2 s, such as a deploy. A TIME is an age such as 10m, a time of day
-/// with its zone such as 14:07:31Z or 15:07:31+01:00, or a time that `history` prints.
+/// all changes of one client between two pauses of 2 s, such as a deploy. A TIME is an age such as 10m, a local time
+/// such as 14:07, a time with its offset such as 15:07:31+01:00, or a time that `history` prints.
 ///
 /// It shows a preview and saves a plan, which --apply carries out. A key that has changed since the preview stays as
 /// it is. Each key is written on its own; after an interruption, apply the plan again. A revert can be reverted.

@@ -49,7 +49,7 @@ pub struct EventsArgs {
     /// Begin with at most this many of the latest lines, or events in JSON [default: 100, or all with --since]
     #[arg(long, alias = "tail", value_name = "NUMBER")]
     pub limit: Option<usize>,
-    /// Only events since this time: an age such as 2h, or a time such as 14:07:30Z or 15:07:30+01:00
+    /// Only events since this time: an age such as 2h, a local time such as 14:07, or a printed time
     #[arg(long, value_name = "TIME")]
     pub since: Option<Moment>,
     #[command(flatten)]

@@ -31,7 +31,7 @@ pub struct TopArgs {
     /// Only clients with this User-Agent, without its version
     #[arg(long, value_name = "NAME")]
     agent: Option<String>,
-    /// The load at this time of the last hour: an age such as 10m, or a time such as 14:07:30Z or 15:07:30+01:00
+    /// The load at this time of the last hour: an age such as 10m, a local time such as 14:07, or a printed time
     #[arg(long, value_name = "TIME")]
     pub at: Option<Moment>,
     /// Rows of each list [default: 10]

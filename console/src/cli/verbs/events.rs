@@ -9,7 +9,7 @@ use ringmaster_ops::{
     doctor::reports::{Merged, first_of, merged},
     format,
 };
-use ringmaster_shared::time::BareTime;
+use ringmaster_shared::time::{BareTime, TimeFormat};
 
 use crate::{
     cli::{
@@ -42,7 +42,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
         output.json(&serde_json::json!({"events": latest(&events, limit)}))?;
         return Ok(exit::OK);
     }
-    let mut silent = false;
+    let (mut silent, times) = (false, output.times());
     loop {
         let limit = limit.take();
         if output == Output::Json {
@@ -50,7 +50,8 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
                 print_lines([serde_json::to_string(event).map_err(CliError::failed)?]);
             }
         } else {
-            print_lines(latest(&merged(events.iter()), limit).iter().map(line));
+            let all = merged(events.iter());
+            print_lines(latest(&all, limit).iter().map(|event| line(event, &times)));
         }
         if !args.follow || is_closed() {
             return Ok(exit::OK);
@@ -76,11 +77,14 @@ fn latest<T>(all: &[T], limit: Option<usize>) -> &[T] {
     &all[all.len().saturating_sub(limit.unwrap_or(usize::MAX))..]
 }
 
-fn line(merged: &Merged) -> String {
+fn line(merged: &Merged, times: &TimeFormat) -> String {
     let event = merged.event;
+    let time = match times {
+        TimeFormat::Script => event.time.strftime("%Y-%m-%d %H:%M:%SZ").to_string(),
+        TimeFormat::Local(_) => times.full(event.time, 0),
+    };
     format!(
-        "{}  {:<7}  {:<10}  {:<20}  {}",
-        event.time.strftime("%Y-%m-%d %H:%M:%SZ"),
+        "{time}  {:<7}  {:<10}  {:<20}  {}",
         format::word(&event.severity),
         first_of(&merged.reporters),
         format::word(&event.code),

@@ -12,7 +12,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{
     folder::DELIMITERS,
-    time::{BareTime, Moment},
+    time::{BareTime, Moment, TimeFormat},
 };
 
 use crate::{
@@ -54,20 +54,19 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         wanted.keys = Keys::Prefix(name.clone());
         found = history::changes(client, &wanted).await?;
     }
-    args.output
-        .output
-        .print(&found, lines(&found.changes, &wanted))?;
+    let (output, times) = (args.output.output, &args.output.output.times());
+    output.print(&found, lines(&found.changes, &wanted, times))?;
     match found.changes.last() {
         None => report!("no change is known{}", prefix_hint(&wanted.keys)),
         Some(last) if found.more => {
-            let until = history::just_before(last.version.at);
-            report!("there are earlier changes; --until {until:.9} continues");
+            let until = times.full(history::just_before(last.version.at), 9);
+            report!("there are earlier changes; --until {until} continues");
         }
         Some(_) => {}
     }
     match &wanted.keys {
         _ if !history::is_off(&found.coverage) => {
-            report!("{}", history::completeness(&found.coverage));
+            report!("{}", history::completeness(&found.coverage, times));
         }
         Keys::Key(_) => report!(
             "history is not enabled for this key, so only its last write is known; to enable it, add a prefix of it to history.prefixes on all nodes"
@@ -77,7 +76,7 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
             report!("the history is incomplete: {why}");
         }
     }
-    offer_undo(client, &found, &wanted);
+    offer_undo(client, &found, &wanted, times);
     Ok(exit::OK)
 }
 
@@ -92,7 +91,7 @@ pub fn including(given: &Moment, now: Timestamp) -> Result<Timestamp> {
 }
 
 /// Prints the commands that undo the latest changes of the listing.
-fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted) {
+fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted, times: &TimeFormat) {
     let offer = |what: &str, arguments: Vec<String>| {
         report!("to undo {what} (without --yes, it only shows the plan):");
         to_stderr(format_args!(
@@ -125,14 +124,14 @@ fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted) {
                     .as_ref()
                     .is_none_or(|previous| !previous.purged)
             })
-            .map_or((), |change| offer(what, change.undo_arguments()));
+            .map_or((), |change| offer(what, change.undo_arguments(times)));
     };
     let mut offered = Vec::new();
     for change in changes {
         let clients = &change.version.clients;
         if offered.len() < CLIENTS_OFFERED
             && !offered.contains(&clients)
-            && let Some(arguments) = change.series_arguments(prefix)
+            && let Some(arguments) = change.series_arguments(prefix, times)
         {
             offered.push(clients);
             offer(
@@ -177,12 +176,12 @@ pub fn prefix_hint(keys: &Keys) -> &'static str {
     }
 }
 
-fn lines(changes: &[Change], wanted: &Wanted) -> Vec<String> {
+fn lines(changes: &[Change], wanted: &Wanted, times: &TimeFormat) -> Vec<String> {
     if changes.is_empty() {
         return Vec::new();
     }
     let mut table = Table::of(changes)
-        .left("TIME", |change| time_text(change.version.at))
+        .left("TIME", |change| time_text(change.version.at, times))
         .left("CHANGE", Change::kind)
         .left("TOKEN", |change| change.clients(|client| &client.token))
         .left("CLIENT", |change| change.clients(|client| &client.agent))
@@ -197,7 +196,7 @@ fn lines(changes: &[Change], wanted: &Wanted) -> Vec<String> {
         lines.push(row);
         let diff = wanted
             .has_values
-            .then(|| diff::lines(change))
+            .then(|| diff::lines(change, times))
             .into_iter()
             .flatten();
         lines.extend(diff.map(|(mark, line)| format!("  {} {line}", mark.sign())));

@@ -12,6 +12,7 @@ use ringmaster_ops::{
     format::{key_line, printable},
 };
 use ringmaster_shared::api::data::ListResponse;
+use ringmaster_shared::time::TimeFormat;
 use serde_json::json;
 
 use crate::{
@@ -167,11 +168,15 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     note_hidden_locks(client, &args.prefix).await;
     let locks = found.iter().map(held_json);
     let document = json!({"locks": locks.collect::<Vec<_>>()});
+    let times = args.output.output.times();
     let table = Table::of(&found)
         .left("LOCK", |lock| key_line(&lock.key))
         .left("HOLDER", |lock| &lock.claim.holder)
         .left("PID", |lock| lock.claim.pid)
-        .left("SINCE", |lock| lock.claim.since)
+        .left("SINCE", |lock| match times {
+            TimeFormat::Script => lock.claim.since.to_string(),
+            TimeFormat::Local(_) => times.full(lock.claim.since, 0),
+        })
         .left("COMMAND", |lock| &lock.claim.command);
     args.output.output.print(&document, table.lines())?;
     Ok(exit::OK)

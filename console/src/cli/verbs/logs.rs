@@ -7,6 +7,7 @@ use ringmaster_ops::{
     collect::logs::{self, NodeLine, Source},
     format,
 };
+use ringmaster_shared::time::TimeFormat;
 
 use crate::{
     cli::{
@@ -25,7 +26,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> Result<Exit> {
     let mut sources =
         found.map_err(|e| e.downcast().map_or_else(CliError::Other, CliError::Read))?;
     let output = args.output.output;
-    let mut limit = args.limit;
+    let (mut limit, times) = (args.limit, output.times());
     loop {
         let (mut lines, errors) = logs::read(client, &mut sources).await;
         lines.drain(..lines.len().saturating_sub(limit));
@@ -35,7 +36,8 @@ pub async fn run(client: &Client, args: &LogsArgs) -> Result<Exit> {
                 print_lines([serde_json::to_string(line).map_err(CliError::failed)?]);
             }
         } else {
-            output.print(&serde_json::json!({"lines": lines}), lines.iter().map(text))?;
+            let texts = lines.iter().map(|line| text(line, &times));
+            output.print(&serde_json::json!({"lines": lines}), texts)?;
         }
         for (node, error) in &errors {
             report!("cannot read the log of {node}: {error}");
@@ -47,7 +49,8 @@ pub async fn run(client: &Client, args: &LogsArgs) -> Result<Exit> {
     }
 }
 
-fn text(NodeLine { node_id, line }: &NodeLine) -> String {
+fn text(NodeLine { node_id, line }: &NodeLine, times: &TimeFormat) -> String {
     let level = format::word(&line.level).to_uppercase();
-    format!("{:.3} {level:>5} {node_id}: {}", line.timestamp, line.text)
+    let time = times.full(line.timestamp, 3);
+    format!("{time} {level:>5} {node_id}: {}", line.text)
 }

@@ -7,6 +7,7 @@
 
 use ringmaster_client::{Client, admin::Order};
 use ringmaster_ops::{cluster::recovery::Blocked, collect::Collector, format, operations::refill};
+use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::{admin::RefillOrder, health::ProblemCode},
     id::NodeId,
@@ -47,7 +48,7 @@ async fn for_cluster(client: &Client, args: &RefillArgs) -> Result<Exit> {
             "no node is blocked; to dismiss DATA_INCOMPLETE, name its node: `ringmaster refill NODE --accept-loss`",
         ));
     }
-    output.lines(plan_lines(&blocked));
+    output.lines(plan_lines(&blocked, &output.times()));
     if !args.yes {
         let document = serde_json::json!({"nodes": blocked, "ordered": false});
         output.print(&document, [ONLY_SHOWN.to_owned()])?;
@@ -61,12 +62,13 @@ async fn for_cluster(client: &Client, args: &RefillArgs) -> Result<Exit> {
     Ok(exit::OK)
 }
 
-fn plan_lines(blocked: &[Blocked]) -> Vec<String> {
+fn plan_lines(blocked: &[Blocked], times: &TimeFormat) -> Vec<String> {
     let now = jiff::Timestamp::now();
     let line = |node: &Blocked| {
         let has = match node.fallback.as_ref().map(|own| own.last_write) {
             Some(Some(at)) => format!(
-                "has set a store aside whose last write was at {at:.0}, {} ago",
+                "has set a store aside whose last write was at {}, {} ago",
+                times.full(at, 0),
                 format::age(format::between(at, now))
             ),
             Some(None) => "has set a store aside; the time of its last write is unknown".to_owned(),

@@ -25,6 +25,7 @@ use ringmaster_ops::{
     },
     format::{self, key_line},
 };
+use ringmaster_shared::time::TimeFormat;
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
@@ -65,8 +66,8 @@ struct Remainder {
 }
 
 impl Remainder {
-    fn of(client: &Client, keys: &Keys, left: Left) -> Self {
-        let [from, until] = [left.from, left.until].map(history::time_text);
+    fn of(client: &Client, keys: &Keys, left: Left, times: &TimeFormat) -> Self {
+        let [from, until] = [left.from, left.until].map(|at| history::time_text(at, times));
         let flags = [
             ("--client", &*left.client),
             ("--from", &from),
@@ -126,14 +127,15 @@ pub async fn run(client: &Client, common: &Common, args: &RevertArgs) -> Result<
     let preview = revert::preview(client, &wanted, plan.as_file(), OBSERVER).await;
     let preview = preview.map_err(of_reading)?;
     let summary = preview.summary(&wanted);
-    check(client, &preview, &wanted, args.incomplete).await?;
+    let times = &output.times();
+    check(client, &preview, &wanted, args.incomplete, times).await?;
     let ago = format::age(format::between(wanted.to, now));
     output.lines(
         [format!("{heading}, {ago} ago")]
             .into_iter()
             .chain(lines(&preview)),
     );
-    let left = left.map(|left| Remainder::of(client, &wanted.keys, left));
+    let left = left.map(|left| Remainder::of(client, &wanted.keys, left, times));
     if let Some(left) = &left {
         left.warn();
     }
@@ -242,6 +244,7 @@ async fn check(
     preview: &Preview,
     wanted: &Wanted,
     may_be_incomplete: bool,
+    times: &TimeFormat,
 ) -> Result<()> {
     if let Some(unreadable) = preview.skipped.get(&Skip::Unreadable) {
         let keys = format::plural(unreadable.count as usize, "key");
@@ -253,11 +256,11 @@ async fn check(
     if !preview.summary(wanted).is_incomplete {
         return Ok(());
     }
-    let mut why = history::completeness(&preview.coverage);
+    let mut why = history::completeness(&preview.coverage, times);
     if preview.coverage.complete_since.is_some() {
         why = format!(
-            "{why}, which is after {:.3}: {}",
-            wanted.needed_since(),
+            "{why}, which is after {}: {}",
+            history::time_text(wanted.needed_since(), times),
             history::gaps(&preview.coverage)
         );
     }

@@ -7,6 +7,7 @@ use ringmaster_ops::{
     format::printable,
 };
 use ringmaster_shared::event::Severity;
+use ringmaster_shared::time::TimeFormat;
 
 use super::quorum::availability;
 use crate::{
@@ -19,14 +20,15 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
     let s = &found.newest.status;
     let mut document = serde_json::to_value(s).map_err(anyhow::Error::from)?;
     document["verdict"] = serde_json::json!(found.verdict);
-    args.output.print(&document, lines(&found))?;
+    args.output
+        .print(&document, lines(&found, &args.output.times()))?;
     let is_unavailable = found.verdict == Some(Verdict::Unavailable);
     Ok(exit::ok_if(
         s.replication.quorum_available && !is_unavailable,
     ))
 }
 
-fn lines(found: &Diagnosis) -> Vec<String> {
+fn lines(found: &Diagnosis, times: &TimeFormat) -> Vec<String> {
     let s = &found.newest.status;
     let counts = found.cluster.partition_counts();
     let p = counts.unwrap_or(s.replication.partitions);
@@ -57,7 +59,10 @@ fn lines(found: &Diagnosis) -> Vec<String> {
         lines.push(format!("waits for   {waiting}"));
     }
     if let Some(procedure) = &s.node.procedure {
-        lines.push(format!("restart     {}", printable(&procedure.sentence())));
+        lines.push(format!(
+            "restart     {}",
+            printable(&procedure.sentence(times))
+        ));
     }
     lines.extend(found.findings.iter().map(|finding| {
         let is_hint = finding.severity == Severity::Info;

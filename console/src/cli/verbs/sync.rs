@@ -140,8 +140,11 @@ async fn apply(
 
 fn print_change(change: Change, args: &SyncArgs) {
     long_work::clear();
-    let diff = args.diff.then(|| change.diff()).into_iter().flatten();
-    let diff = diff.map(|(mark, line)| format!("{} {line}", mark.sign()));
+    let diff = args.diff.then(|| change.diff(&args.output.output.times()));
+    let diff = diff
+        .into_iter()
+        .flatten()
+        .map(|(mark, line)| format!("{} {line}", mark.sign()));
     let (action, key) = (change.action.to_string(), change.key);
     if args.output.output == Output::Json {
         let mut document = json!({"key": key, "action": action});

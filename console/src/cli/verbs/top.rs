@@ -11,11 +11,11 @@ use ringmaster_ops::{
         top::{cause, client_name, missing_note, operation_name, rate, share_of},
     },
     collect::top::Report,
-    format::{age, between, bytes, count, event_time, key_line, whole},
+    format::{age, between, bytes, count, key_line, whole},
 };
 use ringmaster_shared::{
     api::top::{Load, PAST_SECONDS, TopResponse, WINDOW_SECONDS},
-    time::{BareTime, Moment},
+    time::{BareTime, Moment, TimeFormat},
 };
 
 use super::list::{held_json, note_hidden_locks};
@@ -59,11 +59,13 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
             document["locks"] = with_waiters.collect();
         }
     }
-    let mut text = lines(&top, &held, &args.prefix, now);
+    let times = args.output.output.times();
+    let mut text = lines(&top, &held, &args.prefix, now, &times);
     if let Some(at) = query.at {
         let start =
             at - Duration::from_secs(at.as_second().cast_unsigned() % WINDOW_SECONDS as u64);
-        text[0] = format!("{WINDOW_SECONDS} s from {start:.0}: {}", totals(&top));
+        let start = times.full(start, 0);
+        text[0] = format!("{WINDOW_SECONDS} s from {start}: {}", totals(&top));
     }
     args.output.output.print(&document, text)?;
     Ok(exit::OK)
@@ -96,7 +98,13 @@ fn totals(top: &TopResponse) -> String {
     format!("{requests} requests/s, {refused} refused/s, {traffic}")
 }
 
-fn lines(top: &TopResponse, locks: &[(Held, u64)], prefix: &str, now: Timestamp) -> Vec<String> {
+fn lines(
+    top: &TopResponse,
+    locks: &[(Held, u64)],
+    prefix: &str,
+    now: Timestamp,
+    times: &TimeFormat,
+) -> Vec<String> {
     let mut lines = vec![format!("last {WINDOW_SECONDS} s: {}", totals(top))];
     lines.extend(
         top.limits
@@ -108,7 +116,7 @@ fn lines(top: &TopResponse, locks: &[(Held, u64)], prefix: &str, now: Timestamp)
         keys(top),
         clients(top),
         lock_table(locks, now),
-        logged_requests(top, now),
+        logged_requests(top, now, times),
     ];
     for table in tables.into_iter().filter(|t| t.len() > 1) {
         lines.push(String::new());
@@ -178,9 +186,9 @@ fn lock_table(locks: &[(Held, u64)], now: Timestamp) -> Vec<String> {
         .lines()
 }
 
-fn logged_requests(top: &TopResponse, now: Timestamp) -> Vec<String> {
+fn logged_requests(top: &TopResponse, now: Timestamp, times: &TimeFormat) -> Vec<String> {
     Table::of(&top.requests)
-        .left("SLOW OR REFUSED", |request| event_time(request.at, now))
+        .left("SLOW OR REFUSED", |request| times.recent(request.at, now))
         .left("NODE", |request| &request.node)
         .left("REQUEST", |request| {
             let key = request.key.as_deref().map(key_line).unwrap_or_default();
@@ -208,7 +216,7 @@ mod tests {
         let mut top = usage::top(&[("web", "user:\x1b[2J", 1500.0), ("", "cart:1", 0.5)]);
         top.estimated = true;
         top.requests.push(usage::request("web", "user:1"));
-        let text = lines(&top, &[], "", utc()).join("\n");
+        let text = lines(&top, &[], "", utc(), &TimeFormat::Script).join("\n");
         let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
         for part in [
             "last 10 s: ~1,501 requests/s, 0 refused/s, 0 B/s PREFIX",

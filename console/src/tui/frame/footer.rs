@@ -57,11 +57,8 @@ fn link(view: &View, size: Size, room: usize) -> Line<'static> {
         LinkState::Disconnected => (Tone::Bad, theme.strong(Tone::Bad), label),
     };
     if connection.is_file {
-        let time = view.ctx.utc.strftime("%Y-%m-%d %H:%M:%S");
-        line.push_span(Span::styled(
-            format!(" FILE of {time} UTC "),
-            theme.selected(),
-        ));
+        let time = view.ctx.times.full(view.ctx.utc, 0);
+        line.push_span(Span::styled(format!(" FILE of {time} "), theme.selected()));
     } else {
         line.push_span(theme.bullet(theme.glyph(tone), tone));
         line.push_span(Span::styled(label, style));

@@ -42,7 +42,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size, past: 
     let is_about_cure = !is_restarting && (view.problems().count() == 1 || !view.sides.is_empty());
     let cure = proposal::of_overview(view).filter(|_| is_about_cure);
     let is_frozen = view.ctx.frozen.is_some();
-    let (long, short) = match past.map(|step| format::clock(time_of(step))) {
+    let (long, short) = match past.map(|step| view.time(time_of(step))) {
         _ if is_frozen => (
             "frozen below: press Space ".to_owned(),
             "frozen ".to_owned(),

@@ -5,7 +5,6 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::format;
 use ringmaster_shared::event::Severity;
 
 use crate::tui::{
@@ -74,7 +73,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     let mut room = width.saturating_sub(form.width(view));
     let mut x = area.x;
     if size > Size::Compact {
-        let brand = brand(view, room.saturating_sub("00:00Z ".len()));
+        let brand = brand(view, room.saturating_sub(clock(view, size, 0).len()));
         widget::draw_line(buf, area, &brand);
         x += cells(brand.width());
         room = room.saturating_sub(brand.width());
@@ -98,12 +97,11 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
 
 /// Without seconds if they would take more than `room` cells.
 fn clock(view: &View, size: Size, room: usize) -> String {
-    let time = format::clock(view.ctx.utc);
-    match size {
-        Size::Compact => String::new(),
-        Size::Normal if room < "00:00:00Z ".len() => view.ctx.utc.strftime("%H:%MZ ").to_string(),
-        Size::Normal => format!("{time}Z "),
-        Size::Large => format!("{time} UTC "),
+    let (times, now) = (&view.ctx.times, view.ctx.utc);
+    match times.clock(now) + " " {
+        _ if size == Size::Compact => String::new(),
+        time if time.len() > room => times.minute(now) + " ",
+        time => time,
     }
 }
 

@@ -102,7 +102,7 @@ fn draw_list<'e>(view: &View, buf: &mut Buffer, area: Rect, rows: impl Iterator<
 /// `until 12:04:15`, while the cursor is in the past.
 pub fn until(view: &View) -> Option<String> {
     let moment = view.ctx.moment?;
-    Some(format!("until {}", format::clock(time_of(moment))))
+    Some(format!("until {}", view.time(time_of(moment))))
 }
 
 /// `3 of 12 events · errors only · /node-3`
@@ -170,13 +170,13 @@ impl Look {
     }
 }
 
-/// `14:40` today and `12-25` on other days; in detail `14:40:05` and `12-25 14:40`.
+/// The seconds only in detail.
 fn time_text(view: &View, time: Timestamp, is_detailed: bool) -> String {
-    let mut text = format::event_time(time, view.utc);
-    if !is_detailed {
-        text.truncate("14:40".len());
+    if is_detailed {
+        view.time(time)
+    } else {
+        view.ctx.times.recent_minute(time, view.utc)
     }
-    text
 }
 
 /// The longest form that fits in `room`. Names are shortened before the last clause, with its figures, is dropped.

@@ -43,7 +43,7 @@ pub fn panel<'a>(view: &View, finding: &Finding, area: Rect) -> Panel<'a> {
     let (glyph, tone) = steps::mark(view, finding);
     let since = finding.since.map(|since| match area.height {
         ..=LOW => format!("for {}", format::age_short(view.since(since))),
-        _ => format!("since {}", format::event_time(since, view.utc)),
+        _ => format!("since {}", view.time(since)),
     });
     Panel::new(format!("{glyph} {}", format::printable(&finding.title)))
         .figure(since.unwrap_or_default())

@@ -150,10 +150,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: Optio
     let panel = Panel::new(chart.title(node)).figure(figure(view, chart, node, area.width));
     let window = window(view, area.inner(Margin::new(2, 0)));
     let panel = match view.ctx.moment {
-        Some(step) if chart == Chart::Requests => {
-            panel.keys(MOMENT).note(format::clock(time_of(step)))
-        }
-        Some(step) => panel.note(format!("at {}", format::clock(time_of(step)))),
+        Some(step) if chart == Chart::Requests => panel.keys(MOMENT).note(view.time(time_of(step))),
+        Some(step) => panel.note(format!("at {}", view.time(time_of(step)))),
         None => panel.note(window.text()),
     };
     let inside = panel.draw(view, buf, area);

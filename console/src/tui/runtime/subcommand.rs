@@ -18,6 +18,7 @@ use tokio::{
     sync::mpsc,
 };
 
+use crate::output::IN_DASHBOARD;
 use crate::tui::message::{Msg, Subcommand};
 
 /// Interrupts the process if the dashboard ends before it.
@@ -102,6 +103,7 @@ fn start(
         .arg(format!("--endpoint={scheme}{endpoints}"))
         .args(arguments)
         .env_remove("RINGMASTER_CLUSTER")
+        .envs(subcommand.output.is_none().then_some((IN_DASHBOARD, "1")))
         .envs(config.map(|file| ("RINGMASTER_CONFIG", file)))
         .env(
             "RINGMASTER_CA_FILE",

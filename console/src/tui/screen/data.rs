@@ -314,6 +314,7 @@ impl Screen for Data {
         if let Some(list) = &self.history {
             return Some(ringmaster_ops::data::history::time_text(
                 list.change()?.version.at,
+                &ctx.times,
             ));
         }
         let text = match (self.selected_folder(ctx), self.content()) {

@@ -173,7 +173,7 @@ impl Screen for Events {
     fn selection(&self, ctx: &Context) -> Option<String> {
         let entries = entries(&View::new(ctx));
         let rows = self.rows(&entries);
-        rows.get(self.position(&rows)).map(detail::text)
+        Some(detail::text(rows.get(self.position(&rows))?, &ctx.times))
     }
 
     fn set_filter(&mut self, _: &mut Context, text: &str) {

@@ -285,7 +285,7 @@ fn word(level: LogLevel) -> &'static str {
     }
 }
 
-/// `12:04:17 ▲ no answer from node-3; retrying`
+/// `12:04:17Z ▲ no answer from node-3; retrying`
 fn lines(view: &View, line: &LogLine, width: usize) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let bullet = match line.level {
@@ -294,7 +294,7 @@ fn lines(view: &View, line: &LogLine, width: usize) -> Vec<Line<'static>> {
         _ => Span::raw("  "),
     };
     let text_style = theme.quiet_if(line.level > LogLevel::Info);
-    let time = format::event_time(line.timestamp, view.utc);
+    let time = view.time(line.timestamp);
     let head = vec![Span::styled(format!("{time}  "), theme.quiet()), bullet];
     let taken: usize = head.iter().map(Span::width).sum();
     let room = width.saturating_sub(taken);

@@ -1,10 +1,12 @@
 //! Text snapshots of the screens in every fixture state.
 
+use jiff::tz::Offset;
 use ratatui::{Terminal, backend::TestBackend, buffer::Buffer, layout::Rect, style::Color};
 use ringmaster_ops::doctor::{diagnose, verdict::Verdict};
 use ringmaster_shared::{
     api::health::{CopyProgress, Problem},
     event::Severity,
+    time::TimeFormat,
 };
 
 use crate::{
@@ -94,6 +96,34 @@ fn the_footer_names_a_node_that_is_open_to_its_network() {
     let found = diagnose(&app.cluster, &app.link, app.now_ms, app.utc);
     let verdict = Verdict::of(&app.cluster, &found, app.now_ms);
     assert!(verdict.is_some_and(Verdict::is_well), "{found:?}");
+}
+
+/// In the second zone, midnight was three minutes ago, so the earlier times have their day.
+#[test]
+fn every_time_on_a_screen_is_local_and_ends_with_its_offset() {
+    let mut seen = 0;
+    for (name, mut app) in fixture::all() {
+        for (minutes, offset) in [(-5 * 60, "-05"), (11 * 60 + 59, "+11:59")] {
+            let zone = Offset::from_seconds(minutes * 60).expect("an offset");
+            app.ctx.times = TimeFormat::Local(zone.to_time_zone());
+            let screens = [app.screen, ScreenId::Events, ScreenId::Doctor];
+            for (screen, width) in screens.into_iter().flat_map(|id| [(id, 80), (id, 120)]) {
+                let text = text(&on(&app, screen), width, width * 3 / 10);
+                let words = text.split(|c: char| !c.is_ascii_digit() && !"T:.+-Z…".contains(c));
+                let is_time = |word: &&str| {
+                    let clock = word.rsplit('T').next().unwrap_or_default().as_bytes();
+                    matches!(clock, [b'0'..=b'2', b'0'..=b'9', b':', b'0'..=b'5', ..])
+                };
+                for time in words.filter(is_time) {
+                    let time = time.trim_end_matches([':', '.']);
+                    let has_offset = time.trim_end_matches(":00").ends_with(offset);
+                    assert!(has_offset, "{time} in {name}:\n{text}");
+                    seen += 1;
+                }
+            }
+        }
+    }
+    assert!(seen > 500, "{seen}");
 }
 
 /// Both sizes in one file, the small one first.
@@ -377,6 +407,7 @@ fn the_overview_reports_no_outage_seen_only_by_an_isolated_node() {
 
 /// The bytes that the real backend writes to the terminal.
 fn bytes(app: &App, width: u16, height: u16) -> String {
+    use jiff::tz::Offset;
     use ratatui::{TerminalOptions, Viewport, backend::CrosstermBackend};
     crossterm::style::force_color_output(true);
     let mut out = Vec::new();

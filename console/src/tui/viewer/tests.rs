@@ -105,10 +105,7 @@ fn an_opened_file_shows_what_the_console_showed() {
                 }
                 let ((_, then), (footer, now)) = (drawn(&then), drawn(&opened));
                 assert_eq!(then, now, "state {n}, {screen:?} {keys:?}");
-                assert!(
-                    footer.contains("FILE of 2026-11-22 12:04:31 UTC"),
-                    "{footer}"
-                );
+                assert!(footer.contains("FILE of 2026-11-22T12:04:31Z"), "{footer}");
             }
         }
     }

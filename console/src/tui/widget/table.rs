@@ -25,6 +25,7 @@ pub struct Column {
     pub max: usize,
     /// Columns with the highest rank are omitted first.
     pub rank: u8,
+    may_shrink: bool,
 }
 
 impl Column {
@@ -35,6 +36,7 @@ impl Column {
             min,
             max: 64,
             rank,
+            may_shrink: true,
         }
     }
 
@@ -42,6 +44,14 @@ impl Column {
         Self {
             align: Align::Right,
             ..Self::left(title, min, rank)
+        }
+    }
+
+    /// A time is never cut, because it would be another one without its offset.
+    pub const fn of_times(title: &'static str) -> Self {
+        Self {
+            may_shrink: false,
+            ..Self::left(title, 0, 0)
         }
     }
 
@@ -132,7 +142,8 @@ impl Table<'_> {
         }
         let free = room.saturating_sub(taken(&kept));
         let excess = taken(&kept).saturating_sub(room);
-        if let Some((_, widest)) = kept.iter_mut().max_by_key(|(_, width)| *width) {
+        let shrinking = kept.iter_mut().filter(|(i, _)| self.columns[*i].may_shrink);
+        if let Some((_, widest)) = shrinking.max_by_key(|(_, width)| *width) {
             *widest = widest.saturating_sub(excess);
         }
         let gaps = kept.len().saturating_sub(1).max(1);

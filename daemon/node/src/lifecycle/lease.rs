@@ -34,6 +34,7 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::procedure::{
         CANCELLED, LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, Procedure, ProcedureKind,
@@ -61,7 +62,7 @@ pub enum LeaseRefusal {
     #[error(
         "takes part in a {}. Wait for its end, or take it over with \
          `ringmaster restart --finish --yes` or `ringmaster restart --abort --yes`",
-        .0.sentence()
+        .0.sentence(&TimeFormat::Script)
     )]
     Held(Box<ProcedureStatus>),
     #[error(

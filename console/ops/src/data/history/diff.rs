@@ -4,6 +4,7 @@ use ringmaster_client::{
     admin::Content,
     history::{ChangeKind, KeyVersion},
 };
+use ringmaster_shared::time::TimeFormat;
 
 use super::{Change, time_text};
 use crate::data::diff::{self, Mark};
@@ -14,7 +15,7 @@ fn text(version: &KeyVersion) -> Option<String> {
 }
 
 /// The lines may contain control characters.
-pub fn lines(change: &Change) -> Vec<(Mark, String)> {
+pub fn lines(change: &Change, times: &TimeFormat) -> Vec<(Mark, String)> {
     let (new, old) = (&change.version, change.previous.as_ref());
     let old = old.filter(|_| ![ChangeKind::Created, ChangeKind::Written].contains(&new.change));
     let had_none = new.unchanged && new.change == ChangeKind::Deleted;
@@ -39,7 +40,7 @@ pub fn lines(change: &Change) -> Vec<(Mark, String)> {
             new.expires_at.is_some(),
             format!(
                 "with a TTL, until {}",
-                time_text(new.expires_at.unwrap_or_default())
+                time_text(new.expires_at.unwrap_or_default(), times)
             ),
         ),
     ];

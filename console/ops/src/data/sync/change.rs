@@ -1,6 +1,7 @@
 //! One change that a sync makes, and its diff.
 
 use ringmaster_client::admin::Content;
+use ringmaster_shared::time::TimeFormat;
 
 use crate::data::{
     archive::Value,
@@ -38,8 +39,9 @@ impl<'a> Change<'a> {
 
     /// Types, deadlines and siblings get a note, because equal texts may differ in them. The lines may contain control
     /// characters.
-    pub fn diff(&self) -> Vec<(Mark, String)> {
-        let mut forms: Vec<String> = self.values.into_iter().filter_map(form).collect();
+    pub fn diff(&self, times: &TimeFormat) -> Vec<(Mark, String)> {
+        let forms = self.values.into_iter();
+        let mut forms: Vec<String> = forms.filter_map(|values| form(values, times)).collect();
         forms.dedup();
         let note = (forms != [JSON]).then(|| (Mark::Note, forms.join(" -> ")));
         let texts = self.values.map(|values| {
@@ -51,7 +53,7 @@ impl<'a> Change<'a> {
 }
 
 /// Such as `hash until 2027-01-31T14:07:31.000Z`, or `siblings: JSON, bytes`.
-fn form(values: &[Value]) -> Option<String> {
+fn form(values: &[Value], times: &TimeFormat) -> Option<String> {
     let of_value = |value: &Value| {
         let kind = match &value.content {
             Content::Json(_) => JSON.to_owned(),
@@ -59,7 +61,7 @@ fn form(values: &[Value]) -> Option<String> {
             Content::Collection(kind, _) => kind.to_string(),
         };
         match value.expires_at {
-            Some(deadline) => format!("{kind} until {}", time_text(deadline)),
+            Some(deadline) => format!("{kind} until {}", time_text(deadline, times)),
             None => kind,
         }
     };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse},
     id::{ClusterId, NodeId},
@@ -187,7 +188,7 @@ impl<'a> Question<'a> {
             self.fails(format!(
                 "a {} is under way. Wait until it is done, or take it over: `ringmaster restart --finish --yes` \
                  continues it, `ringmaster restart --abort --yes` aborts it",
-                other.sentence()
+                other.sentence(&TimeFormat::Script)
             ))
         })
     }

@@ -1,5 +1,7 @@
 //! What a restart would do, for the operator to confirm. Pure.
 
+use ringmaster_shared::time::TimeFormat;
+
 use std::time::Duration;
 
 use super::{Refusal, clean, lease::LEASE_SECONDS, rolling, takeover};
@@ -63,7 +65,10 @@ fn plan_takeover(cluster: &Cluster, action: &RestartAction) -> Result<(String, P
              automatically after {LEASE_SECONDS} s"
         ))
     })?;
-    let (title, nodes) = (running.sentence(), running.procedure.nodes.clone());
+    let (title, nodes) = (
+        running.sentence(&TimeFormat::Script),
+        running.procedure.nodes.clone(),
+    );
     let taken = running.procedure;
     let ((steps, effects), job) = match action {
         RestartAction::Finish => {

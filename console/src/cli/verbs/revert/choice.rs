@@ -14,7 +14,7 @@ use ringmaster_ops::{
     },
     format,
 };
-use ringmaster_shared::time::BareTime;
+use ringmaster_shared::time::{BareTime, TimeFormat};
 
 use crate::{
     cli::{
@@ -34,7 +34,7 @@ pub struct Choice {
 }
 
 pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Choice> {
-    let keys = args.keys();
+    let (keys, times) = (args.keys(), &args.output.output.times());
     let since = |to, deletes, heading| Choice {
         wanted: Wanted {
             keys: keys.clone(),
@@ -45,7 +45,7 @@ pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Ch
         heading,
         left: None,
     };
-    let back_to = |to| since(to, false, format!("back to {}", shown(to)));
+    let back_to = |to| since(to, false, format!("back to {}", shown(to, times)));
     if let Some(to) = &args.to {
         if to.decimals() == 3 {
             report!("--to keeps the change of that time; --before undoes it, too");
@@ -63,12 +63,12 @@ pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Ch
     } else {
         let change = pointed_at(client, args, now).await?;
         if matches!(keys, Keys::Key(_)) && args.series.is_none() && args.client.is_none() {
-            let (by, at) = (authors_text(&change.clients), time_text(change.at));
+            let (by, at) = (authors_text(&change.clients), time_text(change.at, times));
             let heading = format!("undo the change by {by} at {at}");
             let is_created = change.change == ChangeKind::Created;
             return Ok(since(just_before(change.at), is_created, heading));
         }
-        around(client, &keys, &change, args.client.as_deref()).await?
+        around(client, &keys, &change, args.client.as_deref(), times).await?
     };
     let left = series.survey(client, &keys).await?;
     let heading = format!(
@@ -76,7 +76,7 @@ pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Ch
         format::plural(series.changes as usize, "change"),
         authors_text(&series.clients),
         format::age(format::between(series.first, series.last)),
-        time_text(series.first)
+        time_text(series.first, times)
     );
     let mut choice = since(just_before(series.first), true, heading);
     (choice.wanted.series, choice.left) = (Some(series), left);
@@ -84,10 +84,10 @@ pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Ch
 }
 
 /// A time between two versions of one millisecond needs all its digits.
-fn shown(time: Timestamp) -> String {
+fn shown(time: Timestamp, times: &TimeFormat) -> String {
     match time.subsec_nanosecond() % 1_000_000 {
-        ..=0xffff if time.subsec_nanosecond() > 0 => format!("{time:.9}"),
-        _ => time_text(time),
+        ..=0xffff if time.subsec_nanosecond() > 0 => times.full(time, 9),
+        _ => time_text(time, times),
     }
 }
 
@@ -96,10 +96,11 @@ async fn around(
     keys: &Keys,
     change: &KeyVersion,
     client_name: Option<&str>,
+    times: &TimeFormat,
 ) -> Result<Series> {
     let instead = "--before TIME undoes the changes of all clients since a time";
     if change.clients.is_empty() {
-        let at = time_text(change.at);
+        let at = time_text(change.at, times);
         return Err(CliError::refused(format!(
             "the client of the change at {at} is unknown; {instead}"
         )));
@@ -134,6 +135,7 @@ async fn of_period(
 
 /// The change at the time of `--series`, or else the latest one.
 async fn pointed_at(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<KeyVersion> {
+    let times = &args.output.output.times();
     let reading = args
         .series
         .as_ref()
@@ -162,12 +164,12 @@ async fn pointed_at(client: &Client, args: &RevertArgs, now: Timestamp) -> Resul
             ),
             Some((time, _)) => format!(
                 "no change{by} is known at {}; give a time that `history` prints",
-                time_text(time)
+                time_text(time, times)
             ),
             None => format!(
                 "no change{by} is known{}; {}",
                 prefix_hint(&keys),
-                history::completeness(&found.coverage)
+                history::completeness(&found.coverage, times)
             ),
         }));
     };

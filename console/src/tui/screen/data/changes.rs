@@ -5,6 +5,7 @@ use ringmaster_ops::data::{
     diff::Mark,
     history::{Change, Changes, Wanted, diff},
 };
+use ringmaster_shared::time::TimeFormat;
 
 use crate::tui::{
     action::Action,
@@ -29,6 +30,7 @@ pub struct ChangeList {
     /// Of the selected change.
     pub diff: Vec<(Mark, String)>,
     pub has_values: bool,
+    times: TimeFormat,
     pub window: Window,
     pub scroll: Scroll,
     awaited: Option<u64>,
@@ -40,6 +42,7 @@ impl ChangeList {
     pub fn of(keys: Keys, ctx: &Context) -> Self {
         Self {
             has_values: ctx.token_may_write(keys.prefix()).is_ok(),
+            times: ctx.times.clone(),
             keys,
             found: None,
             error: None,
@@ -65,7 +68,7 @@ impl ChangeList {
         self.diff = self
             .change()
             .filter(|_| self.has_values)
-            .map(diff::lines)
+            .map(|change| diff::lines(change, &self.times))
             .unwrap_or_default();
     }
 
@@ -137,10 +140,10 @@ impl ChangeList {
         let change = self.change().ok_or("there is no change to revert")?;
         ctx.may_write()?;
         let arguments = match &self.keys {
-            Keys::Prefix(prefix) if is_of_series => change.series_arguments(prefix).ok_or(
+            Keys::Prefix(prefix) if is_of_series => change.series_arguments(prefix, &ctx.times).ok_or(
                 "the client of this change is unknown; use :revert --prefix PREFIX --before TIME",
             )?,
-            _ => change.undo_arguments(),
+            _ => change.undo_arguments(&ctx.times),
         };
         let arguments = [vec!["revert".to_owned()], arguments].concat();
         Ok(Command::Subcommand(Subcommand::revert(arguments)))

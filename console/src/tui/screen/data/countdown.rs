@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::Timestamp;
 use ringmaster_ops::format;
 
 use super::{Answered, Data};
+use crate::tui::view::View;
 use crate::tui::{context::Context, message::DataOutcome};
 
 /// A value that is still there after its countdown has ended is read again this often.
@@ -49,12 +50,12 @@ pub fn text(left: Duration) -> String {
 }
 
 /// As the time of an event, but with the year if that is not the present one.
-pub fn deadline_text(deadline: Timestamp, now: Timestamp) -> String {
-    let year = |time: Timestamp| time.to_zoned(TimeZone::UTC).year();
-    if year(deadline) == year(now) {
-        format::event_time(deadline, now)
+pub fn deadline_text(deadline: Timestamp, view: &View) -> String {
+    let [then, now] = [deadline, view.utc].map(|time| view.ctx.times.zoned(time));
+    if then.year() == now.year() {
+        view.time(deadline)
     } else {
-        deadline.strftime("%Y-%m-%d").to_string()
+        then.date().to_string()
     }
 }
 

@@ -9,6 +9,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::event::{Event, EventCode, Severity};
 use ringmaster_shared::load_history::STEP_S;
+use ringmaster_shared::time::TimeFormat;
 
 use super::explanation;
 use crate::tui::{
@@ -48,9 +49,9 @@ pub(super) fn burst(row: &Row) -> Option<u64> {
 }
 
 /// For the clipboard: the sentence, and below it the reports, oldest first.
-pub(super) fn text(row: &Row) -> String {
+pub(super) fn text(row: &Row, times: &TimeFormat) -> String {
     let line = |report: &&Event| {
-        let time = report.time.strftime("%Y-%m-%d %H:%M:%S");
+        let time = times.full(report.time, 0);
         let code = format::word(&report.code);
         format::printable(&format!(
             "{time}  {}  {code}  {}",
@@ -136,7 +137,7 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
 
 fn add_report(view: &View, sheet: &mut Sheet, report: &Event) {
     let theme = &view.theme;
-    let time = format::event_time(report.time, view.utc);
+    let time = view.time(report.time);
     let code = format::word(&report.code);
     sheet.text(&format!("{time} {} {code}", report.reporter), theme.quiet());
     sheet.hanging("  ".into(), &report.message, theme.plain());
@@ -159,9 +160,7 @@ fn reporters(reports: &[&Event]) -> String {
 fn span(view: &View, row: &Row) -> String {
     let times = || occurrences(row).map(|o| o.time);
     let ends = [times().min(), times().max()].into_iter().flatten();
-    let mut ends: Vec<String> = ends
-        .map(|time| format::event_time(time, view.utc))
-        .collect();
+    let mut ends: Vec<String> = ends.map(|time| view.time(time)).collect();
     ends.dedup();
     ends.join(" to ")
 }

@@ -5,7 +5,7 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
 };
-use ringmaster_ops::{doctor, format};
+use ringmaster_ops::doctor;
 use ringmaster_shared::member::MemberStatus;
 
 use super::facts;
@@ -51,12 +51,7 @@ fn panel<'a>(view: &View, row: &MemberRow) -> Panel<'a> {
     let (theme, mark) = (&view.theme, view.mark(row));
     let mut figure = Line::from(view.state(row, usize::MAX).to_vec());
     if let Some(since) = row.state_since().filter(|_| mark.tone != Tone::Good) {
-        let text = format!(
-            "{} {} since {}",
-            mark.glyph,
-            mark.word,
-            format::event_time(since, view.utc)
-        );
+        let text = format!("{} {} since {}", mark.glyph, mark.word, view.time(since));
         figure = Span::styled(text, theme.strong(mark.tone)).into();
     }
     let mut title = Line::from(row.id.to_string());

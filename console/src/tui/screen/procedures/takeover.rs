@@ -31,7 +31,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
         }
     };
     let title = format!("{verb} the {}", running.procedure.kind);
-    let effects = [vec![running.sentence()], steps, effects].concat();
+    let effects = [vec![running.sentence(&ctx.times)], steps, effects].concat();
     let expected = running.procedure.kind.to_string();
     let action = ConfirmAction::Procedure { job, targets };
     ctx.confirm = Some(Confirm::new(action, title, effects, &expected));
@@ -43,7 +43,7 @@ pub fn check_still_running(ctx: &Context, id: &str) -> Result<(), String> {
         Some(running) if running.procedure.id == id => Ok(()),
         Some(other) => Err(format!(
             "that restart has ended; another one is running: {}",
-            other.sentence()
+            other.sentence(&ctx.times)
         )),
         None => Err("the restart has already ended".to_owned()),
     }

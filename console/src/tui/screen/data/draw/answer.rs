@@ -156,10 +156,10 @@ impl Text<'_> {
         self.add(self.view.theme.style(Tone::Warn), &text);
         for index in (0..count).map(|i| (first + i) % count) {
             let sibling = &siblings[index];
-            let time = format::event_time(sibling.written_at, self.view.utc);
+            let time = self.view.time(sibling.written_at);
             let (number, through) = (index + 1, &sibling.node_id);
             let expires = sibling.expires_at.map_or_else(String::new, |deadline| {
-                format!(", expires {}", deadline_text(deadline, self.view.utc))
+                format!(", expires {}", deadline_text(deadline, self.view))
             });
             self.quiet(&format!(
                 "{number} of {count}, written {time} through {through}{expires}"
@@ -196,7 +196,7 @@ impl Text<'_> {
         if let Some(own) =
             survivor.and_then(|replica| self.view.cluster.last_status(&replica.node_id))
         {
-            let started = format::event_time(own.node.start_time, self.view.utc);
+            let started = self.view.time(own.node.start_time);
             self.quiet(&format!("{} last started at {started}", own.node.id));
         }
         Some(())

@@ -58,7 +58,10 @@ fn note(view: &View, list: &ChangeList, width: usize) -> Vec<Line<'static>> {
             }
         }
         (None, Some(coverage)) if coverage.complete_since.is_none() => {
-            format!("{}.", format::capitalised(&history::completeness(coverage)))
+            format!(
+                "{}.",
+                format::capitalised(&history::completeness(coverage, &view.ctx.times))
+            )
         }
         _ => return Vec::new(),
     };
@@ -87,7 +90,7 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
         let since = found
             .coverage
             .complete_since
-            .map(|since| format!("complete since {}", format::event_time(since, view.utc)));
+            .map(|since| format!("complete since {}", view.time(since)));
         latest.unwrap_or_default() + since.as_deref().unwrap_or("incomplete")
     });
     let may_revert = list.change().is_some() && list.has_values && !view.ctx.read_only;
@@ -132,7 +135,7 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
         .flat_map(|c| &c.version.clients)
         .any(|client| !client.token.is_empty());
     let columns = [
-        Column::left("TIME", 8, 0),
+        Column::of_times("TIME"),
         Column::left("CHANGE", 7, 0),
         Column::left("KEY", 12, 0),
         Column::left("TOKEN", 5, 0).at_most(24),
@@ -163,7 +166,7 @@ fn draw_list(view: &View, list: &ChangeList, note: Vec<Line>, buf: &mut Buffer, 
             change.clients(|client| &client.address),
         ];
         let mut row = vec![
-            Line::raw(format::event_time(change.version.at, view.utc)),
+            Line::raw(view.time(change.version.at)),
             Line::styled(change.kind(), style),
             Line::raw(short(
                 &format::key_line(key.unwrap_or(&change.key)),
@@ -235,7 +238,7 @@ fn draw_diff(view: &View, list: &ChangeList, buf: &mut Buffer, area: Rect) {
     let panel = Panel::new(title)
         .figure(
             change
-                .map(|change| time_text(change.version.at))
+                .map(|change| time_text(change.version.at, &view.ctx.times))
                 .unwrap_or_default(),
         )
         .scrolls(VALUE)

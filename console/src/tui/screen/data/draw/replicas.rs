@@ -120,9 +120,9 @@ fn flaw(view: &View, all: &ReplicasResponse, replica: &ReplicaView) -> Option<(T
         _ if replica.fingerprint == newest.fingerprint => return None,
         None => "not stored".to_owned(),
         Some(time) if replica.present => {
-            format!("differs, written {}", format::event_time(time, view.utc))
+            format!("differs, written {}", view.time(time))
         }
-        Some(time) => format!("differs, deleted {}", format::event_time(time, view.utc)),
+        Some(time) => format!("differs, deleted {}", view.time(time)),
     };
     Some((Tone::Warn, format!("▲ {what}")))
 }

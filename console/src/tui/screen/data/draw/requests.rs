@@ -27,7 +27,7 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool
     }
     for entry in data.log.iter().rev().take(inside.text.height.into()) {
         let tone = entry.tone;
-        let time = format::event_time(entry.at, view.utc);
+        let time = view.time(entry.at);
         let indent = " ".repeat(time.len() + 3);
         let room = width.saturating_sub(indent.len());
         let key = distinct(&entry.key, &[], room.saturating_sub(4));

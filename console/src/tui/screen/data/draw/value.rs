@@ -128,7 +128,7 @@ fn facts(view: &View, shown: &Answered, sibling: usize, width: usize) -> Vec<Lin
     let replicas = answer.replicas.iter().flat_map(|all| &all.replicas);
     let written = replicas.filter_map(|replica| replica.written_at).max();
     let expires = shown.deadline(sibling).map(|(deadline, countdown)| {
-        let time = countdown::deadline_text(deadline, view.utc);
+        let time = countdown::deadline_text(deadline, view);
         let mut line = fact("Expires", time, "  ".to_owned());
         // both times are those of nodes
         let whole = written.map(|written| format::between(written, deadline));
@@ -148,12 +148,12 @@ fn facts(view: &View, shown: &Answered, sibling: usize, width: usize) -> Vec<Lin
                 lines.extend(sentence(Tone::Quiet, text));
             }
             if let Some(written) = written {
-                let time = format::event_time(written, view.utc);
+                let time = view.time(written);
                 lines.push(fact("Written", time, ago(view.since(written))));
             }
             lines.extend(expires);
             let from = format!(" from {}", format::names(&result.nodes_responded));
-            lines.push(fact("Read", format::event_time(shown.at, view.utc), from));
+            lines.push(fact("Read", view.time(shown.at), from));
         }
         Ok(DataOutcome::Written(written)) => {
             let result = &written.replication_result;
@@ -309,7 +309,7 @@ fn draw_ttl_field(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
         Some(Lifetime::Keep { .. }) => Span::styled("keeps its deadline", theme.quiet()),
         Some(Lifetime::Chosen(Some(ttl))) => Span::styled(countdown::text(ttl), theme.quiet()),
         Some(Lifetime::Until(deadline)) => {
-            let text = format!("until {}", countdown::deadline_text(deadline, view.utc));
+            let text = format!("until {}", countdown::deadline_text(deadline, view));
             Span::styled(text, theme.quiet())
         }
         _ => Span::styled("never expires", theme.quiet()),

@@ -51,7 +51,7 @@ fn draw_steps(page: Page, buf: &mut Buffer, run: &Run) -> Rect {
     } else {
         "elsewhere"
     };
-    let begun = format!("begun {} {by}", format::clock(run.started));
+    let begun = format!("begun {} {by}", view.time(run.started));
     let keys = [if run.is_running() { CANCEL } else { CLOSE }];
     let panel = Panel::new(format!("Ring change: {}", change::words(run.change())));
     let panel = panel.figure(text::asked_or(page, &begun)).keys(&keys);

@@ -85,7 +85,7 @@ pub fn draw(page: Page, buf: &mut Buffer, area: Rect, period: &Period) {
         .clamp(SPAN_MIN_S, SPAN_MAX_S);
     let from_s = (to_s + 1).saturating_sub(span_s);
     let note = if to_s < now_s {
-        let clock = |s: u64| Timestamp::from_second(s.cast_signed()).map(format::clock);
+        let clock = |s: u64| Timestamp::from_second(s.cast_signed()).map(|at| view.time(at));
         let [from, to] = [from_s, to_s].map(|s| clock(s).unwrap_or_default());
         format!("{from} to {to}")
     } else if from_s == started_s {

@@ -94,9 +94,7 @@ fn draw_last(page: Page, buf: &mut Buffer, area: Rect) -> Rect {
     };
     let lines = restart::closing_lines(&view.theme, last, text::width_in(area));
     let panel = Panel::new(format!("Last {}", last.title.to_lowercase()));
-    let panel = panel
-        .figure(format::clock(last.started_utc))
-        .keys(&[ANSWERS]);
+    let panel = panel.figure(view.time(last.started_utc)).keys(&[ANSWERS]);
     text::draw_above(view, buf, area, panel, lines)
 }
 

@@ -97,7 +97,7 @@ pub fn begun(view: &View, progress: &Progress) -> String {
     let by = token.map_or(String::new(), |name| format!(" by {name},"));
     format!(
         "begun {}{by} in this console",
-        format::clock(progress.started_utc)
+        view.time(progress.started_utc)
     )
 }
 
@@ -160,7 +160,7 @@ pub fn draw_remote(page: Page, buf: &mut Buffer, running: &ProcedureStatus) {
         Action::Cancel.hint("abort it"),
     ];
     keys.extend(lanes::scrolls(page, &lanes).then_some(MOVE));
-    let begun = format!("begun {} in another console", format::clock(running.since));
+    let begun = format!("begun {} in another console", view.time(running.since));
     let panel = Panel::new(format!(
         "{} by {}",
         procedure.kind.title(),

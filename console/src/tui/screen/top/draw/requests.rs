@@ -31,7 +31,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     section.keys = vec![Action::Enter.hint("details"), COPY_ID];
     let list = List {
         columns: vec![
-            Column::left("", 8, 0),
+            Column::of_times(""),
             Column::left("", 4, 0).at_most("BATCH GET".len()),
             Column::left("", 8, 0),
             Column::left("", 4, 0).at_most(usize::from(area.width / 7)),
@@ -60,7 +60,7 @@ fn cells(view: &View, request: &LoggedRequest) -> Vec<Cell> {
     };
     let key = request.key.as_deref().map(figures::prefix);
     vec![
-        Cell::styled(format::event_time(request.at, view.utc), theme.quiet()),
+        Cell::styled(view.time(request.at), theme.quiet()),
         operation_name(request).into(),
         key.map_or_else(|| Cell::styled("other", theme.quiet()), Cell::from),
         format::printable(request.client.name()).into(),
@@ -109,9 +109,8 @@ pub fn describe(view: &View, request: &LoggedRequest, sheet: &mut Sheet) {
     let awaited = (!request.waited_for.is_empty()).then(|| format::names(&request.waited_for));
     let further = format::plural(request.repeats as usize, "further request");
     let repeats = (request.repeats > 0).then(|| format!("{further} with the same outcome"));
-    let time = format::event_time(request.at, view.utc);
     let facts = [
-        ("Time", format!("{time} UTC")),
+        ("Time", view.time(request.at)),
         ("Operation", operation_name(request)),
         ("Key", key),
         ("Status", format!("{} {error}", request.status)),

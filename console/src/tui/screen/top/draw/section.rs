@@ -88,7 +88,7 @@ impl<'a> Section<'a> {
             self.title = format!("{} of {name}", self.title);
         }
         if let Some(at) = self.top.reports.at {
-            self.title = format!("{} until {}", self.title, format::clock(at));
+            self.title = format!("{} until {}", self.title, self.view.time(at));
         }
         let is_past = self.top.reports.at.is_some();
         self.shows(load, if is_past { "past load" } else { "load" });
