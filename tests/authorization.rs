@@ -1,6 +1,7 @@
 //! TLS and the login, with the tools of operators, and while the cluster serves.
 
 mod company_ca;
+mod failure_log;
 mod history;
 mod init;
 mod names;

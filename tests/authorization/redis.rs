@@ -22,7 +22,7 @@ use tokio_rustls::{
 
 use super::renewal::remove_token;
 
-async fn connect(
+pub async fn connect(
     cluster: &Cluster,
     files: &AccessFiles,
 ) -> anyhow::Result<Redis<TlsStream<TcpStream>>> {

@@ -119,13 +119,10 @@ impl Access {
         Some(self.login.as_ref()?.tokens.load().summary().to_owned())
     }
 
-    /// Records a request that the token of its client does not allow.
+    /// Records a request that enforced access would refuse.
     pub fn note_refused(&self, token: Option<&str>, from: Option<IpAddr>, missing: Missing) {
         if let Some(login) = &self.login {
-            let enforced = self.is_enforced();
-            login
-                .refusals
-                .note(token, from, missing, enforced, Timestamp::now());
+            login.refusals.note(token, from, missing, Timestamp::now());
         }
     }
 

@@ -3,6 +3,7 @@
 //! A reader that stops (a full pipe, Ctrl+S in the terminal) costs log lines and nothing else: they
 //! go through a [`LogQueue`], and the end of the process waits for them only briefly.
 
+pub mod failures;
 mod journal;
 mod latest;
 mod queue;

@@ -133,6 +133,7 @@ async fn run_node(
     if let Some(listeners) = redis {
         server.serve_redis(listeners, &generation.node);
     }
+    tokio::spawn(crate::logging::failures::keep_logging_counts());
     tell_supervisor(NotifyState::Ready);
     loop {
         let state = ApiState::new(generation.node.clone(), program.clone());

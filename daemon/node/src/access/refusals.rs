@@ -1,5 +1,5 @@
-//! Requests that the token of their client does not allow: counted for the operator, logged once a minute for
-//! each address.
+//! Requests that will be refused once access is enforced: listed for the operator, and logged once a minute for each
+//! address.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -66,7 +66,6 @@ impl Refusals {
         token: Option<&str>,
         from: Option<IpAddr>,
         missing: Missing,
-        enforced: bool,
         now: Timestamp,
     ) {
         let mut state = self.0.lock();
@@ -89,13 +88,8 @@ impl Refusals {
             format!("{t:?}")
         });
         let at = from.map_or(String::new(), |from| format!(" at {from}"));
-        let what = if enforced {
-            "refused"
-        } else {
-            "will be refused once access is enforced:"
-        };
         tracing::warn!(
-            "{what} a request of {client}{at}: missing {}",
+            "will be refused once access is enforced: a request of {client}{at}: missing {}",
             missing.word()
         );
     }
@@ -123,7 +117,7 @@ mod tests {
         let address = Some(IpAddr::from([10, 0, 0, 7]));
         let note = |token, need, minute: i64| {
             let now = Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minute);
-            refusals.note(token, address, Missing::of(token, need), false, now);
+            refusals.note(token, address, Missing::of(token, need), now);
         };
         note(Some("shop"), Need::Write("a"), 0);
         note(Some("shop"), Need::Write("b"), 30);

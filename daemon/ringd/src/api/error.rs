@@ -19,6 +19,8 @@ use serde_json::{
     value::{RawValue, to_raw_value},
 };
 
+use crate::logging::failures::Cause;
+
 /// What handlers return.
 pub type ApiResult<T> = Result<T, ApiError>;
 
@@ -28,7 +30,7 @@ pub struct ApiError(Box<Inner>);
 
 #[derive(Debug, Clone)]
 struct Inner {
-    code: ErrorCode,
+    cause: Cause,
     message: String,
     details: Value,
     /// In place of `details`: a [`Value`] would round the numbers of users.
@@ -47,7 +49,7 @@ struct Inner {
 impl ApiError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self(Box::new(Inner {
-            code,
+            cause: code.into(),
             message: message.into(),
             details: Value::Object(serde_json::Map::new()),
             details_text: None,
@@ -75,6 +77,20 @@ impl ApiError {
     #[must_use]
     pub fn details(mut self, details: Value) -> Self {
         self.0.details = details;
+        self
+    }
+
+    /// In place of the usual status of its code.
+    #[must_use]
+    pub fn with_status(mut self, status: StatusCode) -> Self {
+        self.0.cause.status = status.as_u16();
+        self
+    }
+
+    /// The reason in the log, where the usual one of its code would mislead.
+    #[must_use]
+    pub fn because(mut self, reason: &'static str) -> Self {
+        self.0.cause.reason = reason;
         self
     }
 
@@ -110,6 +126,7 @@ impl ApiError {
     pub fn limited(mut self) -> Self {
         self.0.limited = true;
         self.overloaded()
+            .because("an operator has limited the rate")
     }
 
     pub fn is_limited(&self) -> bool {
@@ -146,7 +163,11 @@ impl ApiError {
     }
 
     pub fn code(&self) -> ErrorCode {
-        self.0.code
+        self.0.cause.code
+    }
+
+    pub fn cause(&self) -> Cause {
+        self.0.cause
     }
 
     pub fn may_have_written(&self) -> bool {
@@ -191,7 +212,7 @@ impl ApiError {
         let details = exact.map_or(Details::Tree(&self.0.details), Details::Text);
         let text = Text {
             error: &self.0.message,
-            code: self.0.code,
+            code: self.0.cause.code,
             details,
             request_id,
         };
@@ -204,7 +225,7 @@ impl ApiError {
     }
 
     fn status(&self) -> StatusCode {
-        StatusCode::from_u16(self.0.code.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+        StatusCode::from_u16(self.0.cause.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
     pub fn render(self, request_id: &str) -> Response {

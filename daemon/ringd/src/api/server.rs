@@ -64,6 +64,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::{
     error::ApiError,
+    middleware::recording::log_refusal,
     routes::data::watch,
     server::client_connection::{
         CONNECTED_FROM, READ_AHEAD_TIME,
@@ -430,7 +431,7 @@ impl Server {
             };
             async move {
                 if let Some(refusal) = refusal {
-                    return Ok(refused(refusal));
+                    return Ok(refused(&request, refusal));
                 }
                 if request.uri().path() != ENDS_WITH_CLIENT {
                     let mut answer = answer(dispatcher, slot, request).await?;
@@ -562,25 +563,34 @@ fn decoded_key_refusal<B>(request: &hyper::Request<B>) -> Option<ApiError> {
     is_decoded.then(|| ApiError::bad_request(why))
 }
 
+pub const NO_CONNECTION: &str = "all client connections of this node are in use";
+
 fn too_many_connections<B>(request: &hyper::Request<B>) -> Response {
-    let why = "all client connections of this node are in use; try again shortly";
+    let why = format!("{NO_CONNECTION}; try again shortly");
     let refusal = ApiError::new(ErrorCode::TooBusy, why).retry_after(1);
+    let refusal = refusal.because(NO_CONNECTION);
     if request.uri().path() == WATCH_PATH
         && let Some(mut event) = watch::refusal_as_event(request.headers(), &refusal)
     {
+        log_refusal(request, ("", None), &refusal, "");
         let headers = event.headers_mut();
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         return event;
     }
-    let mut response = refused(refusal);
-    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    response
+    refused(
+        request,
+        refusal.with_status(StatusCode::SERVICE_UNAVAILABLE),
+    )
 }
 
 /// A refusal before the router, which ends the connection.
-fn refused(refusal: ApiError) -> Response {
+fn refused<B>(request: &hyper::Request<B>, refusal: ApiError) -> Response {
     let request_id = uuid::Uuid::new_v4().simple().to_string();
+    // nodes and health checks are no clients
+    if ![PEER_PATH, "/healthz", "/readyz"].contains(&request.uri().path()) {
+        log_refusal(request, ("", None), &refusal, &request_id);
+    }
     let mut response = refusal.close().render(&request_id);
     if let Ok(id) = HeaderValue::from_str(&request_id) {
         response.headers_mut().insert(HEADER_REQUEST_ID, id);

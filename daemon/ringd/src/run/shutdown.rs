@@ -17,6 +17,7 @@ use ringd_storage::Store;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::server::{Server, Successor};
+use crate::logging::failures;
 
 /// For the leave message; if it takes longer, the other nodes detect the failure.
 const LEAVE_MESSAGE: Duration = Duration::from_secs(2);
@@ -69,6 +70,7 @@ pub async fn shutdown(node: &SharedNode, server: &Server) -> Result<Stopped, Fai
     }
     load_log::save_at_end(node).await;
     restore_identity_file(node).await;
+    failures::log_counts();
     let cause = node.driver.cause().await;
     let kept_store = stage.store().filter(|_| keeps_process(&cause)).cloned();
     let ended = if kept_store.is_some() {

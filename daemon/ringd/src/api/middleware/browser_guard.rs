@@ -123,6 +123,7 @@ impl From<Refused> for ApiError {
         };
         let cure = "if that is intended, add the host name to allowed_hosts (--allowed-hosts)";
         Self::new(ErrorCode::NotAllowed, format!("{what}; {cure}"))
+            .because("allowed_hosts lacks its Host or Origin")
             .details(serde_json::json!({"header": header.as_str(), "value": value}))
     }
 }

@@ -27,12 +27,12 @@ use ringmaster_shared::{
 use super::{
     browser_guard::BrowserGuard,
     forwarding::{Forwarded, Forwarder},
-    login::{Login, NO_ROUTE},
-    recording::{Arrival, Recording, Waited},
+    login::{Login, NO_ROUTE, Permit},
+    recording::{Arrival, Recording, Waited, log_refusal},
 };
 use crate::api::{
     body,
-    error::ApiError,
+    error::{ApiError, ApiResult},
     routes::data::wait,
     server::client_connection::{Discarded, REPEATED_IN, WAITED},
 };
@@ -186,13 +186,9 @@ async fn if_allowed<F: Future<Output = Response>>(
     mut request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> Response {
-    if let Err(refusal) = frame.guard.check(&request) {
-        return refusal.into_response();
-    }
-    let permit = login.map(|(login, token)| login.admit(&request, route, token));
-    let permit = match permit.transpose() {
+    let permit = match check_access(frame, login, (route, arrival.is_some()), &request) {
         Ok(permit) => permit,
-        Err(refusal) => return refusal.close().into_response(),
+        Err(refusal) => return refusal.into_response(),
     };
     if let Some(arrival) = arrival
         && let Err(refusal) = arrival.admit(
@@ -215,6 +211,28 @@ async fn if_allowed<F: Future<Output = Response>>(
         Some(permit) => permit.run(answer).await,
         None => answer.await,
     }
+}
+
+/// `is_recorded`: the request is one for keys, so a refusal is logged with its other failures.
+fn check_access(
+    frame: &Frame,
+    login: Option<(&Login, Option<Arc<Token>>)>,
+    (route, is_recorded): (&str, bool),
+    request: &Request,
+) -> ApiResult<Option<Permit>> {
+    let token = login.as_ref().and_then(|(_, token)| token.as_ref());
+    let token = token.filter(|_| !is_recorded).cloned();
+    let permit = frame.guard.check(request).and_then(|()| {
+        let permit = login.map(|(login, token)| login.admit(request, route, token));
+        permit.transpose().map_err(ApiError::close)
+    });
+    if let (Err(refusal), false) = (&permit, is_recorded) {
+        let token = token.as_ref().map_or("", |token| &token.name);
+        let id = request.headers().get(REQUEST_ID).map(HeaderValue::to_str);
+        let id = id.and_then(Result::ok).unwrap_or_default();
+        log_refusal(request, (token, Some(route)), refusal, id);
+    }
+    permit
 }
 
 async fn here_or_forwarded<F: Future<Output = Response>>(

@@ -31,6 +31,9 @@ pub const SCHEME: &str = "token";
 /// The route of a request whose path matches none.
 pub const NO_ROUTE: &str = "none";
 
+/// The reason in the log.
+pub const NO_TLS: &str = "the client does not use TLS";
+
 // The challenges of RFC 6750, section 3. A request without a token gets no error code.
 const NO_TOKEN: &str = r#"Bearer realm="ringd""#;
 const INVALID_TOKEN: &str = r#"Bearer realm="ringd", error="invalid_token""#;
@@ -146,6 +149,20 @@ impl Login {
     }
 }
 
+/// `has_token`: the client has sent one.
+pub fn not_authenticated(has_token: bool) -> ApiError {
+    let error = |why| ApiError::new(ErrorCode::NotAuthenticated, why);
+    if !has_token {
+        return error("this node requires a valid token: Authorization: Bearer TOKEN")
+            .header(header::WWW_AUTHENTICATE, NO_TOKEN);
+    }
+    let why = "the token is unknown to this node, or has expired; a new one takes effect within 20 seconds after it \
+               is added to the node's tokens.toml";
+    error(why)
+        .because("unknown or revoked token, or one that has expired")
+        .header(header::WWW_AUTHENTICATE, INVALID_TOKEN)
+}
+
 fn bearer(request: &Request) -> Option<&str> {
     let given = request.headers().get(header::AUTHORIZATION)?;
     let (scheme, secret) = given.to_str().ok()?.split_once(' ')?;
@@ -206,24 +223,12 @@ impl Permit {
             }
             return Ok(());
         }
-        access.note_refused(name, from, Missing::of(name, need));
         if !access.is_enforced() {
+            access.note_refused(name, from, Missing::of(name, need));
             return Ok(());
         }
         let Some(name) = name else {
-            let why = if self.has_token {
-                "the token is unknown to this node, or has expired; a new one takes effect within 20 seconds after it \
-                 is added to the node's tokens.toml"
-            } else {
-                "this node requires a valid token: Authorization: Bearer TOKEN"
-            };
-            let challenge = if self.has_token {
-                INVALID_TOKEN
-            } else {
-                NO_TOKEN
-            };
-            return Err(ApiError::new(ErrorCode::NotAuthenticated, why)
-                .header(header::WWW_AUTHENTICATE, challenge));
+            return Err(not_authenticated(self.has_token));
         };
         let missing = match need {
             Need::Observe | Need::Operate => "operate = true".to_owned(),

@@ -1,4 +1,4 @@
-//! Records each request for keys: its client, its keys, and why it was slow or refused.
+//! Records each request for keys: its client, its keys, and why it was slow or refused. Failures also go to the log.
 //!
 //! The node that coordinates a request records it. Handlers add what only they know as extensions of their response.
 
@@ -41,6 +41,7 @@ use crate::api::{
     routes::{data::key, limits},
     server::client_connection::CONNECTED_FROM,
 };
+use crate::logging::failures::{self, Cause, FailedRequest};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
@@ -53,6 +54,10 @@ pub struct Waited(pub Duration);
 /// An extension of a response: the keys of a batch, each with its error.
 #[derive(Clone)]
 pub struct BatchKeys(pub Vec<(String, Option<ErrorCode>)>);
+
+/// An extension of a response: the error in its stream, although its status is 200.
+#[derive(Clone)]
+pub struct StreamedError(pub ApiError);
 
 /// An extension of a response: the keys that a listing has read.
 #[derive(Clone, Copy)]
@@ -151,6 +156,34 @@ fn is_refusal(code: ErrorCode) -> bool {
     !matches!(code, KeyNotFound | PreconditionFailed | Conflict)
 }
 
+/// Logs a refusal that [`Recording`] does not see: before the router, or for the token of a request that has no keys.
+/// `route` is the pattern of its path, if that is known.
+pub fn log_refusal<B>(
+    request: &Request<B>,
+    (token, route): (&str, Option<&str>),
+    error: &ApiError,
+    request_id: &str,
+) {
+    let path = request.uri().path();
+    let guessed = if key::matches_route(path) {
+        key::ROUTE
+    } else {
+        path
+    };
+    let of_keys = operation(request.method(), guessed).map(<&str>::from);
+    failures::log(&FailedRequest {
+        cause: error.cause(),
+        client: Client {
+            token,
+            address: address(request.headers()),
+            agent: agent(request.headers().get(header::USER_AGENT)),
+        },
+        operation: route.or(of_keys).unwrap_or("other"),
+        request_id,
+        missing: &[],
+    });
+}
+
 /// Where a node records its requests.
 pub struct Recording {
     pub node: NodeId,
@@ -238,7 +271,8 @@ impl Recording {
     /// `response` still has its [`ApiError`].
     pub fn record(&self, request: &Arrival, response: &Response, id: &str, took: Duration) {
         let (operation, extensions) = (request.operation, response.extensions());
-        let error = extensions.get::<ApiError>();
+        let streamed = || extensions.get().map(|StreamedError(error)| error);
+        let error = extensions.get::<ApiError>().or_else(streamed);
         let is_passed_on = response.headers().contains_key(COORDINATOR);
         if is_passed_on || error.is_some_and(|error| !error.reaches_client()) {
             return;
@@ -278,6 +312,15 @@ impl Recording {
         if is_slow || refusal.is_some() {
             let delay = extensions.get::<Delay>().cloned().unwrap_or_default();
             let missing = error.map(ApiError::missing_replicas).unwrap_or_default();
+            if let Some(code) = refusal {
+                failures::log(&FailedRequest {
+                    cause: error.map_or(Cause::from(code), ApiError::cause),
+                    client,
+                    operation: operation.into(),
+                    request_id: id,
+                    missing: &missing,
+                });
+            }
             self.recorder.log(LoggedRequest {
                 at: Timestamp::now(),
                 node: self.node.clone(),

@@ -37,8 +37,9 @@ use super::{
 use crate::api::{
     body::busy,
     error::{ApiError, ApiResult, not_serving},
+    middleware::login::NO_TLS,
     routes::data::service::abandoned,
-    server::{ConnectionSlot, client_connection::ClientConnection},
+    server::{ConnectionSlot, NO_CONNECTION, client_connection::ClientConnection},
 };
 
 /// A connection while it uses one generation.
@@ -125,7 +126,7 @@ impl<'a, 'p> Connection<'a, 'p> {
         if let Some(Held { words, arrived }) = self.held.take() {
             self.has_left = Box::pin(self.has_ended(true)).await;
             if self.closing.is_cancelled() {
-                return Err(not_serving(node).into());
+                return Err(self.refuse(not_serving(node)));
             }
             Box::pin(self.exchange(words, arrived)).await?;
         }
@@ -217,9 +218,8 @@ impl<'a, 'p> Connection<'a, 'p> {
 
     /// For a command without keys.
     async fn reply(&mut self, name: &'static str, reply: Reply, began: Instant) -> Result<(), End> {
-        let client = recording::client(&self.credentials, &self.session);
-        let (node, is_logged_in) = (self.api.node(), self.credentials.is_logged_in());
-        recording::record_reply(node, client, is_logged_in, name, &reply, began.elapsed());
+        let sender = (&self.credentials, &self.session);
+        recording::record_reply(self.api.node(), sender, name, &reply, began.elapsed());
         let _memory = ended::memory_for(&self.api.state, &reply, UNCOUNTED_BYTES)?;
         self.send(reply).await
     }
@@ -239,7 +239,7 @@ impl<'a, 'p> Connection<'a, 'p> {
         let tls = self.api.node().access.tls.as_ref();
         if !self.credentials.client.is_encrypted && tls.is_some_and(Tls::is_enforced) {
             let why = "TLS is required here: connect with rediss:// and the CA of the cluster";
-            return Err(ApiError::bad_request(why).into());
+            return Err(self.refuse(ApiError::bad_request(why).because(NO_TLS)));
         }
         self.credentials.refresh();
         Ok(())
@@ -371,11 +371,18 @@ impl<'a, 'p> Connection<'a, 'p> {
         }
     }
 
+    /// Logs an error that ends the connection.
+    fn refuse(&self, error: ApiError) -> End {
+        let client = recording::client(&self.credentials, &self.session);
+        recording::log_failure(client, "connect", error.cause(), &[]);
+        error.into()
+    }
+
     /// Until it has logged in, a client keeps no other one out.
-    fn take_slot(&self) -> ApiResult<()> {
+    fn take_slot(&self) -> Result<(), End> {
         if self.credentials.is_logged_in() && !self.slot.admit_client(|| self.holder()) {
             self.slot.count_refusal();
-            return Err(busy("all client connections of this node are in use"));
+            return Err(self.refuse(busy(NO_CONNECTION).because(NO_CONNECTION)));
         }
         Ok(())
     }
@@ -445,7 +452,7 @@ impl<'a, 'p> Connection<'a, 'p> {
             if node.lifecycle.get() != Lifecycle::Serving
                 || self.session.has_moved(self.api.abilities())
             {
-                return Err(not_serving(node).into());
+                return Err(self.refuse(not_serving(node)));
             }
         }
         let has_stalled = self.backlog.stalled >= node.config.limits.request_timeout;
@@ -455,7 +462,7 @@ impl<'a, 'p> Connection<'a, 'p> {
             && (self.has_left
                 || ((has_waited || has_stalled) && Box::pin(self.has_ended(has_waited)).await))
         {
-            return Err(abandoned().into());
+            return Err(self.refuse(abandoned()));
         }
         Ok(())
     }

@@ -1,24 +1,31 @@
-//! Counts commands in the metrics and for Top, as the REST requests that they resemble.
+//! Counts commands in the metrics and for Top, as the REST requests that they resemble, and logs failures.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 use ringd_base::time::unix_ms;
 use ringd_node::{Node, usage};
-use ringd_redis::{Access, Job, Reply, Session, Work};
+use ringd_redis::{Access, Job, Login, Reply, Session, Work};
 use ringmaster_shared::{
     api::top::{LoggedRequest, Operation},
     error::ErrorCode,
+    id::NodeId,
 };
 
 use super::{credentials::Credentials, execute::Answer};
 use crate::api::{
     error::{ApiError, ApiResult},
-    middleware::recording::Delay,
+    middleware::{login::not_authenticated, recording::Delay},
 };
+use crate::logging::failures::{self, Cause, FailedRequest};
 
 /// In the metrics, whose `method` is the command.
 const ROUTE: &str = "redis";
+const UNSUPPORTED: Cause = Cause {
+    code: ErrorCode::BadRequest,
+    status: 400,
+    reason: "the Redis port does not support it",
+};
 
 pub fn client<'a>(credentials: &'a Credentials<'_>, session: &'a Session<'_>) -> usage::Client<'a> {
     usage::Client {
@@ -40,20 +47,25 @@ struct Command<'a> {
 /// For a command that the node has answered without the cluster. Top shows it only if it was refused.
 pub fn record_reply(
     node: &Node,
-    client: usage::Client<'_>,
-    is_logged_in: bool,
+    (credentials, session): (&Credentials, &Session),
     name: &'static str,
     reply: &Reply,
     took: Duration,
 ) {
+    let is_wrong_token = matches!(reply, Reply::Error(text) if text.starts_with("WRONGPASS"));
     let refused = match reply {
-        Reply::Error(_) | Reply::Unsupported(_) if !is_logged_in => {
-            Some((ErrorCode::NotAuthenticated, None))
+        Reply::Error(_) | Reply::Unsupported(_)
+            if is_wrong_token || !credentials.is_logged_in() =>
+        {
+            let has_token = is_wrong_token || credentials.secret.is_some();
+            Some((not_authenticated(has_token).cause(), None))
         }
-        _ => lacks(reply).map(|lacks| (ErrorCode::BadRequest, Some(lacks))),
+        _ => lacks(reply).map(|lacks| (UNSUPPORTED, Some(lacks))),
     };
     node.metrics.answered(name, ROUTE, status(reply), took);
-    if let Some((code, lacks)) = refused {
+    if let Some((cause, lacks)) = refused {
+        let (client, code) = (client(credentials, session), cause.code);
+        log_failure(client, name, cause, &[]);
         let command = Command {
             name,
             operation: Operation::Unknown,
@@ -110,6 +122,10 @@ pub fn record(
         },
         Err(error) => (error.missing_replicas(), Duration::ZERO),
     };
+    let cause = result.as_ref().err().map(ApiError::cause);
+    if let Some(cause) = cause.or(lacks.map(|_| UNSUPPORTED)) {
+        log_failure(client, name, cause, &waited_for);
+    }
     let request = LoggedRequest {
         status,
         error,
@@ -121,6 +137,16 @@ pub fn record(
         ..command.logged(node, client, took)
     };
     log(node, lacks, request, name);
+}
+
+pub fn log_failure(client: usage::Client<'_>, operation: &str, cause: Cause, missing: &[NodeId]) {
+    failures::log(&FailedRequest {
+        cause,
+        client,
+        operation,
+        request_id: "",
+        missing,
+    });
 }
 
 fn log(node: &Node, lacks: Option<&str>, mut request: LoggedRequest, name: &str) {

@@ -106,7 +106,7 @@ impl Dispatcher {
         let mut pass = tokio::select! {
             biased;
             // the client may have written the key again, and this write would undo that
-            () = self.client.closed(), if is_write => return refused(abandoned()),
+            () = self.client.closed(), if is_write => return refused(&request, abandoned()),
             pass = self.backends.hold.wait(arrived, bytes) => pass,
         };
         let mut response = pin!(WAITED.scope(arrived.elapsed(), self.route(request)));
@@ -147,7 +147,8 @@ impl Dispatcher {
     async fn route(&self, request: Request) -> Response {
         let Some(mut routes) = self.backends.get(|backend| backend.routes.clone()).await else {
             let why = "this node is restarting; ask another node or try again";
-            return refused(ApiError::new(ErrorCode::NotServing, why).retry_after(1));
+            let refusal = ApiError::new(ErrorCode::NotServing, why).retry_after(1);
+            return refused(&request, refusal);
         };
         self.is_busy.store(true, Relaxed);
         let Ok(response) = SENDING_HALF

@@ -7,7 +7,7 @@ use ringd_rpc::{accept::PEER_PATH, tls::Admitted};
 use ringmaster_shared::{api::HEADER_FORWARDED_BY, error::ErrorCode};
 
 use super::client_connection::ClientConnection;
-use crate::api::error::ApiError;
+use crate::api::{error::ApiError, middleware::login::NO_TLS};
 
 /// Load balancers often check in plain HTTP only.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];
@@ -27,6 +27,10 @@ pub enum Entrance {
 impl Entrance {
     pub fn refusal<B>(&self, request: &Request<B>) -> Option<ApiError> {
         let path = request.uri().path();
+        let reason = match self {
+            Self::Probes => NO_TLS,
+            _ => "the connection is of the wrong kind",
+        };
         let why = match self {
             Self::Open => return None,
             Self::Probes if PROBES.contains(&path) => return None,
@@ -44,7 +48,7 @@ impl Entrance {
                 "this connection is one between nodes; clients name no protocol, or http/1.1"
             }
         };
-        Some(ApiError::new(ErrorCode::NotAllowed, why))
+        Some(ApiError::new(ErrorCode::NotAllowed, why).because(reason))
     }
 
     /// Whether the connection ends with this request. Health checks need no proof, so they may not keep the slots

@@ -46,6 +46,7 @@ pub fn serves(node: &Node) -> bool {
 /// Refuses a write that has waited for so long that its client may have written the key through another node.
 pub fn abandoned() -> ApiError {
     busy("the node was delayed, and the client has closed its side of the connection")
+        .because("the client did not wait for the node")
 }
 
 /// For an HTTP write that is about to begin. A client may close its sending half and still wait, so that counts only after

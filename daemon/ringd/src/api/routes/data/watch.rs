@@ -34,7 +34,7 @@ use crate::api::{
     error::{ApiError, ApiResult},
     middleware::{
         login,
-        recording::{Waited, client_of},
+        recording::{StreamedError, Waited, client_of},
     },
     query::Query,
     state::SharedApi,
@@ -115,8 +115,11 @@ pub async fn watch(
 pub fn refusal_as_event(headers: &HeaderMap, error: &ApiError) -> Option<Response> {
     let format = Format::accepted(headers);
     let is_temporary = matches!(error.code().http_status(), 429 | 503);
-    (is_temporary && format == Format::ServerSentEvents)
-        .then(|| streamed(format, format.event(&error_event(error)).into()))
+    (is_temporary && format == Format::ServerSentEvents).then(|| {
+        let mut event = streamed(format, format.event(&error_event(error)).into());
+        event.extensions_mut().insert(StreamedError(error.clone()));
+        event
+    })
 }
 
 fn streamed(format: Format, body: Body) -> Response {
