@@ -72,7 +72,7 @@ const FLAG_TIPS: [(&str, &str, &str); 18] = [
     ("del|rm|delete|list|ls|watch", "--recurse|--recursive|-r|--all", "--prefix PREFIX selects all keys that begin with it"),
     ("sync", "--to-dir", "sync writes no files; `ringmaster export` prints keys and values, and `ringmaster get KEY` one value"),
     ("logs|log|events", "-n|--lines", "--limit NUMBER chooses how many lines"),
-    ("logs|log", "--since|--level", "`ringmaster events --since 10m` has the important lines with their severity, and the journal of a machine has all"),
+    ("logs|log", "--level", "`ringmaster events --since 10m` has the important lines with their severity, and the journal of a machine has all"),
     ("deploy|token", "--user|--port|-p|-l|-i", "--ssh 'ssh -l USER -p PORT -i KEY' sets how it logs in to the machines"),
     ("", "-w|--write-out|--format|--json", "--output json prints JSON"),
     ("", "--host|--port|-p|--addr|--http-addr|--server|--url", "--endpoint HOST:PORT chooses the node"),

@@ -64,9 +64,12 @@ pub struct LogsArgs {
     /// Continue with new lines until interrupted; with --output json, one document per line
     #[arg(long, short = 'f')]
     pub follow: bool,
-    /// Begin with at most this many of the latest lines; each node sends up to 1000
-    #[arg(long, alias = "tail", value_name = "NUMBER", default_value_t = 100)]
-    pub limit: usize,
+    /// Begin with at most this many of the latest lines; each node sends up to 1000 without --since [default: 100, or all with --since]
+    #[arg(long, alias = "tail", value_name = "NUMBER")]
+    pub limit: Option<usize>,
+    /// Only lines since this time: an age such as 2h, a local time such as 14:07, or a printed time
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<Moment>,
     #[command(flatten)]
     pub output: OutputArgs,
 }
