@@ -51,7 +51,7 @@ pub use dry_run::NO_PLAN;
 pub use history::{HistoryArgs, RevertArgs};
 pub use kubernetes::{KubernetesVerb, UpdateArgs};
 pub use limit::{LimitVerb, seconds as limit_seconds};
-pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartArgs};
+pub use operate::{CheckArgs, DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartArgs};
 pub use prefix::Prefix;
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
@@ -354,7 +354,7 @@ pub enum BatchVerb {
     /// Which partitions can be read and written, and what one more stopped node would change
     Quorum(OutputArgs),
     /// Check views, epochs, quorums and hints on every node; exit 1 if something is wrong
-    Check(OutputArgs),
+    Check(CheckArgs),
     /// Name the problems, their causes and what to do; exit 1 if there are any
     Doctor(OutputArgs),
     Top(TopArgs),

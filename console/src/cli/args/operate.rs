@@ -42,6 +42,15 @@ pub struct ListArgs {
 }
 
 #[derive(Debug, Clone, Args)]
+pub struct CheckArgs {
+    /// Print only the checks that fail, so that cron sends mail only then
+    #[arg(long, short = 'q')]
+    pub quiet: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
 pub struct EventsArgs {
     /// Continue with new events until interrupted; with --output json, one document per line
     #[arg(long, short = 'f')]

@@ -4,20 +4,21 @@ use ringmaster_client::Client;
 use ringmaster_ops::collect::diagnosis::Diagnosis;
 
 use crate::{
-    cli::{args::OutputArgs, error::Result},
+    cli::{args::CheckArgs, error::Result},
     exit::{self, Exit},
 };
 
-pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
+pub async fn run(client: &Client, args: &CheckArgs) -> Result<Exit> {
     let found = Diagnosis::take(client).await?;
-    let results = found.checks();
+    let mut results = found.checks();
     let ok = results.iter().all(|r| r.ok);
+    results.retain(|r| !(r.ok && args.quiet));
     let mark = |ok| if ok { "ok    " } else { "FAILED" };
     let lines = results.iter();
     let lines = lines.map(|r| format!("{}  {:<16} {}", mark(r.ok), r.check, r.message));
-    let advice = (!ok).then(|| "`ringmaster doctor` says what to do.".to_owned());
+    let advice = (!ok && !args.quiet).then(|| "`ringmaster doctor` says what to do.".to_owned());
     let document = serde_json::json!({"ok": ok, "verdict": found.verdict, "checks": results});
-    args.output.print(&document, lines.chain(advice))?;
+    args.output.output.print(&document, lines.chain(advice))?;
     Ok(exit::ok_if(ok))
 }
 
