@@ -32,7 +32,10 @@ use crate::data::{
     archive::Backup,
     backup::{
         Observer,
-        restore::{DeadlinesRefused, Difference, Mismatch, MismatchKind, Obstacle, Plan, Restore},
+        restore::{
+            DeadlinesRefused, Difference, Mismatch, MismatchKind, Obstacle, Plan, Restore,
+            Selection,
+        },
         undo::Undo,
     },
     bulk::{Cluster, hash},
@@ -141,7 +144,7 @@ impl Syncer {
         let destination = Cluster::connect(client, observer.notice).await?;
         let (input, source_locks) = source.read(&destination, &wanted.folder, observer).await?;
         let plan = Plan {
-            prefix: wanted.folder.0,
+            selection: Selection::Prefix(wanted.folder.0),
             overwrite: true,
             compare_all: true,
             delete: wanted.delete,

@@ -58,6 +58,9 @@ pub struct RestoreArgs {
     /// Only keys that begin with this
     #[arg(long, value_name = "PREFIX", value_parser = Prefix::rarely_empty)]
     pub prefix: Option<Prefix>,
+    /// Only exactly this key; may be repeated. If the backup lacks one, nothing is written
+    #[arg(long = "key", value_name = "KEY", conflicts_with_all = ["prefix", "delete"])]
+    pub keys: Vec<String>,
     /// Also replace values that differ, after saving them in a backup named undo-TIME
     #[arg(long)]
     pub overwrite: bool,

@@ -11,7 +11,7 @@ use ringmaster_ops::{
     data::{
         archive::{Backup, Choice, Input, is_in_future},
         backup::{
-            restore::{DeadlinesRefused, Mismatch, MismatchKind, Plan, Restore},
+            restore::{DeadlinesRefused, Mismatch, MismatchKind, Plan, Restore, Selection},
             undo, verify,
         },
         bulk::{Cluster, Connected, Tally},
@@ -39,8 +39,13 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
     let cluster = Cluster::connect(client, notice).await?;
     let choice = Choice::of(&args.dir, Some(&cluster.id), Timestamp::now())?;
     describe(&choice, &cluster.id);
+    let selection = if args.keys.is_empty() {
+        Selection::Prefix(args.prefix.as_deref().unwrap_or_default().to_owned())
+    } else {
+        Selection::Keys(args.keys.iter().cloned().collect())
+    };
     let plan = Plan {
-        prefix: args.prefix.as_deref().unwrap_or_default().to_owned(),
+        selection,
         overwrite: args.overwrite,
         compare_all: true,
         delete: args.delete,

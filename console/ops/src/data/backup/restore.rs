@@ -6,6 +6,7 @@
 mod compare;
 mod deadlines;
 mod redis_keys;
+mod selection;
 
 use std::{collections::HashSet, path::Path, pin::pin};
 
@@ -23,6 +24,7 @@ use tokio::task::spawn_blocking;
 pub use self::{
     compare::{Difference, Mismatch, MismatchKind, Obstacle},
     deadlines::DeadlinesRefused,
+    selection::Selection,
 };
 use super::{
     observer::Observer,
@@ -40,7 +42,7 @@ const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// What to do with the keys.
 #[derive(Debug, Default)]
 pub struct Plan {
-    pub prefix: String,
+    pub selection: Selection,
     pub overwrite: bool,
     /// Also count keys that only the cluster has.
     pub compare_all: bool,
@@ -116,7 +118,7 @@ pub struct Prepared {
 }
 
 impl Restore {
-    /// An error if no key of the input has the prefix of the plan, and [`DeadlinesRefused`].
+    /// An error if the input lacks the selection of the plan, and [`DeadlinesRefused`].
     pub async fn new(
         connected: Connected,
         input: Input,
@@ -127,16 +129,11 @@ impl Restore {
             Input::Backup(backup) if backup.is_undo() => Some(backup.clone()),
             _ => None,
         };
-        if !plan.prefix.is_empty() {
+        if !plan.selection.is_all() {
             let added = undone.as_ref().map(archive::added).transpose()?;
-            let mut entries = input.entries()?.chain(added.into_iter().flatten());
-            let prefix = plan.prefix.clone();
-            let has = move || entries.any(|entry| entry.is_ok_and(|e| e.key.starts_with(&prefix)));
-            ensure!(
-                spawn_blocking(has).await?,
-                "the backup has no key that begins with {:?}",
-                plan.prefix
-            );
+            let entries = input.entries()?.chain(added.into_iter().flatten());
+            let selection = plan.selection.clone();
+            spawn_blocking(|| selection.ensure_in(entries.flatten())).await??;
         }
         let ring = connected.cluster.ring().await?;
         connected.cluster.note_ring(&ring);
@@ -227,7 +224,7 @@ impl Restore {
         let (mut tally, mut done) = (Tally::default(), 0);
         let entries = self.input.entries()?;
         let entries = entries.filter(|read| read.as_ref().map_or(true, |e| is_chosen(&e.key)));
-        let writes = batches(entries, &self.plan.prefix).map_ok(|entries| async move {
+        let writes = batches(entries, &self.plan.selection).map_ok(|entries| async move {
             let count = entries.len() as u64;
             let written = self.cluster.restore(&self.id, entries, saved, self.clock);
             anyhow::Ok((count, written.await?))
@@ -252,7 +249,7 @@ impl Restore {
         let undo = Input::Backup(undo.clone()).entries()?;
         let (mut tally, mut progress) = (Tally::default(), (self.observer.begin)("deleted"));
         let is_new = |entry: &Entry| !known.contains(&hash(entry));
-        let deletes = batches(undo, &self.plan.prefix)
+        let deletes = batches(undo, &self.plan.selection)
             .map_ok(|entries| stream::iter(entries.into_iter().filter(is_new)).map(anyhow::Ok))
             .try_flatten()
             .map_ok(|entry| async move { self.cluster.delete_saved(&entry.key, saved).await });
@@ -269,13 +266,13 @@ impl Restore {
     }
 }
 
-/// The entries with a prefix, in groups that fit into one request.
+/// The selected entries, in groups that fit into one request.
 fn batches(
     entries: impl Iterator<Item = anyhow::Result<Entry>>,
-    prefix: &str,
+    selection: &Selection,
 ) -> impl Stream<Item = anyhow::Result<Vec<Entry>>> {
     let is_wanted = move |entry: &anyhow::Result<Entry>| match entry {
-        Ok(entry) => entry.key.starts_with(prefix),
+        Ok(entry) => selection.contains(&entry.key),
         Err(_) => true,
     };
     let mut entries = entries.filter(is_wanted).peekable();
@@ -327,7 +324,8 @@ mod tests {
         };
         let lines: Vec<String> = (0..1000).map(line).collect();
         let input = input(&lines).expect("valid");
-        let batches = batches(input.entries().expect("readable"), "");
+        let all = Selection::default();
+        let batches = batches(input.entries().expect("readable"), &all);
         let batches: Vec<Vec<Entry>> = batches.try_collect().await.expect("readable");
         let values = |batch: &Vec<Entry>| batch.iter().map(|entry| entry.values.len()).sum();
         let values: Vec<usize> = batches.iter().map(values).collect();

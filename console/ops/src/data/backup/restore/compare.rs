@@ -10,7 +10,7 @@ use ringmaster_shared::{
 };
 use thiserror::Error;
 
-use super::{Restore, batches};
+use super::{Restore, Selection, batches};
 use crate::{
     data::{
         archive::{self, Backup, Entry, Value},
@@ -138,7 +138,7 @@ impl Comparison<'_, '_> {
         let restore = self.restore;
         let mut progress = restore.observer.counting("compared", restore.input.keys());
         let (mut known, mut done) = (HashSet::new(), 0);
-        let batches = batches(restore.input.entries()?, &restore.plan.prefix);
+        let batches = batches(restore.input.entries()?, &restore.plan.selection);
         let reads = batches.map(|entries| {
             let mut skipped = Tally::default();
             let admitted = entries.map(|mut entries| {
@@ -234,7 +234,10 @@ impl Comparison<'_, '_> {
     /// The keys that only the cluster has. Their values are read, because locks do not count.
     async fn unknown_keys(&mut self, known: &HashSet<u64>) -> anyhow::Result<()> {
         let restore = self.restore;
-        let mut pages = pin!(restore.cluster.keys(&restore.plan.prefix));
+        let Selection::Prefix(prefix) = &restore.plan.selection else {
+            return Ok(());
+        };
+        let mut pages = pin!(restore.cluster.keys(prefix));
         while let Some(mut keys) = pages.try_next().await? {
             keys.retain(|key| Key::new(key).is_ok_and(|key| !known.contains(&key.hash())));
             for batch in keys.chunks(BATCH_MAX) {
@@ -250,7 +253,7 @@ impl Comparison<'_, '_> {
     /// The keys that the restore of an undo backup has added, and that still have the restored values.
     async fn added_keys(&mut self, undone: &Backup) -> anyhow::Result<()> {
         let restore = self.restore;
-        let mut batches = pin!(batches(archive::added(undone)?, &restore.plan.prefix));
+        let mut batches = pin!(batches(archive::added(undone)?, &restore.plan.selection));
         while let Some(lines) = batches.try_next().await? {
             let found = restore.cluster.current(&lines).await?;
             let now = restore.clock.now();

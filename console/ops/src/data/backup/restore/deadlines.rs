@@ -46,11 +46,11 @@ pub(super) async fn clock_for(
         ));
     }
     if !ring.accepts_deadlines {
-        let (entries, prefix) = (input.entries()?, plan.prefix.clone());
+        let (entries, selection) = (input.entries()?, plan.selection.clone());
         let check = move || {
             for entry in entries {
                 let mut entry = entry?;
-                let is_written = entry.key.starts_with(&prefix)
+                let is_written = selection.contains(&entry.key)
                     && Tally::default().admits(&mut entry, clock.now());
                 ensure!(
                     !(is_written && entry.has_deadline()),
