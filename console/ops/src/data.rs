@@ -5,6 +5,7 @@ pub mod backup;
 pub mod bulk;
 pub mod delete;
 pub mod diff;
+pub mod exclusions;
 pub mod history;
 pub mod key_lines;
 pub mod lifetime;

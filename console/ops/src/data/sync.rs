@@ -2,6 +2,7 @@
 //!
 //! - The whole source is read and checked before the first write.
 //! - Only the keys that the comparison has put into the undo backup are changed.
+//! - An excluded key is neither compared, written nor deleted.
 //! - Deletes follow the writes, and only if all of those succeeded. So a renamed key is never absent under both names.
 
 #![expect(
@@ -39,6 +40,7 @@ use crate::data::{
         undo::Undo,
     },
     bulk::{Cluster, hash},
+    exclusions::Exclusions,
 };
 
 /// A prefix that ends with a delimiter, so that `prod` does not select `production/db`.
@@ -69,6 +71,7 @@ pub fn is_refusal(error: &anyhow::Error) -> bool {
 #[derive(Debug, Clone)]
 pub struct Wanted {
     pub folder: Folder,
+    pub exclusions: Exclusions,
     /// Also delete the keys that the source lacks.
     pub delete: bool,
     /// No run follows, so the token need not be able to write.
@@ -142,9 +145,10 @@ impl Syncer {
         observer: Observer,
     ) -> anyhow::Result<Self> {
         let destination = Cluster::connect(client, observer.notice).await?;
-        let (input, source_locks) = source.read(&destination, &wanted.folder, observer).await?;
+        let (input, source_locks) = source.read(&destination, &wanted, observer).await?;
         let plan = Plan {
             selection: Selection::Prefix(wanted.folder.0),
+            spared: wanted.exclusions,
             overwrite: true,
             compare_all: true,
             delete: wanted.delete,

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
+use ringmaster_ops::data::exclusions::Exclusions;
 
 use super::{paths, prefix::Prefix, values::OutputArgs};
 use crate::config::clusters::{self, NamedCluster};
@@ -35,6 +36,10 @@ pub struct SyncArgs {
     /// Keep the names of the files exactly, and store their contents as raw bytes
     #[arg(long, conflicts_with_all = ["from_prefix", "from_cluster"])]
     pub raw: bool,
+    /// Neither read, write nor delete what matches, such as '*.md' or 'docs/'; may be repeated. `*` matches within a
+    /// name, at any depth
+    #[arg(long, value_name = "PATTERN")]
+    pub exclude: Vec<String>,
     /// Also delete the keys that the source does not have
     #[arg(long)]
     pub delete: bool,
@@ -55,6 +60,17 @@ pub struct SyncArgs {
 }
 
 impl SyncArgs {
+    pub fn exclusions(&self) -> Result<Exclusions, String> {
+        let prefixes = [&self.prefix].into_iter().chain(&self.from_prefix);
+        let mut roots: Vec<String> = prefixes.map(|prefix| prefix.to_string()).collect();
+        roots.extend(
+            self.from_dir
+                .iter()
+                .map(|dir| dir.join("").display().to_string()),
+        );
+        Exclusions::new(&self.exclude, &roots, self.raw)
+    }
+
     /// As the config file describes it. The shared options are for the destination, and must not reach it.
     pub fn source_cluster(&self, config: Option<&Path>) -> Result<Option<NamedCluster>, String> {
         let Some(name) = &self.from_cluster else {

@@ -50,7 +50,7 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
         compare_all: true,
         delete: args.delete,
         skip_expiring: args.skip_expiring,
-        only_compares: false,
+        ..Plan::default()
     };
     if let Some(why) = plan.refusal(&choice, &cluster.id) {
         return Err(CliError::refused(why));

@@ -27,6 +27,7 @@ use crate::{
 pub async fn run(client: &Client, common: &Common, args: &SyncArgs) -> Result<Exit> {
     let wanted = Wanted {
         folder: Folder::new(&args.prefix).map_err(CliError::usage)?,
+        exclusions: args.exclusions().map_err(CliError::usage)?,
         delete: args.delete,
         only_compares: args.check,
     };

@@ -34,6 +34,7 @@ use super::{
 use crate::data::{
     archive::{self, Backup, Choice, Entry, Input},
     bulk::{AT_ONCE, Clock, Cluster, Connected, Saved, Tally},
+    exclusions::Exclusions,
 };
 
 /// Bytes of the entries of one request.
@@ -43,6 +44,8 @@ const BATCH_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub struct Plan {
     pub selection: Selection,
+    /// Keys that only the cluster has, and that do not count, by their names after the prefix.
+    pub spared: Exclusions,
     pub overwrite: bool,
     /// Also count keys that only the cluster has.
     pub compare_all: bool,

@@ -1,6 +1,6 @@
 //! The files of a directory as the names of keys and their values.
 //!
-//! Only hidden names and undo backups are skipped. Any other file that gives no value is an error, because a sync would
+//! Only hidden names, undo backups and exclusions are skipped. Any other file that gives no value is an error, because a sync would
 //! take its absence for a delete.
 
 use std::{
@@ -14,7 +14,7 @@ use ringmaster_client::admin::Content;
 use unicode_normalization::UnicodeNormalization;
 
 use super::{Refused, file_value};
-use crate::data::archive::is_undo_name;
+use crate::data::{archive::is_undo_name, exclusions::Exclusions};
 
 /// Indented JSON may be several times as large as its value.
 const FILE_MIB_MAX: u64 = 16;
@@ -23,11 +23,18 @@ const FILE_MIB_MAX: u64 = 16;
 type Each<'a> = dyn FnMut(&str, Content, &str) -> anyhow::Result<()> + 'a;
 
 /// Passes the files below `dir` to `each`, in the byte order of their keys.
-pub(super) fn read(dir: &Path, raw: bool, notice: fn(&str), each: &mut Each) -> anyhow::Result<()> {
+pub(super) fn read(
+    dir: &Path,
+    raw: bool,
+    exclusions: &Exclusions,
+    notice: fn(&str),
+    each: &mut Each,
+) -> anyhow::Result<()> {
     let root = at(dir, dir.canonicalize())?;
     let mut walk = Walk {
         root,
         raw,
+        exclusions,
         notice,
         each,
         ancestors: Vec::new(),
@@ -44,6 +51,7 @@ struct Walk<'a, 'b> {
     /// Without symlinks, like `ancestors`.
     root: PathBuf,
     raw: bool,
+    exclusions: &'a Exclusions,
     notice: fn(&str),
     each: &'a mut Each<'b>,
     /// The directories that are being read.
@@ -66,7 +74,7 @@ impl Walk<'_, '_> {
             Refused(format!("{dir:?}: the symlink forms a loop"))
         );
         self.ancestors.push(real);
-        for Child { part, name } in self.children(dir)? {
+        for Child { part, name } in self.children(dir, folder)? {
             let (path, key) = (dir.join(&*name), format!("{folder}{part}"));
             if part.ends_with('/') {
                 self.directory(&path, &key)?;
@@ -82,11 +90,13 @@ impl Walk<'_, '_> {
         Ok(())
     }
 
-    fn children(&self, dir: &Path) -> Result<Vec<Child>, Refused> {
+    fn children(&self, dir: &Path, folder: &str) -> Result<Vec<Child>, Refused> {
         let mut children = Vec::new();
         for entry in at(dir, fs::read_dir(dir))? {
             let path = at(dir, entry)?.path();
-            children.extend(at(&path, self.child(&path))?);
+            if !self.is_excluded(&path, folder) {
+                children.extend(at(&path, self.child(&path))?);
+            }
         }
         children.sort_unstable();
         if let Some([one, other]) = children.windows(2).find(|two| two[0].part == two[1].part) {
@@ -96,6 +106,18 @@ impl Walk<'_, '_> {
             )));
         }
         Ok(children)
+    }
+
+    /// By its name or by its key. An excluded file may be unreadable or invalid.
+    fn is_excluded(&self, path: &Path, folder: &str) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let part = match (path.is_dir(), self.raw) {
+            (true, _) => &format!("{name}/"),
+            (false, true) => &*name,
+            (false, false) => file_value::stem(&name),
+        };
+        let matches = |name: &str| self.exclusions.matches(&format!("{folder}{name}"));
+        matches(&name) || matches(part)
     }
 
     fn child(&self, path: &Path) -> anyhow::Result<Option<Child>> {

@@ -3,15 +3,16 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::{Context, ensure};
-use ringmaster_client::Client;
+use ringmaster_client::{Client, admin::Content};
 use ringmaster_shared::key::Key;
 use tokio::task::{block_in_place, spawn_blocking};
 
-use super::{Folder, Refused, files};
+use super::{Folder, Refused, Wanted, files};
 use crate::data::{
     archive::{Copier, Entry, Input, Value},
     backup::{Observer, is_lock},
     bulk::{Cluster, Connected, Extent, Page, value_limit},
+    exclusions::Exclusions,
 };
 
 #[derive(Debug, Clone)]
@@ -62,9 +63,10 @@ impl Source {
     pub(super) async fn read(
         self,
         destination: &Connected,
-        to: &Folder,
+        wanted: &Wanted,
         observer: Observer,
     ) -> anyhow::Result<(Input, BTreeSet<String>)> {
+        let (to, exclusions) = (&wanted.folder, &wanted.exclusions);
         let mut intake = Intake {
             copier: Copier::new()?,
             prefix: to.0.clone(),
@@ -73,12 +75,13 @@ impl Source {
         let mut locks = BTreeSet::new();
         let if_empty = match self {
             Self::Files { dir, raw } => {
-                let if_empty = format!("{dir:?} has no files, apart from hidden ones");
+                let if_empty = format!("{dir:?} has no files, apart from hidden and excluded ones");
+                let exclusions = exclusions.clone();
                 let read = move || {
-                    files::read(&dir, raw, observer.notice, &mut |name, content, origin| {
+                    let each = &mut |name: &str, content: Content, origin: &str| {
                         intake.add(name, vec![content.into()], origin)
-                    })
-                    .map(|()| intake)
+                    };
+                    files::read(&dir, raw, &exclusions, observer.notice, each).map(|()| intake)
                 };
                 intake = spawn_blocking(read).await??;
                 if_empty
@@ -94,8 +97,11 @@ impl Source {
                         "the source {from:?} and the destination {to:?} overlap in the same cluster"
                     ))
                 );
-                locks = copy_keys(&source.cluster, &from, &mut intake, observer).await?;
-                format!("the source has no keys that begin with {from:?}, apart from locks")
+                locks =
+                    copy_keys(&source.cluster, &from, exclusions, &mut intake, observer).await?;
+                format!(
+                    "the source has no keys that begin with {from:?}, apart from locks and excluded ones"
+                )
             }
         };
         let input = intake.copier.finish()?;
@@ -113,6 +119,7 @@ impl Source {
 async fn copy_keys(
     cluster: &Cluster,
     prefix: &str,
+    exclusions: &Exclusions,
     intake: &mut Intake,
     observer: Observer,
 ) -> anyhow::Result<BTreeSet<String>> {
@@ -122,9 +129,13 @@ async fn copy_keys(
         meter(keys, None);
         block_in_place(|| {
             for Entry { key, values } in page.entries {
+                let name = key.strip_prefix(prefix);
+                let Some(name) = name.filter(|name| !exclusions.has_key(name)) else {
+                    continue;
+                };
                 if is_lock(&key, &values) {
                     locks.insert(key);
-                } else if let Some(name) = key.strip_prefix(prefix) {
+                } else {
                     intake.add(name, values, &format!("{key:?}"))?;
                 }
             }

@@ -240,6 +240,8 @@ impl Comparison<'_, '_> {
         let mut pages = pin!(restore.cluster.keys(prefix));
         while let Some(mut keys) = pages.try_next().await? {
             keys.retain(|key| Key::new(key).is_ok_and(|key| !known.contains(&key.hash())));
+            let is_spared = |name: &str| restore.plan.spared.has_key(name);
+            keys.retain(|key| !key.strip_prefix(prefix).is_some_and(is_spared));
             for batch in keys.chunks(BATCH_MAX) {
                 for (key, found) in batch.iter().zip(restore.cluster.get(batch).await?) {
                     self.new_key(key.clone(), found)?;
