@@ -97,6 +97,16 @@ pub struct Summary {
     pub blocked: BTreeSet<String>,
     /// Writes that the cluster has refused, with the reason.
     pub refused: Vec<String>,
+    /// How many of the keys to delete have a TTL, and the first of them.
+    #[serde(skip)]
+    pub expiring: Option<(u64, String)>,
+}
+
+/// What a comparison finds beyond its numbers, for the fields of a [`Summary`].
+#[derive(Default)]
+struct Noted {
+    blocked: BTreeSet<String>,
+    expiring: Option<(u64, String)>,
 }
 
 impl Summary {
@@ -125,7 +135,7 @@ pub struct Syncer {
 /// A sync whose undo backup is complete, and that has changed nothing yet.
 pub struct Prepared {
     undo: Undo,
-    plan: Summary,
+    pub plan: Summary,
     /// Hashes of the keys to add or replace.
     writes: HashSet<u64>,
 }
@@ -164,11 +174,11 @@ impl Syncer {
 
     /// Changes nothing. Fails where the run would be refused, after `each` has got all changes.
     pub async fn plan(&self, each: impl FnMut(Change)) -> anyhow::Result<Summary> {
-        let mut blocked = BTreeSet::new();
-        let observe = self.observing(&mut blocked, each);
+        let mut noted = Noted::default();
+        let observe = self.observing(&mut noted, each);
         let difference = self.restore.preview(observe).await?;
         difference.ensure_allowed()?;
-        Ok(self.summary(difference, blocked))
+        Ok(self.summary(difference, noted))
     }
 
     /// Compares, and writes the undo backup into `undo_dir`.
@@ -177,13 +187,13 @@ impl Syncer {
         undo_dir: &Path,
         mut each: impl FnMut(Change),
     ) -> anyhow::Result<Prepared> {
-        let (mut blocked, mut writes) = (BTreeSet::new(), HashSet::new());
-        let observe = self.observing(&mut blocked, |change| {
+        let (mut noted, mut writes) = (Noted::default(), HashSet::new());
+        let observe = self.observing(&mut noted, |change| {
             writes.extend((change.action != Action::Delete).then(|| hash(change.key)));
             each(change);
         });
         let (undo, difference) = self.restore.record(undo_dir, observe).await?;
-        let plan = self.summary(difference, blocked);
+        let plan = self.summary(difference, noted);
         Ok(Prepared { undo, plan, writes })
     }
 
@@ -212,24 +222,33 @@ impl Syncer {
         Ok(done)
     }
 
-    /// Turns the mismatches of a comparison into changes, and collects the locks that are in the way.
-    fn observing(
-        &self,
-        blocked: &mut BTreeSet<String>,
-        mut each: impl FnMut(Change),
-    ) -> impl FnMut(Mismatch) {
+    /// Turns the mismatches of a comparison into changes, and notes the special ones.
+    fn observing(&self, noted: &mut Noted, mut each: impl FnMut(Change)) -> impl FnMut(Mismatch) {
         use MismatchKind::{Differs, Locked, Missing, New};
         let deletes = self.restore.deletes();
         move |mismatch| match mismatch.kind {
             Missing => each(Change::of(Action::Add, mismatch)),
             Differs => each(Change::of(Action::Replace, mismatch)),
-            New if deletes => each(Change::of(Action::Delete, mismatch)),
+            New if deletes => {
+                if mismatch
+                    .found
+                    .iter()
+                    .any(|value| value.expires_at.is_some())
+                {
+                    noted
+                        .expiring
+                        .get_or_insert_with(|| (0, mismatch.key.to_owned()))
+                        .0 += 1;
+                }
+                each(Change::of(Action::Delete, mismatch));
+            }
             New => {}
-            Locked => _ = blocked.insert(mismatch.key.to_owned()),
+            Locked => _ = noted.blocked.insert(mismatch.key.to_owned()),
         }
     }
 
-    fn summary(&self, difference: Difference, blocked: BTreeSet<String>) -> Summary {
+    fn summary(&self, difference: Difference, noted: Noted) -> Summary {
+        let Noted { blocked, expiring } = noted;
         let (left_alone, new) = (difference.left_alone, difference.new.unwrap_or(0));
         let deleted = if self.restore.deletes() { new } else { 0 };
         Summary {
@@ -243,6 +262,7 @@ impl Syncer {
             locks: &(&left_alone.locks - &blocked) | &self.source_locks,
             blocked,
             refused: left_alone.refused,
+            expiring,
         }
     }
 }

@@ -70,7 +70,7 @@ const FLAG_TIPS: [(&str, &str, &str); 18] = [
     ("put|set", "--file|--from-file|-f", "`ringmaster put KEY -` reads the value from standard input"),
     ("put|set", "--cas|--nx|--modify-index|--prev-kv", "--if-match CONTEXT and --if-absent make the write conditional"),
     ("del|rm|delete|list|ls|watch", "--recurse|--recursive|-r|--all", "--prefix PREFIX selects all keys that begin with it"),
-    ("sync", "--to-dir", "sync writes no files; `ringmaster export` prints keys and values, and `ringmaster get KEY` one value"),
+    ("sync", "--to-dir", "sync writes no files; `ringmaster export` prints keys and values, and `ringmaster get KEY --raw` returns the exact bytes of a file that was synced with --raw"),
     ("logs|log|events", "-n|--lines", "--limit NUMBER chooses how many lines"),
     ("logs|log", "--level", "`ringmaster events --since 10m` has the important lines with their severity, and the journal of a machine has all"),
     ("deploy|token", "--user|--port|-p|-l|-i", "--ssh 'ssh -l USER -p PORT -i KEY' sets how it logs in to the machines"),

@@ -78,6 +78,7 @@ async fn plan(syncer: &Syncer, args: &SyncArgs) -> anyhow::Result<Exit> {
         Output::Json => print_text(&format!("{}\n", json!(plan))),
     }
     report_left_alone(&plan, "it leaves");
+    warn_of_expiring(&plan);
     if plan.extra > 0 {
         let keys = format::plural(plan.extra as usize, "key");
         report!("the source lacks {keys} of the prefix; only with --delete is that a difference");
@@ -113,6 +114,7 @@ async fn apply(
         }
     };
     let prepared = syncer.prepare(undo_dir, each).await?;
+    warn_of_expiring(&prepared.plan);
     let undo = prepared.undo().map(|undo| &undo.path);
     if let Some(undo) = undo {
         report_undo(client, undo);
@@ -156,6 +158,15 @@ fn print_change(change: Change, args: &SyncArgs) {
     }
     print_lines([format!("{action:<7}  {}", key_line(key))]);
     print_lines(diff.map(|line| format!("  {line}")));
+}
+
+fn warn_of_expiring(plan: &Summary) {
+    if let Some((count, first)) = &plan.expiring {
+        let (keys, first) = (format::plural(*count as usize, "key"), key_line(first));
+        report!(
+            "warning: it deletes {keys} with a TTL, such as {first}, which `revert` cannot restore; --exclude spares keys"
+        );
+    }
 }
 
 fn report_left_alone(summary: &Summary, verb: &str) {
