@@ -212,6 +212,15 @@ pub struct NodeResult {
 /// The [effect](effect_on_clients) if no request fails.
 pub const KEEPS_QUORUM: &str = "every partition keeps its quorum";
 
+/// For nodes that are drained, and so will probably be stopped next. `None` if every quorum would survive that.
+pub fn warning_for_stop(cluster: &Cluster, nodes: &[NodeId]) -> Option<String> {
+    let effect = cluster.reach()?.effect_of_stop(nodes);
+    (effect.lost.partitions() > 0 || effect.needed > 0).then(|| {
+        let (names, effect) = (format::names(nodes), effect_on_clients(cluster, nodes));
+        format!("warning: draining is harmless, but if you stop {names}, {effect}")
+    })
+}
+
 /// What clients notice while `nodes` are away.
 pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
     let reach = cluster.reach();

@@ -10,7 +10,7 @@ use ringmaster_ops::{
     doctor::needs::Need,
     format,
     operations::{
-        order::{NodeOrder, effect_on_clients},
+        order::{NodeOrder, effect_on_clients, warning_for_stop},
         procedure::single::wait_for_effect,
     },
 };
@@ -98,7 +98,8 @@ async fn plan_or_send(
 /// Sends the order to `nodes`; without any, a start goes to all nodes in standby.
 async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Output) -> Result<Exit> {
     let mut nodes = nodes.to_vec();
-    let probes = if order.interrupts() {
+    let is_drain = matches!(order, NodeOrder::Drain { .. });
+    let probes = if order.interrupts() || is_drain {
         Probes::All
     } else {
         Probes::None
@@ -140,6 +141,9 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     // a node's own check knows the kind of order, and the test does not
     left_to_nodes.extend((!stops_several).then_some(Need::NextStart));
     order.check(&cluster, &nodes, &left_to_nodes)?;
+    if let Some(warning) = warning_for_stop(&cluster, &nodes).filter(|_| is_drain) {
+        report!("{warning}");
+    }
     let target = |id: &NodeId| {
         let mut new = snapshot
             .all_views()

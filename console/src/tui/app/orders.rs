@@ -4,7 +4,7 @@ use ringmaster_ops::{
     cluster::Target,
     doctor::needs::Need,
     format,
-    operations::order::{KEEPS_QUORUM, NodeOrder, NodeResult, effect_on_clients},
+    operations::order::{KEEPS_QUORUM, NodeOrder, NodeResult, effect_on_clients, warning_for_stop},
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
@@ -78,6 +78,8 @@ pub(super) fn effects(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Vec
     }));
     if order.interrupts() {
         effects.push(effect_on_clients(&ctx.cluster, nodes));
+    } else if matches!(order, NodeOrder::Drain { .. }) {
+        effects.extend(warning_for_stop(&ctx.cluster, nodes));
     }
     effects
 }
