@@ -4,8 +4,9 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::replicas::{Replication, tolerated},
     collect::snapshot::visibility::best_view,
-    format::plural,
+    format::{names, plural},
 };
+use ringmaster_shared::id::NodeId;
 
 use crate::{
     cli::{
@@ -29,14 +30,20 @@ pub async fn run(client: &Client, common: &Common, flags: ApplyFlags) -> Result<
         )));
     }
     let now = Replication::of(&view.ring);
-    flags
-        .output
-        .output
-        .print(&now, lines(now, &common.typed_flags()))?;
+    let is_down = |id: &&NodeId| {
+        let member = view.members.cluster_members.get(*id);
+        member.is_none_or(|member| !member.status.is_reachable())
+    };
+    let members = view.ring.nodes.iter().map(|node| &node.id);
+    let down: Vec<&NodeId> = members.filter(is_down).collect();
+    let mut document = serde_json::to_value(now).map_err(CliError::failed)?;
+    document["down"] = serde_json::json!(down);
+    let lines = lines(now, &down, &common.typed_flags());
+    flags.output.output.print(&document, lines)?;
     Ok(exit::OK)
 }
 
-fn lines(now: Replication, flags: &str) -> Vec<String> {
+fn lines(now: Replication, down: &[&NodeId], flags: &str) -> Vec<String> {
     let (factor, members) = (now.replication_factor, plural(now.members, "member"));
     let mut lines = vec![
         if now.replicas == usize::from(factor) {
@@ -53,6 +60,12 @@ fn lines(now: Replication, flags: &str) -> Vec<String> {
             plural(now.may_fail, "node")
         ),
     ];
+    lines.extend((!down.is_empty()).then(|| {
+        format!(
+            "down      {}; `ringmaster quorum` shows whether another may fail",
+            names(down)
+        )
+    }));
     lines.extend(
         now.changing_to
             .map(|count| format!("changing  to {count}; `ringmaster ring` shows the step")),
