@@ -30,7 +30,7 @@ pub use self::{
 };
 use super::{
     certificate::DAYS_DEFAULT,
-    cluster_file::{Change, ClusterFile},
+    cluster_file::{Change, ClusterFile, Machine},
     init,
     layout::{CLUSTER, NODES, TOKENS},
     read, refuse,
@@ -102,6 +102,10 @@ impl<'a> Directory<'a> {
     /// Inspects the machines, edits the tokens, and runs `init`. A refusal changes nothing.
     pub async fn prepare(self, edit: Option<Edit<'_>>) -> anyhow::Result<Prepared<'a>> {
         let Request { dir, ssh, .. } = self.request;
+        // a revocation may be urgent, and reaches the other machines
+        if !matches!(edit, Some(Edit::Remove(_))) {
+            self.ensure_own_hosts()?;
+        }
         let mut revoked = Revoked::read(dir)?;
         let tokens = match edit {
             Some(Edit::Remove(name)) if revoked.has_name(name) && !self.has_token(name)? => None,
@@ -154,6 +158,20 @@ impl<'a> Directory<'a> {
             copy,
             init,
         })
+    }
+
+    /// A machine has one `/etc/ringd`.
+    fn ensure_own_hosts(&self) -> anyhow::Result<()> {
+        let mut hosts = BTreeMap::new();
+        for (id, Machine { host, .. }) in &self.cluster.nodes {
+            if let Some(other) = hosts.insert(host.to_ascii_lowercase(), id) {
+                return refuse(format!(
+                    "{other} and {id} are both on {host}, and a machine gets the files of only one node. Move one \
+                     with `ringmaster init {id}=HOST`, or drop one with `ringmaster init --remove NODE`"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses if a machine has files that this copy of the directory did not write.
