@@ -121,7 +121,7 @@ pub async fn run(
     Ok(())
 }
 
-fn small_load() -> Load {
+pub fn small_load() -> Load {
     Load {
         connections: SMALL_CONNECTIONS,
         value_bytes: SMALL_BYTES,

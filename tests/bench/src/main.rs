@@ -14,7 +14,7 @@
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
 //! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `flood.rs`, `history.rs`,
-//! `gossip.rs`, `slow_disk.rs`, `steady.rs`, `sync.rs` and `watch.rs`.
+//! `gossip.rs`, `refusals.rs`, `slow_disk.rs`, `steady.rs`, `sync.rs` and `watch.rs`.
 
 #![expect(
     clippy::disallowed_methods,
@@ -37,6 +37,7 @@ mod keys;
 mod load;
 mod program;
 mod rates;
+mod refusals;
 mod resp;
 mod ringd;
 mod slow_disk;
@@ -91,6 +92,9 @@ struct Args {
     /// Only measure small writes while this number of connections write large values.
     #[arg(long)]
     flood: Option<usize>,
+    /// Only measure reads and writes while this number of connections send requests that are refused.
+    #[arg(long, value_name = "CONNECTIONS", conflicts_with = "flood")]
+    refusals: Option<usize>,
     /// Only save and restore this number of keys.
     #[arg(long, value_name = "KEYS")]
     backup: Option<u64>,
@@ -177,8 +181,8 @@ async fn main() -> anyhow::Result<()> {
         .await;
     }
     let dir = tempfile::tempdir()?;
-    if let Some(connections) = args.flood {
-        return small_beside_large(&args, &ringd, connections).await;
+    if let Some(connections) = args.flood.or(args.refusals) {
+        return beside_flood(&args, &ringd, connections).await;
     }
     if let Some(keys) = args.backup {
         let turn = Duration::from_secs(args.rates.seconds);
@@ -294,12 +298,17 @@ fn other_target(cluster: &Ringd) -> Target {
     }
 }
 
-async fn small_beside_large(args: &Args, ringd: &Path, connections: usize) -> anyhow::Result<()> {
+async fn beside_flood(args: &Args, ringd: &Path, connections: usize) -> anyhow::Result<()> {
     let cluster = Ringd::start(ringd).await?;
     let other = start_other(args).await?;
     let mut targets = vec![cluster.target()];
     targets.extend(other.as_ref().map(other_target));
-    flood::run(&targets, connections, args.rates.turns, args.rates.turn()).await
+    let (turns, turn) = (args.rates.turns, args.rates.turn());
+    if args.refusals.is_some() {
+        refusals::run(&targets, connections, turns, turn).await
+    } else {
+        flood::run(&targets, connections, turns, turn).await
+    }
 }
 
 async fn find_etcd(args: &Args) -> anyhow::Result<Option<PathBuf>> {
