@@ -279,10 +279,10 @@ pub(super) fn next_steps(done: &Report, dir: &Directory, retry: &str) -> Vec<Str
     if !done.is_complete() && !done.dry_run {
         lines.push(format!("correct that, and then {retry}"));
     }
-    let restarts = done.restarts().into_iter();
+    let restarts = done.restarts.iter();
     lines.extend(
         restarts
-            .map(|restart| format!("apply the settings with: {}", dir.cluster_command(&restart))),
+            .map(|restart| format!("apply the settings with: {}", dir.cluster_command(restart))),
     );
     if done.dry_run {
         lines = lines
@@ -325,6 +325,7 @@ mod tests {
                 &Report {
                     dry_run: false,
                     nodes: vec![node],
+                    restarts: Vec::new(),
                 },
                 &Directory::at("ring".as_ref()),
                 REPEAT,

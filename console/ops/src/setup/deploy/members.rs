@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     Request,
     machine::Updated,
-    report::{NodeReport, Report, State, TokenChanges},
+    report::{NodeReport, Report, State, TokenChanges, restarts},
 };
 use crate::{
     cluster::same_address,
@@ -95,9 +95,12 @@ impl Case<'_> {
                     .map_or(Vec::new(), |machine| self.pending_settings(id, machine)),
             }
         };
+        let nodes: Vec<NodeReport> = all.into_iter().map(node).collect();
+        let cluster = self.snapshot.map(Snapshot::cluster).unwrap_or_default();
         Report {
             dry_run: self.is_preview,
-            nodes: all.into_iter().map(node).collect(),
+            restarts: restarts(&nodes, &cluster),
+            nodes,
         }
     }
 

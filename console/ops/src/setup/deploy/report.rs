@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use ringmaster_shared::{
     id::NodeId,
+    quorum::spare_replicas,
     settings::{self, TakesEffect},
     tokens_file::Entry,
 };
 use serde::Serialize;
 
-use crate::setup::update::Outcome;
+use crate::{cluster::Cluster, doctor::fix::Operation, setup::update::Outcome};
 
 /// A smaller ring has no quorum without a member, so it has no rolling restart.
 const ROLLING_MEMBERS_MIN: usize = 3;
@@ -21,6 +22,9 @@ pub struct Report {
     pub dry_run: bool,
     /// The nodes of the directory, and all other members.
     pub nodes: Vec<NodeReport>,
+    /// The subcommands that apply the pending settings.
+    #[serde(skip)]
+    pub restarts: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -123,46 +127,69 @@ impl Report {
         let mut states = self.nodes.iter().map(|node| &node.state);
         states.all(|state| matches!(state, State::Confirmed { .. } | State::Stopped { .. }))
     }
+}
 
-    /// The subcommands that apply the pending settings; `doctor` if no restart does.
-    pub fn restarts(&self) -> Vec<String> {
-        let pending = self
-            .nodes
+/// The subcommands that apply the pending settings. If one would be refused, it is `doctor`, which has the steps before.
+pub(super) fn restarts(nodes: &[NodeReport], cluster: &Cluster) -> Vec<String> {
+    let pending = nodes
+        .iter()
+        .filter(|node| !node.pending_settings.is_empty());
+    let keys = pending.clone().flat_map(|node| &node.pending_settings);
+    let rules: Vec<TakesEffect> = keys
+        .map(|key| match settings::find(key) {
+            // a wrong address cuts the paths that a rolling restart needs
+            _ if key == "advertise" => TakesEffect::Alone,
+            Some(setting) => setting.takes_effect,
+            None => TakesEffect::AnyRestart,
+        })
+        .collect();
+    let is_alone = rules.is_empty()
+        || rules.contains(&TakesEffect::Alone)
+        || cluster.ring_members().count() < ROLLING_MEMBERS_MIN;
+    let factor = cluster
+        .topology
+        .as_ref()
+        .map(|ring| ring.replication_factor);
+    let restarts = if is_alone {
+        let alone = |id: &NodeId| (Operation::Restart(id.clone()), id.to_string());
+        pending.map(|node| alone(&node.node_id)).collect()
+    } else if factor.is_some_and(|factor| spare_replicas(factor.into()) == 0) {
+        vec![(Operation::CleanRestart, "--clean".to_owned())]
+    } else {
+        vec![(Operation::RollingRestart, "--rolling".to_owned())]
+    };
+    let needs_more =
+        |rule: &TakesEffect| !matches!(rule, TakesEffect::AnyRestart | TakesEffect::Alone);
+    if rules.iter().any(needs_more)
+        || restarts
             .iter()
-            .filter(|node| !node.pending_settings.is_empty());
-        let keys = pending.clone().flat_map(|node| &node.pending_settings);
-        let rules: Vec<TakesEffect> = keys
-            .map(|key| match settings::find(key) {
-                // a wrong address cuts the paths that a rolling restart needs
-                _ if key == "advertise" => TakesEffect::Alone,
-                Some(setting) => setting.takes_effect,
-                None => TakesEffect::AnyRestart,
-            })
-            .collect();
-        let members = self.nodes.iter().filter(|node| node.is_member).count();
-        if rules
-            .iter()
-            .any(|rule| !matches!(rule, TakesEffect::AnyRestart | TakesEffect::Alone))
-        {
-            vec!["doctor".to_owned()]
-        } else if rules.is_empty()
-            || rules.contains(&TakesEffect::Alone)
-            || members < ROLLING_MEMBERS_MIN
-        {
-            pending
-                .map(|node| format!("restart {} --yes", node.node_id))
-                .collect()
-        } else {
-            vec!["restart --rolling --yes".to_owned()]
-        }
+            .any(|(restart, _)| restart.unmet(cluster).is_some())
+    {
+        return vec!["doctor".to_owned()];
     }
+    let command = |(_, which): (_, String)| format!("restart {which} --yes");
+    restarts.into_iter().map(command).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use test_base::ids::id;
-
     use super::*;
+    use crate::fixture::{self, id};
+
+    fn proposed(cluster: &Cluster, pending: &str) -> String {
+        let node = NodeReport {
+            node_id: id("node-1"),
+            is_member: true,
+            state: State::Confirmed {
+                enforces_tokens: true,
+            },
+            is_first: false,
+            files: Vec::new(),
+            tokens: TokenChanges::default(),
+            pending_settings: pending.split_whitespace().map(str::to_owned).collect(),
+        };
+        restarts(&[node], cluster).join("; ")
+    }
 
     #[test]
     fn the_restart_follows_the_settings_and_the_size_of_the_ring() {
@@ -170,35 +197,29 @@ mod tests {
             (3, "", ""),
             (3, "limits.value_bytes", "restart --rolling --yes"),
             (3, "of_a_later_release", "restart --rolling --yes"),
-            (2, "limits.value_bytes", "restart n0 --yes"),
-            (3, "log_level port", "restart n0 --yes"),
-            (3, "advertise", "restart n0 --yes"),
+            (2, "limits.value_bytes", "restart node-1 --yes"),
+            (3, "log_level port", "restart node-1 --yes"),
+            (3, "advertise", "restart node-1 --yes"),
             (3, "log_level data_dir", "doctor"),
         ] {
-            let node = |number| NodeReport {
-                node_id: id(&format!("n{number}")),
-                is_member: true,
-                state: State::Confirmed {
-                    enforces_tokens: true,
-                },
-                is_first: false,
-                files: Vec::new(),
-                tokens: TokenChanges::default(),
-                pending_settings: pending
-                    .split_whitespace()
-                    .filter(|_| number == 0)
-                    .map(str::to_owned)
-                    .collect(),
-            };
-            let report = Report {
-                dry_run: false,
-                nodes: (0..members).map(node).collect(),
-            };
-            assert_eq!(
-                report.restarts().join("; "),
-                restarts,
-                "{members} {pending}"
-            );
+            let found = proposed(&fixture::cluster(members), pending);
+            assert_eq!(found, restarts, "{members} {pending}");
+        }
+    }
+
+    #[test]
+    fn no_restart_is_proposed_that_would_be_refused() {
+        for pending in ["log_level", "port"] {
+            assert_eq!(proposed(&fixture::one_dead().cluster, pending), "doctor");
+        }
+        for factor in [1, 2] {
+            let mut cluster = fixture::cluster(3);
+            cluster
+                .topology
+                .as_mut()
+                .expect("a ring")
+                .replication_factor = factor;
+            assert_eq!(proposed(&cluster, "log_level"), "restart --clean --yes");
         }
     }
 }
