@@ -108,6 +108,8 @@ pub struct Removed {
     pub node_id: NodeId,
     /// Where its directory is kept.
     pub directory: PathBuf,
+    /// The names of the valid tokens that its machine has.
+    pub tokens: Vec<String>,
 }
 
 pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
@@ -242,7 +244,7 @@ pub(super) fn run_locked(
     }
     shared_settings::create_if_missing(dir)?;
     for id in old.nodes.keys().filter(|id| !new.nodes.contains_key(id)) {
-        report.removed.push(set_aside(dir, id)?);
+        report.removed.push(set_aside(dir, id, &run.secrets)?);
     }
     for node in nodes {
         report
@@ -350,7 +352,7 @@ fn cluster_name(dir: &Path) -> String {
     name.filter(is_word).unwrap_or(NAME_DEFAULT).to_owned()
 }
 
-fn set_aside(dir: &Path, id: &NodeId) -> anyhow::Result<Removed> {
+fn set_aside(dir: &Path, id: &NodeId, secrets: &Secrets) -> anyhow::Result<Removed> {
     let from = dir.join(NODES).join(id.as_str());
     let directory = unused_name(&dir.join(REMOVED).join(id.as_str()));
     if from.symlink_metadata().is_ok() {
@@ -360,6 +362,7 @@ fn set_aside(dir: &Path, id: &NodeId) -> anyhow::Result<Removed> {
     Ok(Removed {
         node_id: id.clone(),
         directory,
+        tokens: secrets.tokens_of_machines(),
     })
 }
 

@@ -105,7 +105,7 @@ pub async fn apply(
     let watch = Watch::new(applied.change.clone(), applied.epoch);
     let outcome = follow(client, watch, args.timeout, output).await;
     output.json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
-    Ok(ended(common, &outcome, &applied.change, output))
+    Ok(ended(client, common, &outcome, &applied.change, output))
 }
 
 /// The short forms: plan, show, and with `--yes` apply and wait.
@@ -151,7 +151,7 @@ pub async fn run(
     let watch = Watch::new(applied.change.clone(), applied.epoch).planned(&plan);
     let outcome = follow(&planner, watch, flags.timeout, output).await;
     output.json(&serde_json::json!({"plan": plan, "applied": applied, "outcome": outcome}))?;
-    Ok(ended(common, &outcome, &applied.change, output))
+    Ok(ended(client, common, &outcome, &applied.change, output))
 }
 
 /// Whether the ring is as the change would make it, so that a script may repeat the command.
@@ -164,7 +164,13 @@ fn is_in_force(plan: &PlanResponse) -> bool {
         }
 }
 
-fn ended(common: &Common, outcome: &Outcome, change: &Change, output: Output) -> Exit {
+fn ended(
+    client: &Client,
+    common: &Common,
+    outcome: &Outcome,
+    change: &Change,
+    output: Output,
+) -> Exit {
     if outcome.ok {
         output.lines([outcome.message.clone()]);
         if let Change::Leave { node }
@@ -175,6 +181,12 @@ fn ended(common: &Common, outcome: &Outcome, change: &Change, output: Output) ->
                 "take {node} out of the seeds of all nodes; for a cluster of `init`: {}",
                 init_command(common, &format!("--remove {node}"))
             );
+            if client.access().token_file.is_some() {
+                report!(
+                    "the tokens on the machine of {node} stay valid, usually console and backup; delete \
+                     /etc/ringmaster there, or replace and revoke them (\"New secrets\" in docs/operations/deploy.md)"
+                );
+            }
         }
         if let Change::Replicas { count } = change {
             report!(

@@ -130,6 +130,11 @@ fn lines(done: &Report, directory: &Directory) -> Vec<String> {
             node.node_id,
             node.directory.display()
         ));
+        lines.push(format!(
+            "its machine still has the gossip key, a certificate, and the tokens {}; delete /etc/ringd and \
+             /etc/ringmaster there, or replace these and revoke the tokens (\"New secrets\" in docs/operations/deploy.md)",
+            node.tokens.join(" and ")
+        ));
     }
     let with = |states: &[State]| -> Vec<&NodeReport> {
         done.nodes

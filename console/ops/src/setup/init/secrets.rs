@@ -102,6 +102,15 @@ impl Secrets {
         }
         Ok(secrets)
     }
+
+    /// The names of the tokens that every machine has.
+    pub fn tokens_of_machines(&self) -> Vec<String> {
+        let held =
+            [&self.console_token, &self.backup_token].map(|held| tokens::hash_of_token(held));
+        let all = tokens::hashes(&self.tokens).into_iter();
+        all.filter_map(|(name, hash)| held.contains(&hash).then_some(name))
+            .collect()
+    }
 }
 
 /// A directory with other files is probably not meant.
