@@ -1,5 +1,6 @@
 //! `deploy` and the subcommands of `token`, on machines with a real sshd: as root, and with sudo.
 
+mod chores;
 mod machines;
 mod previews;
 mod settings;
