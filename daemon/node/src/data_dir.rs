@@ -1,12 +1,21 @@
 //! Changes to the data directory of a node. None of them blocks an async thread.
 
-use std::{fmt::Display, path::PathBuf};
+use std::{
+    fmt::Display,
+    path::{Path, PathBuf},
+};
 
-use ringd_base::{failure::Failure, identity::IdentityStore};
-use ringd_storage::{Fallback, Store};
+use ringd_base::{
+    failure::Failure,
+    identity::{IdentityStore, Recorded},
+};
+use ringd_storage::{Contents, Fallback, Store};
 use ringmaster_shared::event::EventCode;
 
-use crate::{Node, lifecycle::judge::Verdict};
+use crate::{
+    Node,
+    lifecycle::judge::{Expected, Verdict, judge},
+};
 
 /// Subdirectory of the data directory for the store.
 pub const STORE_DIR: &str = "store";
@@ -46,6 +55,13 @@ pub(crate) async fn on_disk<T: Send + 'static, E: Display + Send + 'static>(
     let identity = node.identity.clone();
     let written = blocking("writing the identity", move || change(&identity)).await?;
     written.map_err(|e| Failure::Failed(format!("{e:#}")))
+}
+
+/// Of a store that is open, or cannot be read, only the identity counts. Blocking.
+pub fn verdict_at(data_dir: &Path, identity: &Recorded, expected: &Expected) -> Verdict {
+    let dir = data_dir.join(STORE_DIR);
+    let contents = (!Contents::are_in_use(&dir)).then(|| Contents::of(&dir).ok());
+    judge(identity, contents.flatten().as_ref(), expected)
 }
 
 /// Moves the store out of the way, and returns its new path. One that lacks only its latest writes becomes a fallback.

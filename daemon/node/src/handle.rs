@@ -41,15 +41,16 @@ use crate::{
     admission::{Admission, Bounds},
     config::{Config, JoinMode, warnings},
     container,
+    control::{driver, inspect},
+    facts::NodeFacts,
     lifecycle::{
         binary::{self, BinaryFile},
-        driver::{self, Driver},
         hold::Hold,
-        inspect,
         lease::Leases,
         preflight,
         start_report::Start,
         state::{Input, Order, State},
+        state_cell::StateCell,
     },
     membership::former_address::Duplicate,
     redis::RedisState,
@@ -57,9 +58,9 @@ use crate::{
     status::{
         backlog::Backlogs,
         disk_trend::DiskTrend,
-        figures::KnownFigures,
         formed,
         health::history::HealthHistory,
+        known_figures::KnownFigures,
         load_log::LoadLog,
         metrics::{Metrics, rates::Summary},
         paths::{FailedPath, Paths, unlisted},
@@ -67,7 +68,7 @@ use crate::{
         reached::Reached,
         uniform,
         usage::UsageMeter,
-        view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
+        view::{self, NodeSnapshot, StoreSnapshot, Views},
     },
     usage::Recorder,
 };
@@ -93,7 +94,9 @@ pub struct Node {
     /// Of what clients do on this node.
     pub recorder: Arc<Recorder>,
     pub redis: RedisState,
-    pub driver: Driver,
+    pub state: StateCell,
+    /// See [`crate::control::next_start`].
+    pub(crate) start_obstacle: Mutex<Option<String>>,
     /// How this generation has started, for a comparison with the next start.
     pub start: Start,
     /// Of data requests.
@@ -186,7 +189,8 @@ impl Node {
         Ok(Arc::new(Self {
             is_forming: AtomicBool::new(has_seeds && topology.current().is_none()),
             reached: Mutex::new(Reached::at_start(&facts.address)),
-            driver: Driver::new(state, process.restarted.seeds.clone()),
+            start_obstacle: Mutex::default(),
+            state: StateCell::new(state, process.restarted.seeds.clone()),
             start: Start::of(&config),
             facts,
             config,
@@ -321,7 +325,7 @@ impl Node {
                 .chain(self.restarted.failure.clone())
                 .collect(),
             config_file: inspect::config_file(self),
-            start_obstacle: self.driver.start_obstacle.lock().clone(),
+            start_obstacle: self.start_obstacle.lock().clone(),
             data_dir: Some(self.start.data_dir.clone()),
             access: self.access.snapshot(&self.config),
             uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),

@@ -8,14 +8,16 @@ extern crate self as ringd_node; // the fixtures name this crate as other crates
 
 pub mod access;
 pub mod admission;
-mod build_info;
 mod client;
 pub mod config;
 pub mod container;
+pub mod control;
 pub mod data_dir;
+pub mod datagrams;
 pub mod discovery;
 mod distinct;
 mod events;
+pub mod facts;
 mod file_version;
 #[cfg(test)]
 mod fixtures;
@@ -25,8 +27,10 @@ pub mod keys;
 mod layers;
 pub mod lifecycle;
 pub mod membership;
+mod monitor;
 pub mod peer_server;
 mod process;
+pub mod queries;
 pub mod redis;
 pub mod stage;
 pub mod start;
@@ -36,8 +40,8 @@ pub mod survey;
 #[path = "../../../tests/fixtures/node.rs"]
 pub mod testing;
 pub mod usage;
-pub mod versions;
 
-pub use build_info::Build;
+pub use facts::Build;
 pub use handle::{Node, SharedNode};
-pub use process::{ProcessParts, Restarted};
+pub use lifecycle::restarted::Restarted;
+pub use process::ProcessParts;

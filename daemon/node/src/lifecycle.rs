@@ -1,16 +1,16 @@
-//! How a node starts, stops and restarts. [`state`] and [`preflight`] decide, and [`driver`] carries that out.
+//! How a node starts, stops and restarts. [`state`], [`next_step`] and [`preflight`] decide, and [`crate::control`] carries that out.
 
 pub(crate) mod binary;
-pub mod driver;
+pub mod exit_reasons;
 #[cfg(test)]
 mod fixtures;
 pub mod hold;
-pub mod in_process;
-pub mod inspect;
 pub mod judge;
 pub mod lease;
-pub mod next_start;
+pub mod next_step;
 pub mod preflight;
+pub(crate) mod restarted;
 pub mod start_report;
 pub mod state;
+pub mod state_cell;
 pub mod ticket;

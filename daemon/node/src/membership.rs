@@ -1,22 +1,24 @@
 //! How a node enters a cluster, stays in it and leaves it.
 //!
-//! Begin with [`next_step`]: it decides whether a start founds, joins, returns, merges or refuses.
+//! Begin with [`next_step`](crate::lifecycle::next_step): it decides whether a start founds, joins, returns, merges or refuses.
 
 pub(crate) mod address_book;
 pub(crate) mod auto_merge;
 pub mod departure;
 pub mod duplicates;
 pub mod entry;
-pub mod exit_reasons;
 pub(crate) mod forks;
 pub mod formation;
 pub(crate) mod former_address;
 pub(crate) mod join_refusal;
 pub mod merge;
-pub mod next_step;
 pub mod processes;
 pub(crate) mod remembered;
 pub(crate) mod seed_contact;
 pub(crate) mod seed_refresh;
 mod seed_step;
 pub mod seeds;
+
+/// Gossip needs about a second to find the other nodes after a start. A node concludes that one is absent only after
+/// this time.
+pub(crate) const SETTLE_MS: u64 = 2_000;

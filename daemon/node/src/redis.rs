@@ -1,7 +1,5 @@
 //! What the node knows of its Redis port beyond one connection: the loaded scripts, and what clients lack or wait for.
 
-pub mod scripts;
-
 use std::{
     collections::{HashSet, VecDeque},
     sync::Arc,

@@ -2,6 +2,7 @@
 
 mod access_files;
 mod first_quorum;
+pub mod in_process;
 pub(crate) mod store;
 
 use std::{net::UdpSocket, sync::Arc};
@@ -29,23 +30,28 @@ use tokio::{runtime::Handle, sync::watch};
 use self::store::{isolated_store, repair_settings};
 use crate::{
     SharedNode,
-    lifecycle::{next_start, preflight},
+    control::next_start,
+    datagrams::ReceivedDatagrams,
+    lifecycle::{
+        next_step::{Known, Step},
+        preflight,
+    },
     membership::{
         address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
         entry::{self, Entered, addresses, ring_members},
-        forks, former_address, merge,
-        next_step::{Known, Step},
-        remembered,
+        forks, former_address, merge, remembered,
         seed_contact::contact_seeds,
         seed_refresh,
     },
-    peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
+    monitor::{announce, poller},
+    peer_server::{FormationParts, PeerServer, written},
+    queries::figures,
     stage::{Opened, Running, Stage, Started},
     status::{
-        announce, figures, formed, load_log,
+        formed, load_log,
         paths::{prober, unlisted},
-        poller, reached,
+        reached,
     },
 };
 
@@ -298,10 +304,10 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     workers.spawn("path_probes", prober::run);
     workers.spawn("unlisted_probes", unlisted::run);
     workers.spawn("formation", formed::wait);
-    workers.spawn("limits", crate::usage::limits::exchange::run);
-    workers.spawn("history", crate::versions::upkeep::run);
-    workers.spawn("authors", crate::versions::authors::share);
-    workers.spawn("scripts", crate::redis::scripts::fetch_all);
+    workers.spawn("limits", crate::queries::limits::run);
+    workers.spawn("history", crate::queries::versions::upkeep::run);
+    workers.spawn("authors", crate::queries::versions::authors::share);
+    workers.spawn("scripts", crate::queries::scripts::fetch_all);
     node.spawn_worker("past_load", crate::usage::past::run(node.clone()));
     workers.spawn("reachability", reached::wait);
     workers.spawn("cluster_merge", auto_merge::watch_foreign);

@@ -1,16 +1,14 @@
 //! What a node reports about itself and its cluster: views, problems and metrics.
 
-pub(crate) mod announce;
 pub(crate) mod backlog;
 pub(crate) mod disk_trend;
-pub mod figures;
 pub(crate) mod formed;
 pub mod health;
+pub(crate) mod known_figures;
 pub mod load_log;
 pub mod metrics;
 pub mod paths;
 pub(crate) mod pauses;
-pub(crate) mod poller;
 pub(crate) mod reached;
 pub(crate) mod uniform;
 pub(crate) mod usage;

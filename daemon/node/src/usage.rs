@@ -1,18 +1,12 @@
-//! What applications do to the cluster: their load, the sizes of their data, and their locks.
+//! The load that clients cause on this node: a bounded record of the requests that it coordinates, and their limits.
 //!
-//! Each node keeps a bounded record of the requests that it coordinates. The node that a client asks collects the
-//! reports of all members, and merges them. Names that the client may not read stay on the member that knows them.
+//! [`crate::queries`] collects these records from all members.
 
 pub mod limits;
 mod load;
-pub mod locks;
-pub(crate) mod members;
 pub(crate) mod past;
 mod request_log;
 mod request_sample;
-mod size_sample;
-pub mod sizes;
-pub mod tokens;
 pub mod top;
 mod watchers;
 
@@ -44,7 +38,7 @@ pub struct Recorder {
     log: Mutex<RequestLog>,
     watchers: watchers::Registry,
     /// One report of each kind is computed at a time, which bounds the CPU time and memory of reports.
-    turns: [Arc<Semaphore>; 4],
+    pub(crate) turns: [Arc<Semaphore>; 4],
 }
 
 impl Default for Recorder {
@@ -95,7 +89,7 @@ pub struct Scope {
 
 /// How a report treats a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Disclosure<'a> {
+pub(crate) enum Disclosure<'a> {
     Named(&'a str),
     /// It counts, without its name.
     Anonymous,
@@ -103,7 +97,7 @@ enum Disclosure<'a> {
 }
 
 impl Scope {
-    fn is_readable(&self, key: &str) -> bool {
+    pub(crate) fn is_readable(&self, key: &str) -> bool {
         let readable = self.readable.as_deref();
         readable.is_none_or(|prefixes| prefixes.iter().any(|p| key.starts_with(p)))
     }
@@ -122,7 +116,7 @@ impl Scope {
     }
 
     /// `None` stands for an unknown key.
-    fn disclosure<'a>(&self, key: Option<&'a str>) -> Disclosure<'a> {
+    pub(crate) fn disclosure<'a>(&self, key: Option<&'a str>) -> Disclosure<'a> {
         match key {
             Some(key) if key.starts_with(&self.prefix) && self.is_readable(key) => {
                 Disclosure::Named(key)
@@ -134,7 +128,7 @@ impl Scope {
     }
 
     /// The folder directly below the prefix, or the prefix itself.
-    fn folder<'a>(&self, key: &'a str) -> &'a str {
+    pub(crate) fn folder<'a>(&self, key: &'a str) -> &'a str {
         folder_of(key, &self.prefix, &DELIMITERS).unwrap_or(&key[..self.prefix.len()])
     }
 }

@@ -16,8 +16,8 @@ use ringd_base::failure::Failure;
 use ringd_node::{
     config::{Config, Environment, Layers, LogConfig, image, listens_at},
     container,
+    control::inspect,
     lifecycle::{
-        inspect,
         state::{Effect, Input, Order, State},
         ticket::{Handover, StandbyTicket},
     },

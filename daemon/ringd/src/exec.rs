@@ -19,8 +19,8 @@ use futures_util::future::BoxFuture;
 use ringd_base::identity;
 use ringd_node::{
     config::{CONFIG_VARIABLE, Config, STANDBY_VARIABLE},
+    control::inspect::NextBinary,
     lifecycle::{
-        inspect::NextBinary,
         start_report::Start,
         ticket::{HANDOVER_VARIABLE, Handover, StandbyTicket},
     },

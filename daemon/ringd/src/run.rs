@@ -10,9 +10,9 @@ use ringd_base::{failpoints, failure::Failure};
 use ringd_node::{
     Build, Node, ProcessParts, Restarted,
     config::{Config, warnings},
+    control::inspect,
     data_dir::STORE_DIR,
     lifecycle::{
-        inspect,
         judge::Expected,
         start_report::Start,
         state::{Order, Restart, State},
@@ -141,7 +141,7 @@ async fn run_node(
         let node = generation.node.clone();
         let live = async {
             generation.run(&sockets.udp, gossip_runtime, program).await;
-            if node.driver.cause().await.restart().is_none() {
+            if node.state.cause().await.restart().is_none() {
                 tell_supervisor(NotifyState::Stopping);
                 left.listeners = Listeners::default();
             }

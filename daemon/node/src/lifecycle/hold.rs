@@ -192,7 +192,7 @@ impl Hold {
 }
 
 /// Ends the hold of a restart when the node serves again. The caller drops this as soon as the node has a reason to stop.
-pub(super) async fn release_after_restart(node: &Node) -> std::convert::Infallible {
+pub(crate) async fn release_after_restart(node: &Node) -> std::convert::Infallible {
     let mut phases = node.hold.phase.subscribe();
     loop {
         let phase = phases.borrow_and_update().clone();

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     config::{Config, IntendedDirectory},
-    membership::{
+    lifecycle::{
         exit_reasons,
         next_step::{Known, Step, next_step},
     },

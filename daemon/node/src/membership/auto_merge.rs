@@ -20,11 +20,11 @@ use crate::{
     SharedNode,
     lifecycle::state::Order,
     membership::{
+        SETTLE_MS,
         formation::{agreed, formation, signed, standing},
         merge,
     },
     stage::Running,
-    status::health::SETTLE_MS,
 };
 
 /// What happens to the two clusters.

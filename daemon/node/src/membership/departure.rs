@@ -11,8 +11,14 @@ use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
 use ringmaster_shared::{api::health::WaitingCause, event::EventCode, topology::Topology};
 
-use super::exit_reasons::{REJOIN, REJOIN_AFTER_LEAVE, sentence};
-use crate::{Node, SharedNode, lifecycle::state::Order, stage::Running};
+use crate::{
+    Node, SharedNode,
+    lifecycle::{
+        exit_reasons::{REJOIN, REJOIN_AFTER_LEAVE, sentence},
+        state::Order,
+    },
+    stage::Running,
+};
 
 /// For sending the new ring to each member; gossip reaches those that miss it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -21,14 +21,13 @@ use ringmaster_shared::{
     id::{Generation, NodeId},
     topology::Topology,
 };
-
 use tokio::time::timeout;
 
-use super::{exit_reasons::outdated, forks};
+use super::forks;
 use crate::{
     Node, SharedNode,
-    data_dir::{blocking, on_disk, set_store_aside},
-    lifecycle::{inspect::verdict_at, judge::Expected, state::Order},
+    data_dir::{blocking, on_disk, set_store_aside, verdict_at},
+    lifecycle::{exit_reasons::outdated, judge::Expected, state::Order},
     stage::{Running, Started},
 };
 

@@ -17,8 +17,12 @@ use ringd_storage::Store;
 use ringmaster_shared::{event::EventCode, id::Epoch};
 use tokio::time::{Instant, sleep};
 
-use super::{duplicates, exit_reasons};
-use crate::{SharedNode, data_dir::on_disk, lifecycle::state::Order};
+use super::duplicates;
+use crate::{
+    SharedNode,
+    data_dir::on_disk,
+    lifecycle::{exit_reasons, state::Order},
+};
 
 const VISIT_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_TIME: Duration = Duration::from_secs(2);

@@ -26,9 +26,8 @@ use tokio::sync::Semaphore;
 use super::{PeerServer, reachability_check};
 use crate::{
     keys,
-    membership::{former_address, join_refusal::JoinRefusal},
-    status::{figures, health::SETTLE_MS},
-    usage,
+    membership::{SETTLE_MS, former_address, join_refusal::JoinRefusal},
+    queries::{figures, members},
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -330,7 +329,7 @@ impl PeerServer {
         let Some(node) = self.node.upgrade() else {
             return not_ready();
         };
-        let response = usage::members::respond(node, json).await;
+        let response = members::respond(node, json).await;
         response.unwrap_or_else(not_ready)
     }
 

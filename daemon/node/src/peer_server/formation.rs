@@ -11,12 +11,8 @@ use ringd_rpc::frames::{
 };
 use tokio::sync::watch;
 
-use super::{
-    PeerServer,
-    dispatch::invalid_member,
-    reachability_check::{self, ReceivedDatagrams},
-};
-use crate::lifecycle::state::Order;
+use super::{PeerServer, dispatch::invalid_member, reachability_check};
+use crate::{datagrams::ReceivedDatagrams, lifecycle::state::Order};
 
 /// Maximum number of seeds in a merge request.
 const MERGE_SEEDS_MAX: usize = 16;

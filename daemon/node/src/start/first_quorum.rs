@@ -9,10 +9,7 @@ use ringmaster_shared::api::health::WaitingCause;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
-    SharedNode,
-    lifecycle::{driver, state::Input},
-    stage::Running,
-    status::health::SETTLE_MS,
+    SharedNode, control::driver, lifecycle::state::Input, membership::SETTLE_MS, stage::Running,
 };
 
 /// The node runs, and serves as soon as it knows a quorum. If there is none, it serves after a moment and

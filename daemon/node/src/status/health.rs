@@ -24,7 +24,7 @@ use ringmaster_shared::{
 use super::view::{NodeSnapshot, StoreSnapshot};
 
 pub use quorum_summary::QuorumSummary;
-pub use quorum_watch::{QuorumChange, QuorumWatch, SETTLE_MS};
+pub use quorum_watch::{QuorumChange, QuorumWatch};
 
 pub struct HealthInput<'a> {
     pub node_id: &'a NodeId,

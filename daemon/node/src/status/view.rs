@@ -19,16 +19,16 @@ use ringmaster_shared::{
     api::{
         background::BackgroundStatus,
         health::{
-            ClusterStatus, ConfigFileStatus, Container, CopyProgress, FailedRequests,
-            FallbackStatus, GossipHealth, NodeStatus, PathFault, Pauses, ProcessInfo, RedisQueues,
-            RedisRefusal, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
-            UnreachedMember, Usage, WaitingCause,
+            ClusterStatus, ConfigFileStatus, CopyProgress, FailedRequests, FallbackStatus,
+            GossipHealth, NodeStatus, PathFault, Pauses, ProcessInfo, RedisQueues, RedisRefusal,
+            ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus, UnreachedMember,
+            Usage, WaitingCause,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::{CleanRestartStatus, ProcedureStatus},
         ring::{LocateResponse, LocatedReplica, RingResponse},
     },
-    id::{ClusterId, Generation, NodeId},
+    id::{ClusterId, NodeId},
     key::Key,
     member::{DigestEntry, Lifecycle, Load, MemberStatus, RingStamp, membership_digest},
     quorum::{PartitionCounts, PartitionHealth, partition_health, quorum_size},
@@ -36,8 +36,8 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    Build,
     access::AccessSnapshot,
+    facts::NodeFacts,
     membership::join_refusal::JoinRefusal,
     status::{
         health::{HealthInput, QuorumSummary, available, findings, history::HealthHistory},
@@ -49,41 +49,6 @@ pub use compare::{same_members, same_status};
 
 /// Members listed as unreached at most.
 const UNREACHED_MAX: usize = 32;
-
-/// Facts that do not change while the process runs.
-#[derive(Debug, Clone)]
-pub struct NodeFacts {
-    pub id: NodeId,
-    pub address: String,
-    pub redis_port: Option<u16>,
-    pub zone: String,
-    pub generation: Generation,
-    pub start_time: Timestamp,
-    /// Shown before any topology is known.
-    pub replication_factor: u8,
-    /// Flags that start this node with the same settings.
-    pub start_flags: Vec<String>,
-    /// The systemd unit that runs this process.
-    pub unit: Option<String>,
-    pub container: Option<Container>,
-    /// Path of the program.
-    pub program: Option<String>,
-    pub build: Build,
-}
-
-impl NodeFacts {
-    /// What the other members remember for when this process is down.
-    pub fn process(&self) -> ProcessInfo {
-        ProcessInfo {
-            pid: std::process::id(),
-            commit: self.build.commit.to_owned(),
-            start_flags: self.start_flags.clone(),
-            unit: self.unit.clone(),
-            container: self.container.clone(),
-            program: self.program.clone(),
-        }
-    }
-}
 
 /// The state of the store at one moment.
 #[derive(Debug, Clone, Default)]

@@ -1,9 +1,7 @@
 //! The limits that operators have set, and this node's part of each rate. The caller passes the time of [`Limits::now`].
 //!
-//! Limits live only in memory. While any is known, the members [`exchange`] them every second, with the demand that each
+//! Limits live only in memory. While any is known, the members [exchange](crate::queries::limits) them every second, with the demand that each
 //! has seen. The later change of a selector wins, and a removed limit is remembered until it would have ended.
-
-pub mod exchange;
 
 use std::{
     collections::BTreeMap,
@@ -82,7 +80,7 @@ pub struct Limits {
     all: Mutex<BTreeMap<Selector, State>>,
     /// Spares requests the lock.
     has_any: AtomicBool,
-    added: Notify,
+    pub(crate) added: Notify,
     /// How far the cluster's time is ahead of this node's clock.
     clock_error_s: AtomicI64,
 }
@@ -93,7 +91,7 @@ impl Limits {
         Timestamp::now() + SignedDuration::from_secs(self.clock_error_s.load(Relaxed))
     }
 
-    fn set_time(&self, cluster_ms: u64) {
+    pub(crate) fn set_time(&self, cluster_ms: u64) {
         let error_ms = cluster_ms.cast_signed() - Timestamp::now().as_millisecond();
         // in whole seconds, so that the noise of readings refills no bucket
         if error_ms.abs_diff(1000 * self.clock_error_s.load(Relaxed)) > 2000 {
@@ -190,7 +188,7 @@ impl Limits {
     }
 
     /// Takes over the later changes, and forgets what has ended.
-    fn merge(&self, entries: &[Entry], now: Timestamp) {
+    pub(crate) fn merge(&self, entries: &[Entry], now: Timestamp) {
         let mut all = self.all.lock();
         for entry in entries {
             let known = all.get(&entry.limit.selector).map(|state| &state.entry);
@@ -223,7 +221,7 @@ impl Limits {
         }
     }
 
-    fn entries(&self) -> Vec<Entry> {
+    pub(crate) fn entries(&self) -> Vec<Entry> {
         self.all
             .lock()
             .values()
@@ -232,7 +230,7 @@ impl Limits {
     }
 
     /// Ends the count of the demand.
-    fn measure(&self, now: Timestamp) {
+    pub(crate) fn measure(&self, now: Timestamp) {
         for state in self.all.lock().values_mut() {
             let since = std::mem::replace(&mut state.counted_since, now);
             let seconds = now.duration_since(since).as_secs_f64().max(BURST_S);
@@ -241,7 +239,7 @@ impl Limits {
     }
 
     /// Divides each rate by the demand of this node and of the `others`, and what is left equally.
-    fn divide(&self, others: &[Vec<Entry>]) {
+    pub(crate) fn divide(&self, others: &[Vec<Entry>]) {
         for (selector, state) in self.all.lock().iter_mut() {
             let (own, rate) = (state.entry.demand, f64::from(state.entry.limit.rate));
             let same = others

@@ -1,6 +1,6 @@
 //! The load of the cluster: the report of one member, and the sum of all.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use jiff::Timestamp;
 use ringd_base::time::unix_ms;
@@ -10,14 +10,10 @@ use ringmaster_shared::api::top::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use super::load::ClientFilter;
-use super::{
-    Disclosure, Recorder, Scope, load,
-    members::{self, Question},
-};
-use crate::{Node, SharedNode, stage::Running};
+use super::{Disclosure, Recorder, Scope, load};
+use crate::Node;
 
-const ANSWER_TIME: Duration = Duration::from_secs(1);
+pub use super::load::ClientFilter;
 
 /// What a report is about. Part of the protocol between nodes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -29,21 +25,7 @@ pub struct Selection {
     pub at: Option<Timestamp>,
 }
 
-pub async fn of_cluster(node: &SharedNode, running: &Running, mut asked: Selection) -> TopResponse {
-    let (limits, rows) = (asked.scope.limits(&node.recorder), asked.rows);
-    // a row near the end of the sum may be further down on each member
-    asked.rows *= 2;
-    let question = match asked.at {
-        Some(_) => Question::PastTop(asked),
-        None => Question::Top(asked),
-    };
-    let answers = members::ask_all(node, running, &question, ANSWER_TIME).await;
-    let mut report = merged(answers.reports.into_values(), rows);
-    report.missing.extend(answers.missing);
-    TopResponse { limits, ..report }
-}
-
-pub(super) fn of_past(node: &Node, asked: &Selection, at: Timestamp) -> TopResponse {
+pub(crate) fn of_past(node: &Node, asked: &Selection, at: Timestamp) -> TopResponse {
     let period = node.recorder.past.lock().at(at.as_second().cast_unsigned());
     if at < node.facts.start_time {
         let missing = [(node.facts.id.clone(), Absence::Restarted)].into();
@@ -75,7 +57,7 @@ pub(super) fn of_past(node: &Node, asked: &Selection, at: Timestamp) -> TopRespo
     }
 }
 
-pub(super) fn of_member(recorder: &Recorder, asked: &Selection) -> TopResponse {
+pub(crate) fn of_member(recorder: &Recorder, asked: &Selection) -> TopResponse {
     let (scope, clients, rows) = (&asked.scope, &asked.clients, asked.rows);
     let now_s = unix_ms() / 1000;
     let seconds = recorder.sample.lock().window(now_s);
@@ -122,7 +104,7 @@ fn idle(client: ClientId) -> ClientLoad {
 }
 
 /// Adds up equal rows, and keeps the first `rows` of each list.
-fn merged(reports: impl IntoIterator<Item = TopResponse>, rows: usize) -> TopResponse {
+pub(crate) fn merged(reports: impl IntoIterator<Item = TopResponse>, rows: usize) -> TopResponse {
     let mut sum = TopResponse::default();
     let mut prefixes: BTreeMap<String, Load> = BTreeMap::new();
     let mut keys: BTreeMap<(String, bool), Load> = BTreeMap::new();

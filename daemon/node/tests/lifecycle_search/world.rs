@@ -4,15 +4,13 @@
 use ringd_base::failure::Failure;
 
 use super::machine::{Binary, Event, Machine, Path, Settings};
-use crate::{
-    lifecycle::{
-        fixtures::ticket,
-        judge::{Occasion, Outcome, Verdict, outcome},
-        preflight::{self, Changes, Check},
-        start_report::Start,
-        state::{Cause, Command, Effect, Input, Order, Situation, State},
-    },
-    membership::next_step::{self, Known},
+use crate::lifecycle::{
+    fixtures::ticket,
+    judge::{Occasion, Outcome, Verdict, outcome},
+    next_step::{self, Known},
+    preflight::{self, Changes, Check},
+    start_report::Start,
+    state::{Cause, Command, Effect, Input, Order, Situation, State},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,13 +17,14 @@ use ringd_base::{
 };
 use ringd_node::{
     config::{Config, warnings},
+    control::next_start::{Trial, try_start},
+    data_dir::verdict_at,
     lifecycle::{
-        inspect,
+        exit_reasons,
         judge::{Expected, Occasion, Outcome, Verdict, outcome},
-        next_start::{Trial, try_start},
+        next_step::Step,
         start_report::Start,
     },
-    membership::{exit_reasons, next_step::Step},
 };
 use ringd_storage::free_bytes;
 
@@ -141,7 +142,7 @@ fn store_warning(config: &Config, identity: &Recorded) -> Option<String> {
     if std::env::var_os(HANDOVER).is_some() {
         return None;
     }
-    let verdict = inspect::verdict_at(&config.data_dir, identity, &Expected::default());
+    let verdict = verdict_at(&config.data_dir, identity, &Expected::default());
     let result = match outcome(verdict, Occasion::Opening, identity.is_replicated) {
         _ if verdict == Verdict::Current => return None,
         Outcome::Serve => "set it aside if its table is unusable",

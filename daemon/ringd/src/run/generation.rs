@@ -1,7 +1,11 @@
 //! One generation of a node: from its identity file to a reason to stop, and on to the next one inside the process.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::{net::UdpSocket, pin::pin, time::Duration};
+use std::{
+    net::UdpSocket,
+    pin::pin,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use ringd_base::{
     failure::Failure,
@@ -13,13 +17,13 @@ use ringd_node::{
     Node, ProcessParts, SharedNode,
     access::Access,
     config::{Config, image, warnings},
+    control::driver,
     data_dir::STORE_DIR,
     lifecycle::{
-        driver, in_process,
         state::{Order, State},
         ticket::StandbyTicket,
     },
-    start,
+    start::{self, in_process},
 };
 use ringd_rpc::names;
 use ringd_storage::Store;

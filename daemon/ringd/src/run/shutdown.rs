@@ -40,7 +40,7 @@ pub struct Stopped {
 
 pub async fn shutdown(node: &SharedNode, server: &Server) -> Result<Stopped, Failure> {
     let keeps_process = |cause: &Cause| cause.restart().is_some_and(|next| next.keeps_process);
-    let first = node.driver.cause().await;
+    let first = node.state.cause().await;
     if keeps_process(&first) {
         node.hold.keep_for_restart();
         leave_quickly(node).await;
@@ -60,7 +60,7 @@ pub async fn shutdown(node: &SharedNode, server: &Server) -> Result<Stopped, Fai
     let stage = node.stage();
     // a node that restarts keeps its registration
     if let Some(lookup) = stage.opened().and_then(|opened| opened.lookup.as_ref())
-        && node.driver.cause().await.restart().is_none()
+        && node.state.cause().await.restart().is_none()
     {
         lookup.remove().await;
     }
@@ -71,7 +71,7 @@ pub async fn shutdown(node: &SharedNode, server: &Server) -> Result<Stopped, Fai
     load_log::save_at_end(node).await;
     restore_identity_file(node).await;
     failures::log_counts();
-    let cause = node.driver.cause().await;
+    let cause = node.state.cause().await;
     let kept_store = stage.store().filter(|_| keeps_process(&cause)).cloned();
     let ended = if kept_store.is_some() {
         server.detach();
@@ -135,7 +135,7 @@ pub async fn close_remains(server: &Server, store: &Store) {
 /// Returns the final cause, unless that is a failure.
 async fn end_process(node: &SharedNode, server: &Server) -> Result<Cause, Failure> {
     // a signal may have cancelled a restart inside the process
-    turn_clients_away(node, server, &node.driver.cause().await);
+    turn_clients_away(node, server, &node.state.cause().await);
     let closed = match node.stage().store() {
         Some(store) => close_store(store).await,
         None => Ok(()),
@@ -153,13 +153,13 @@ async fn end_process(node: &SharedNode, server: &Server) -> Result<Cause, Failur
 
 /// A merge request is persisted only after the last step, where nothing can reject it any more. Returns the final cause.
 async fn persist_merge(node: &SharedNode) -> Cause {
-    let cause = node.driver.cause().await;
+    let cause = node.state.cause().await;
     let Some(seeds) = cause.restart().and_then(|next| next.adopt.clone()) else {
         merge::log_pending_request(node);
         return cause;
     };
     merge::persist_request(node, seeds).await;
-    let cause = node.driver.cause().await;
+    let cause = node.state.cause().await;
     if cause.restart().is_none() {
         merge::cancel_request(node).await;
     }

@@ -2,9 +2,7 @@
 
 use ringmaster_shared::quorum::PartitionCounts;
 
-/// Gossip needs about a second to find the other nodes after a start. Until this node has seen quorum, a loss
-/// is reported only after this time.
-pub const SETTLE_MS: u64 = 2_000;
+use crate::membership::SETTLE_MS;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuorumChange {

@@ -11,7 +11,7 @@ use ringmaster_shared::{api::health::UnreachedMember, id::NodeId, topology::Ring
 use tokio::time::sleep;
 
 use super::{ABSENT_AFTER, AT_ONCE};
-use crate::{Node, SharedNode, stage::Running, status::health::SETTLE_MS};
+use crate::{Node, SharedNode, membership::SETTLE_MS, stage::Running};
 
 /// Ends when gossip lists the whole ring: it never forgets a member of it.
 pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {

@@ -10,8 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use ringd_node::status::metrics::connections::Holder;
-use ringd_node::{lifecycle::hold::Pass, redis::scripts};
+use ringd_node::{lifecycle::hold::Pass, queries::scripts, status::metrics::connections::Holder};
 use ringd_redis::{
     Action, Decoder, Following, Login, PIPELINE_BYTES_MAX, Reply, Session, UNNAMED, Work,
 };

@@ -6,25 +6,28 @@ use axum::{
     http::{HeaderMap, StatusCode},
 };
 use ringd_base::{list, plural::plural, time};
-use ringd_node::membership::formation;
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
+    control::{driver, inspect},
     lifecycle::{
-        driver, inspect,
         preflight::{self, RestartKind},
         state::{Command, Effect, Refusal},
         ticket::StandbyTicket,
     },
-    membership::departure,
-    membership::merge::{self, Declined},
+    membership::{
+        departure, formation,
+        merge::{self, Declined},
+    },
 };
 use ringmaster_shared::{
-    api::admin::{
-        ADOPT_PEERS_MAX, AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder,
-        RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
+    api::{
+        admin::{
+            ADOPT_PEERS_MAX, AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse,
+            RefillOrder, RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
+        },
+        procedure::ProcedureKind,
     },
-    api::procedure::ProcedureKind,
     error::ErrorCode,
     event::AdminCommand,
 };
@@ -286,7 +289,7 @@ pub async fn adopt(
     let checked = tokio::select! {
         checked = check => checked,
         // a stopping node refuses the request anyway, and waiting for seeds would delay its exit
-        _ = node.driver.cause() => return Err(conflict(&node, Refusal::Stopping)),
+        _ = node.state.cause() => return Err(conflict(&node, Refusal::Stopping)),
     };
     checked.map_err(declined_merge)?;
     let message = format!("restarts {why}; it does not serve until it is a member there");
@@ -328,8 +331,8 @@ pub async fn clear_gossip(
 ) -> ApiResult<Json<ClearGossipResponse>> {
     procedure::admit(&node, &h)?;
     let allowed = node
-        .driver
-        .state()
+        .state
+        .get()
         .require_standby("made to forget its members");
     allowed.map_err(|refusal| conflict(&node, refusal))?;
     log_request(&node, AdminCommand::ClearGossip, "clear gossip");
@@ -438,7 +441,7 @@ async fn give(
 }
 
 pub(super) fn running_only(node: &Node, verb: &'static str) -> ApiResult<()> {
-    let allowed = node.driver.state().require_running(verb);
+    let allowed = node.state.get().require_running(verb);
     allowed.map_err(|refusal| conflict(node, refusal))
 }
 

@@ -4,10 +4,8 @@ use axum::{Extension, Json, extract::State};
 use ringd_node::{
     SharedNode,
     access::tokens::Need,
-    usage::{
-        Client, Recorder, Scope,
-        limits::{Kind, exchange},
-    },
+    queries,
+    usage::{Client, Recorder, Scope, limits::Kind},
 };
 use ringmaster_shared::{
     api::limits::{LimitOrder, LimitsResponse, SECONDS_MAX, Selector, agent_name},
@@ -78,7 +76,7 @@ pub async fn change_limit(
 ) -> ApiResult<Json<LimitsResponse>> {
     check(&order)?;
     // this node may not know the limit yet
-    exchange::once(&node, &*running(&node)?).await;
+    queries::limits::once(&node, &*running(&node)?).await;
     let warnings = surprises(&node, &order);
     apply(&node, order)?;
     let Json(response) = exchanged(&node, None).await?;
@@ -164,7 +162,7 @@ fn apply(node: &SharedNode, order: LimitOrder) -> ApiResult<()> {
 }
 
 async fn exchanged(node: &SharedNode, permit: Option<&Permit>) -> ApiResult<Json<LimitsResponse>> {
-    let missing = exchange::once(node, &*running(node)?).await;
+    let missing = queries::limits::once(node, &*running(node)?).await;
     let scope = Scope {
         readable: permit.and_then(Permit::readable_prefixes),
         ..Scope::default()

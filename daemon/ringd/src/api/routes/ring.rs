@@ -4,10 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Json, extract::State, http::StatusCode};
 use ringd_base::events::Cause;
-use ringd_node::{
-    SharedNode,
-    status::{figures, view},
-};
+use ringd_node::{SharedNode, queries::figures, status::view};
 use ringd_rpc::frames::MemberState;
 use ringd_topology::{
     RingChangeError,

@@ -8,10 +8,8 @@ use axum::{
 };
 use ringd_node::{
     SharedNode,
-    status::{
-        figures::of_cluster,
-        metrics::{scrape::Scrape, text_format},
-    },
+    queries::figures::of_cluster,
+    status::metrics::{scrape::Scrape, text_format},
 };
 use ringd_replication::watch::Watches;
 use ringmaster_shared::{

@@ -1,7 +1,7 @@
 //! `GET /api/v1/tokens`. No route changes a token: each node reads them from its file.
 
 use axum::{Json, extract::State};
-use ringd_node::{SharedNode, usage::tokens};
+use ringd_node::{SharedNode, queries::tokens};
 use ringmaster_shared::api::tokens::TokensResponse;
 
 use super::usage::slot;

@@ -10,6 +10,7 @@ use ringd_base::time::timestamp_of_ms;
 use ringd_node::{
     Node, SharedNode,
     access::tokens::Need,
+    queries,
     usage::{self, Scope, top::ClientFilter},
 };
 use ringd_replication::coordinator::SINGLES_AT_ONCE;
@@ -114,7 +115,7 @@ pub async fn top(
         at: query.at,
     };
     let (running, _slot) = (running(&node)?, slot(&api)?);
-    Ok(Json(usage::top::of_cluster(&node, &running, asked).await))
+    Ok(Json(queries::top::of_cluster(&node, &running, asked).await))
 }
 
 /// The keys and bytes of each folder, from a sample.
@@ -131,7 +132,7 @@ pub async fn sizes(
     let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
     let (running, _slot) = (running(&node)?, slot(&api)?);
     let ring = node.topology.current().ok_or_else(|| not_serving(&node))?;
-    let report = usage::sizes::of_cluster(&node, (&running, &ring), scope, rows).await;
+    let report = queries::sizes::of_cluster(&node, (&running, &ring), scope, rows).await;
     report.map(Json).map_err(|missing| {
         ApiError::new(
             ErrorCode::TooBusy,
@@ -157,7 +158,8 @@ pub async fn locks(
     let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
     let (running, _slot) = (running(&node)?, slot(&api)?);
     let ring = node.topology.current().ok_or_else(|| not_serving(&node))?;
-    let found = usage::locks::of_cluster(&node, (&running, &ring), scope, query.after, rows).await;
+    let found =
+        queries::locks::of_cluster(&node, (&running, &ring), scope, query.after, rows).await;
     let last = found.keys.last().filter(|_| found.has_more);
     let mut page = LocksResponse {
         locks: Vec::new(),
@@ -195,7 +197,7 @@ async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<(ReadRe
         .coordinator()
         .read(key.clone(), Consistency::Quorum, time);
     let outcome = reading.await?;
-    if !usage::locks::is_lock(&outcome.record) {
+    if !queries::locks::is_lock(&outcome.record) {
         return Ok(None);
     }
     let values = outcome.record.siblings.iter().flat_map(|s| &s.value);

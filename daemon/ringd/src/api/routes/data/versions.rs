@@ -8,7 +8,7 @@ use ringd_base::time::timestamp_of_ms;
 use ringd_node::{
     SharedNode,
     access::tokens::Need,
-    versions::{
+    queries::versions::{
         self, KeyFound, Page,
         found::{Found, Known, Window},
     },

@@ -4,68 +4,24 @@
 
 use std::{convert::Infallible, future::pending, time::Duration};
 
-use parking_lot::Mutex;
 use ringd_base::{failure::Failure, time};
 use ringmaster_shared::{api::health::WaitingCause, event::EventCode, member::STOPPING_REASON};
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 
-use super::{
-    hold,
-    inspect::{self, NextBinary},
-    preflight,
-    state::{Cause, Command, Effect, Input, Order, Refusal, Situation, State},
-    ticket::StandbyTicket,
-};
+use super::inspect::{self, NextBinary};
 use crate::{
     Node, SharedNode,
+    lifecycle::{
+        hold, preflight,
+        state::{Cause, Command, Effect, Input, Order, Refusal, Situation, State},
+        ticket::StandbyTicket,
+    },
     membership::{entry, merge},
     stage::Started,
 };
 
 /// Between two attempts to end a standby whose data directory is gone or incomplete.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-
-pub struct Driver {
-    state: watch::Sender<State>,
-    /// Of the command that has ended the standby, here or in the previous process.
-    seeds: Mutex<Option<Vec<String>>>,
-    /// See [`next_start`](super::next_start).
-    pub(crate) start_obstacle: Mutex<Option<String>>,
-}
-
-impl Driver {
-    pub(crate) fn new(state: State, seeds: Option<Vec<String>>) -> Self {
-        Self {
-            state: watch::Sender::new(state),
-            seeds: Mutex::new(seeds),
-            start_obstacle: Mutex::default(),
-        }
-    }
-
-    pub fn state(&self) -> State {
-        self.state.borrow().clone()
-    }
-
-    /// Why the node stops; waits until it does. An order during the shutdown may change that.
-    pub async fn cause(&self) -> Cause {
-        self.until(|state| match state {
-            State::Stopping(cause) => Some(cause.clone()),
-            _ => None,
-        })
-        .await
-    }
-
-    async fn until<T>(&self, found: impl Fn(&State) -> Option<T>) -> T {
-        let mut states = self.state.subscribe();
-        loop {
-            if let Some(found) = found(&states.borrow_and_update()) {
-                return found;
-            }
-            // `self` has the sender, so this cannot fail
-            let _ = states.changed().await;
-        }
-    }
-}
 
 /// Gives an input that cannot be refused, which is any but a command.
 pub fn notify(node: &Node, input: Input) {
@@ -101,7 +57,7 @@ pub async fn test(
     let mut check = None;
     loop {
         let input = input_for(node, command.clone(), is_of_procedure, check).await;
-        match node.driver.state().on(input)? {
+        match node.state.get().on(input)? {
             Effect::Check => check = Some(inspect::check(node, binary).await),
             _ => return Ok(()),
         }
@@ -116,7 +72,7 @@ async fn input_for(
 ) -> Input {
     let mut changes = inspect::changes(node);
     // the clients of a procedure are waiting, and the store is judged again when it opens
-    if !is_of_procedure && matches!(node.driver.state(), State::Standby { .. }) {
+    if !is_of_procedure && matches!(node.state.get(), State::Standby { .. }) {
         changes.directory |= !inspect::has_current_store(node).await;
     }
     let situation = Situation {
@@ -129,7 +85,7 @@ async fn input_for(
 
 fn apply(node: &Node, input: Input, on_accept: &dyn Fn()) -> Result<Effect, Refusal> {
     let mut outcome = Ok(Effect::None);
-    node.driver.state.send_if_modified(|state| {
+    node.state.current.send_if_modified(|state| {
         let before = state.clone();
         outcome = state.on(input);
         if let Ok(effect) = &outcome
@@ -170,7 +126,7 @@ fn carry_out(node: &Node, state: &State, effect: &Effect) {
             if let Some(why) = unapplied {
                 tracing::error!("starting with the old settings, because {why}");
             }
-            node.driver.seeds.lock().clone_from(seeds);
+            node.state.seeds.lock().clone_from(seeds);
         }
         (Effect::ShutDown { .. }, State::Stopping(cause)) => {
             let why = cause.sentence();
@@ -203,7 +159,7 @@ pub async fn run<F>(
 {
     let live = async {
         wait_in_standby(node, binary).await;
-        let ordered = node.driver.seeds.lock().take();
+        let ordered = node.state.seeds.lock().take();
         match start(entry::seeds_to_use(node, ordered)).await {
             Ok(Started::Runs) => {}
             Ok(Started::Again { why }) => node.order(Order::Restart { why, adopt: None }),
@@ -213,7 +169,7 @@ pub async fn run<F>(
     };
     tokio::select! {
         biased;
-        _ = node.driver.cause() => {}
+        _ = node.state.cause() => {}
         never = live => match never {},
         never = follow_lease(node) => match never {},
         never = hold::release_after_restart(node) => match never {},
@@ -223,7 +179,7 @@ pub async fn run<F>(
 async fn follow_lease(node: &Node) -> Infallible {
     let is_quiesced = |state: &State| matches!(state, State::Quiesced { .. }).then_some(());
     loop {
-        node.driver.until(is_quiesced).await;
+        node.state.until(is_quiesced).await;
         node.leases.ended().await;
         notify(node, Input::LeaseEnded);
     }
@@ -232,7 +188,7 @@ async fn follow_lease(node: &Node) -> Infallible {
 /// Returns when the node may start.
 async fn wait_in_standby(node: &Node, binary: &dyn NextBinary) {
     loop {
-        match node.driver.state() {
+        match node.state.get() {
             State::Standby { ticket, .. } => {
                 let has_changed = |state: &State| match state {
                     State::Standby { ticket: now, .. } if *now == ticket => None,
@@ -240,7 +196,7 @@ async fn wait_in_standby(node: &Node, binary: &dyn NextBinary) {
                 };
                 tokio::select! {
                     biased;
-                    () = node.driver.until(has_changed) => {}
+                    () = node.state.until(has_changed) => {}
                     () = time_out(node, binary, &ticket) => {}
                 }
             }

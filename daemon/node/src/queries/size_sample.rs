@@ -23,7 +23,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Disclosure, Scope};
+use crate::usage::{Disclosure, Scope};
 
 /// Rows that all members together read while they look for folders.
 const SEARCH_ROWS: usize = 120_000;

@@ -2,7 +2,7 @@
 
 use std::{
     net::{SocketAddr, TcpListener},
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::Duration,
 };
 
@@ -12,27 +12,24 @@ use ringd_base::{
     identity::{IdentityStore, Recorded},
 };
 use ringd_gossip::encryption;
-use ringd_storage::Contents;
 use ringmaster_shared::{api::health::ConfigFileStatus, id::NodeId, member::Lifecycle};
 use tokio::{
     net::{TcpStream, lookup_host},
     time::timeout,
 };
 
-use super::{
-    judge::{Expected, Verdict, judge},
-    preflight::{self, Changes, Check},
-    start_report::{Start, data_directory_at, inode_at},
-};
 use crate::{
     Node,
     access::Access,
     config::{Config, ConfigFile, seeds},
-    data_dir::{STORE_DIR, blocking, restore_identity_file},
-    membership::{
-        duplicates,
+    data_dir::{STORE_DIR, blocking, restore_identity_file, verdict_at},
+    lifecycle::{
+        judge::{Expected, Verdict},
         next_step::{Known, Step},
+        preflight::{self, Changes, Check},
+        start_report::{Start, data_directory_at, inode_at},
     },
+    membership::duplicates,
 };
 
 /// For a connection to this node itself.
@@ -138,13 +135,6 @@ pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
         }
     }
     check
-}
-
-/// Of a store that is open, or cannot be read, only the identity counts. Blocking.
-pub fn verdict_at(data_dir: &Path, identity: &Recorded, expected: &Expected) -> Verdict {
-    let dir = data_dir.join(STORE_DIR);
-    let contents = (!Contents::are_in_use(&dir)).then(|| Contents::of(&dir).ok());
-    judge(identity, contents.flatten().as_ref(), expected)
 }
 
 /// Whether the node could continue with the store at its path.

@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use ringmaster_shared::{api::top::Absence, id::NodeId};
 
-use super::Entry;
 use crate::{
     SharedNode,
+    queries::members::{Question, ask_all, knows_a_peer},
     stage::Running,
-    usage::members::{Question, ask_all, knows_a_peer},
+    usage::limits::Entry,
 };
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ pub async fn once(node: &SharedNode, running: &Running) -> BTreeMap<NodeId, Abse
     answers.missing
 }
 
-pub(in crate::usage) async fn answer(node: &SharedNode, theirs: &[Entry]) -> Vec<Entry> {
+pub(super) async fn answer(node: &SharedNode, theirs: &[Entry]) -> Vec<Entry> {
     let limits = &node.recorder.limits;
     if !theirs.is_empty() {
         set_time(node).await;

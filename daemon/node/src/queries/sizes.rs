@@ -12,11 +12,10 @@ use ringmaster_shared::{
 };
 
 use super::{
-    Scope,
     members::{self, Question},
     size_sample::{Report, TIME_MAX, keep_largest, scaled},
 };
-use crate::{SharedNode, stage::Running, status::figures};
+use crate::{SharedNode, queries::figures, stage::Running, usage::Scope};
 
 const ANSWER_TIME: Duration = TIME_MAX.saturating_add(Duration::from_secs(1));
 /// In each further attempt, other replicas stand in for those that have failed.

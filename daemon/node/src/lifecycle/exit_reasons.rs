@@ -9,15 +9,15 @@ use ringmaster_shared::{id::NodeId, member::HAS_LEFT};
 use crate::config::{Config, IntendedDirectory};
 
 /// How a removed node joins again; neither way deletes anything.
-pub(super) const REJOIN: &str = "to join again with its data, start it with --adopt and a seed; to join as a \
+pub(crate) const REJOIN: &str = "to join again with its data, start it with --adopt and a seed; to join as a \
                       new node, start it with a seed and an empty --data-dir, and keep the old \
                       directory: writes that reached only this node are nowhere else";
 /// The same for one that left and handed over its data.
-pub(super) const REJOIN_AFTER_LEAVE: &str =
+pub(crate) const REJOIN_AFTER_LEAVE: &str =
     "to join again, start it with a seed and an empty --data-dir";
 
 /// The cluster that the node is out of, and since which epoch; without a full stop.
-pub(super) fn sentence(id: &NodeId, departure: &Departure) -> String {
+pub(crate) fn sentence(id: &NodeId, departure: &Departure) -> String {
     let Departure {
         cluster_id, epoch, ..
     } = departure;

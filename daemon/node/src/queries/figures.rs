@@ -4,14 +4,12 @@
 //! second, so that it has the last figures of one that dies. An idle node asks none.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use ringd_base::time::unix_ms;
-use ringd_gossip::MemberView;
-use ringd_replication::is_reachable;
 use ringd_rpc::frames::Response;
 use ringmaster_shared::{
     api::figures::{FiguresResponse, NodeFigures},
@@ -23,6 +21,7 @@ use tokio::time::sleep;
 use crate::{
     Node, SharedNode,
     stage::Running,
+    status::known_figures::Report,
     survey::{self, ANSWER_TIME},
 };
 
@@ -31,50 +30,6 @@ const TURN: Duration = Duration::from_secs(1);
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Samples of the load in a report.
 const SECONDS: u64 = 10;
-
-/// What a member has reported.
-#[derive(Debug, Clone)]
-struct Report {
-    figures: NodeFigures,
-    /// By partition.
-    keys: Vec<u64>,
-}
-
-#[derive(Default)]
-pub(crate) struct KnownFigures {
-    /// The last report of each member, and when it came.
-    reports: BTreeMap<NodeId, (Report, Instant)>,
-    asked: HashMap<NodeId, Instant>,
-}
-
-impl KnownFigures {
-    /// At most `most` of the reachable members that were not asked within `age`, those asked longest ago first.
-    /// Drops what is known of former ones.
-    fn take_due(
-        &mut self,
-        members: &[MemberView],
-        own: &NodeId,
-        age: Duration,
-        most: usize,
-    ) -> Vec<NodeId> {
-        // sorted by ID
-        let is_member = |id: &NodeId| members.binary_search_by(|m| m.state.id.cmp(id)).is_ok();
-        self.reports.retain(|id, _| is_member(id));
-        self.asked.retain(|id, _| is_member(id));
-        let others = members
-            .iter()
-            .filter(|m| m.state.id != *own && is_reachable(m));
-        let mut due: Vec<_> = others
-            .map(|m| (self.asked.get(&m.state.id).copied(), m.state.id.clone()))
-            .filter(|(asked, _)| asked.is_none_or(|at| at.elapsed() >= age))
-            .collect();
-        due.sort_unstable();
-        let due: Vec<NodeId> = due.into_iter().take(most).map(|(_, id)| id).collect();
-        let now = Instant::now();
-        self.asked.extend(due.iter().map(|id| (id.clone(), now)));
-        due
-    }
-}
 
 /// The figures of all members; of those that do not answer, the last known ones.
 pub async fn of_cluster(node: &Node) -> FiguresResponse {
@@ -188,11 +143,8 @@ fn distinct_keys(ring: &Topology, reports: &BTreeMap<NodeId, Report>) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use crate::fixtures::gossip::{member_view, topology};
-    use ringmaster_shared::{
-        member::{Lifecycle, MemberStatus},
-        topology::{ChangeKind, Step, Transition},
-    };
+    use crate::fixtures::gossip::topology;
+    use ringmaster_shared::topology::{ChangeKind, Step, Transition};
     use test_base::ids::id;
 
     use super::*;
@@ -250,15 +202,5 @@ mod tests {
             let reports = [("a", true, [5, old]), ("b", true, [0, new])];
             assert_eq!(count(&ring, &reports), Some(12));
         }
-    }
-
-    #[test]
-    fn reachable_members_are_asked_in_turns() {
-        let member = |name, status| member_view(name, status, Lifecycle::Serving);
-        let mut members = ["a", "b", "c", "d"].map(|name| member(name, MemberStatus::Alive));
-        members[2] = member("c", MemberStatus::Dead);
-        let mut known = KnownFigures::default();
-        let turns = [(); 3].map(|()| known.take_due(&members, &id("a"), Duration::MAX, 1));
-        assert_eq!(turns, [vec![id("b")], vec![id("d")], vec![]]);
     }
 }

@@ -14,14 +14,18 @@ use ringmaster_shared::{
 };
 use tokio::time::sleep;
 
-use super::{
-    announce::update_place,
-    backlog, disk_trend,
-    health::{QuorumChange, QuorumSummary, QuorumWatch},
-    view::{Views, same_members, same_status},
-    wrong_clock,
+use super::announce::update_place;
+use crate::{
+    SharedNode,
+    lifecycle::state::Order,
+    stage::Running,
+    status::{
+        backlog, disk_trend,
+        health::{QuorumChange, QuorumSummary, QuorumWatch},
+        view::{Views, same_members, same_status},
+        wrong_clock,
+    },
 };
-use crate::{SharedNode, lifecycle::state::Order, stage::Running};
 
 /// Poll interval while the live feed has readers.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);

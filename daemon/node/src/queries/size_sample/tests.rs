@@ -1,9 +1,11 @@
-use crate::fixtures::storage::{expiring, key, record, tombstone};
 use ringd_storage::StoreConfig;
 use ringmaster_shared::{clock::Hlc, version::Record};
 
 use super::*;
-use crate::usage::sizes::merged;
+use crate::{
+    fixtures::storage::{expiring, key, record, tombstone},
+    queries::sizes::merged,
+};
 
 const PARTITIONS: u16 = 64;
 

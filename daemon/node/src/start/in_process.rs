@@ -10,8 +10,7 @@ use ringd_replication::clock::HybridClock;
 use ringd_storage::Store;
 use tokio::time::sleep;
 
-use super::preflight;
-use crate::{SharedNode, data_dir::STORE_DIR, stage::Stage, start};
+use crate::{SharedNode, data_dir::STORE_DIR, lifecycle::preflight, stage::Stage};
 
 const POLL_EVERY: Duration = Duration::from_millis(1);
 
@@ -29,7 +28,7 @@ pub fn take_over(node: &SharedNode, store: Store) -> Result<(), &'static str> {
     if node.identity.store_id() != marked || !preflight::keeps_store(&node.identity.recorded()) {
         return Err("the data directory has changed");
     }
-    start::store::attach(node, &store, HybridClock::default());
+    super::store::attach(node, &store, HybridClock::default());
     node.enter(Stage::Isolated(store));
     Ok(())
 }

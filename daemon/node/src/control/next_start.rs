@@ -7,10 +7,14 @@ use ringd_storage::Store;
 use ringmaster_shared::{api::health::ProblemCode, settings::TakesEffect};
 use tokio::{task::spawn_blocking, time::sleep};
 
-use super::{inspect, state::State};
+use super::inspect;
 use crate::{
-    Node, SharedNode, access::Access, config::Config, data_dir::STORE_DIR, discovery::Discovery,
-    membership::next_step::Step,
+    Node, SharedNode,
+    access::Access,
+    config::Config,
+    data_dir::STORE_DIR,
+    discovery::Discovery,
+    lifecycle::{next_step::Step, state::State},
 };
 
 /// Between two trials.
@@ -56,14 +60,14 @@ pub(crate) async fn watch(node: SharedNode) {
         let found = found.ok().flatten();
         // one trial may fall between two files that are replaced together
         let is_confirmed = std::mem::replace(&mut has_failed, found.is_some());
-        *node.driver.start_obstacle.lock() = found.filter(|_| is_confirmed);
+        *node.start_obstacle.lock() = found.filter(|_| is_confirmed);
     }
 }
 
 /// Why a new process would exit. `None` also if another part of the status names the reason. Blocking.
 fn obstacle(node: &Node) -> Option<String> {
     // the operator may be moving the data directory, and `start` tests the result
-    if matches!(node.driver.state(), State::Standby { .. }) {
+    if matches!(node.state.get(), State::Standby { .. }) {
         return None;
     }
     let file = inspect::config_file(node).unwrap_or_default();

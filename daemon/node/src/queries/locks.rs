@@ -16,11 +16,12 @@ use ringmaster_shared::{
     version::Record,
 };
 
-use super::{
-    Disclosure, Scope,
-    members::{self, Question},
+use super::members::{self, Question};
+use crate::{
+    SharedNode,
+    stage::Running,
+    usage::{Disclosure, Scope},
 };
-use crate::{SharedNode, stage::Running};
 
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 

@@ -18,8 +18,14 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{Scope, limits, locks, size_sample, top};
-use crate::{Node, SharedNode, stage::Running, survey, versions};
+use super::{locks, size_sample};
+use crate::{
+    Node, SharedNode,
+    queries::versions,
+    stage::Running,
+    survey,
+    usage::{Scope, limits, top},
+};
 
 /// A member does not begin a report that it could not start within this time.
 const TURN_WAIT: Duration = Duration::from_secs(3);
@@ -178,7 +184,7 @@ async fn report(node: SharedNode, question: Question) -> Option<String> {
     let [top, sizes, locks, history] = &node.recorder.turns;
     let turns = match question {
         Question::Limits(ref theirs) => {
-            return serde_json::to_string(&limits::exchange::answer(&node, theirs).await).ok();
+            return serde_json::to_string(&super::limits::answer(&node, theirs).await).ok();
         }
         Question::LoadScript(source) => {
             node.redis.scripts.add(&source);

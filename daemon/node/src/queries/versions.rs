@@ -13,7 +13,7 @@ pub mod found;
 pub(crate) mod report;
 mod search;
 #[cfg(test)]
-#[path = "../tests/history_simulation/mod.rs"]
+#[path = "../../tests/history_simulation/mod.rs"]
 mod simulation;
 pub(crate) mod upkeep;
 
@@ -39,12 +39,13 @@ use ringmaster_shared::{
 };
 use serde::de::DeserializeOwned;
 
-pub use self::report::Page;
 use self::{
     found::{Found, Window},
     report::{Changed, Question, Versions},
 };
-use crate::{SharedNode, stage::Running, usage::members};
+use crate::{SharedNode, queries::members, stage::Running};
+
+pub use self::report::Page;
 
 /// For a member's report. A page also ends when its quorum reads have taken so long.
 const ANSWER_TIME: Duration = Duration::from_secs(5);

@@ -11,9 +11,9 @@ use tokio::time::sleep;
 
 use crate::{
     Node, SharedNode,
+    queries::members::{Question, ask_all, knows_a_peer},
     stage::Running,
     survey,
-    usage::members::{Question, ask_all, knows_a_peer},
 };
 
 /// The client waits so long for a member that hangs. That one fetches the script when it needs it.

@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use super::upkeep::ring_of;
 use crate::{
     SharedNode,
+    queries::members::{self, Question},
     stage::Running,
-    usage::members::{self, Question},
 };
 
 const EVERY: Duration = Duration::from_secs(1);

@@ -1,0 +1,5 @@
+//! Carries out what [`crate::lifecycle`] decides. It takes the whole node, because a restart depends on all its parts.
+
+pub mod driver;
+pub mod inspect;
+pub mod next_start;
