@@ -6,39 +6,45 @@ use std::{
 };
 
 use ringd_base::{
+    events::Events,
     failure::Failure,
     identity::{IdentityStore, Recorded},
 };
 use ringd_storage::{Contents, Fallback, Store};
 use ringmaster_shared::event::EventCode;
 
-use crate::{
-    Node,
-    lifecycle::judge::{Expected, Verdict, judge},
-};
+use crate::lifecycle::judge::{Expected, Verdict, judge};
 
 /// Subdirectory of the data directory for the store.
 pub const STORE_DIR: &str = "store";
 
-pub(crate) async fn mark_data_lost(node: &Node, why: &str) -> Result<(), Failure> {
+pub(crate) async fn mark_data_lost(
+    identity: &IdentityStore,
+    events: &Events,
+    why: &str,
+) -> Result<(), Failure> {
     let message =
         format!("{why}; its data is copied back from the other replicas, if there are any");
-    node.warn(EventCode::StorageRecovered, message);
-    on_disk(node, IdentityStore::mark_data_lost).await
+    events.warn(
+        EventCode::StorageRecovered,
+        Some(identity.node_id()),
+        message,
+    );
+    on_disk(identity, IdentityStore::mark_data_lost).await
 }
 
 /// What the store lacked is repaired, or the operator has accepted its loss.
-pub async fn dismiss_loss(node: &Node) -> Result<(), Failure> {
-    on_disk(node, IdentityStore::dismiss_loss).await
+pub async fn dismiss_loss(identity: &IdentityStore) -> Result<(), Failure> {
+    on_disk(identity, IdentityStore::dismiss_loss).await
 }
 
 /// Before a node stops: it has its identity in memory, but the next start has only the file.
-pub async fn restore_identity_file(node: &Node) {
+pub async fn restore_identity_file(identity: &IdentityStore, store: Option<&Store>) {
     // a directory that was deleted or replaced as a whole stays as the operator left it
-    if node.stage().store().is_none_or(Store::has_lost_directory) {
+    if store.is_none_or(Store::has_lost_directory) {
         return;
     }
-    match on_disk(node, IdentityStore::restore_file).await {
+    match on_disk(identity, IdentityStore::restore_file).await {
         Ok(false) => {}
         Ok(true) => {
             tracing::warn!("another program deleted or changed identity.json; it was restored");
@@ -49,10 +55,10 @@ pub async fn restore_identity_file(node: &Node) {
 
 /// Changes the identity file.
 pub(crate) async fn on_disk<T: Send + 'static, E: Display + Send + 'static>(
-    node: &Node,
+    identity: &IdentityStore,
     change: impl FnOnce(&IdentityStore) -> Result<T, E> + Send + 'static,
 ) -> Result<T, Failure> {
-    let identity = node.identity.clone();
+    let identity = identity.clone();
     let written = blocking("writing the identity", move || change(&identity)).await?;
     written.map_err(|e| Failure::Failed(format!("{e:#}")))
 }
@@ -68,11 +74,11 @@ pub fn verdict_at(data_dir: &Path, identity: &Recorded, expected: &Expected) -> 
 ///
 /// A store that `was_recovering` does not take the place of the fallback of that recovery.
 pub(crate) async fn set_store_aside(
-    node: &Node,
+    data_dir: &Path,
     verdict: Verdict,
     was_recovering: bool,
 ) -> Result<PathBuf, Failure> {
-    let store = node.config.data_dir.join(STORE_DIR);
+    let store = data_dir.join(STORE_DIR);
     let moving = blocking("setting the store aside", move || {
         let moved = Store::set_aside(&store)?;
         if verdict.leaves_fallback() && !(was_recovering && Fallback::of(&store).is_some()) {

@@ -7,7 +7,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::Context;
 use ringd_base::{events::Events, time::unix_ms};
 use ringd_gossip::{
     claim,
@@ -26,7 +25,7 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::{Node, SharedNode, survey};
+use crate::{membership::LocalMember, survey};
 
 /// For one node to answer, which includes syncing its keyring to disk.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
@@ -100,7 +99,7 @@ pub fn state_of(encryption: &Encryption) -> KeyringState {
 
 /// The keyrings of all members by node id, without members that have left. A ring member that this
 /// process has not heard of counts as down.
-pub async fn query_keyrings(node: &Node) -> Vec<MemberKeyring> {
+pub async fn query_keyrings(node: &LocalMember) -> Vec<MemberKeyring> {
     let own = MemberKeyring {
         node: node.facts.id.clone(),
         state: match &node.encryption {
@@ -151,7 +150,7 @@ fn unseen<'a>(
 
 const NO_KEYRING: &str = "has no keyring: start it with gossip.keyring_file";
 
-async fn ask(node: &Node, id: NodeId, status: MemberStatus) -> MemberKeyring {
+async fn ask(node: &LocalMember, id: NodeId, status: MemberStatus) -> MemberKeyring {
     let silent = |why: String| Err(unanswered(status, why));
     let state = match node.running() {
         Some(running) if status.is_reachable() => {
@@ -217,25 +216,8 @@ fn unresponsive_members(keyrings: &[MemberKeyring]) -> Option<String> {
     })
 }
 
-/// Applies the change on every member, this node first. Runs in a task of its own, so that a client that
-/// disconnects does not leave the change half applied.
-pub async fn change_everywhere(
-    node: SharedNode,
-    encryption: Encryption,
-    keyrings: Vec<MemberKeyring>,
-    change: KeyringChange,
-) -> anyhow::Result<Vec<NodeKeyOutcome>> {
-    let carrying = async move {
-        // the shutdown waits for this, even when the client is gone
-        let _under_way = node.metrics.request_guard();
-        apply_everywhere(&node, &encryption, keyrings, &change).await
-    };
-    let carried = tokio::spawn(carrying).await;
-    carried.context("changing the gossip keys failed")
-}
-
-async fn apply_everywhere(
-    node: &Node,
+pub(crate) async fn apply_everywhere(
+    node: &LocalMember,
     encryption: &Encryption,
     keyrings: Vec<MemberKeyring>,
     change: &KeyringChange,
@@ -280,7 +262,7 @@ fn outcome(member: &NodeId, result: Applied) -> NodeKeyOutcome {
 }
 
 async fn send_change(
-    node: &Node,
+    node: &LocalMember,
     encryption: &Encryption,
     id: &NodeId,
     theirs: &KeyringState,

@@ -16,7 +16,6 @@ pub mod data_dir;
 pub mod datagrams;
 pub mod discovery;
 mod distinct;
-mod events;
 pub mod facts;
 mod file_version;
 #[cfg(test)]

@@ -2,3 +2,4 @@
 
 pub(crate) mod announce;
 pub(crate) mod poller;
+mod snapshot;

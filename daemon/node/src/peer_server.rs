@@ -30,7 +30,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::dispatch::Dispatch;
-use crate::Node;
+use crate::{Node, SharedNode};
 
 pub use self::formation::FormationParts;
 
@@ -50,7 +50,7 @@ pub struct PeerServer {
     pub formation: FormationParts,
     /// How this process was started.
     pub process: Arc<ProcessInfo>,
-    /// For its figures and usage. Weak, because the node holds this server.
+    /// For its figures and usage. Weak, so that an idle connection does not keep a stopped node alive.
     pub node: Weak<Node>,
     /// The certificates to connect with.
     pub tls: Option<Tls>,
@@ -67,6 +67,28 @@ pub fn written(identity: &IdentityStore, store: &Store) -> Option<Written> {
 }
 
 impl PeerServer {
+    /// For one connection. `None` until other nodes can connect.
+    pub fn of(node: &SharedNode) -> Option<Arc<Self>> {
+        let stage = node.stage();
+        let opened = stage.opened()?;
+        Some(Arc::new(Self {
+            replica: opened.replica.clone(),
+            marks: opened.peers.marks(),
+            forks: opened.peers.fork_guard(),
+            process: Arc::new(node.facts.process()),
+            node: Arc::downgrade(node),
+            encryption: node.encryption.clone(),
+            events: node.events.clone(),
+            gossip: opened.gossip_started.clone(),
+            formation: FormationParts {
+                seeds: node.seeds.clone(),
+                arrived: opened.arrived.clone(),
+            },
+            tls: node.access.tls.clone(),
+            stop: node.stop.clone(),
+        }))
+    }
+
     fn gossip(&self) -> Option<GossipHandle> {
         self.gossip.borrow().clone()
     }
@@ -96,7 +118,7 @@ impl PeerServer {
         let dialled_by = dialled_by(request.headers());
         let accepted = || {
             if let (Some(node), Some(member)) = (self.node.upgrade(), dialled_by) {
-                node.reached.lock().connected(member);
+                node.observed.reached.lock().connected(member);
             }
             Dispatch(self)
         };

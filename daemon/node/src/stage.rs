@@ -6,11 +6,12 @@
 use std::{ops::Deref, sync::Arc};
 
 use ringd_gossip::GossipHandle;
-use ringd_replication::coordinator::Coordinator;
+use ringd_replication::{coordinator::Coordinator, replica::LocalReplica};
 use ringd_rpc::peers::Peers;
 use ringd_storage::Store;
+use tokio::sync::watch;
 
-use crate::{discovery::lookup::Lookup, peer_server::PeerServer};
+use crate::{datagrams::ReceivedDatagrams, discovery::lookup::Lookup};
 
 /// No part refers back to the node: a node that restarts inside its process has to release its data directory.
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub enum Stage {
     Closed,
     /// The store is open, but other nodes cannot connect. A merge pushes its records in this stage.
     Isolated(Store),
-    Opened(Opened),
+    Opened(Box<Opened>),
     Running(Arc<Running>),
 }
 
@@ -29,7 +30,11 @@ pub enum Stage {
 pub struct Opened {
     pub store: Store,
     pub peers: Peers,
-    pub server: Arc<PeerServer>,
+    /// Shared with the coordinator.
+    pub replica: LocalReplica,
+    /// `None` until this node has a cluster. Connections from before that stay open.
+    pub gossip_started: watch::Receiver<Option<GossipHandle>>,
+    pub arrived: ReceivedDatagrams,
     /// The discovery service, if one is configured.
     pub lookup: Option<Arc<Lookup>>,
 }

@@ -3,7 +3,8 @@
 mod access_files;
 mod first_quorum;
 pub mod in_process;
-pub(crate) mod store;
+mod store;
+mod workers;
 
 use std::{net::UdpSocket, sync::Arc};
 
@@ -32,27 +33,21 @@ use crate::{
     SharedNode,
     control::next_start,
     datagrams::ReceivedDatagrams,
+    discovery::lookup::Lookup,
     lifecycle::{
         next_step::{Known, Step},
         preflight,
     },
     membership::{
         address_book::{GossipAddresses, RingAddresses},
-        auto_merge, departure, duplicates,
+        departure, duplicates,
         entry::{self, Entered, addresses, ring_members},
-        forks, former_address, merge, remembered,
-        seed_contact::contact_seeds,
-        seed_refresh,
+        forks, former_address, merge, seed_refresh,
     },
     monitor::{announce, poller},
-    peer_server::{FormationParts, PeerServer, written},
-    queries::figures,
+    peer_server::written,
     stage::{Opened, Running, Stage, Started},
-    status::{
-        formed, load_log,
-        paths::{prober, unlisted},
-        reached,
-    },
+    status::load_log,
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -60,7 +55,10 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Starts the tasks that run in every stage, in standby too. `reloads`: requests to read certificates and tokens again.
 pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
     node.spawn_worker("status", poller::run(node.clone()));
-    node.spawn_worker("load_history", load_log::keep_saving(node.clone()));
+    let saved = node.clone();
+    node.spawn_worker("load_history", async move {
+        load_log::keep_saving(&saved, &saved.observed.load_log).await;
+    });
     node.spawn_worker("lifecycle", announce::lifecycle(node.clone()));
     node.spawn_worker("access_files", access_files::watch(node.clone(), reloads));
     node.spawn_worker("next_start", next_start::watch(node.clone()));
@@ -93,22 +91,18 @@ pub async fn start(
     forks::record_start(node, &store).await?;
     let seeds = known.seeds().to_vec();
     node.seeds.send_replace(seeds.clone());
-    let lookup = seed_refresh::spawn(node, seeds.clone())?;
-    let arrived = ReceivedDatagrams::default();
+    let lookup = seed_refresh::register(node)?;
+    if let Some(lookup) = &lookup {
+        workers::refresh_seeds(node, lookup.clone(), seeds.clone());
+    }
     let gossip_started = watch::Sender::new(None);
-    let (peers, server) = accept_peers(node, &store, &arrived, gossip_started.subscribe());
-    let opened = Opened {
-        store,
-        peers,
-        server,
-        lookup,
-    };
-    node.enter(Stage::Opened(opened.clone()));
+    let opened = opened(node, store, gossip_started.subscribe(), lookup);
+    node.enter(Stage::Opened(Box::new(opened.clone())));
     let members = match &step {
         Step::Found => entry::found(node, &opened, None).await?,
         Step::Join(through) => {
             // a member connects back before it admits this node
-            let reading = arrived.listen(&udp);
+            let reading = opened.arrived.listen(&udp);
             let _reading =
                 reading.map_err(|e| Failure::Failed(format!("the UDP socket failed: {e}")))?;
             match entry::join(node, &opened, through).await? {
@@ -134,7 +128,7 @@ pub async fn start(
     gossip_started.send_replace(Some(gossip.clone()));
     let running = run(node, opened, gossip);
     if step == Step::Return {
-        node.spawn_worker("seed_contact", contact_seeds(node.clone(), running, seeds));
+        workers::contact_seeds(node, &running, seeds);
     }
     Ok(Started::Runs)
 }
@@ -164,10 +158,14 @@ async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Fail
                 seeds,
                 patience,
                 ordered,
-            } => match merge::ask_about_merge(node, &seeds, patience, ordered).await? {
-                Some(again) => return Ok(Prepared::Ends(again)),
-                None => stays = true,
-            },
+            } => {
+                match merge::ask_about_merge(node, &seeds, patience, ordered, isolated_store(node))
+                    .await?
+                {
+                    Some(again) => return Ok(Prepared::Ends(again)),
+                    None => stays = true,
+                }
+            }
             Step::Wipe(route) => merge::wipe(node, &route).await?,
             Step::Wait(departure) => return departure::wait(node, &departure).await,
             step @ (Step::Push(_) | Step::Return | Step::Join(_) | Step::Found) => {
@@ -177,13 +175,13 @@ async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Fail
     }
 }
 
-/// Other nodes can connect from here on.
-pub fn accept_peers(
+/// Other nodes can connect once the node has entered this stage.
+pub fn opened(
     node: &SharedNode,
-    store: &Store,
-    arrived: &ReceivedDatagrams,
-    gossip: watch::Receiver<Option<GossipHandle>>,
-) -> (Peers, Arc<PeerServer>) {
+    store: Store,
+    gossip_started: watch::Receiver<Option<GossipHandle>>,
+    lookup: Option<Arc<Lookup>>,
+) -> Opened {
     let peers = Peers::new(node.local_peer());
     peers.set_address_book(Arc::new(RingAddresses(node.topology.clone())));
     if let Some(cluster) = node.identity.cluster_id() {
@@ -191,7 +189,7 @@ pub fn accept_peers(
     }
     let own = (node.identity.clone(), store.clone());
     peers.set_written(Arc::new(move || written(&own.0, &own.1)));
-    peers.set_fork_guard(forks::guard(node, store));
+    peers.set_fork_guard(forks::guard(node, &store));
     let replica = LocalReplica {
         node_id: node.facts.id.clone(),
         identity: node.identity.clone(),
@@ -207,23 +205,14 @@ pub fn accept_peers(
         clock: HybridClock::of_this_node(node.identity.clock_bound()),
         grace_ms: repair_settings(node).grace_ms(),
     };
-    let server = PeerServer {
+    Opened {
+        store,
+        peers,
         replica,
-        marks: peers.marks(),
-        forks: peers.fork_guard(),
-        process: Arc::new(node.facts.process()),
-        node: Arc::downgrade(node),
-        encryption: node.encryption.clone(),
-        events: node.events.clone(),
-        gossip,
-        formation: FormationParts {
-            seeds: node.seeds.clone(),
-            arrived: arrived.clone(),
-        },
-        tls: node.access.tls.clone(),
-        stop: node.stop.clone(),
-    };
-    (peers, Arc::new(server))
+        gossip_started,
+        arrived: ReceivedDatagrams::default(),
+        lookup,
+    }
 }
 
 pub fn gossip_parts(
@@ -257,12 +246,12 @@ pub fn gossip_parts(
 
 /// Starts everything that needs gossip.
 fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> {
-    let Opened { peers, server, .. } = &opened;
+    let Opened { peers, replica, .. } = &opened;
     peers.set_address_book(Arc::new(GossipAddresses {
         gossip: gossip.clone(),
         ring: RingAddresses(node.topology.clone()),
     }));
-    store::attach(node, &opened.store, server.replica.clock.clone());
+    store::attach(node, &opened.store, replica.clock.clone());
     node.jobs.spawn_worker("gossip", gossip.supervise());
     let topology = node.topology.driver(DriverParts {
         gossip: gossip.clone(),
@@ -275,7 +264,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         peers: peers.clone(),
     };
     let coordinator = Coordinator::start(
-        server.replica.clone(),
+        replica.clone(),
         Arc::new(network),
         node.events.clone(),
         repair_settings(node),
@@ -289,30 +278,9 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     });
     node.enter(Stage::Running(running.clone()));
     first_quorum::spawn(node, &running);
-    let workers = Workers(node, &running);
-    workers.spawn("lifecycle_announcement", announce::lifecycle_in_gossip);
-    workers.spawn("ring_announcement", announce::ring);
-    workers.spawn("departure", departure::watch);
-    workers.spawn("directory_check", duplicates::watch_directory);
-    workers.spawn("introduction", duplicates::keep_introducing);
-    workers.spawn("duplicate_names", duplicates::resolve_contests);
-    node.spawn_worker("former_address", former_address::watch(node.clone()));
-    workers.spawn("lineage", forks::keep_stored);
-    workers.spawn("forks", forks::watch);
-    workers.spawn("remembered_members", remembered::persist);
-    workers.spawn("figures", figures::keep_current);
-    workers.spawn("path_probes", prober::run);
-    workers.spawn("unlisted_probes", unlisted::run);
-    workers.spawn("formation", formed::wait);
-    workers.spawn("limits", crate::queries::limits::run);
-    workers.spawn("history", crate::queries::versions::upkeep::run);
-    workers.spawn("authors", crate::queries::versions::authors::share);
-    workers.spawn("scripts", crate::queries::scripts::fetch_all);
-    node.spawn_worker("past_load", crate::usage::past::run(node.clone()));
-    workers.spawn("reachability", reached::wait);
-    workers.spawn("cluster_merge", auto_merge::watch_foreign);
+    workers::spawn_all(node, &running);
     if broken("old-task") {
-        tokio::spawn(running.server.replica.promises.clone().keep_bound_ahead());
+        tokio::spawn(running.replica.promises.clone().keep_bound_ahead());
     }
     let message = format!(
         "{} runs at {} (version {}, generation {})",
@@ -322,19 +290,6 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     let (details, id) = (Details::NodeStarted { version }, Some(&node.facts.id));
     node.events.report(&details, Severity::Info, id, message);
     running
-}
-
-/// Spawns the tasks that take the node and its running parts.
-struct Workers<'a>(&'a SharedNode, &'a Arc<Running>);
-
-impl Workers<'_> {
-    fn spawn<F>(&self, name: &'static str, task: impl FnOnce(SharedNode, Arc<Running>) -> F)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        let Self(node, running) = *self;
-        node.spawn_worker(name, task(node.clone(), running.clone()));
-    }
 }
 
 /// A warning when this node's generation is ahead of its clock. Generations never decrease, so either

@@ -7,6 +7,7 @@ pub mod health;
 pub(crate) mod known_figures;
 pub mod load_log;
 pub mod metrics;
+pub(crate) mod observations;
 pub mod paths;
 pub(crate) mod pauses;
 pub(crate) mod reached;

@@ -25,7 +25,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{any, get},
 };
-use ringd_node::SharedNode;
+use ringd_node::{SharedNode, peer_server::PeerServer};
 use ringd_rpc::{accept::PEER_PATH, peers::handshake::add_identity_headers};
 use utoipa::openapi::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
@@ -38,6 +38,7 @@ use error::not_serving;
 use middleware::{browser_guard, forwarding::Forwarder, framing, login, recording, shortcut};
 use query::{NoParameters, Query};
 use server::{Backend, Routes};
+
 pub use state::ApiState;
 
 /// Serves both ports for one generation.
@@ -172,7 +173,7 @@ pub async fn document(_: Query<NoParameters>) -> Json<OpenApi> {
 
 /// Other nodes connect here; they are answered once the store is open.
 async fn peer(State(node): State<SharedNode>, request: Request) -> Response {
-    let Some(server) = node.stage().opened().map(|opened| opened.server.clone()) else {
+    let Some(server) = PeerServer::of(&node) else {
         let mut answer = not_serving(&node).into_response();
         let cluster = node.identity.cluster_id();
         add_identity_headers(answer.headers_mut(), &node.facts.id, cluster.as_ref());

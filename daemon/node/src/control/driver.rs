@@ -5,23 +5,36 @@
 use std::{convert::Infallible, future::pending, time::Duration};
 
 use ringd_base::{failure::Failure, time};
-use ringmaster_shared::{api::health::WaitingCause, event::EventCode, member::STOPPING_REASON};
-use tokio::time::sleep;
+use ringmaster_shared::{
+    api::health::WaitingCause,
+    event::EventCode,
+    member::{Lifecycle, STOPPING_REASON},
+};
+use tokio::time::{sleep, timeout};
 
 use super::inspect::{self, NextBinary};
 use crate::{
     Node, SharedNode,
     lifecycle::{
-        hold, preflight,
+        preflight,
         state::{Cause, Command, Effect, Input, Order, Refusal, Situation, State},
         ticket::StandbyTicket,
     },
     membership::{entry, merge},
     stage::Started,
+    status::health::available,
 };
 
 /// Between two attempts to end a standby whose data directory is gone or incomplete.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// How long a node that has a quorum waits for the other restarted nodes, which `consistency=all` needs.
+const MEMBERS_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Node {
+    pub fn order(&self, order: Order) {
+        notify(self, Input::Order(order));
+    }
+}
 
 /// Gives an input that cannot be refused, which is any but a command.
 pub fn notify(node: &Node, input: Input) {
@@ -172,8 +185,24 @@ pub async fn run<F>(
         _ = node.state.cause() => {}
         never = live => match never {},
         never = follow_lease(node) => match never {},
-        never = hold::release_after_restart(node) => match never {},
+        never = node.hold.release_after_restart(|| serves_again(node)) => match never {},
     }
+}
+
+/// Returns the spare admission slots.
+async fn serves_again(node: &Node) -> usize {
+    let mut states = node.lifecycle.watch();
+    let is_starting = |lifecycle| matches!(lifecycle, Lifecycle::Standby | Lifecycle::Joining);
+    drop(states.wait_for(|now| !is_starting(now.lifecycle)).await);
+    if let Some((running, restart)) = node.running().zip(node.leases.status()) {
+        let mut lists = running.gossip.watch();
+        let has_all = lists.wait_for(|members| {
+            let found = available(members);
+            restart.procedure.nodes.iter().all(|id| found.contains(id))
+        });
+        drop(timeout(MEMBERS_TIMEOUT, has_all).await);
+    }
+    node.admission.spare_slots(0)
 }
 
 async fn follow_lease(node: &Node) -> Infallible {
@@ -215,8 +244,8 @@ async fn time_out(node: &Node, binary: &dyn NextBinary, ticket: &StandbyTicket) 
         "the hold time is over"
     };
     tracing::warn!("{over}; starting automatically");
-    let timeout = || Command::Timeout(ticket.clone());
-    while let Err(refusal) = command(node, binary, timeout(), had_lease, &|| {}).await {
+    let timed_out = || Command::Timeout(ticket.clone());
+    while let Err(refusal) = command(node, binary, timed_out(), had_lease, &|| {}).await {
         show_waiting(node, format!("an operator, because it {refusal}"));
         sleep(RETRY_PAUSE).await;
     }

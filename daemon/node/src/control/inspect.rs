@@ -106,7 +106,7 @@ pub fn changes(node: &Node) -> Changes {
 /// For a node that runs, or is in standby.
 pub async fn check(node: &Node, binary: &dyn NextBinary) -> Check {
     // the shutdown would do this too, so the check must not fail for it
-    restore_identity_file(node).await;
+    restore_identity_file(&node.identity, node.stage().store()).await;
     let next = binary.check(&node.config).await;
     let mut check = check_of_files(&node.start, &node.config, next, false);
     check.is_replicated = node.identity.recorded().is_replicated;

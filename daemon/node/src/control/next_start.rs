@@ -60,7 +60,7 @@ pub(crate) async fn watch(node: SharedNode) {
         let found = found.ok().flatten();
         // one trial may fall between two files that are replaced together
         let is_confirmed = std::mem::replace(&mut has_failed, found.is_some());
-        *node.start_obstacle.lock() = found.filter(|_| is_confirmed);
+        *node.observed.start_obstacle.lock() = found.filter(|_| is_confirmed);
     }
 }
 

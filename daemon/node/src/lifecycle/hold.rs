@@ -16,20 +16,16 @@ use std::{
     time::Duration,
 };
 
-use ringmaster_shared::{api::procedure::CleanRestartStatus, member::Lifecycle};
+use ringmaster_shared::api::procedure::CleanRestartStatus;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
-
-use crate::{Node, status::health::available};
 
 /// How often a quiescing node polls the count of running requests.
 const POLL_EVERY: Duration = Duration::from_millis(1);
 /// How long running requests may keep all new ones waiting, however long their timeout is.
 const FINISH_MAX: Duration = Duration::from_secs(2);
-/// How long a node that has a quorum waits for the other restarted nodes, which `consistency=all` needs.
-const MEMBERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Bytes of held requests that continue at once: the least that admission control allows.
 const RELEASED_BYTES: usize = 1 << 20;
 
@@ -128,7 +124,7 @@ impl Hold {
         drop(phases.wait_for(|_| !self.is_active()).await);
     }
 
-    pub(super) fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.longest_ms.store(0, SeqCst);
         self.enter(Phase::Quiesced);
     }
@@ -189,38 +185,28 @@ impl Hold {
             overdue_ms: lasted.saturating_sub(self.wait_max).as_millis() as u64,
         }
     }
-}
 
-/// Ends the hold of a restart when the node serves again. The caller drops this as soon as the node has a reason to stop.
-pub(crate) async fn release_after_restart(node: &Node) -> std::convert::Infallible {
-    let mut phases = node.hold.phase.subscribe();
-    loop {
-        let phase = phases.borrow_and_update().clone();
-        let is_over = async {
-            match phase {
-                Phase::Restarting(_) => serves_again(node).await,
-                _ => std::future::pending().await,
+    /// Ends the hold of a restart when the node `serves_again`, which yields its spare admission slots.
+    /// The caller drops this as soon as the node has a reason to stop.
+    pub(crate) async fn release_after_restart<F: Future<Output = usize>>(
+        &self,
+        serves_again: impl Fn() -> F,
+    ) -> std::convert::Infallible {
+        let mut phases = self.phase.subscribe();
+        loop {
+            let phase = phases.borrow_and_update().clone();
+            let is_over = async {
+                match phase {
+                    Phase::Restarting(_) => serves_again().await,
+                    _ => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = phases.changed() => {}
+                slots = is_over => self.release(slots),
             }
-        };
-        tokio::select! {
-            biased;
-            _ = phases.changed() => {}
-            () = is_over => node.hold.release(node.admission.spare_slots(0)),
         }
-    }
-}
-
-async fn serves_again(node: &Node) {
-    let mut states = node.lifecycle.watch();
-    let is_starting = |lifecycle| matches!(lifecycle, Lifecycle::Standby | Lifecycle::Joining);
-    drop(states.wait_for(|now| !is_starting(now.lifecycle)).await);
-    if let Some((running, restart)) = node.running().zip(node.leases.status()) {
-        let mut lists = running.gossip.watch();
-        let has_all = lists.wait_for(|members| {
-            let found = available(members);
-            restart.procedure.nodes.iter().all(|id| found.contains(id))
-        });
-        drop(timeout(MEMBERS_TIMEOUT, has_all).await);
     }
 }
 

@@ -6,7 +6,7 @@
 //! the same result on both sides. The merge takes the steps of [`crate::membership::merge`], so a key that a client
 //! writes at the last moment is copied too.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use ringd_gossip::Members;
 use ringd_rpc::{
@@ -17,10 +17,9 @@ use ringmaster_shared::{id::NodeId, topology::Topology};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
-    SharedNode,
     lifecycle::state::Order,
     membership::{
-        SETTLE_MS,
+        LocalMember, SETTLE_MS,
         formation::{agreed, formation, signed, standing},
         merge,
     },
@@ -75,7 +74,7 @@ pub fn course(us: Side, them: Side) -> MergeDecision {
 ///
 /// `None` if the other node does not report its state: it is starting or stopping, or is of an earlier version.
 pub async fn compare_clusters(
-    node: &SharedNode,
+    node: &LocalMember,
     running: &Running,
     address: &str,
     is_seed: bool,
@@ -83,7 +82,7 @@ pub async fn compare_clusters(
     let Some(ring) = node.topology.current() else {
         return Some(MergeDecision::Apart);
     };
-    let ours = running.server.standing();
+    let ours = super::standing::own(&running.replica, Some(&running.gossip), &node.seeds);
     let theirs = standing(&outside_peers(node), address).await.ok()?;
     let id = &theirs.node_id;
     Some(match course(Side::of(&ours), Side::of(&theirs)) {
@@ -98,12 +97,12 @@ pub async fn compare_clusters(
 }
 
 /// Without a cluster id, or the other node would refuse the connection.
-fn outside_peers(node: &SharedNode) -> Peers {
+fn outside_peers(node: &LocalMember) -> Peers {
     Peers::new(node.local_peer())
 }
 
 /// Asks the node at `address` to end its cluster and join this one. It restarts, or says why not.
-pub async fn merge_theirs(node: &SharedNode, address: &str) -> Result<(), String> {
+pub async fn merge_theirs(node: &LocalMember, address: &str) -> Result<(), String> {
     let request = FormationRequest::Merge {
         seeds: vec![node.facts.address.clone()],
         from: signed(node),
@@ -132,42 +131,28 @@ async fn has_namesake(
         .any(|m| m.state.id == *id && m.state.status.is_reachable() && m.state.address != address)
 }
 
-/// Restarts this node to join the cluster of `address`; its own cluster holds no data and ends. If the
+/// The order that restarts this node to join the cluster of `address`; its own cluster holds no data and ends. If the
 /// other cluster would never admit it, the node stays: it would come back unchanged, and try again
 /// forever.
-pub async fn merge_ours(node: &SharedNode, address: &str) -> Result<(), String> {
+pub async fn merge_ours(node: &LocalMember, address: &str) -> Result<Order, String> {
     let seeds = vec![address.to_owned()];
     if let Some(why) = merge::refused(node, &seeds).await {
         return Err(why);
     }
     let why = format!("it is alone and holds no data: it joins the cluster of {address}");
     let adopt = Some(seeds);
-    node.order(Order::Restart { why, adopt });
-    Ok(())
+    Ok(Order::Restart { why, adopt })
 }
 
-/// Handles nodes of other clusters that gossip finds at the address of a seed or a member.
-pub fn watch_foreign(node: SharedNode, running: Arc<Running>) -> impl Future<Output = ()> {
-    // before the task runs, so that it misses none
-    let mut foreign = running.gossip.foreign();
-    async move {
-        while foreign.changed().await.is_ok() {
-            let address = foreign.borrow_and_update().clone();
-            if let Some(address) = address {
-                meet_by_gossip(&node, &running, &address).await;
-            }
-        }
-    }
-}
-
-async fn meet_by_gossip(node: &SharedNode, running: &Running, address: &str) {
+/// Handles a node of another cluster that gossip has found at the address of a seed or a member.
+/// Returns an order if this node has to merge into that cluster.
+pub async fn meet_by_gossip(node: &LocalMember, running: &Running, address: &str) -> Option<Order> {
     let is_seed = node.seeds.borrow().iter().any(|seed| seed == address);
     match compare_clusters(node, running, address, is_seed).await {
-        Some(MergeDecision::MergeOurs) => {
-            if let Err(why) = merge_ours(node, address).await {
-                tracing::debug!("no merge: {why}");
-            }
-        }
+        Some(MergeDecision::MergeOurs) => match merge_ours(node, address).await {
+            Ok(order) => return Some(order),
+            Err(why) => tracing::debug!("no merge: {why}"),
+        },
         Some(MergeDecision::MergeTheirs) => match merge_theirs(node, address).await {
             Ok(()) => tracing::info!(
                 "{address} founded a cluster of its own and holds no data; it joins this one"
@@ -176,10 +161,13 @@ async fn meet_by_gossip(node: &SharedNode, running: &Running, address: &str) {
         },
         Some(MergeDecision::Apart) | None => {}
     }
+    None
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::member::{Lifecycle, MemberStatus};
     use test_base::ids::id;

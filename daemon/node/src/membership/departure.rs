@@ -4,7 +4,7 @@
 //! was removed or replaced while it was down. Before it exits it sends the new ring to the members. Its
 //! data directory does not start as a member again: the start exits with 2 or waits, so that no supervisor repeats it.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use ringd_base::{failure::Failure, identity::Departure};
@@ -12,11 +12,11 @@ use ringd_rpc::{frames::Request, peers::Class};
 use ringmaster_shared::{api::health::WaitingCause, event::EventCode, topology::Topology};
 
 use crate::{
-    Node, SharedNode,
     lifecycle::{
         exit_reasons::{REJOIN, REJOIN_AFTER_LEAVE, sentence},
         state::Order,
     },
+    membership::LocalMember,
     stage::Running,
 };
 
@@ -31,7 +31,7 @@ const REJOIN_BY_ORDER: &str = "to join again with its data, send it POST /api/v1
                                data directory: writes that reached only this node are nowhere else";
 
 /// Instead of the [refusal](super::exit_reasons::departed), for a supervisor that restarts after every exit. Only an order or a signal ends it.
-pub(crate) async fn wait<T>(node: &Node, departure: &Departure) -> T {
+pub(crate) async fn wait<T>(node: &LocalMember, departure: &Departure) -> T {
     let id = &node.facts.id;
     let rejoin = if departure.as_asked {
         REJOIN_AFTER_LEAVE
@@ -51,37 +51,35 @@ pub(crate) async fn wait<T>(node: &Node, departure: &Departure) -> T {
 }
 
 /// Whether the node waits after its removal. It may hold the only copy of writes, which a merge saves.
-pub fn waits_after_removal(node: &Node) -> bool {
+pub fn waits_after_removal(node: &LocalMember) -> bool {
     let departure = node.identity.departure();
     node.config.wait_after_leave && departure.is_some_and(|departure| !departure.as_asked)
 }
 
 /// Whether the node is handing over its data, and will stop afterwards.
-pub fn is_leaving(node: &Node) -> bool {
+pub fn is_leaving(node: &LocalMember) -> bool {
     let ring = node.topology.current();
     let change = ring.as_ref().and_then(|ring| ring.transition.as_ref());
     change.is_some_and(|change| change.leaving.contains(&node.facts.id))
 }
 
-/// Stops the node once it is out of the ring.
-pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
+/// Waits until the node is out of the ring, and returns the order to stop.
+pub(crate) async fn watch(node: &LocalMember, running: &Running) -> Option<Order> {
     let mut rings = node.topology.watch();
     loop {
         let ring = rings.borrow_and_update().clone();
         if let (Some(departure), Some(ring)) = (node.identity.departure(), ring) {
-            push_ring(&running, &ring).await;
-            return end(&node, &departure).await;
+            push_ring(running, &ring).await;
+            return Some(end(node, &departure).await);
         }
-        if rings.changed().await.is_err() {
-            return;
-        }
+        rings.changed().await.ok()?;
     }
 }
 
-async fn end(node: &Node, departure: &Departure) {
+async fn end(node: &LocalMember, departure: &Departure) -> Order {
     let id = &node.facts.id;
     let reason = sentence(id, departure);
-    let order = if departure.as_asked {
+    if departure.as_asked {
         let why = reason.clone();
         node.info(EventCode::MemberLeft, reason);
         if node.config.wait_after_leave {
@@ -94,8 +92,7 @@ async fn end(node: &Node, departure: &Departure) {
         Order::Fail(Failure::Failed(format!(
             "{reason}; an operator removed or replaced it while it was down; {REJOIN}"
         )))
-    };
-    node.order(order);
+    }
 }
 
 /// Sends the ring to all reachable members, in case this node is among the first to have it.
@@ -119,7 +116,8 @@ mod tests {
     use tempfile::TempDir;
     use test_base::ids::id;
 
-    use super::{super::exit_reasons::departed, *};
+    use super::*;
+    use crate::lifecycle::exit_reasons::departed;
 
     /// A ring that `b` is leaving by a change of this `kind`, and the ring after the change.
     fn departing(kind: ChangeKind) -> (Topology, Topology) {

@@ -4,10 +4,7 @@
 //! on, unless the members have accepted a copy as its move. An outdated data directory serves nothing: its node copies the data
 //! anew, or exits with 2 if the member runs elsewhere, because no restart can change that.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ringd_base::{
@@ -23,9 +20,8 @@ use ringmaster_shared::{
 };
 use tokio::time::timeout;
 
-use super::forks;
+use super::{LocalMember, forks};
 use crate::{
-    Node, SharedNode,
     data_dir::{blocking, on_disk, set_store_aside, verdict_at},
     lifecycle::{exit_reasons::outdated, judge::Expected, state::Order},
     stage::{Running, Started},
@@ -42,12 +38,12 @@ const PAUSE: Duration = Duration::from_secs(1);
 const CONTEST_MAX: Duration = Duration::from_secs(20);
 
 /// Whether another process with this node's ID answers at the address where the cluster knows it.
-pub async fn answers_at(node: &Node, address: &str) -> bool {
+pub async fn answers_at(node: &LocalMember, address: &str) -> bool {
     node_at(node, address).await.as_ref() == Some(&node.facts.id)
 }
 
 /// The node of this cluster that answers there. It needs no open store on this side.
-pub async fn node_at(node: &Node, address: &str) -> Option<NodeId> {
+pub async fn node_at(node: &LocalMember, address: &str) -> Option<NodeId> {
     let peers = Peers::new(node.local_peer());
     if let Some(cluster) = node.identity.cluster_id() {
         peers.set_cluster(cluster);
@@ -57,24 +53,28 @@ pub async fn node_at(node: &Node, address: &str) -> Option<NodeId> {
 }
 
 /// Has the next process set the store aside, and take a new data directory ID.
-pub async fn mark_outdated(node: &SharedNode) -> Result<Started, Failure> {
+pub async fn mark_outdated(node: &LocalMember) -> Result<Started, Failure> {
     let successor = Successor {
         directory: node.identity.directory(),
         address: node.facts.address.clone(),
         epoch: node.epoch(),
     };
-    on_disk(node, move |identity| identity.set_successor(successor)).await?;
+    on_disk(&node.identity, move |identity| {
+        identity.set_successor(successor)
+    })
+    .await?;
     let why = "its data directory is outdated".to_owned();
     Ok(Started::Again { why })
 }
 
 /// Sets the outdated store aside. The next process recovers its data.
-pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
+pub async fn set_aside(node: &LocalMember) -> Result<Started, Failure> {
     let (dir, identity) = (node.config.data_dir.clone(), node.identity.recorded());
     let judging = move || verdict_at(&dir, &identity, &Expected::default());
     let verdict = blocking("judging the store", judging).await?;
-    let moved = set_store_aside(node, verdict, node.identity.needs_refill()).await?;
-    on_disk(node, IdentityStore::become_empty).await?;
+    let moved =
+        set_store_aside(&node.config.data_dir, verdict, node.identity.needs_refill()).await?;
+    on_disk(&node.identity, IdentityStore::become_empty).await?;
     let why = format!(
         "this data directory is outdated: it misses writes that {} acknowledged. Its store was set \
          aside in {}, and the data is copied from the other replicas",
@@ -87,18 +87,18 @@ pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
 
 /// Reports to the voters from time to time how far this node's log is on disk. They refuse it when it returns
 /// with less.
-pub(crate) async fn keep_introducing(node: SharedNode, running: Arc<Running>) {
+pub(crate) async fn keep_introducing(node: &LocalMember, running: &Running) {
     let mut reported = None;
     loop {
         let lsn = running.store.last_lsn();
         if reported.replace(lsn) != Some(lsn) {
-            introduce(&node, &running.peers).await;
+            introduce(node, &running.peers).await;
         }
         tokio::time::sleep(INTRODUCE_EVERY).await;
     }
 }
 
-pub async fn introduce(node: &Node, peers: &Peers) {
+pub async fn introduce(node: &LocalMember, peers: &Peers) {
     let Some(ring) = node.topology.current() else {
         return;
     };
@@ -116,7 +116,7 @@ pub(super) fn is_at_home(ring: Option<&Topology>, id: &NodeId, address: &str) ->
 
 /// Records that the store was set back to an earlier state, as another node knows. `was_at_home`: when this process
 /// started. If the others know the node elsewhere by then, it was moved, and this is the directory that it left.
-async fn await_set_back(node: &Node, peers: &Peers, was_at_home: bool) {
+async fn await_set_back(node: &LocalMember, peers: &Peers, was_at_home: bool) {
     let mut set_back = peers.set_back();
     let known = set_back.wait_for(Option::is_some).await;
     let Ok(known) = known.map(|known| known.clone()) else {
@@ -130,40 +130,46 @@ async fn await_set_back(node: &Node, peers: &Peers, was_at_home: bool) {
         address: elsewhere.unwrap_or_else(|| node.facts.address.clone()),
         epoch: node.epoch(),
     };
-    let written = on_disk(node, move |identity| identity.set_successor(successor));
+    let written = on_disk(&node.identity, move |identity| {
+        identity.set_successor(successor)
+    });
     if let Err(why) = written.await {
         tracing::error!("cannot record that the store was set back: {why}");
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Stops the node when another data directory has taken the place of its own, or its store was set back.
-pub(crate) fn watch_directory(node: SharedNode, running: Arc<Running>) -> impl Future<Output = ()> {
-    // before the task runs: a later ring may list another address
+/// Whether the ring lists this node at its address.
+pub(crate) fn is_listed(node: &LocalMember) -> bool {
     let ring = node.topology.current();
-    let was_at_home = is_at_home(ring.as_deref(), &node.facts.id, &node.facts.address);
-    async move {
-        let mut rings = node.topology.watch();
-        let successor = loop {
-            rings.mark_unchanged();
-            if let Some(successor) = node.identity.successor() {
-                break successor;
-            }
-            tokio::select! {
-                changed = rings.changed() => if changed.is_err() { return },
-                () = await_set_back(&node, &running.peers, was_at_home) => {}
-            }
-        };
-        let order = if successor.address == node.facts.address {
-            let why = "its data directory is outdated".to_owned();
-            Order::Restart { why, adopt: None }
-        } else {
-            let failure = outdated(&node.facts.id, &successor);
-            node.error(EventCode::DuplicateNodeId, failure.to_string());
-            Order::Fail(failure)
-        };
-        node.order(order);
+    is_at_home(ring.as_deref(), &node.facts.id, &node.facts.address)
+}
+
+/// Waits until another data directory has taken the place of this node's, or its store was set back.
+/// Returns the order to restart or stop. `was_at_home`: [`is_listed`] at the start.
+pub(crate) async fn watch_directory(
+    node: &LocalMember,
+    peers: &Peers,
+    was_at_home: bool,
+) -> Option<Order> {
+    let mut rings = node.topology.watch();
+    let successor = loop {
+        rings.mark_unchanged();
+        if let Some(successor) = node.identity.successor() {
+            break successor;
+        }
+        tokio::select! {
+            changed = rings.changed() => changed.ok()?,
+            () = await_set_back(node, peers, was_at_home) => {}
+        }
+    };
+    if successor.address == node.facts.address {
+        let why = "its data directory is outdated".to_owned();
+        return Some(Order::Restart { why, adopt: None });
     }
+    let failure = outdated(&node.facts.id, &successor);
+    node.error(EventCode::DuplicateNodeId, failure.to_string());
+    Some(Order::Fail(failure))
 }
 
 /// A contest with another process that uses this node's ID.
@@ -179,8 +185,8 @@ fn goes_on(ring: Option<&Topology>, id: &NodeId, address: &str, contest: Contest
     is_at_home(ring, id, address) && !(contest.started_later && contest.lasts > CONTEST_MAX)
 }
 
-/// Decides which of two processes with this node's ID goes on.
-pub(crate) async fn resolve_contests(node: SharedNode, running: Arc<Running>) {
+/// Decides which of two processes with this node's ID continues. Returns the order to stop if it is the other one.
+pub(crate) async fn resolve_contests(node: &LocalMember, running: &Running) -> Option<Order> {
     let gossip = &running.gossip;
     let mut notices = gossip.notices();
     let mut first: Option<(Instant, bool)> = None;
@@ -200,24 +206,26 @@ pub(crate) async fn resolve_contests(node: SharedNode, running: Arc<Running>) {
             let facts = &node.facts;
             let ring = node.topology.current();
             if !goes_on(ring.as_deref(), &facts.id, &facts.address, contest)
-                || forks::has_moved_away(&node, &running.peers).await
+                || forks::has_moved_away(node, &running.peers).await
             {
-                return stop(&node, &address, generation);
+                return Some(stop(node, &address, generation));
             }
-            outrank(&node, gossip, &address, generation).await;
+            outrank(node, gossip, &address, generation).await;
         }
-        if notices.changed().await.is_err() {
-            return;
-        }
+        notices.changed().await.ok()?;
     }
 }
 
-async fn outrank(node: &SharedNode, gossip: &GossipHandle, address: &str, generation: Generation) {
+async fn outrank(node: &LocalMember, gossip: &GossipHandle, address: &str, generation: Generation) {
     tracing::warn!(
         "another ringd at {address} was started as {}; it is a copy or outdated, and this process goes on",
         node.facts.id
     );
-    if let Err(why) = on_disk(node, move |identity| identity.start_above(generation)).await {
+    if let Err(why) = on_disk(&node.identity, move |identity| {
+        identity.start_above(generation)
+    })
+    .await
+    {
         tracing::error!("cannot take a later generation: {why}");
         return;
     }
@@ -225,13 +233,13 @@ async fn outrank(node: &SharedNode, gossip: &GossipHandle, address: &str, genera
     tokio::time::sleep(PAUSE).await;
 }
 
-fn stop(node: &SharedNode, address: &str, generation: Generation) {
+fn stop(node: &LocalMember, address: &str, generation: Generation) -> Order {
     let message = format!(
         "another ringd at {address} runs as {} (generation {generation}), and the cluster knows that one; two nodes may not share an id, so this one stops",
         node.facts.id
     );
     node.error(EventCode::DuplicateNodeId, message.clone());
-    node.order(Order::Fail(Failure::Usage(message)));
+    Order::Fail(Failure::Usage(message))
 }
 
 #[cfg(test)]

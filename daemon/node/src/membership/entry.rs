@@ -21,11 +21,10 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    SharedNode,
     config::seeds::without_self,
     data_dir::{mark_data_lost, on_disk},
     membership::{
-        forks,
+        LocalMember, forks,
         formation::{self, Formed, new_cluster_id},
         seeds::{self, WaitMode, Welcome},
     },
@@ -42,7 +41,7 @@ pub enum Entered {
 
 /// The configured seeds, unless an order names others. A node that has lost its data directory in a restart asks the
 /// members that it knew before.
-pub fn seeds_to_use(node: &SharedNode, ordered: Option<Vec<String>>) -> Vec<String> {
+pub fn seeds_to_use(node: &LocalMember, ordered: Option<Vec<String>>) -> Vec<String> {
     let config = &node.config;
     let mut configured = config.other_seeds();
     if node.identity.cluster_id().is_none() {
@@ -67,7 +66,7 @@ pub fn seeds_to_use(node: &SharedNode, ordered: Option<Vec<String>>) -> Vec<Stri
 
 /// Founds a cluster, with the claim that the seeds support or alone.
 pub async fn found(
-    node: &SharedNode,
+    node: &LocalMember,
     opened: &Opened,
     claim: Option<FoundingClaim>,
 ) -> Result<Vec<MemberState>, Failure> {
@@ -100,7 +99,7 @@ pub async fn found(
     topology.has_redis_databases = true;
     let topology = topology.with_format(RecordFormat::LATEST);
     let id = cluster_id.clone();
-    on_disk(node, move |identity| identity.set_cluster(id)).await?;
+    on_disk(&node.identity, move |identity| identity.set_cluster(id)).await?;
     apply_ring(node, topology).await?;
     let message = format!(
         "founded cluster {cluster_id} in {}: {why}",
@@ -111,7 +110,7 @@ pub async fn found(
 }
 
 pub async fn join(
-    node: &SharedNode,
+    node: &LocalMember,
     opened: &Opened,
     through: &[String],
 ) -> Result<Entered, Failure> {
@@ -144,14 +143,14 @@ pub async fn join(
             node.facts.id,
             node.config.data_dir.display()
         );
-        mark_data_lost(node, &why).await?;
+        mark_data_lost(&node.identity, &node.events, &why).await?;
         // the acceptor state was lost with the data directory; the other voters are asked for it
-        on_disk(node, IdentityStore::mark_acceptor_state_lost).await?;
+        on_disk(&node.identity, IdentityStore::mark_acceptor_state_lost).await?;
     }
     let id = cluster_id.clone();
     // in the same write, unless the node must prepare before it uses the ring
     let ring = (!topology.contains(&node.facts.id)).then(|| topology.clone());
-    on_disk(node, move |identity| {
+    on_disk(&node.identity, move |identity| {
         identity.enter_cluster(id, remembered, ring)
     })
     .await?;
@@ -182,7 +181,7 @@ fn generation_to_exceed(
 }
 
 async fn restart_with_higher_generation(
-    node: &SharedNode,
+    node: &LocalMember,
     earlier: Generation,
     welcome: Welcome,
 ) -> Result<Entered, Failure> {
@@ -205,7 +204,7 @@ async fn restart_with_higher_generation(
         node.warn(EventCode::ClockSkew, why.clone());
     }
     let remembered = to_remember(&welcome, node);
-    on_disk(node, move |identity| {
+    on_disk(&node.identity, move |identity| {
         identity.start_above(earlier)?;
         // the next process joins, even if a start order named the seeds of this one
         identity.enter_cluster(welcome.cluster_id, remembered, None)
@@ -216,7 +215,7 @@ async fn restart_with_higher_generation(
 
 /// A new member deletes what it has of each partition that it gains. So a store whose identity file was lost is set
 /// aside first: it may have the only copy of some keys.
-async fn restart_without_store(node: &SharedNode, welcome: Welcome) -> Result<Entered, Failure> {
+async fn restart_without_store(node: &LocalMember, welcome: Welcome) -> Result<Entered, Failure> {
     let dir = node.config.data_dir.display();
     let why = format!(
         "{dir} has keys but had no identity.json, and cluster {} does not know {}; its store is set aside, and it joins as a new node",
@@ -229,7 +228,7 @@ async fn restart_without_store(node: &SharedNode, welcome: Welcome) -> Result<En
         format!("{why}. {advice}. {SALVAGE_WARNING}"),
     );
     let remembered = to_remember(&welcome, node);
-    on_disk(node, move |identity| {
+    on_disk(&node.identity, move |identity| {
         // the next process sets a store with another ID aside
         identity.own_store(true)?;
         identity.enter_cluster(welcome.cluster_id, remembered, None)
@@ -238,7 +237,7 @@ async fn restart_without_store(node: &SharedNode, welcome: Welcome) -> Result<En
     Ok(Entered::Again { why })
 }
 
-pub fn rejoin(node: &SharedNode) -> Result<Vec<MemberState>, Failure> {
+pub fn rejoin(node: &LocalMember) -> Result<Vec<MemberState>, Failure> {
     let Some(topology) = node.topology.current() else {
         return Err(Failure::Failed(format!(
             "the ring in the identity file cannot be used; start with a seed and an empty --data-dir, and keep {}: writes that reached only this node are nowhere else",
@@ -258,14 +257,14 @@ pub fn rejoin(node: &SharedNode) -> Result<Vec<MemberState>, Failure> {
     Ok(Vec::new())
 }
 
-pub(super) async fn apply_ring(node: &SharedNode, topology: Topology) -> Result<(), Failure> {
+pub(super) async fn apply_ring(node: &LocalMember, topology: Topology) -> Result<(), Failure> {
     let adopted = node.topology.adopt(topology).await;
     adopted
         .map(|_| ())
         .map_err(|e| Failure::Failed(format!("cannot apply the ring: {e:#}")))
 }
 
-fn to_remember(welcome: &Welcome, node: &SharedNode) -> Vec<RememberedMember> {
+fn to_remember(welcome: &Welcome, node: &LocalMember) -> Vec<RememberedMember> {
     let others = welcome.members.iter().filter(|m| m.id != node.facts.id);
     let mut remembered: Vec<_> = others
         .map(|m| RememberedMember::new(m.id.clone(), m.address.clone()))
@@ -276,7 +275,7 @@ fn to_remember(welcome: &Welcome, node: &SharedNode) -> Vec<RememberedMember> {
     remembered
 }
 
-pub fn ring_members(topology: &Topology, node: &SharedNode) -> Vec<RememberedMember> {
+pub fn ring_members(topology: &Topology, node: &LocalMember) -> Vec<RememberedMember> {
     topology
         .members
         .iter()

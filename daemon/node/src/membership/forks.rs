@@ -4,7 +4,7 @@
 //! no other node, on a data directory that a move has left behind and that has stored nothing since. If the members list
 //! the node at the address of that process, it re-replicates instead.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use ringd_base::failure::Failure;
@@ -17,9 +17,11 @@ use ringd_storage::Store;
 use ringmaster_shared::event::EventCode;
 use tokio::time::timeout;
 
-use super::duplicates::{introduce, is_at_home, mark_outdated};
+use super::{
+    LocalMember,
+    duplicates::{introduce, is_at_home, mark_outdated},
+};
 use crate::{
-    Node, SharedNode,
     data_dir::on_disk,
     lifecycle::state::Order,
     stage::{Running, Started},
@@ -30,17 +32,17 @@ const ANSWER_TIME: Duration = Duration::from_millis(300);
 /// For the ring of a node that has just refused this one.
 const RING_TIME: Duration = Duration::from_secs(2);
 
-fn stored(node: &Node) -> Option<Lineage> {
+fn stored(node: &LocalMember) -> Option<Lineage> {
     serde_json::from_value(node.identity.lineage()).ok()
 }
 
-async fn save(node: &Node, lineage: &Lineage) -> Result<(), Failure> {
+async fn save(node: &LocalMember, lineage: &Lineage) -> Result<(), Failure> {
     let json = serde_json::to_value(lineage).unwrap_or_default();
-    on_disk(node, move |identity| identity.save_lineage(json)).await
+    on_disk(&node.identity, move |identity| identity.save_lineage(json)).await
 }
 
 /// Adds this process to the history of its data directory.
-pub(crate) async fn record_start(node: &Node, store: &Store) -> Result<(), Failure> {
+pub(crate) async fn record_start(node: &LocalMember, store: &Store) -> Result<(), Failure> {
     let start = Start {
         directory: node.identity.directory(),
         address: &node.facts.address,
@@ -54,7 +56,7 @@ pub(crate) async fn record_start(node: &Node, store: &Store) -> Result<(), Failu
 }
 
 /// `None` before [`record_start`].
-pub(crate) fn guard(node: &Node, store: &Store) -> Option<ForkGuard> {
+pub(crate) fn guard(node: &LocalMember, store: &Store) -> Option<ForkGuard> {
     Some(ForkGuard::new(stored(node)?, store.last_lsn()))
 }
 
@@ -65,20 +67,20 @@ pub(crate) async fn follow_seed(peers: &Peers, seed: &str) {
 }
 
 /// Asks the voters whether they have accepted a copy of this data directory as its move.
-pub(crate) async fn has_moved_away(node: &Node, peers: &Peers) -> bool {
+pub(crate) async fn has_moved_away(node: &LocalMember, peers: &Peers) -> bool {
     let _ = timeout(ANSWER_TIME, introduce(node, peers)).await;
     let forks = peers.fork_guard();
     forks.is_some_and(|forks| forks.watch().borrow().moved_away_at.is_some())
 }
 
 /// Writes the lineage whenever a handshake has extended it. Handshakes do not wait for the disk.
-pub(crate) async fn keep_stored(node: SharedNode, running: Arc<Running>) {
+pub(crate) async fn keep_stored(node: &LocalMember, running: &Running) {
     let Some(mut standing) = running.peers.fork_guard().map(|forks| forks.watch()) else {
         return;
     };
     loop {
         let lineage = standing.borrow_and_update().lineage.clone();
-        if let Err(why) = save(&node, &lineage).await {
+        if let Err(why) = save(node, &lineage).await {
             tracing::warn!("cannot write the histories of the members: {why}");
         }
         if standing.changed().await.is_err() {
@@ -87,23 +89,21 @@ pub(crate) async fn keep_stored(node: SharedNode, running: Arc<Running>) {
     }
 }
 
-/// Reports each refused process, passes the lineage on, and stops a node that a move has left behind.
-pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
-    let Some(mut standing) = running.peers.fork_guard().map(|forks| forks.watch()) else {
-        return;
-    };
+/// Reports each refused process, and passes the lineage on. Returns an order if a move has left this node behind.
+pub(crate) async fn watch(node: &LocalMember, running: &Running) -> Option<Order> {
+    let mut standing = running.peers.fork_guard()?.watch();
     let (mut reported, mut passed_on) = (Vec::new(), standing.borrow().lineage.clone());
     loop {
         let now = standing.borrow_and_update().clone();
         if now.is_left_behind() {
-            if is_listed_by(&node, now.refused.values()).await
-                && let Ok(Started::Again { why }) = mark_outdated(&node).await
+            if is_listed_by(node, now.refused.values()).await
+                && let Ok(Started::Again { why }) = mark_outdated(node).await
             {
-                return node.order(Order::Restart { why, adopt: None });
+                return Some(Order::Restart { why, adopt: None });
             }
-            let failure = left_behind(&node);
+            let failure = left_behind(node);
             node.error(EventCode::DuplicateNodeId, failure.to_string());
-            return node.order(Order::Fail(failure));
+            return Some(Order::Fail(failure));
         }
         for forked in now.refused.values().filter(|f| !reported.contains(*f)) {
             let message = format!("{forked}; this node refuses it. See `ringmaster doctor`");
@@ -113,16 +113,14 @@ pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
         // open connections exchange no lineages, so only a new handshake shows that a voter has met the other copy
         if passed_on != now.lineage {
             passed_on = now.lineage;
-            introduce(&node, &running.peers).await;
+            introduce(node, &running.peers).await;
         }
-        if standing.changed().await.is_err() {
-            return;
-        }
+        standing.changed().await.ok()?;
     }
 }
 
 /// Whether one of these nodes has a later ring that lists this one at its address, and has other replicas of its keys.
-async fn is_listed_by(node: &Node, others: impl Iterator<Item = &Forked>) -> bool {
+async fn is_listed_by(node: &LocalMember, others: impl Iterator<Item = &Forked>) -> bool {
     // without a lineage, so the ring is only read
     let peers = Peers::new(node.local_peer());
     if let Some(cluster) = node.identity.cluster_id() {
@@ -146,7 +144,7 @@ async fn is_listed_by(node: &Node, others: impl Iterator<Item = &Forked>) -> boo
     })
 }
 
-fn left_behind(node: &Node) -> Failure {
+fn left_behind(node: &LocalMember) -> Failure {
     Failure::Usage(format!(
         "{} was moved to another address, so {} is a copy or outdated. To move the node back, copy its current data \
          directory here, or start with an empty --data-dir. To go back with all nodes, stop the moved ones first",

@@ -29,12 +29,12 @@ use ringmaster_shared::id::{ClusterId, NodeId};
 
 use self::rules::{Next, Own, SeedAnswer};
 use crate::{
-    SharedNode,
     config::{Config, seeds::leads_here},
     data_dir::on_disk,
     discovery::lookup::{Decision, Lookup},
     lifecycle::preflight,
     membership::{
+        LocalMember,
         join_refusal::{IdConflict, JoinRefusal},
         seeds::{self, BACKOFF, NotAdmitted, WaitReporter, Welcome},
     },
@@ -55,7 +55,7 @@ pub enum Formed {
 }
 
 /// Returns when this node is admitted, or when it is the one that founds.
-pub async fn form(node: &SharedNode, opened: &Opened) -> Result<Formed, Failure> {
+pub async fn form(node: &LocalMember, opened: &Opened) -> Result<Formed, Failure> {
     let mut reporter = WaitReporter::default();
     let mut conflict = IdConflict::default();
     let mut attempt = 0;
@@ -82,7 +82,7 @@ pub async fn form(node: &SharedNode, opened: &Opened) -> Result<Formed, Failure>
 }
 
 /// Whether [`form`] would ask a seed that is added now. Its other seeds stay, so founding never becomes easier.
-pub fn takes_seeds(node: &SharedNode) -> bool {
+pub fn takes_seeds(node: &LocalMember) -> bool {
     node.identity.cluster_id().is_none()
         && node.config.discovery.is_none()
         && !node.seeds.borrow().is_empty()
@@ -92,7 +92,7 @@ pub fn takes_seeds(node: &SharedNode) -> bool {
 type Decided = Result<FoundingClaim, String>;
 
 async fn decide(
-    node: &SharedNode,
+    node: &LocalMember,
     opened: &Opened,
     claim: Option<FoundingClaim>,
     answers: &BTreeMap<String, SeedAnswer>,
@@ -124,7 +124,7 @@ async fn decide(
     match rules::next(own, answers) {
         Next::Wait(what) => Ok(Err(what)),
         Next::Withdraw(claim) => {
-            on_disk(node, move |identity| identity.withdraw(&claim)).await?;
+            on_disk(&node.identity, move |identity| identity.withdraw(&claim)).await?;
             Ok(Err(
                 "the other nodes to agree which one founds the cluster".into()
             ))
@@ -138,7 +138,7 @@ async fn decide(
 
 /// The discovery service decides alone, so the other nodes need not answer.
 async fn ask_service(
-    node: &SharedNode,
+    node: &LocalMember,
     lookup: &Lookup,
     mut claim: Option<FoundingClaim>,
 ) -> Result<Decided, Failure> {
@@ -153,7 +153,7 @@ async fn ask_service(
         (Ok(Decision::Founds), Some(claim)) => Ok(claim),
         (Ok(Decision::Wait(what)), claim) => {
             if let Some(claim) = claim {
-                on_disk(node, move |identity| identity.withdraw(&claim)).await?;
+                on_disk(&node.identity, move |identity| identity.withdraw(&claim)).await?;
             }
             Err(what)
         }
@@ -165,7 +165,7 @@ async fn ask_service(
 
 /// One round: the seeds, their seeds, and so on. `Ok` as soon as one of them admits this node.
 async fn ask_all(
-    node: &SharedNode,
+    node: &LocalMember,
     peers: &Peers,
     claim: Option<&FoundingClaim>,
 ) -> Result<Box<Welcome>, BTreeMap<String, Result<Standing, NotAdmitted>>> {
@@ -252,7 +252,7 @@ enum Asked {
     Standing(Standing),
 }
 
-async fn ask(node: &SharedNode, peers: &Peers, address: &str) -> Result<Asked, NotAdmitted> {
+async fn ask(node: &LocalMember, peers: &Peers, address: &str) -> Result<Asked, NotAdmitted> {
     let refused = match seeds::ask(node, peers, address).await {
         Ok(welcome) => return Ok(Asked::Welcome(Box::new(welcome))),
         Err(never @ NotAdmitted::Never(_)) => return Err(never),
@@ -274,7 +274,10 @@ pub async fn standing(peers: &Peers, address: &str) -> Result<Standing, String> 
 }
 
 /// Persists this node's claim before any other node learns of it.
-async fn claim_founding(node: &SharedNode, own: Option<FoundingClaim>) -> Result<Decided, Failure> {
+async fn claim_founding(
+    node: &LocalMember,
+    own: Option<FoundingClaim>,
+) -> Result<Decided, Failure> {
     let claim = match own {
         Some(claim) => claim,
         None => FoundingClaim {
@@ -284,7 +287,7 @@ async fn claim_founding(node: &SharedNode, own: Option<FoundingClaim>) -> Result
         },
     };
     let asked = claim.clone();
-    let in_force = on_disk(node, move |identity| identity.support(asked)).await?;
+    let in_force = on_disk(&node.identity, move |identity| identity.support(asked)).await?;
     if in_force.as_ref() == Some(&claim) {
         Ok(Ok(claim))
     } else {
@@ -293,7 +296,7 @@ async fn claim_founding(node: &SharedNode, own: Option<FoundingClaim>) -> Result
 }
 
 async fn ask_support(
-    node: &SharedNode,
+    node: &LocalMember,
     peers: &Peers,
     claim: FoundingClaim,
     supporters: &BTreeMap<String, NodeId>,
@@ -359,7 +362,7 @@ fn formation_response(address: &str, response: Response) -> Result<FormationResp
 }
 
 /// This node, with a proof of its gossip key.
-pub fn signed(node: &SharedNode) -> Signed {
+pub fn signed(node: &LocalMember) -> Signed {
     let member = node.member_state();
     let proof = Proof::of(node.encryption.as_ref(), &member).bytes;
     Signed { member, proof }

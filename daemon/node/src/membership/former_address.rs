@@ -17,9 +17,8 @@ use ringd_storage::Store;
 use ringmaster_shared::{event::EventCode, id::Epoch};
 use tokio::time::{Instant, sleep};
 
-use super::duplicates;
+use super::{LocalMember, duplicates};
 use crate::{
-    SharedNode,
     data_dir::on_disk,
     lifecycle::{exit_reasons, state::Order},
 };
@@ -40,20 +39,20 @@ impl Duplicate {
     }
 }
 
-fn report(node: &SharedNode, address: String) {
-    if node.duplicate.address().is_none() {
+fn report(node: &LocalMember, duplicate: &Duplicate, address: String) {
+    if duplicate.address().is_none() {
         let id = &node.facts.id;
         let message = format!(
             "another ringd serves as {id} at {address}, with a copy of this data directory; see `ringmaster doctor`"
         );
         node.error(EventCode::DuplicateNodeId, message);
     }
-    *node.duplicate.0.lock() = Some((address, Instant::now()));
+    *duplicate.0.lock() = Some((address, Instant::now()));
 }
 
 /// Records a start at another address than the ring lists, before the store changes.
 pub(crate) async fn record(
-    node: &SharedNode,
+    node: &LocalMember,
     store: &Store,
     listed_at: Option<String>,
 ) -> Result<(), Failure> {
@@ -61,23 +60,34 @@ pub(crate) async fn record(
         return Ok(());
     };
     let lsn = store.last_lsn();
-    on_disk(node, move |identity| identity.add_move(Move { from, lsn })).await
+    on_disk(&node.identity, move |identity| {
+        identity.add_move(Move { from, lsn })
+    })
+    .await
 }
 
-pub(crate) async fn watch(node: SharedNode) {
+pub(crate) async fn watch(
+    node: &LocalMember,
+    duplicate: &Duplicate,
+    has_all_quorums: impl Fn() -> bool,
+) {
     while !node.identity.moves().is_empty() {
         // until the ring has the new address, this process may be the copy
-        let ring = node.topology.current();
-        if duplicates::is_at_home(ring.as_deref(), &node.facts.id, &node.facts.address) {
+        if duplicates::is_listed(node) {
             let moves = node.identity.moves().into_iter();
-            join_all(moves.map(|left| visit(&node, left))).await;
+            join_all(moves.map(|left| visit(node, duplicate, left, &has_all_quorums))).await;
         }
         sleep(VISIT_EVERY).await;
     }
 }
 
 /// `None` if a step has failed; the next visit repeats it.
-async fn visit(node: &SharedNode, Move { from: former, lsn }: Move) -> Option<()> {
+async fn visit(
+    node: &LocalMember,
+    duplicate: &Duplicate,
+    Move { from: former, lsn }: Move,
+    has_all_quorums: &impl Fn() -> bool,
+) -> Option<()> {
     // at first without a cluster ID, which a node of another cluster would report
     let peers = Peers::new(node.local_peer());
     let there = peers.visit(&former, ANSWER_TIME).await.ok()?.peer().clone();
@@ -88,42 +98,48 @@ async fn visit(node: &SharedNode, Move { from: former, lsn }: Move) -> Option<()
         || there.cluster_id != node.identity.cluster_id()
         || is_this_process
     {
-        return on_disk(node, move |identity| identity.forget_move(&former))
-            .await
-            .ok();
+        return on_disk(&node.identity, move |identity| {
+            identity.forget_move(&former)
+        })
+        .await
+        .ok();
     }
     let is_same_store = there.written.map(|w| w.store.to_string()) == node.identity.store_id();
     let request = Request::Moved {
         address: node.facts.address.clone(),
         epoch: node.epoch(),
-        lsn: (is_same_store && node.views().quorum.counts.unavailable == 0).then_some(lsn),
+        lsn: (is_same_store && has_all_quorums()).then_some(lsn),
     };
     peers.set_cluster(there.cluster_id?);
     let visit = peers.visit(&former, ANSWER_TIME).await.ok()?;
     if !matches!(visit.call(&request, ANSWER_TIME).await, Ok(Response::Done)) {
-        report(node, former);
+        report(node, duplicate, former);
     }
     Some(())
 }
 
-/// Answers [`Request::Moved`].
+/// The response to [`Request::Moved`], and the order to stop if this process is the copy.
 pub(crate) async fn respond(
-    node: SharedNode,
+    node: &LocalMember,
+    duplicate: &Duplicate,
     address: String,
     epoch: Epoch,
     lsn: Option<u64>,
-) -> Response {
+) -> (Response, Option<Order>) {
     let own_lsn = node.stage().store().map(Store::last_lsn);
     if epoch <= node.epoch() || lsn < own_lsn {
-        report(&node, address);
+        report(node, duplicate, address);
         let reason = "this data directory may be the later one".to_owned();
-        return Response::NotReady { reason };
+        return (Response::NotReady { reason }, None);
     }
     let failure = exit_reasons::copied(&node.config, &address);
     node.error(EventCode::DuplicateNodeId, failure.to_string());
-    if let Err(why) = on_disk(&node, move |identity| identity.set_moved_to(address)).await {
+    if let Err(why) = on_disk(&node.identity, move |identity| {
+        identity.set_moved_to(address)
+    })
+    .await
+    {
         tracing::warn!("cannot record where this node has moved: {why}");
     }
-    node.order(Order::Fail(failure));
-    Response::Done
+    (Response::Done, Some(Order::Fail(failure)))
 }

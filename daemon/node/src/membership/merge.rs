@@ -31,30 +31,34 @@ use ringmaster_shared::{
 };
 use tokio::time::{Instant, sleep};
 
-pub use self::paths::check_paths;
 use self::{
     cluster_reader::ClusterReader,
     contents::Lacking,
     plan::{Seen, Us, Verdict, judge},
 };
 use crate::{
-    Node, SharedNode,
     data_dir::{STORE_DIR, blocking, on_disk},
     lifecycle::state::Order,
-    membership::seeds::{BACKOFF, WaitReporter},
+    membership::{
+        LocalMember,
+        seeds::{BACKOFF, WaitReporter},
+    },
     stage::Started,
-    start::store::isolated_store,
 };
+
+pub use self::paths::check_paths;
 
 /// How long an operator's request waits for the seeds.
 const ORDER_TIME: Duration = Duration::from_secs(8);
 
 /// Asks the seeds which cluster they belong to. `Some`: the node has left its own cluster; otherwise it stays.
+/// `open_store` is awaited only if the decision depends on the stored data.
 pub async fn ask_about_merge(
-    node: &SharedNode,
+    node: &LocalMember,
     seeds: &[String],
     patience: Option<Duration>,
     ordered: bool,
+    open_store: impl Future<Output = Result<Store, Failure>>,
 ) -> Result<Option<Started>, Failure> {
     let trigger = if ordered {
         // the request is from before the restart, which may be long ago
@@ -72,7 +76,7 @@ pub async fn ask_about_merge(
     let mut outcome = ask_seeds(node, seeds, patience, trigger).await;
     if matches!(outcome, Outcome::Go { lacking, .. } if !lacking.is_nothing()) {
         // only the store knows whether that matters
-        isolated_store(node).await?;
+        open_store.await?;
         outcome = ask_seeds(node, seeds, patience, trigger).await;
     }
     match (outcome, trigger) {
@@ -91,7 +95,7 @@ pub async fn ask_about_merge(
         }
         (Outcome::Refused(why), Trigger::Flag) => return Err(Failure::Failed(why)),
         (Outcome::Nothing(why) | Outcome::Silent(why) | Outcome::Refused(why), Trigger::Order) => {
-            on_disk(node, IdentityStore::cancel_merge).await?;
+            on_disk(&node.identity, IdentityStore::cancel_merge).await?;
             report_cancelled(node, &why);
         }
     }
@@ -99,19 +103,23 @@ pub async fn ask_about_merge(
 }
 
 /// Pushes everything in the store, instead of serving.
-pub async fn push(node: &SharedNode, store: &Store, route: MergeRoute) -> Result<Started, Failure> {
+pub async fn push(
+    node: &LocalMember,
+    store: &Store,
+    route: MergeRoute,
+) -> Result<Started, Failure> {
     let through = push::everything(node, store, route).await?;
-    on_disk(node, move |identity| identity.pushed(through)).await?;
+    on_disk(&node.identity, move |identity| identity.pushed(through)).await?;
     let why = "all records are pushed; it joins with an empty store".to_owned();
     Ok(Started::Again { why })
 }
 
 /// Completes a merge, if one was under way, once this node has the ring of the other cluster.
-pub async fn arrived(node: &SharedNode) -> Result<(), Failure> {
+pub async fn arrived(node: &LocalMember) -> Result<(), Failure> {
     if !matches!(node.identity.adopting(), Some(ClusterMerge::Joining(_))) {
         return Ok(());
     }
-    if let Some(route) = on_disk(node, IdentityStore::finish_merge).await? {
+    if let Some(route) = on_disk(&node.identity, IdentityStore::finish_merge).await? {
         let message = format!(
             "{} has left cluster {} for {}, which has all its data",
             node.facts.id, route.from, route.into
@@ -132,7 +140,7 @@ pub enum Declined {
 
 /// Checks with the seeds whether the merge is possible. Changes nothing: [`Order::Restart`] with these
 /// seeds starts the merge.
-pub async fn check_request(node: &SharedNode, seeds: &[String]) -> Result<(), Declined> {
+pub async fn check_request(node: &LocalMember, seeds: &[String]) -> Result<(), Declined> {
     match ask_seeds(node, seeds, Some(ORDER_TIME), Trigger::Order).await {
         Outcome::Go { .. } => Ok(()),
         Outcome::Nothing(why) | Outcome::Refused(why) => Err(Declined::No(why)),
@@ -141,7 +149,7 @@ pub async fn check_request(node: &SharedNode, seeds: &[String]) -> Result<(), De
 }
 
 /// Why the cluster of these seeds would never admit this node, as far as one request to each shows.
-pub async fn refused(node: &SharedNode, seeds: &[String]) -> Option<String> {
+pub async fn refused(node: &LocalMember, seeds: &[String]) -> Option<String> {
     match ask_seeds(node, seeds, Some(Duration::ZERO), Trigger::Order).await {
         Outcome::Refused(why) => Some(why),
         Outcome::Go { .. } | Outcome::Nothing(_) | Outcome::Silent(_) => None,
@@ -149,16 +157,19 @@ pub async fn refused(node: &SharedNode, seeds: &[String]) -> Option<String> {
 }
 
 /// Persists a merge request for the next start. To be called when nothing can reject it any more.
-pub async fn persist_request(node: &SharedNode, seeds: Vec<String>) {
-    let noted = on_disk(node, move |identity| identity.schedule_merge(seeds)).await;
+pub async fn persist_request(node: &LocalMember, seeds: Vec<String>) {
+    let noted = on_disk(&node.identity, move |identity| {
+        identity.schedule_merge(seeds)
+    })
+    .await;
     if let Err(failure) = noted {
         report_cancelled(node, &failure.to_string());
     }
 }
 
 /// Removes a persisted merge request.
-pub async fn cancel_request(node: &SharedNode) {
-    if let Err(failure) = on_disk(node, IdentityStore::cancel_merge).await {
+pub async fn cancel_request(node: &LocalMember) {
+    if let Err(failure) = on_disk(&node.identity, IdentityStore::cancel_merge).await {
         let message = format!(
             "cannot cancel the requested merge: {failure}; the next start will carry it out"
         );
@@ -185,21 +196,21 @@ pub fn cancel_after_exit(data_dir: &Path, node_id: &NodeId) {
 }
 
 /// A start that is interrupted while it asks the seeds keeps the persisted merge request.
-pub fn log_pending_request(node: &SharedNode) {
+pub fn log_pending_request(node: &LocalMember) {
     if matches!(node.identity.adopting(), Some(ClusterMerge::Ordered { .. })) {
         tracing::info!("the requested merge stays pending; the next start will carry it out");
     }
 }
 
 /// Reports that a requested merge was cancelled.
-pub fn report_cancelled(node: &Node, why: &str) {
+pub fn report_cancelled(node: &LocalMember, why: &str) {
     let message =
         format!("the requested merge was cancelled, and this node stays in its own cluster: {why}");
     node.error(EventCode::SeedRefused, message);
 }
 
 /// The order for a node that runs with `--adopt` and finds that a seed belongs to another cluster.
-pub async fn restart_to_merge(node: &SharedNode, seed: &str) -> Result<Order, String> {
+pub async fn restart_to_merge(node: &LocalMember, seed: &str) -> Result<Order, String> {
     let why = format!("to merge into the cluster of {seed}");
     let seeds = vec![seed.to_owned()];
     let adopt = match check_request(node, &seeds).await {
@@ -228,7 +239,7 @@ enum Outcome {
 
 /// Asks all seeds in rounds until one answer decides.
 async fn ask_seeds(
-    node: &SharedNode,
+    node: &LocalMember,
     seeds: &[String],
     patience: Option<Duration>,
     trigger: Trigger,
@@ -280,7 +291,7 @@ async fn ask_seeds(
 }
 
 /// Refuses the merge if the store is open and uses what is `lacking`.
-async fn check_store(node: &SharedNode, route: MergeRoute, lacking: Lacking) -> Outcome {
+async fn check_store(node: &LocalMember, route: MergeRoute, lacking: Lacking) -> Outcome {
     let (store, partitions) = (node.stage().store().cloned(), route.partition_count);
     let search = move || store.map_or(Ok(None), |store| lacking.find_in(&store, partitions));
     match tokio::task::spawn_blocking(search)
@@ -299,11 +310,11 @@ async fn check_store(node: &SharedNode, route: MergeRoute, lacking: Lacking) -> 
 }
 
 /// An `--adopt` flag that stays in a script must not move a node back and forth.
-fn has_left(node: &SharedNode, seen: &Seen) -> bool {
+fn has_left(node: &LocalMember, seen: &Seen) -> bool {
     node.identity.previous_cluster().as_ref() == Some(&seen.topology.cluster_id)
 }
 
-fn verdict(node: &SharedNode, seen: &Seen) -> Verdict {
+fn verdict(node: &LocalMember, seen: &Seen) -> Verdict {
     let state = node.identity.adopting();
     let on_the_way = state.as_ref().and_then(ClusterMerge::route);
     let topology = node.topology.current();
@@ -332,7 +343,7 @@ fn verdict(node: &SharedNode, seen: &Seen) -> Verdict {
     judge(&us, seen)
 }
 
-async fn leave_cluster(node: &SharedNode, mut route: MergeRoute) -> Result<Started, Failure> {
+async fn leave_cluster(node: &LocalMember, mut route: MergeRoute) -> Result<Started, Failure> {
     let known = route.through.iter().map(|at| (at.clone(), names::last(at)));
     route.resolved = known.filter(|(_, found)| !found.is_empty()).collect();
     let message = if route.from == route.into {
@@ -346,13 +357,16 @@ async fn leave_cluster(node: &SharedNode, mut route: MergeRoute) -> Result<Start
             node.facts.id, route.from, route.into
         )
     };
-    on_disk(node, move |identity| identity.leave_cluster(route)).await?;
+    on_disk(&node.identity, move |identity| {
+        identity.leave_cluster(route)
+    })
+    .await?;
     node.warn(EventCode::ClusterAdopted, message);
     let why = "it left its old cluster".to_owned();
     Ok(Started::Again { why })
 }
 
-pub async fn wipe(node: &SharedNode, route: &MergeRoute) -> Result<(), Failure> {
+pub async fn wipe(node: &LocalMember, route: &MergeRoute) -> Result<(), Failure> {
     let dir = node.config.data_dir.join(STORE_DIR);
     let (shown, into) = (dir.display().to_string(), &route.into);
     let wiped = blocking(&format!("wiping {shown}"), move || Store::wipe(&dir)).await?;
@@ -364,7 +378,10 @@ pub async fn wipe(node: &SharedNode, route: &MergeRoute) -> Result<(), Failure> 
     tracing::info!("wiped {shown}: all its data is in cluster {into}");
     // member ids are learned on joining; the route has the addresses
     let remembered: Vec<RememberedMember> = Vec::new();
-    on_disk(node, move |identity| identity.mark_wiped(remembered)).await
+    on_disk(&node.identity, move |identity| {
+        identity.mark_wiped(remembered)
+    })
+    .await
 }
 
 #[cfg(test)]

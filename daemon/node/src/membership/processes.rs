@@ -5,8 +5,15 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use ringd_gossip::MemberView;
 use ringmaster_shared::{api::health::ProcessInfo, id::NodeId, topology::Topology};
+use tokio::sync::watch;
 
-use crate::{Node, data_dir::on_disk, membership::remembered::is_unseen, stage::Running};
+use crate::{
+    data_dir::on_disk,
+    membership::{LocalMember, remembered::is_unseen},
+    stage::Running,
+};
+
+pub type Processes = watch::Sender<Arc<BTreeMap<NodeId, ProcessInfo>>>;
 
 /// The processes of the members, also of those that gossip has not found yet.
 fn known_processes(
@@ -26,9 +33,9 @@ fn known_processes(
 }
 
 /// Publishes and persists the processes of the members, if any changed.
-pub(crate) async fn remember(node: &Node, running: &Running) {
+pub(crate) async fn remember(node: &LocalMember, processes: &Processes, running: &Running) {
     let members = running.gossip.members();
-    let before = node.processes.borrow().clone();
+    let before = processes.borrow().clone();
     let ring = node.topology.current();
     let now = known_processes(&before, ring.as_deref(), &members, |id| {
         running.peers.process_of(id)
@@ -37,8 +44,8 @@ pub(crate) async fn remember(node: &Node, running: &Running) {
         return;
     }
     let now = Arc::new(now);
-    node.processes.send_replace(Arc::clone(&now));
-    let written = on_disk(node, move |identity| {
+    processes.send_replace(Arc::clone(&now));
+    let written = on_disk(&node.identity, move |identity| {
         identity.remember_processes((*now).clone())
     });
     if let Err(why) = written.await {

@@ -1,6 +1,6 @@
 //! Persists the member list, so that the next start finds its cluster without a seed.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use ringd_base::identity::RememberedMember;
 use ringd_gossip::{MemberView, Members};
@@ -8,22 +8,24 @@ use ringd_rpc::names;
 use ringmaster_shared::{id::NodeId, member::MemberStatus, topology::Topology};
 use tokio::time::{sleep, timeout};
 
-use crate::{SharedNode, data_dir::on_disk, stage::Running};
+use crate::{data_dir::on_disk, membership::LocalMember, stage::Running};
 
 /// Changes of the member list within this time are written together.
 const REMEMBER_AFTER: Duration = Duration::from_secs(1);
 /// How often the addresses of the members' names are compared with those written.
 const COMPARE_NAMES_EVERY: Duration = Duration::from_secs(30);
 
-pub async fn persist(node: SharedNode, running: Arc<Running>) {
+pub async fn persist(node: &LocalMember, running: &Running) {
     let mut lists = running.gossip.watch();
     let known = |m: &RememberedMember| (m.id.clone(), m.address.clone(), m.resolved.clone());
     let mut written: BTreeSet<_> = node.identity.remembered().iter().map(known).collect();
     loop {
-        let members = remembered(&node, &lists.borrow_and_update().clone());
+        let members = remembered(node, &lists.borrow_and_update().clone());
         let now: BTreeSet<_> = members.iter().map(known).collect();
         if now != written {
-            if let Err(why) = on_disk(&node, move |identity| identity.remember(members)).await {
+            if let Err(why) =
+                on_disk(&node.identity, move |identity| identity.remember(members)).await
+            {
                 tracing::warn!("cannot write the member list: {why}");
             }
             written = now;
@@ -35,7 +37,7 @@ pub async fn persist(node: SharedNode, running: Arc<Running>) {
     }
 }
 
-fn remembered(node: &SharedNode, members: &Members) -> Vec<RememberedMember> {
+fn remembered(node: &LocalMember, members: &Members) -> Vec<RememberedMember> {
     let seen = members
         .iter()
         .map(|m| &m.state)

@@ -2,31 +2,38 @@
 //!
 //! [`seed_step`] decides what it does about a seed of another cluster.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use ringd_base::failure::Failure;
 use ringmaster_shared::event::EventCode;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    auto_merge,
+    LocalMember, auto_merge,
     entry::apply_ring,
     merge,
     seed_step::{Comparison, ForeignSeed, SeedStep, seed_step},
     seeds::{Foreign, JoinRefused, WaitMode, Welcome, join_through},
 };
-use crate::{SharedNode, lifecycle::state::Order, stage::Running};
+use crate::{lifecycle::state::Order, stage::Running};
 
 /// Between two requests to a seed of another cluster.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: Vec<String>) {
-    let node = &node;
+/// Returns an order if the node has to stop, or to restart for a merge.
+pub async fn contact_seeds(
+    node: &LocalMember,
+    running: &Running,
+    mut seeds: Vec<String>,
+) -> Option<Order> {
     let warn = |message| node.warn(EventCode::SeedRefused, message);
     let (mut silent_attempts, mut is_late) = (0, false);
     while !seeds.is_empty() {
         let foreign = match join_through(node, &running.peers, &seeds, WaitMode::Serves).await {
-            Ok(welcome) => return on_welcome(node, &running, welcome).await,
+            Ok(welcome) => {
+                on_welcome(node, running, welcome).await;
+                return None;
+            }
             Err(JoinRefused::Foreign(foreign)) => foreign,
             Err(JoinRefused::Broken(failure)) => return refuse(node, failure, is_late),
         };
@@ -34,9 +41,9 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
         let seed = &foreign.seed;
         let mut comparison = Comparison::Pending;
         loop {
-            match seed_step(known(node, &running, &foreign, comparison, silent_attempts)) {
+            match seed_step(known(node, running, &foreign, comparison, silent_attempts)) {
                 SeedStep::Compare => {
-                    let decision = auto_merge::compare_clusters(node, &running, seed, true).await;
+                    let decision = auto_merge::compare_clusters(node, running, seed, true).await;
                     comparison = decision.map_or(Comparison::Silent, Comparison::Decided);
                     continue;
                 }
@@ -49,15 +56,15 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
                 }
                 SeedStep::MergeByFlag => {
                     return match merge::restart_to_merge(node, seed).await {
-                        Ok(order) => node.order(order),
+                        Ok(order) => Some(order),
                         Err(why) => refuse(node, Failure::Failed(why), is_late),
                     };
                 }
                 SeedStep::MergeOurs => {
-                    if let Err(why) = auto_merge::merge_ours(node, seed).await {
-                        refuse(node, Failure::Failed(why), is_late);
-                    }
-                    return;
+                    return match auto_merge::merge_ours(node, seed).await {
+                        Ok(order) => Some(order),
+                        Err(why) => refuse(node, Failure::Failed(why), is_late),
+                    };
                 }
                 SeedStep::MergeTheirs => {
                     if let Err(why) = auto_merge::merge_theirs(node, seed).await {
@@ -80,10 +87,11 @@ pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: V
             break;
         }
     }
+    None
 }
 
 fn known(
-    node: &SharedNode,
+    node: &LocalMember,
     running: &Running,
     foreign: &Foreign,
     comparison: Comparison,
@@ -95,7 +103,7 @@ fn known(
         adopt: node.config.adopt,
         comparison,
         silent_attempts,
-        vacant: running.server.standing().vacant,
+        vacant: super::standing::is_vacant(&running.replica, Some(&running.gossip)),
         has_other_members: node
             .topology
             .current()
@@ -106,14 +114,12 @@ fn known(
 
 /// Ends a node that an operator has just started. One that served before its restart, or while its seed was silent,
 /// continues: it has clients, and no operator may be watching.
-fn refuse(node: &SharedNode, failure: Failure, is_late: bool) {
+fn refuse(node: &LocalMember, failure: Failure, is_late: bool) -> Option<Order> {
     node.error(EventCode::SeedRefused, failure.to_string());
-    if !is_late && !node.restarted.was_member() {
-        node.order(Order::Fail(failure));
-    }
+    (!is_late && !node.restarted.was_member()).then_some(Order::Fail(failure))
 }
 
-async fn on_welcome(node: &SharedNode, running: &Running, welcome: Welcome) {
+async fn on_welcome(node: &LocalMember, running: &Running, welcome: Welcome) {
     if let Err(failure) = apply_ring(node, welcome.topology).await {
         tracing::warn!("{failure}");
     }

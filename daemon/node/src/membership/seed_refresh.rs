@@ -6,17 +6,17 @@ use ringd_base::failure::Failure;
 use ringd_gossip::GossipHandle;
 
 use crate::{
-    Node, SharedNode,
     config::seeds::without_self,
     discovery::{Discovery, DiscoveryError, Founding, Registration, lookup::Lookup},
+    membership::LocalMember,
 };
 
 /// Poll interval while this node has no cluster, and later.
 const FORMING_EVERY: Duration = Duration::from_secs(1);
 const RUNNING_EVERY: Duration = Duration::from_secs(10);
 
-/// Registers this node at the configured service, and looks for others until it stops.
-pub fn spawn(node: &SharedNode, configured: Vec<String>) -> Result<Option<Arc<Lookup>>, Failure> {
+/// Registers this node at the configured service.
+pub fn register(node: &LocalMember) -> Result<Option<Arc<Lookup>>, Failure> {
     let Some(service) = &node.config.discovery else {
         return Ok(None);
     };
@@ -25,16 +25,16 @@ pub fn spawn(node: &SharedNode, configured: Vec<String>) -> Result<Option<Arc<Lo
         node_id: node.facts.id.clone(),
         address: node.facts.address.clone(),
     });
-    node.spawn_worker("discovery", poll(node.clone(), lookup.clone(), configured));
     Ok(Some(lookup))
 }
 
-async fn poll(node: SharedNode, lookup: Arc<Lookup>, configured: Vec<String>) {
+/// Looks for other nodes until this one stops.
+pub async fn poll(node: &LocalMember, lookup: &Lookup, configured: &[String]) {
     let mut report = Report::default();
     loop {
-        refresh_seeds(&node, &lookup, &configured, &mut report).await;
+        refresh_seeds(node, lookup, configured, &mut report).await;
         let every = if node.running().is_some() {
-            record_founding(&node, &lookup, &mut report).await;
+            record_founding(node, lookup, &mut report).await;
             RUNNING_EVERY
         } else {
             FORMING_EVERY
@@ -70,7 +70,12 @@ impl Report {
     }
 }
 
-async fn refresh_seeds(node: &Node, lookup: &Lookup, configured: &[String], report: &mut Report) {
+async fn refresh_seeds(
+    node: &LocalMember,
+    lookup: &Lookup,
+    configured: &[String],
+    report: &mut Report,
+) {
     let found = report.observe(lookup.discovery.find().await);
     let found = found.filter(|found| !found.is_empty());
     lookup.lists(found.is_some());
@@ -110,7 +115,7 @@ async fn contact_new(gossip: &GossipHandle, seeds: &[String]) {
 
 /// Keeps the founding record of this node's cluster: the cluster may have been founded without the
 /// service, and the service may have lost its data.
-async fn record_founding(node: &Node, lookup: &Lookup, report: &mut Report) {
+async fn record_founding(node: &LocalMember, lookup: &Lookup, report: &mut Report) {
     let Some(cluster_id) = node.identity.cluster_id().filter(|_| lookup.decides()) else {
         return;
     };

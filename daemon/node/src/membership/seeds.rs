@@ -15,9 +15,9 @@ use ringmaster_shared::{
     api::health::WaitingCause, event::EventCode, id::ClusterId, topology::Topology,
 };
 
-use crate::{
-    SharedNode,
-    membership::join_refusal::{IdConflict, JoinRefusal},
+use crate::membership::{
+    LocalMember,
+    join_refusal::{IdConflict, JoinRefusal},
 };
 
 /// How long a seed has to answer.
@@ -100,7 +100,7 @@ pub enum JoinRefused {
 }
 
 impl JoinRefused {
-    pub fn failure(self, node: &SharedNode) -> Failure {
+    pub fn failure(self, node: &LocalMember) -> Failure {
         match self {
             Self::Foreign(foreign) => {
                 if let Some(name) = &node.config.copy {
@@ -128,7 +128,7 @@ pub enum WaitMode {
 /// Tries all seeds in turn until one admits this node. Seeds of another cluster matter only if none does: a list
 /// can name nodes that have formed a cluster of their own.
 pub async fn join_through(
-    node: &SharedNode,
+    node: &LocalMember,
     peers: &Peers,
     seeds: &[String],
     meanwhile: WaitMode,
@@ -176,7 +176,7 @@ pub async fn join_through(
     }
 }
 
-pub async fn ask(node: &SharedNode, peers: &Peers, seed: &str) -> Result<Welcome, NotAdmitted> {
+pub async fn ask(node: &LocalMember, peers: &Peers, seed: &str) -> Result<Welcome, NotAdmitted> {
     let encryption = node.encryption.as_ref();
     let member = node.member_state();
     let proof = Proof::of(encryption, &member);
@@ -259,11 +259,11 @@ pub struct WaitReporter {
 }
 
 impl WaitReporter {
-    pub fn report_seeds(&mut self, node: &SharedNode, reasons: &str) {
+    pub fn report_seeds(&mut self, node: &LocalMember, reasons: &str) {
         self.report(node, &format!("a seed to answer: {reasons}"));
     }
 
-    pub fn report(&mut self, node: &SharedNode, waits: &str) {
+    pub fn report(&mut self, node: &LocalMember, waits: &str) {
         let waits = waits.to_owned();
         node.control.update(|facts| {
             facts.wait_for(WaitingCause::Seed, waits.clone());

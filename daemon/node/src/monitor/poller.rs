@@ -73,9 +73,9 @@ pub async fn run(node: SharedNode) {
     loop {
         let pause = poller.poll();
         let due = Instant::now() + pause;
-        poller.node.pauses.lock().set_timer(due);
+        poller.node.observed.pauses.lock().set_timer(due);
         sleep(pause).await;
-        poller.node.pauses.lock().woke(due, Instant::now());
+        poller.node.observed.pauses.lock().woke(due, Instant::now());
     }
 }
 
@@ -94,7 +94,7 @@ impl Poller {
             {
                 self.disk_sampled = Instant::now();
                 let writable = free.saturating_sub(self.node.config.storage.min_free_bytes);
-                self.node.disk_trend.lock().add(writable);
+                self.node.observed.disk_trend.lock().add(writable);
             }
         }
         self.report_abandoned_restart();
@@ -112,7 +112,11 @@ impl Poller {
             if let Some(running) = stage.running() {
                 running.gossip.set_load(self.node.load(now_s));
                 self.check_clock(running);
-                backlog::sample(&self.node);
+                backlog::sample(
+                    &self.node,
+                    &self.node.observed.paths,
+                    &self.node.observed.backlogs,
+                );
             }
         }
         if read || self.built.is_none_or(|at| is_due(at, IDLE_BUILD_INTERVAL)) {

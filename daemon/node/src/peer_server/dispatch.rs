@@ -110,12 +110,7 @@ impl Handler for Dispatch {
                 address,
                 epoch,
                 lsn,
-            } => match node.node.upgrade() {
-                Some(node) if caller.node_id == node.facts.id => {
-                    Box::pin(former_address::respond(node, address, epoch, lsn)).await
-                }
-                _ => not_ready(),
-            },
+            } => Box::pin(node.moved(caller, address, epoch, lsn)).await,
             Request::Formation(request) => Box::pin(node.formation(request)).await,
             Request::Scan {
                 partition,
@@ -331,6 +326,28 @@ impl PeerServer {
         };
         let response = members::respond(node, json).await;
         response.unwrap_or_else(not_ready)
+    }
+
+    async fn moved(
+        &self,
+        caller: &Caller,
+        address: String,
+        epoch: Epoch,
+        lsn: Option<u64>,
+    ) -> Response {
+        let Some(node) = self
+            .node
+            .upgrade()
+            .filter(|node| caller.node_id == node.facts.id)
+        else {
+            return not_ready();
+        };
+        let (response, order) =
+            former_address::respond(&node, &node.observed.duplicate, address, epoch, lsn).await;
+        if let Some(order) = order {
+            node.order(order);
+        }
+        response
     }
 
     fn observe(&self, marks: &ViewDigest) -> Response {

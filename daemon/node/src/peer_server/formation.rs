@@ -6,13 +6,12 @@ use std::sync::Arc;
 use ringd_base::{identity::FoundingClaim, time::unix_ms};
 use ringd_gossip::encryption::joining::{self, JoinCheck};
 use ringd_rpc::frames::{
-    ADDRESSES_MAX, FormationRequest, FormationResponse, MemberState, RefusalCode, Response, Signed,
-    Standing,
+    FormationRequest, FormationResponse, MemberState, RefusalCode, Response, Signed,
 };
 use tokio::sync::watch;
 
 use super::{PeerServer, dispatch::invalid_member, reachability_check};
-use crate::{datagrams::ReceivedDatagrams, lifecycle::state::Order};
+use crate::{datagrams::ReceivedDatagrams, lifecycle::state::Order, membership::standing};
 
 /// Maximum number of seeds in a merge request.
 const MERGE_SEEDS_MAX: usize = 16;
@@ -46,7 +45,11 @@ impl PeerServer {
         }
         let agreed = match request {
             FormationRequest::Standing => {
-                let standing = Box::new(self.standing());
+                let standing = Box::new(standing::own(
+                    &self.replica,
+                    self.gossip().as_ref(),
+                    &self.formation.seeds,
+                ));
                 return Response::Formation(FormationResponse::Standing(standing));
             }
             FormationRequest::Support { claim, .. } => self.support(claim).await,
@@ -87,39 +90,6 @@ impl PeerServer {
         }
     }
 
-    pub fn standing(&self) -> Standing {
-        let mut seeds = self.formation.seeds.borrow().clone();
-        seeds.truncate(ADDRESSES_MAX);
-        Standing {
-            node_id: self.replica.node_id.clone(),
-            generation: self.replica.identity.generation(),
-            cluster_id: self.replica.identity.cluster_id(),
-            vacant: self.is_vacant(),
-            seeds,
-            claim: self.replica.identity.founding_claim(),
-        }
-    }
-
-    /// Whether this node is the only member of its cluster and stores no data. Such a cluster can
-    /// be abandoned.
-    fn is_vacant(&self) -> bool {
-        let ring = self.replica.topology.current();
-        let alone = ring.is_some_and(|ring| {
-            ring.members.len() == 1
-                && ring.contains(&self.replica.node_id)
-                && ring.transition.is_none()
-        });
-        let members = self.gossip().map(|gossip| gossip.members());
-        let others = members.iter().flat_map(|members| members.iter());
-        let joining = others
-            .filter(|m| m.state.id != self.replica.node_id && m.state.status.is_reachable())
-            .count();
-        alone
-            && joining == 0
-            && self.replica.store.stats().keys == 0
-            && self.replica.store.pending_hints().is_empty()
-    }
-
     /// Checks that the sender holds a gossip key, if encryption is on.
     fn check_proof(&self, from: &Signed) -> Result<(), String> {
         match joining::check_proof(self.encryption.as_ref(), &from.member, &from.proof)? {
@@ -132,7 +102,7 @@ impl PeerServer {
         let id = &self.replica.node_id;
         seeds.retain(|seed| ringd_base::address::is_address(seed));
         seeds.truncate(MERGE_SEEDS_MAX);
-        if !self.is_vacant() {
+        if !standing::is_vacant(&self.replica, self.gossip().as_ref()) {
             return Err(format!("{id} holds data or has other members"));
         }
         if seeds.is_empty() {

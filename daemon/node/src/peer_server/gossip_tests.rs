@@ -100,7 +100,9 @@ impl TestNode {
             opened: Opened {
                 store: self.server.replica.store.clone(),
                 peers: self.peers.clone(),
-                server: self.server.clone(),
+                replica: self.server.replica.clone(),
+                gossip_started: self.server.gossip.clone(),
+                arrived: self.server.formation.arrived.clone(),
                 lookup: None,
             },
             gossip: self.engine.handle.clone(),

@@ -53,14 +53,16 @@ async fn reports(node: &Node) -> BTreeMap<NodeId, Report> {
     let (began, own) = (Instant::now(), &node.facts.id);
     if let Some(running) = node.running() {
         let members = running.gossip.members();
-        let due = node
-            .figures
-            .lock()
-            .take_due(&members, own, Duration::ZERO, survey::MEMBERS_MAX);
+        let due = node.observed.figures.lock().take_due(
+            &members,
+            own,
+            Duration::ZERO,
+            survey::MEMBERS_MAX,
+        );
         survey::in_time(due, |id| ask(node, &running, id)).await;
     }
     let mut reports = BTreeMap::from([(own.clone(), own_report(node))]);
-    for (id, (report, at)) in &node.figures.lock().reports {
+    for (id, (report, at)) in &node.observed.figures.lock().reports {
         let mut report = report.clone();
         if *at < began {
             (report.figures.answered, report.figures.seconds) = (false, None);
@@ -80,6 +82,7 @@ pub(crate) async fn keep_current(node: SharedNode, running: Arc<Running>) {
         }
         let members = running.gossip.members();
         let due = node
+            .observed
             .figures
             .lock()
             .take_due(&members, &node.facts.id, AGAIN_AFTER, 1);
@@ -100,7 +103,7 @@ pub(crate) fn response(node: &Node) -> Option<Response> {
 fn own_report(node: &Node) -> Report {
     let mut figures = NodeFigures::of(&node.views().status);
     figures.load = Some(node.load(unix_ms() / 1000));
-    figures.seconds = node.load_log.lock().latest_seconds(SECONDS);
+    figures.seconds = node.observed.load_log.lock().latest_seconds(SECONDS);
     let stage = node.stage();
     let keys = stage.store().map(ringd_storage::Store::keys_by_partition);
     Report {
@@ -114,7 +117,7 @@ async fn ask(node: &Node, running: &Running, id: NodeId) {
         && let Ok(figures) = serde_json::from_str(&json)
     {
         let report = (Report { figures, keys }, Instant::now());
-        node.figures.lock().reports.insert(id, report);
+        node.observed.figures.lock().reports.insert(id, report);
     }
 }
 

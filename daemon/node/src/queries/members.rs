@@ -219,7 +219,9 @@ fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Opti
     let running = || node.running().filter(|_| !node.identity.needs_refill());
     let json = match question {
         Question::Top(asked) => serde_json::to_string(&top::of_member(&node.recorder, asked)),
-        Question::PastTop(asked) => serde_json::to_string(&top::of_past(node, asked, asked.at?)),
+        Question::PastTop(asked) => {
+            serde_json::to_string(&top::of_past(&node.recorder, &node.facts, asked, asked.at?))
+        }
         Question::Limits(_)
         | Question::LoadScript(_)
         | Question::Scripts

@@ -70,7 +70,10 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         _ => record_loss(node, format!("its store {verdict}")).await?,
     }
     if let Some(id) = contents.id.clone().filter(|_| !re_replicates) {
-        on_disk(node, move |identity| identity.take_back_store(&id)).await?;
+        on_disk(&node.identity, move |identity| {
+            identity.take_back_store(&id)
+        })
+        .await?;
     }
     let has_lost_end = verdict == Verdict::Incomplete(Lack::EndOfLog);
     let cache_bytes = node.config.storage.cache_bytes;
@@ -103,9 +106,14 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     }
     attach(node, &store, HybridClock::default());
     if report.lost_data {
-        mark_data_lost(node, "its stored data could not be used").await?;
+        mark_data_lost(
+            &node.identity,
+            &node.events,
+            "its stored data could not be used",
+        )
+        .await?;
     } else if verdict == Verdict::Empty && identity.had_store {
-        mark_data_lost(node, "its store was wiped").await?;
+        mark_data_lost(&node.identity, &node.events, "its store was wiped").await?;
     }
     if report.lost_data || report.empty {
         // the tombstone GC watermarks were lost as well, and delayed writes may arrive before the data
@@ -124,7 +132,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     // in this order, so that the next start after a crash still detects the loss
     let new = report.lost_data || report.empty;
     let opened = store.clone();
-    on_disk(node, move |identity| {
+    on_disk(&node.identity, move |identity| {
         let id = identity.own_store(new)?;
         anyhow::Ok(opened.mark_in_use(&id)?)
     })
@@ -145,8 +153,13 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
 
 async fn set_aside(node: &SharedNode, verdict: Verdict) -> Result<(), Failure> {
     let was_recovering = node.identity.needs_refill();
-    mark_data_lost(node, &format!("its store {verdict}")).await?;
-    let moved = set_store_aside(node, verdict, was_recovering).await?;
+    mark_data_lost(
+        &node.identity,
+        &node.events,
+        &format!("its store {verdict}"),
+    )
+    .await?;
+    let moved = set_store_aside(&node.config.data_dir, verdict, was_recovering).await?;
     node.warn(
         EventCode::StorageRecovered,
         format!("set the store aside in {}", moved.display()),
@@ -160,7 +173,7 @@ async fn record_loss(node: &SharedNode, what: String) -> Result<(), Failure> {
         EventCode::StorageRecovered,
         loss::message(&node.facts.id, &what),
     );
-    on_disk(node, move |identity| loss::record(identity, what)).await
+    on_disk(&node.identity, move |identity| loss::record(identity, what)).await
 }
 
 /// After a crash, only the open table can tell which large values are missing.
@@ -215,7 +228,7 @@ async fn repair(node: SharedNode, store: Store, keys: Vec<Key>, what: String) {
     while store.damaged() > 0 {
         tokio::time::sleep(REPAIR_POLL).await;
     }
-    if node.identity.loss() == Some(what) && dismiss_loss(&node).await.is_ok() {
+    if node.identity.loss() == Some(what) && dismiss_loss(&node.identity).await.is_ok() {
         node.info(
             EventCode::StorageRecovered,
             "the store has all its large values again".to_owned(),

@@ -10,14 +10,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use ringd_replication::is_reachable;
 use ringmaster_shared::{
     api::health::{BacklogKind, StalledBacklog},
     id::NodeId,
 };
 
-use super::paths::FailedPath;
-use crate::Node;
+use super::paths::{FailedPath, Paths};
+use crate::membership::LocalMember;
 
 /// Longer than a replay that times out, and the pause after it.
 const HINTS_WINDOW: Duration = Duration::from_secs(20);
@@ -49,14 +50,14 @@ struct Work {
 }
 
 /// Samples the work of a node that belongs to a cluster.
-pub fn sample(node: &Node) {
+pub fn sample(node: &LocalMember, paths: &Mutex<Paths>, backlogs: &Mutex<Backlogs>) {
     let stage = node.stage();
     let ring = node.topology.current();
     let (Some(running), Some(store), Some(ring)) = (stage.running(), stage.store(), ring) else {
         return;
     };
     let members = running.gossip.members();
-    let failed = node.paths.lock().failed(&members);
+    let failed = paths.lock().failed(&members);
     let is_cut = |id| failed.get(id).is_some_and(FailedPath::stops_requests);
     let alive = members
         .iter()
@@ -75,7 +76,7 @@ pub fn sample(node: &Node) {
         is_ring_changing: ring.transition.is_some(),
         alive,
     };
-    node.backlogs.lock().observe(Instant::now(), &work);
+    backlogs.lock().observe(Instant::now(), &work);
 }
 
 /// The counts of one window of time, the oldest first.

@@ -4,7 +4,10 @@
 //! node's first start, `/readyz` waits while the ring lacks replicas and a running node is about to enter it.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -12,23 +15,26 @@ use futures_util::future::join_all;
 use ringmaster_shared::{id::NodeId, member::Lifecycle, topology::Topology};
 use tokio::time::{sleep, timeout};
 
-use crate::{Node, SharedNode, membership::formation::standing, stage::Running};
+use crate::{
+    membership::{LocalMember, formation::standing},
+    stage::Running,
+};
 
 /// A node that is never admitted must not keep the others from being ready.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
 /// The ring, if it has fewer members than a key has replicas.
-pub(crate) fn incomplete_ring(node: &Node) -> Option<Arc<Topology>> {
+pub(crate) fn incomplete_ring(node: &LocalMember) -> Option<Arc<Topology>> {
     let ring = node.topology.current();
     ring.filter(|ring| ring.settled_members().count() < usize::from(ring.replication_factor))
 }
 
-pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
+pub(crate) async fn wait(node: &LocalMember, running: &Running, is_forming: &AtomicBool) {
     let all_enter = async {
-        while node.is_forming.load(Ordering::Relaxed)
-            && let Some(ring) = incomplete_ring(&node)
-            && expects_node(&node, &running, &ring).await
+        while is_forming.load(Ordering::Relaxed)
+            && let Some(ring) = incomplete_ring(node)
+            && expects_node(node, running, &ring).await
         {
             sleep(ROUND_PAUSE).await;
         }
@@ -39,11 +45,11 @@ pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
             WAIT_MAX.as_secs()
         );
     }
-    node.is_forming.store(false, Ordering::Relaxed);
+    is_forming.store(false, Ordering::Relaxed);
 }
 
 /// Whether a member or a seed runs outside the ring. A candidate does not count: it waits for the operator.
-async fn expects_node(node: &Node, running: &Running, ring: &Topology) -> bool {
+async fn expects_node(node: &LocalMember, running: &Running, ring: &Topology) -> bool {
     let members = running.gossip.members();
     let members = || members.iter().map(|member| &member.state);
     let is_expected = |id: &NodeId| {

@@ -22,7 +22,7 @@ use ringmaster_shared::{
 use tokio::time::{sleep, timeout};
 
 use super::metrics::rates::Summary;
-use crate::SharedNode;
+use crate::membership::LocalMember;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a process that ends waits for the disk.
@@ -94,14 +94,14 @@ impl LoadLog {
     }
 }
 
-pub(crate) async fn keep_saving(node: SharedNode) {
+pub(crate) async fn keep_saving(node: &LocalMember, log: &Mutex<LoadLog>) {
     let mut has_failed = false;
     loop {
         sleep(SAVE_INTERVAL).await;
-        if !std::mem::take(&mut node.load_log.lock().has_unsaved_work) {
+        if !std::mem::take(&mut log.lock().has_unsaved_work) {
             continue;
         }
-        let saved = save(&node).await;
+        let saved = save(node, log).await;
         if !std::mem::replace(&mut has_failed, saved.is_err())
             && let Err(why) = saved
         {
@@ -113,16 +113,17 @@ pub(crate) async fn keep_saving(node: SharedNode) {
 }
 
 /// For a process that ends. A failure costs only the last samples.
-pub async fn save_at_end(node: &SharedNode) {
-    let _ = timeout(LAST_SAVE_TIME, save(node)).await;
+pub(crate) async fn save_at_end(node: &LocalMember, log: &Mutex<LoadLog>) {
+    let _ = timeout(LAST_SAVE_TIME, save(node, log)).await;
 }
 
-async fn save(node: &SharedNode) -> io::Result<()> {
+async fn save(node: &LocalMember, log: &Mutex<LoadLog>) -> io::Result<()> {
     // the last free space belongs to the store
     if node.store_stats().read_only.is_some() {
         return Ok(());
     }
-    let (history, dir) = (node.load_history(), node.config.data_dir.clone());
+    let history = log.lock().response(&node.facts.id);
+    let dir = node.config.data_dir.clone();
     let (done, written) = tokio::sync::oneshot::channel();
     // not a blocking task: the runtime would wait for it at the end, however long the disk hangs
     std::thread::Builder::new().spawn(move || done.send(write(&dir, &history)))?;

@@ -7,6 +7,7 @@
 //! This file decides and is pure; [`prober`] sends the probes.
 
 pub mod prober;
+pub(crate) mod reachable;
 #[cfg(test)]
 mod tests;
 pub(crate) mod unlisted;

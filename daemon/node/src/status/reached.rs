@@ -4,8 +4,9 @@
 //! but they cannot use it. If it were ready, the next node would be stopped, and the last one left without a quorum.
 //! So `/readyz` waits for the members, once after each start. An advertised IP address needs no wait: gossip carries it.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
+use parking_lot::Mutex;
 use ringd_base::list;
 use ringd_gossip::view_diff;
 use ringd_rpc::{
@@ -19,7 +20,8 @@ use ringmaster_shared::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{Node, SharedNode, stage::Running, survey};
+use super::paths::{Paths, reachable};
+use crate::{membership::LocalMember, stage::Running, survey};
 
 /// Without a limit, one member with a broken resolver would keep every node that restarts from being ready.
 const WAIT_MAX: Duration = DNS_CACHE_MAX;
@@ -57,27 +59,34 @@ impl Reached {
 }
 
 /// Waits until every running member has connected to this process and considers it alive.
-pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
-    if !node.reached.lock().is_awaited() {
+pub(crate) async fn wait(
+    node: &LocalMember,
+    running: &Running,
+    reached: &Mutex<Reached>,
+    paths: &Mutex<Paths>,
+) {
+    if !reached.lock().is_awaited() {
         return;
     }
     let mut confirmed = HashSet::from([node.facts.id.clone()]);
     let all_confirm = async {
         loop {
             // Each member probes a process that is new to it, so none has to be asked to connect.
-            let mut due = unconfirmed(&node, &running, &confirmed);
-            due.retain(|id| node.reached.lock().has_connected(id));
-            let answers = survey::all(due, |id| confirm(&node, &running, id)).await;
+            let mut due = unconfirmed(paths, running, &confirmed);
+            due.retain(|id| reached.lock().has_connected(id));
+            let answers = survey::all(due, |id| confirm(node, running, id)).await;
             confirmed.extend(answers.into_iter().flatten());
             // a node without a quorum may not have found the members yet
-            if !node.lacks_all_quorums() && unconfirmed(&node, &running, &confirmed).is_empty() {
+            if !reachable::lacks_all_quorums(node, paths)
+                && unconfirmed(paths, running, &confirmed).is_empty()
+            {
                 return;
             }
             sleep(SURVEY_PAUSE).await;
         }
     };
     let is_late = timeout(WAIT_MAX, all_confirm).await.is_err();
-    let missing = unconfirmed(&node, &running, &confirmed);
+    let missing = unconfirmed(paths, running, &confirmed);
     if is_late && !missing.is_empty() {
         tracing::warn!(
             "{} did not reach this node at {} within {} s; /readyz stops waiting. Check DNS and firewalls with `ringmaster check`",
@@ -86,17 +95,21 @@ pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
             WAIT_MAX.as_secs()
         );
     }
-    *node.reached.lock() = Reached::Done;
+    *reached.lock() = Reached::Done;
 }
 
 /// A member that this node cannot reach either is not awaited: it would keep all nodes that restart from being ready.
-fn unconfirmed(node: &Node, running: &Running, confirmed: &HashSet<NodeId>) -> Vec<NodeId> {
-    let members = node.reachable_members(running).into_iter();
+fn unconfirmed(
+    paths: &Mutex<Paths>,
+    running: &Running,
+    confirmed: &HashSet<NodeId>,
+) -> Vec<NodeId> {
+    let members = reachable::members(paths, running).into_iter();
     members.filter(|id| !confirmed.contains(id)).collect()
 }
 
 /// The member, if it considers this process alive. It may have marked it dead while DNS had the old address.
-async fn confirm(node: &Node, running: &Running, member: NodeId) -> Option<NodeId> {
+async fn confirm(node: &LocalMember, running: &Running, member: NodeId) -> Option<NodeId> {
     let marks = view_diff::digest_of(&running.gossip.members());
     let request = Request::Observe { marks };
     let peers = &running.peers;

@@ -2,19 +2,19 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use ringd_base::time::unix_ms;
+use ringd_base::{events::Events, time::unix_ms};
 use ringmaster_shared::{
     api::top::{Load, PAST_SECONDS, TopResponse, WINDOW_SECONDS},
     event::EventCode,
+    id::NodeId,
 };
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
-    Scope,
+    Recorder, Scope,
     load::{self, ClientFilter},
     request_sample::Second,
 };
-use crate::{Node, SharedNode};
 
 const PERIOD_S: u64 = WINDOW_SECONDS as u64;
 /// The periods whose mean is the usual load, and how many a burst needs before it.
@@ -63,27 +63,27 @@ impl Past {
     }
 }
 
-pub(crate) async fn run(node: SharedNode) {
+pub(crate) async fn run(recorder: Arc<Recorder>, events: Events, id: NodeId) {
     loop {
         // a little after the end of a period, which is the same on all nodes
         sleep(Duration::from_millis(
             PERIOD_S * 1000 - unix_ms() % (PERIOD_S * 1000) + 50,
         ))
         .await;
-        let node = node.clone();
-        drop(spawn_blocking(move || end_period(&node)).await);
+        let (recorder, events, id) = (recorder.clone(), events.clone(), id.clone());
+        drop(spawn_blocking(move || end_period(&recorder, &events, &id)).await);
     }
 }
 
-fn end_period(node: &Node) {
+fn end_period(recorder: &Recorder, events: &Events, id: &NodeId) {
     let now_s = unix_ms() / 1000;
-    let seconds = node.recorder.sample.lock().window(now_s);
+    let seconds = recorder.sample.lock().window(now_s);
     let period = Arc::new(Second::summary(now_s - 1, &seconds));
     let everything = (&Scope::default(), &ClientFilter::default());
     let report = load::rates(std::slice::from_ref(&period), now_s, everything, 1);
-    if node.recorder.past.lock().add(period, report.total) {
+    if recorder.past.lock().add(period, report.total) {
         let message = describe_burst(&report, now_s - PERIOD_S / 2);
-        node.info(EventCode::LoadBurst, message);
+        events.info(EventCode::LoadBurst, Some(id), message);
     }
 }
 

@@ -11,7 +11,7 @@ use ringmaster_shared::api::top::{
 use serde::{Deserialize, Serialize};
 
 use super::{Disclosure, Recorder, Scope, load};
-use crate::Node;
+use crate::facts::NodeFacts;
 
 pub use super::load::ClientFilter;
 
@@ -25,16 +25,21 @@ pub struct Selection {
     pub at: Option<Timestamp>,
 }
 
-pub(crate) fn of_past(node: &Node, asked: &Selection, at: Timestamp) -> TopResponse {
-    let period = node.recorder.past.lock().at(at.as_second().cast_unsigned());
-    if at < node.facts.start_time {
-        let missing = [(node.facts.id.clone(), Absence::Restarted)].into();
+pub(crate) fn of_past(
+    recorder: &Recorder,
+    facts: &NodeFacts,
+    asked: &Selection,
+    at: Timestamp,
+) -> TopResponse {
+    let period = recorder.past.lock().at(at.as_second().cast_unsigned());
+    if at < facts.start_time {
+        let missing = [(facts.id.clone(), Absence::Restarted)].into();
         return TopResponse {
             missing,
             ..TopResponse::default()
         };
     }
-    let mut report = of_member(&node.recorder, asked);
+    let mut report = of_member(recorder, asked);
     let Some(period) = period else {
         return report;
     };

@@ -10,7 +10,6 @@ use ringd_node::{
     data_dir::restore_identity_file,
     lifecycle::{state::Cause, ticket::StandbyTicket},
     membership::{duplicates, merge},
-    status::load_log,
 };
 use ringd_replication::coordinator::Coordinator;
 use ringd_storage::Store;
@@ -68,8 +67,8 @@ pub async fn shutdown(node: &SharedNode, server: &Server) -> Result<Stopped, Fai
     if let Some(running) = stage.running() {
         close_coordinator(running.coordinator.clone()).await;
     }
-    load_log::save_at_end(node).await;
-    restore_identity_file(node).await;
+    node.save_load_history().await;
+    restore_identity_file(&node.identity, node.stage().store()).await;
     failures::log_counts();
     let cause = node.state.cause().await;
     let kept_store = stage.store().filter(|_| keeps_process(&cause)).cloned();

@@ -9,7 +9,7 @@ use ringd_rpc::{
 };
 
 use super::plan::Seen;
-use crate::SharedNode;
+use crate::membership::LocalMember;
 
 /// How long one question may take.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(3);
@@ -21,7 +21,7 @@ pub struct ClusterReader {
 }
 
 impl ClusterReader {
-    pub fn new(node: &SharedNode) -> Self {
+    pub fn new(node: &LocalMember) -> Self {
         Self {
             peers: Peers::new(node.local_peer()),
         }

@@ -15,15 +15,15 @@ use super::{
     BACKOFF, Declined, ORDER_TIME,
     cluster_reader::{ANSWER_TIME, ClusterReader},
 };
-use crate::{
-    SharedNode,
-    membership::formation::{formation, signed},
+use crate::membership::{
+    LocalMember,
+    formation::{formation, signed},
 };
 
 /// Checks that this node and enough of the live members of the seeds' cluster reach each other, and so do this
 /// node and each of `peers`. Tries until [`ORDER_TIME`] after `began`, because a script may have just started them.
 pub async fn check_paths(
-    node: &SharedNode,
+    node: &LocalMember,
     seeds: &[String],
     peers: &[String],
     began: Instant,
@@ -42,7 +42,7 @@ pub async fn check_paths(
     }
 }
 
-async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Result<(), Declined> {
+async fn test_once(node: &LocalMember, seeds: &[String], peers: &[String]) -> Result<(), Declined> {
     let reader = ClusterReader::new(node);
     // this process may still know the address of a name that no longer resolves, but the one that merges will not
     let fetch = async |address: &String| {
@@ -94,7 +94,7 @@ async fn test_once(node: &SharedNode, seeds: &[String], peers: &[String]) -> Res
 }
 
 /// Fails only if the member at `address` reports that it does not reach this node. Nodes of 0.6.0 or earlier report nothing.
-async fn path_back(node: &SharedNode, address: &str) -> Result<(), String> {
+async fn path_back(node: &LocalMember, address: &str) -> Result<(), String> {
     let file = node.config.file_status();
     let is_edited = file.is_some_and(|file| !file.changed.is_empty());
     // only a running node accepts peers, and the merge applies the config file, which may open the path

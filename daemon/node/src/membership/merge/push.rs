@@ -28,9 +28,11 @@ use super::{
     verdict,
 };
 use crate::{
-    SharedNode,
     data_dir::{blocking, on_disk},
-    membership::seeds::{BACKOFF, WaitReporter},
+    membership::{
+        LocalMember,
+        seeds::{BACKOFF, WaitReporter},
+    },
 };
 
 /// Bytes of records read at once; a single larger record still fits.
@@ -40,7 +42,7 @@ const PAGE_HINTS: usize = 128;
 
 /// Pushes everything, and returns the last known addresses of the other cluster's members.
 pub async fn everything(
-    node: &SharedNode,
+    node: &LocalMember,
     store: &Store,
     route: MergeRoute,
 ) -> Result<Vec<String>, Failure> {
@@ -68,7 +70,7 @@ pub async fn everything(
 }
 
 async fn push_records(
-    node: &SharedNode,
+    node: &LocalMember,
     store: &Store,
     pusher: &RecordPusher,
 ) -> Result<(), Failure> {
@@ -97,7 +99,7 @@ async fn push_records(
 
 /// Pending hints may be the only copy of a write.
 async fn push_hints(
-    node: &SharedNode,
+    node: &LocalMember,
     store: &Store,
     pusher: &RecordPusher,
     damaged: &mut Damaged,
@@ -139,7 +141,7 @@ async fn read<T: Send + 'static>(
 
 /// A member of the cluster to push into: that of the route or, when the operator names other seeds with
 /// `--adopt`, theirs.
-async fn find(node: &SharedNode, route: MergeRoute) -> Result<(MergeRoute, Seen), Failure> {
+async fn find(node: &LocalMember, route: MergeRoute) -> Result<(MergeRoute, Seen), Failure> {
     let reader = ClusterReader::new(node);
     let mut addresses = Vec::new();
     if node.config.adopt {
@@ -168,7 +170,10 @@ async fn find(node: &SharedNode, route: MergeRoute) -> Result<(MergeRoute, Seen)
                         "pushing into cluster {found} instead, as requested with --adopt"
                     );
                     let durable = other.clone();
-                    on_disk(node, move |identity| identity.change_merge_target(durable)).await?;
+                    on_disk(&node.identity, move |identity| {
+                        identity.change_merge_target(durable)
+                    })
+                    .await?;
                     return Ok((other, seen));
                 }
                 Verdict::Wait(why) | Verdict::Refuse(why) if node.config.adopt => reasons.push(why),

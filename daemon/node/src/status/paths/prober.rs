@@ -1,26 +1,33 @@
-//! Sends the probes that [`super::Paths`] asks for, and those that an operator asks for.
+//! Sends the probes that [`Paths`] asks for, and those that an operator asks for.
 
 use std::{
     pin::pin,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
-use futures_util::{FutureExt, StreamExt, stream, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt, StreamExt,
+    stream::{self, FuturesUnordered},
+};
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringd_gossip::MemberView;
 use ringd_replication::is_reachable;
 use ringmaster_shared::{
     api::health::UnreachedMember,
     id::{Generation, NodeId},
 };
-use tokio::{
-    sync::Mutex,
-    time::{MissedTickBehavior, interval, timeout},
-};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::{AT_ONCE, unlisted};
-use crate::{Node, SharedNode, membership::processes, stage::Running, status::view};
+use super::{AT_ONCE, Paths, unlisted};
+use crate::{
+    membership::{
+        LocalMember,
+        processes::{self, Processes},
+    },
+    stage::Running,
+    status::view,
+};
 
 const ROUND: Duration = Duration::from_secs(1);
 /// Between two rounds while the member list changes.
@@ -29,9 +36,14 @@ const ROUND_MIN: Duration = Duration::from_millis(200);
 const OWN_PAUSE: Duration = Duration::from_secs(1);
 
 /// So many requests for probes cause no more probes at a time than one.
-static REQUESTED: Mutex<()> = Mutex::const_new(());
+static REQUESTED: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
+pub(crate) async fn run(
+    node: &LocalMember,
+    running: &Running,
+    paths: &Mutex<Paths>,
+    processes: &Processes,
+) {
     let mut lists = running.gossip.watch();
     let mut probes = FuturesUnordered::new();
     let mut rounds = interval(ROUND);
@@ -43,7 +55,7 @@ pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
             Some(()) = probes.next() => {
                 // the handshake has reported how the member was started
                 if probes.is_empty() {
-                    processes::remember(&node, &running).await;
+                    processes::remember(node, processes, running).await;
                 }
                 continue;
             }
@@ -57,34 +69,30 @@ pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
         }
         last_round = tokio::time::Instant::now();
         let (members, failing_requests) = (running.gossip.members(), running.peers.take_failing());
-        let others = others(&node, &members);
-        let due = node
-            .paths
+        let others = others(node, &members);
+        let due = paths
             .lock()
             .take_due(&others, &failing_requests, Instant::now());
-        let (node, running) = (&node, &running);
         for (id, generation) in due {
             let probing = async move {
-                probe(node, running, &id, generation).await;
-                node.paths.lock().finished(&id, generation);
+                probe(paths, running, &id, generation).await;
+                paths.lock().finished(&id, generation);
             };
             probes.push(probing.left_future());
         }
-        if let Some(id) = node.paths.lock().take_absent(Instant::now()) {
+        if let Some(id) = paths.lock().take_absent(Instant::now()) {
             let probing = async move {
                 let result = running.peers.probe(&id).await;
-                node.paths
-                    .lock()
-                    .record_absent(&id, result, Timestamp::now());
+                paths.lock().record_absent(&id, result, Timestamp::now());
             };
             probes.push(probing.right_future());
         }
-        processes::remember(node, running).await;
+        processes::remember(node, processes, running).await;
     }
 }
 
 /// Probes all members that should accept connections, and returns those that fail.
-pub async fn probe_all(node: &Node) -> Vec<UnreachedMember> {
+pub(crate) async fn probe_all(node: &LocalMember, paths: &Mutex<Paths>) -> Vec<UnreachedMember> {
     let Some(running) = node.running() else {
         return Vec::new();
     };
@@ -93,21 +101,21 @@ pub async fn probe_all(node: &Node) -> Vec<UnreachedMember> {
     let members = running.gossip.members();
     let mut reachable = others(node, &members);
     reachable.retain(|m| is_reachable(m));
-    let is_due = |m: &&&MemberView| !node.paths.lock().was_probed_since(&m.state.id, asked);
+    let is_due = |m: &&&MemberView| !paths.lock().was_probed_since(&m.state.id, asked);
     let due = reachable.iter().filter(is_due);
     let due: Vec<_> = due
         .map(|m| (m.state.id.clone(), m.state.generation))
         .collect();
     let running = &running;
-    let probe = |(id, generation)| async move { probe(node, running, &id, generation).await };
+    let probe = |(id, generation)| async move { probe(paths, running, &id, generation).await };
     let listed = stream::iter(due)
         .for_each_concurrent(AT_ONCE, probe)
         .boxed();
-    tokio::join!(listed, unlisted::probe(node, running));
+    tokio::join!(listed, unlisted::probe(node, running, paths));
     // also those that gossip has marked dead during their probes
-    let failed = node.paths.lock().failed(&members);
+    let failed = paths.lock().failed(&members);
     let unreached = |m: &&MemberView| view::unreached(m, Some(failed.get(&m.state.id)?));
-    let unlisted = unlisted::unreached(node, &running.gossip.members());
+    let unlisted = unlisted::unreached(node, paths, &running.gossip.members());
     reachable
         .iter()
         .filter_map(unreached)
@@ -115,20 +123,20 @@ pub async fn probe_all(node: &Node) -> Vec<UnreachedMember> {
         .collect()
 }
 
-fn others<'a>(node: &Node, members: &'a [MemberView]) -> Vec<&'a MemberView> {
+fn others<'a>(node: &LocalMember, members: &'a [MemberView]) -> Vec<&'a MemberView> {
     let others = members.iter().filter(|m| m.state.id != node.facts.id);
     others.collect()
 }
 
 /// A pause of this process can fail a probe, so that one is repeated. The second counts in any case: a node that is
 /// paused again and again has to notice a cut, too.
-async fn probe(node: &Node, running: &Running, id: &NodeId, generation: Generation) {
+async fn probe(paths: &Mutex<Paths>, running: &Running, id: &NodeId, generation: Generation) {
     let (mut result, was_paused) = noting_pauses(running.peers.probe(id)).await;
     if result.is_err() && was_paused {
         result = running.peers.probe(id).await;
     }
     let now = (Instant::now(), Timestamp::now());
-    let has_recovered = node.paths.lock().record((id, generation), result, now);
+    let has_recovered = paths.lock().record((id, generation), result, now);
     if has_recovered {
         running.coordinator.retry_hints(id);
     }

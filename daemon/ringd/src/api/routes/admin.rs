@@ -383,7 +383,7 @@ pub async fn refill(
                     AdminCommand::Refill,
                     &format!("accept that {what} ({why})"),
                 );
-                let dismissed = ringd_node::data_dir::dismiss_loss(&node).await;
+                let dismissed = ringd_node::data_dir::dismiss_loss(&node.identity).await;
                 dismissed
                     .map_err(|e| ApiError::new(ErrorCode::StorageUnavailable, e.to_string()))?;
                 return Ok(done(

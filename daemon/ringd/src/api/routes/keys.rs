@@ -8,6 +8,7 @@ use ringd_base::lifecycle::facts::ProcessPhase;
 use ringd_gossip::encryption::{GossipKey, KeyringChange};
 use ringd_node::{
     SharedNode,
+    control::admin,
     keys::{self, MemberKeyring},
 };
 use ringd_rpc::frames::Fingerprint;
@@ -79,7 +80,7 @@ pub async fn change(
     let summary = format!("{} gossip key {key}", operation.as_str());
     log_request(&node, AdminCommand::ChangeKeys, &summary);
     let carried =
-        keys::change_everywhere(node.clone(), encryption.clone(), keyrings.to_vec(), change).await;
+        admin::change_keys(node.clone(), encryption.clone(), keyrings.to_vec(), change).await;
     let nodes = carried.map_err(|e| ApiError::internal(format!("{e:#}")))?;
     Ok(Json(KeysChanged {
         current_node: node.facts.id.clone(),

@@ -1,7 +1,7 @@
 //! Whether this node reaches the others, before an operator relies on it.
 
 use axum::{Json, extract::State};
-use ringd_node::{SharedNode, status::paths::prober};
+use ringd_node::SharedNode;
 use ringmaster_shared::api::admin::PathsResponse;
 
 use crate::api::query::{NoParameters, Query};
@@ -10,6 +10,6 @@ use crate::api::query::{NoParameters, Query};
 #[utoipa::path(post, path = "/api/v1/admin/paths", tag = "operating", security(("token" = ["observe"])),
     responses((status = 200, body = PathsResponse)))]
 pub async fn paths(State(node): State<SharedNode>, _: Query<NoParameters>) -> Json<PathsResponse> {
-    let unreached = prober::probe_all(&node).await;
+    let unreached = node.probe_paths().await;
     Json(PathsResponse { unreached })
 }

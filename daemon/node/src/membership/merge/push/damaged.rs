@@ -23,7 +23,7 @@ use ringmaster_shared::{
 use tokio::time::sleep;
 
 use super::record_pusher::{CALL_TIMEOUT, RecordPusher};
-use crate::SharedNode;
+use crate::membership::LocalMember;
 
 /// Damaged records that are remembered; the rest is only counted.
 const MAX: usize = 10_000;
@@ -50,7 +50,7 @@ impl Damaged {
     }
 
     /// Fails unless the other cluster has all of them.
-    pub async fn settle(self, node: &SharedNode, pusher: &RecordPusher) -> Result<(), Failure> {
+    pub async fn settle(self, node: &LocalMember, pusher: &RecordPusher) -> Result<(), Failure> {
         let mut missing = Vec::new();
         let total = self.found.len();
         for (at, (key, seen)) in self.found.into_iter().enumerate() {
@@ -167,15 +167,12 @@ mod tests {
 
     use super::*;
     use crate::{
-        Node,
-        access::Access,
         config::{Config, layers::Layers},
-        lifecycle::state::State,
         membership::merge::plan::Seen,
     };
 
     /// A node that was removed from its cluster, of which no member answers.
-    fn removed(dir: &std::path::Path) -> (SharedNode, RecordPusher) {
+    fn removed(dir: &std::path::Path) -> (LocalMember, RecordPusher) {
         let id = NodeId::new("z").expect("valid");
         let flags = [
             ("node_id", id.to_string()),
@@ -184,16 +181,7 @@ mod tests {
         let flags = flags.map(|(flag, value)| (flag.to_owned(), vec![value]));
         let config = Config::resolve(&Layers::of_flags(flags.into())).expect("valid");
         let identity = IdentityStore::open(dir, &id).expect("opens");
-        let process = crate::testing::process(&config);
-        let node = Node::new(
-            config,
-            identity,
-            None,
-            Access::default(),
-            State::Starting,
-            &process,
-        )
-        .expect("starts");
+        let node = crate::fixtures::local_member(config, identity);
         let mut topology = settled(3, &["a", "b", "c"]);
         for member in &mut topology.members {
             // nothing listens there

@@ -13,7 +13,7 @@ use ringmaster_shared::{
 use tokio::time::sleep;
 
 use super::record_pusher::{RecordPusher, WriteError};
-use crate::SharedNode;
+use crate::membership::LocalMember;
 
 /// Often enough for any `storage.tombstone_grace` of a second or more.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(3);
@@ -21,7 +21,7 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(3);
 impl RecordPusher {
     /// Returns when a write quorum of every partition refuses the rounds that this node may have promised, has noted the
     /// merge in its key history, and keeps its tombstones.
-    pub(super) async fn announce(&self, node: &SharedNode) {
+    pub(super) async fn announce(&self, node: &LocalMember) {
         let round = node.identity.ballot_bound();
         if round > 0 || self.total > 0 {
             self.until_done(node, || self.promise_all(round)).await;

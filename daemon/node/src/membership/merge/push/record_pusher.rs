@@ -12,8 +12,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use parking_lot::{Mutex, RwLock};
-use ringd_base::plural::thousands;
-use ringd_base::{identity::MergeRoute, time::unix_ms};
+use ringd_base::{identity::MergeRoute, plural::thousands, time::unix_ms};
 use ringd_replication::replica::weight;
 use ringd_rpc::{
     frames::{Request, Response},
@@ -34,9 +33,9 @@ use tokio::{
 };
 
 use crate::{
-    SharedNode,
     distinct::distinct,
     membership::{
+        LocalMember,
         merge::{cluster_reader::ClusterReader, plan::Seen},
         seeds::BACKOFF,
     },
@@ -109,7 +108,7 @@ pub(super) struct Progress {
 }
 
 impl RecordPusher {
-    pub(super) fn new(node: &SharedNode, route: &MergeRoute, seen: Seen, total: u64) -> Self {
+    pub(super) fn new(node: &LocalMember, route: &MergeRoute, seen: Seen, total: u64) -> Self {
         let peers = Peers::new(node.local_peer());
         peers.set_cluster(route.into.clone());
         let book = Arc::new(Book::default());
@@ -134,7 +133,7 @@ impl RecordPusher {
     }
 
     /// Returns when a write quorum has all of them.
-    pub(super) async fn push(&self, node: &SharedNode, entries: Vec<(Key, Record)>) {
+    pub(super) async fn push(&self, node: &LocalMember, entries: Vec<(Key, Record)>) {
         self.show(node);
         let mut in_flight = stream::iter(entries)
             .map(|(key, record)| async move {
@@ -149,7 +148,7 @@ impl RecordPusher {
     }
 
     /// Repeats a step until it succeeds, and reports why it has not.
-    pub(super) async fn until_done<F>(&self, node: &SharedNode, step: impl Fn() -> F)
+    pub(super) async fn until_done<F>(&self, node: &LocalMember, step: impl Fn() -> F)
     where
         F: Future<Output = Result<(), WriteError>>,
     {
@@ -352,14 +351,14 @@ impl RecordPusher {
         self.progress.lock().pushed
     }
 
-    fn show(&self, node: &SharedNode) {
+    fn show(&self, node: &LocalMember) {
         self.show_text(node, |progress| {
             progress_text(progress.pushed, self.total, progress.trouble.as_deref())
         });
     }
 
     /// Puts the progress into the status and, less often, into the log.
-    pub(super) fn show_text(&self, node: &SharedNode, text: impl FnOnce(&Progress) -> String) {
+    pub(super) fn show_text(&self, node: &LocalMember, text: impl FnOnce(&Progress) -> String) {
         let mut progress = self.progress.lock();
         if progress.shown.is_some_and(|at| at.elapsed() < SHOW_EVERY) {
             return;
