@@ -34,7 +34,7 @@ pub(crate) async fn mark_data_lost(
 }
 
 /// What the store lacked is repaired, or the operator has accepted its loss.
-pub async fn dismiss_loss(identity: &IdentityStore) -> Result<(), Failure> {
+pub(crate) async fn dismiss_loss(identity: &IdentityStore) -> Result<(), Failure> {
     on_disk(identity, IdentityStore::dismiss_loss).await
 }
 

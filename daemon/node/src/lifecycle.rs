@@ -1,5 +1,6 @@
 //! How a node starts, stops and restarts. [`state`], [`next_step`] and [`preflight`] decide, and [`crate::control`] carries that out.
 
+pub mod accepted_loss;
 pub(crate) mod binary;
 pub mod exit_reasons;
 #[cfg(test)]

@@ -88,6 +88,14 @@ pub fn takes_seeds(node: &LocalMember) -> bool {
         && !node.seeds.borrow().is_empty()
 }
 
+/// For a node that [takes seeds](takes_seeds).
+pub fn add_seeds(node: &LocalMember, further: Vec<String>) {
+    node.seeds.send_modify(|seeds| {
+        seeds.retain(|seed| !further.contains(seed));
+        seeds.extend(further);
+    });
+}
+
 /// A claim by which this node founds, or what it waits for.
 type Decided = Result<FoundingClaim, String>;
 

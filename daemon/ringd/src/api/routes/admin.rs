@@ -9,24 +9,24 @@ use ringd_base::{list, plural::plural, time};
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
-    control::{driver, inspect},
+    control::{
+        admin::{self, LossRefusal, MergeRefusal},
+        driver,
+    },
     lifecycle::{
-        preflight::{self, RestartKind},
-        state::{Command, Effect, Refusal},
+        accepted_loss::AcceptedLoss,
+        state::{Command, Effect},
         ticket::StandbyTicket,
     },
     membership::{
-        departure, formation,
+        formation,
         merge::{self, Declined},
     },
 };
 use ringmaster_shared::{
-    api::{
-        admin::{
-            ADOPT_PEERS_MAX, AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse,
-            RefillOrder, RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
-        },
-        procedure::ProcedureKind,
+    api::admin::{
+        ADOPT_PEERS_MAX, AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder,
+        RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
     },
     error::ErrorCode,
     event::AdminCommand,
@@ -93,26 +93,11 @@ pub async fn restart(
     OptionalBody(order): OptionalBody<RestartOrder>,
 ) -> Accepted {
     let is_of_procedure = procedure::admit(&node, &headers)?;
-    let kind = node.leases.status().map(|held| held.procedure.kind);
-    if order.check_only && kind == Some(ProcedureKind::CleanRestart) {
-        let check = inspect::check(&node, &api.program).await;
-        preflight::restart(&check, RestartKind::Clean)
-            .map_err(|why| conflict(&node, Refusal::KeepsRunning(why)))?;
-        return Ok(done(&node, StatusCode::OK, "could restart"));
-    }
     if order.check_only {
-        let tested = driver::command(
-            &node,
-            &api.program,
-            Command::TestRestart,
-            is_of_procedure,
-            &|| {},
-        );
-        let effect = tested.await.map_err(|refusal| conflict(&node, refusal))?;
+        let tested = admin::test_restart(&node, &api.program, is_of_procedure).await;
+        let moves_to = tested.map_err(|refusal| conflict(&node, refusal))?;
         let (status, Json(mut response)) = done(&node, StatusCode::OK, "could restart");
-        if let Effect::Tested { moves_to } = effect {
-            response.moves_to = moves_to;
-        }
+        response.moves_to = moves_to;
         return Ok((status, Json(response)));
     }
     let why = reason(order.reason.as_deref());
@@ -228,10 +213,7 @@ pub async fn start(
         return give(&node, &api, command, is_of_procedure, event, &effect).await;
     };
     log_request(&node, AdminCommand::Start, &summary);
-    node.seeds.send_modify(|seeds| {
-        seeds.retain(|seed| !further.contains(seed));
-        seeds.extend(further);
-    });
+    formation::add_seeds(&node, further);
     Ok(done(&node, StatusCode::ACCEPTED, &effect))
 }
 
@@ -260,9 +242,8 @@ pub async fn adopt(
     }
     check_addresses("peers", &order.peers)?;
     let peers = seeds::without_self(&order.peers, &config.advertise, config.bind, config.port);
-    let began = tokio::time::Instant::now();
     if order.check_only {
-        merge::check_paths(&node, &others, &peers, began)
+        merge::check_paths(&node, &others, &peers, tokio::time::Instant::now())
             .await
             .map_err(declined_merge)?;
         return Ok(done(
@@ -272,33 +253,18 @@ pub async fn adopt(
         ));
     }
     let is_of_procedure = procedure::admit(&node, &headers)?;
-    let is_removed = departure::waits_after_removal(&node);
-    // before the seeds are asked, which may take seconds
-    if !is_removed {
-        running_only(&node, "merged into another cluster")?;
-    }
     let why = format!(
         "to merge into the cluster of {} ({})",
         others.join(", "),
         reason(order.reason.as_deref())
     );
-    let check = async {
-        merge::check_request(&node, &others).await?;
-        merge::check_paths(&node, &others, &peers, began).await
-    };
-    let checked = tokio::select! {
-        checked = check => checked,
-        // a stopping node refuses the request anyway, and waiting for seeds would delay its exit
-        _ = node.state.cause() => return Err(conflict(&node, Refusal::Stopping)),
-    };
-    checked.map_err(declined_merge)?;
     let message = format!("restarts {why}; it does not serve until it is a member there");
     let event = (AdminCommand::Merge, why.clone());
-    let command = Command::Merge {
-        why,
-        seeds: others,
-        is_removed,
-    };
+    let command = admin::merge_command(&node, others, &peers, why).await;
+    let command = command.map_err(|refusal| match refusal {
+        MergeRefusal::State(refusal) => conflict(&node, refusal),
+        MergeRefusal::Declined(declined) => declined_merge(declined),
+    })?;
     give(&node, &api, command, is_of_procedure, event, &message).await
 }
 
@@ -371,54 +337,32 @@ pub async fn refill(
     running_only(&node, "refilled")?;
     let coordinator = &running(&node)?.coordinator;
     let why = reason(order.reason.as_deref());
-    let Some(stuck) = coordinator.accept_loss() else {
-        if node.topology.acceptor_state_lost().is_none() {
-            if let Some(what) = node
-                .identity
-                .loss()
-                .filter(|_| !node.identity.needs_refill())
-            {
-                log_request(
-                    &node,
-                    AdminCommand::Refill,
-                    &format!("accept that {what} ({why})"),
-                );
-                let dismissed = ringd_node::data_dir::dismiss_loss(&node.identity).await;
-                dismissed
-                    .map_err(|e| ApiError::new(ErrorCode::StorageUnavailable, e.to_string()))?;
-                return Ok(done(
-                    &node,
-                    StatusCode::ACCEPTED,
-                    "has stopped reporting its loss",
-                ));
+    let log = |loss: &AcceptedLoss| {
+        let summary = match loss {
+            AcceptedLoss::Partitions(_) => format!("refill, accepting loss ({why})"),
+            AcceptedLoss::AcceptorState => {
+                format!("use this ring and vote again, accepting the lost acceptor state ({why})")
             }
-            let why = if node.identity.needs_refill() {
-                "is recovering its data from the other replicas and waits for no decision"
-            } else {
-                "has all its data"
-            };
-            return Err(conflict(&node, why));
-        }
-        log_request(
-            &node,
-            AdminCommand::Refill,
-            &format!("use this ring and vote again, accepting the lost acceptor state ({why})"),
-        );
-        let written = node.topology.vote_again().await;
-        written.map_err(|e| ApiError::new(ErrorCode::StorageUnavailable, format!("{e:#}")))?;
-        let what = "uses the ring it knows and votes on changes of it again, without its lost acceptor state";
-        return Ok(done(&node, StatusCode::ACCEPTED, what));
+            AcceptedLoss::Reported(what) => format!("accept that {what} ({why})"),
+        };
+        log_request(&node, AdminCommand::Refill, &summary);
     };
-    let what = format!(
-        "recovers {} without the data of {}",
-        plural(stuck.partitions, "partition"),
-        list::with_commas(&stuck.with)
-    );
-    log_request(
-        &node,
-        AdminCommand::Refill,
-        &format!("refill, accepting loss ({why})"),
-    );
+    let accepted = admin::accept_loss(&node, coordinator, log).await;
+    let accepted = accepted.map_err(|refusal| match refusal {
+        LossRefusal::NoLoss(state) => conflict(&node, state),
+        LossRefusal::Storage(why) => ApiError::new(ErrorCode::StorageUnavailable, why),
+    })?;
+    let what = match accepted {
+        AcceptedLoss::Partitions(blocked) => format!(
+            "recovers {} without the data of {}",
+            plural(blocked.partitions, "partition"),
+            list::with_commas(&blocked.with)
+        ),
+        AcceptedLoss::AcceptorState => {
+            "uses the ring it knows and votes on changes of it again, without its lost acceptor state".to_owned()
+        }
+        AcceptedLoss::Reported(_) => "has stopped reporting its loss".to_owned(),
+    };
     Ok(done(&node, StatusCode::ACCEPTED, &what))
 }
 
