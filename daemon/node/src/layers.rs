@@ -1,9 +1,32 @@
-//! Keeps settings, access and admission control below the rest of the node.
+//! Keeps the order of this crate's folders.
 
-use test_base::sources;
+use test_base::sources::{self, Source};
 
-/// A module imports only those after it.
-const LOWER: [&str; 6] = [
+/// A module imports only those after it. So only those before `handle` can take a whole [`crate::Node`].
+const LAYERS: [&str; 28] = [
+    "fixtures",
+    "start",
+    "peer_server",
+    "queries",
+    "monitor",
+    "control",
+    "handle",
+    "process",
+    "status",
+    "usage",
+    "redis",
+    "keys",
+    "membership",
+    "data_dir",
+    "lifecycle",
+    // fixtures of views and settings, for the tests above
+    "testing",
+    "stage",
+    "datagrams",
+    "discovery",
+    "survey",
+    "facts",
+    "container",
     "admission",
     "access",
     "config",
@@ -12,18 +35,36 @@ const LOWER: [&str; 6] = [
     "file_version",
 ];
 
+/// The module that defines a top-level name; the crate's root re-exports some types.
+fn module_of(name: &str) -> &str {
+    match name {
+        "Node" | "SharedNode" => "handle",
+        "ProcessParts" => "process",
+        "Restarted" => "lifecycle",
+        "Build" => "facts",
+        module => module,
+    }
+}
+
+fn rank(name: &str) -> usize {
+    let rank = LAYERS.iter().position(|layer| *layer == module_of(name));
+    rank.unwrap_or_else(|| panic!("{name} has no place in LAYERS"))
+}
+
 #[test]
-fn the_lower_modules_import_nothing_above_them() {
-    let mut imports = 0;
+fn no_folder_imports_one_above_it() {
+    let (mut imports, mut upward) = (0, Vec::new());
     for source in sources::of_crate(env!("CARGO_MANIFEST_DIR")) {
-        let Some(own) = LOWER.iter().position(|layer| *layer == source.layer) else {
-            continue;
-        };
+        let Source { path, layer, .. } = &source;
+        let own = rank(layer);
         for used in source.imports() {
-            let is_allowed = LOWER[own..].contains(&used) || used == "fixtures";
-            assert!(is_allowed, "{} imports {used}", source.path.display());
             imports += 1;
+            // the tests of every module may use the fixtures
+            if rank(used) < own && used != "fixtures" {
+                upward.push(format!("{} imports {used}", path.display()));
+            }
         }
     }
+    assert!(upward.is_empty(), "{upward:#?}");
     assert!(imports > 0, "no import was found");
 }

@@ -1,4 +1,4 @@
-//! How a node starts, stops and restarts. [`state`], [`next_step`] and [`preflight`] decide, and [`crate::control`] carries that out.
+//! How a node starts, stops and restarts. [`state`], [`next_step`] and [`preflight`] decide, and `control/` carries that out.
 
 pub mod accepted_loss;
 pub(crate) mod binary;

@@ -1,6 +1,6 @@
 //! The load that clients cause on this node: a bounded record of the requests that it coordinates, and their limits.
 //!
-//! [`crate::queries`] collects these records from all members.
+//! `queries/` collects these records from all members.
 
 pub mod limits;
 mod load;

@@ -1,8 +1,8 @@
 //! What a start does next: the one decision on how this node gets into a cluster. Pure.
 //!
-//! [`crate::start`] collects what is known, takes the step, and asks again until the node can open its store
+//! `start.rs` collects what is known, takes the step, and asks again until the node can open its store
 //! for good. [`crate::lifecycle::preflight`] may refuse the step. Which of several new nodes founds a cluster is decided
-//! in [`crate::membership::formation::rules`].
+//! in `membership/formation/rules.rs`.
 //!
 //! Guarantees: a node that belongs to a cluster returns to it, and asks no other node for that unless its
 //! address has changed. A merge that has begun is continued, whatever the flags say.

@@ -1,4 +1,4 @@
-//! The current [`State`] of a generation. Only [`crate::control::driver`] changes it.
+//! The current [`State`] of a generation. Only `control/driver.rs` changes it.
 
 use parking_lot::Mutex;
 use tokio::sync::watch;

@@ -1,7 +1,7 @@
 //! How a node enters its cluster: it founds one, joins one through seeds, or rejoins its own.
 //!
 //! Guarantees: a second cluster is never founded by accident, and an interrupted entry resumes.
-//! [`crate::start`] assembles the parts that run afterwards.
+//! `start.rs` assembles the parts that run afterwards.
 
 use ringd_base::{
     failure::Failure,

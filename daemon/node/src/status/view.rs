@@ -1,5 +1,5 @@
 //! The views of this node: the responses of the API and the frames of the live feed, built from one
-//! snapshot of all parts. Pure; [`crate::Node`] takes the snapshot.
+//! snapshot of all parts. Pure; `monitor/snapshot.rs` takes the snapshot.
 
 mod compare;
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The limits that operators have set, and this node's part of each rate. The caller passes the time of [`Limits::now`].
 //!
-//! Limits live only in memory. While any is known, the members [exchange](crate::queries::limits) them every second, with the demand that each
+//! Limits live only in memory. While any is known, the members exchange them every second, with the demand that each
 //! has seen. The later change of a selector wins, and a removed limit is remembered until it would have ended.
 
 use std::{
