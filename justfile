@@ -7,7 +7,7 @@ test:
 
 # a local cluster and the console on it
 demo:
-    cargo build --bins && ./target/debug/ringmaster demo --busy
+    cargo build --bin ringd --bin ringmaster && ./target/debug/ringmaster demo --busy
 
 # one table, compared with etcd and a bare axum echo
 bench:

@@ -2,7 +2,11 @@
 
 #[test]
 fn help_and_version_succeed() {
-    let version = concat!("ringmaster ", env!("CARGO_PKG_VERSION"), " (commit ");
+    let version = &*format!(
+        "ringmaster {} (commit {})",
+        env!("CARGO_PKG_VERSION"),
+        ringmaster_commit::commit!()
+    );
     for (flag, want) in [("--help", "--endpoint"), ("--version", version)] {
         let mut ringmaster = test_base::process::command(env!("CARGO_BIN_EXE_ringmaster"));
         let output = ringmaster.arg(flag).output().expect("it runs");

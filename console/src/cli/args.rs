@@ -70,7 +70,7 @@ use super::mistake::refusal_or_warning;
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "ringmaster",
-    version = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("RINGD_COMMIT"), ")"),
+    version = crate::version::text(),
     after_help = "Examples:\n  \
         ringmaster wait --members 3 && ringmaster put greeting hello\n  \
         ringmaster -e db-1:8081,db-2:8081 wait --quorum --timeout 30\n  \

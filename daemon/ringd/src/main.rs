@@ -1,29 +1,5 @@
-//! `ringd`: one node of a leaderless, replicated key-value store.
-
-// tests make routers of their own
-#![cfg_attr(test, allow(clippy::disallowed_methods))]
-
-mod api;
-mod child_reaper;
-mod cli;
-mod exec;
-#[cfg(test)]
-mod fixtures;
-mod listeners;
-mod logging;
-mod parent_watch;
-mod run;
-mod signals;
-mod user;
-
-/// Requests and the table allocate much on several threads.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+//! The only file that a new commit recompiles.
 
 fn main() -> std::process::ExitCode {
-    signals::block();
-    // Where the system uses huge pages for everything, small allocations would take several times their memory.
-    // Old systems do not know the setting.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
-    cli::main()
+    ringd::main(ringmaster_commit::commit!())
 }

@@ -35,12 +35,6 @@ use crate::{
     signals::{HANDOVER, Signals},
 };
 
-/// Shown by `--version` and `/api/v1/status`.
-const BUILD: Build = Build {
-    version: env!("CARGO_PKG_VERSION"),
-    commit: env!("RINGD_COMMIT"),
-};
-
 /// Enough to find the cluster again, and few enough for an environment variable.
 const HANDED_MEMBERS_MAX: usize = 16;
 
@@ -115,7 +109,11 @@ async fn run_node(
     let mut config = config.clone();
     let redis = open_redis_port(&mut config, &mut restarted).await?;
     let config = &config;
-    let process = ProcessParts::new(config, BUILD, program.path().to_owned(), restarted);
+    let build = Build {
+        version: env!("CARGO_PKG_VERSION"),
+        commit: crate::version::commit(),
+    };
+    let process = ProcessParts::new(config, build, program.path().to_owned(), restarted);
     let mut generation = Generation::open(config, &process, signals, ticket, false)?;
     let connections = descriptors::connections(config.limits.connections);
     limit_connections(connections.nodes);

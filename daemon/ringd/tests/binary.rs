@@ -2,7 +2,11 @@
 
 #[test]
 fn help_and_version_succeed() {
-    let version = concat!("ringd ", env!("CARGO_PKG_VERSION"), " (commit ");
+    let version = &*format!(
+        "ringd {} (commit {})",
+        env!("CARGO_PKG_VERSION"),
+        ringmaster_commit::commit!()
+    );
     for (flag, want) in [("--help", "--seed-node"), ("--version", version)] {
         let mut ringd = test_base::process::command(env!("CARGO_BIN_EXE_ringd"));
         let output = ringd.arg(flag).output().expect("it runs");

@@ -15,13 +15,6 @@ use ringmaster_shared::variables::is_slip;
 
 use crate::exec::CHECK;
 
-const LONG_VERSION: &str = concat!(
-    env!("CARGO_PKG_VERSION"),
-    " (commit ",
-    env!("RINGD_COMMIT"),
-    ")"
-);
-
 /// clap needs static names.
 static FLAG_NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| SETTINGS.iter().map(Setting::flag).collect());
@@ -130,7 +123,7 @@ fn command() -> Command {
         .long_about(ABOUT)
         .after_help("`ringd --help` has examples, files, variables and exit codes.")
         .after_long_help(MANUAL)
-        .version(LONG_VERSION)
+        .version(crate::version::text())
         .max_term_width(HELP_WIDTH)
         .arg(config)
         .arg(

@@ -1,1 +1,0 @@
-../daemon/ringd/build.rs
