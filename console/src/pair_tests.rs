@@ -1,5 +1,5 @@
 //! Each procedure together with each fault, on simulated reports. The test knows the truth, and judges the doctor,
-//! `check` and the frames of all screens against it. `tests/console/pairs.rs` runs some pairs on real nodes.
+//! `check` and the frames of all screens against it. `tests/process/console/pairs.rs` runs some pairs on real nodes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The client against scripted nodes on real sockets. `tests/client.rs` of the workspace runs it against real ones.
+//! The client against scripted nodes on real sockets. `tests/process/client.rs` of the workspace runs it against real ones.
 
 mod batches;
 mod errors;

@@ -1,4 +1,4 @@
-//! Sessions on a map of values. The workspace's `tests/redis/` compares the replies with those of a real Redis.
+//! Sessions on a map of values. The workspace's `tests/process/redis/` compares the replies with those of a real Redis.
 
 mod collections;
 mod databases;

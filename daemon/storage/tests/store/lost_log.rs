@@ -1,4 +1,4 @@
-//! Other programs delete or change the files of the log. The table of accidents in the workspace's `tests/faults` has
+//! Other programs delete or change the files of the log. The table of accidents in the workspace's `tests/process/faults` has
 //! the common cases with real nodes.
 
 use std::{

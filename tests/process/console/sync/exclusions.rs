@@ -1,0 +1,52 @@
+//! `sync --exclude`: an excluded key is neither written, deleted nor reported as drift.
+
+use serde_json::json;
+use test_support::markdown::blocks_in;
+
+use super::Site;
+
+const PAGE: &str = include_str!("../../../../docs/using/sync.md");
+
+#[tokio::test]
+async fn excluded_files_are_not_read_and_excluded_keys_stay() {
+    let site = Site::start(1).await;
+    let old = ["README.md", "docs/a", "local", "old", "app/local"];
+    site.import(old.map(|name| json!({"key": format!("config/{name}"), "value": 0})))
+        .await;
+    site.run("ringmaster put config/session 0 --ttl 1h").await;
+    site.write("config/db.json", "1");
+    site.write("config/db.json~", b"\xff\xfe");
+    site.write("config/README.md", "new");
+    site.write("config/app/NOTES.md", "new");
+    site.write("config/app/local.json", "{invalid");
+    site.link("config/docs", "/nowhere");
+
+    let manual = blocks_in(PAGE, "Exclude files")[0].trim();
+    let sync = format!("{manual} --exclude docs --exclude local.json");
+    let plan = site.exits(0, &sync).await;
+    let changes = "add      config/db\ndelete   config/old\ndelete   config/session\nequal    0\n";
+    assert_eq!(plan.out, changes);
+    let done = site.exits(0, &format!("{sync} --yes")).await;
+    for ended in [plan, done] {
+        let warning = "deletes 1 key with a TTL, such as config/session";
+        assert!(ended.err.contains(warning), "{ended:?}");
+    }
+    let kept = "config/README.md\t0\nconfig/app/local\t0\nconfig/db\t1\nconfig/docs/a\t0\nconfig/local\t0\n";
+    assert_eq!(site.run("ringmaster list --values").await, kept);
+    for check in [sync.clone(), sync.replace("--delete", "")] {
+        let ended = site.exits(0, &format!("{check} --check")).await;
+        assert_eq!((&*ended.out, &*ended.err), ("equal    1\n", ""));
+    }
+
+    site.run("ringmaster put prod/local 5; ringmaster put prod/own 5")
+        .await;
+    let promote = "ringmaster sync --prefix prod/ --from-prefix config/ --delete --yes";
+    site.exits(4, &format!("{promote} --exclude '*'")).await;
+    site.exits(2, &format!("{promote} --exclude ''")).await;
+    let patterns = "--exclude local --exclude prod/own --exclude docs/ --exclude '*.md'";
+    site.run(&format!("{promote} {patterns}")).await;
+    assert_eq!(
+        site.run("ringmaster list prod/ --values").await,
+        "prod/db\t1\nprod/local\t5\nprod/own\t5\n"
+    );
+}
