@@ -68,7 +68,7 @@ async fn each_kind_of_refusal_has_its_line_on_both_ports() {
         (no_token, s401, "/api/v1/admin/drain", "tool"),
         (no_token, s401, "GET", "redis"),
         (unknown, s401, "AUTH", "redis"),
-        ("the Redis port does not support it", s400, "other", "shop"),
+        ("the Redis port does not support it", s400, "OTHER", "shop"),
         (no_tls, s400, "connect", "redis"),
         // a repeat, which is logged when the node stops
         (lacks, s403, "batch_get", "shop"),

@@ -42,7 +42,11 @@ async fn check_drain_replicas_and_the_log_report_nodes_that_are_down() {
     let url = format!("http://{}/api/v1/data/private-key", all[0]);
     eventually("a 503", GENEROUS, async || {
         let request = http().put(&url).header("user-agent", "shop/1.0");
-        let status = request.json(&json!("private")).send().await?.status();
+        let status = request
+            .json(&json!({"value": "private"}))
+            .send()
+            .await?
+            .status();
         holds(status == 503, status)
     })
     .await;

@@ -21,7 +21,7 @@ async fn machines_reboot_in_turn_until_a_node_does_not_return() {
     let site = with_script(Site::running().await).await;
     site.ok("ringmaster put k 0
          while [ ! -e done ]; do ringmaster get k || echo failed; done > reads &
-         bash reboot-in-turn; touch done; wait")
+         bash reboot-in-turn || failed=1; touch done; wait; exit ${failed-0}")
         .await;
     assert_eq!(site.ok(REBOOTS).await, "1 1 1 ");
     assert!(!site.read("reads").contains("failed"));
@@ -57,7 +57,7 @@ async fn a_removed_node_names_its_tokens_and_its_machine_can_return() {
     let mut site = Site::running().await;
     site.boot(4).await;
     site.expect(
-        "ringmaster init node-4=127.0.0.3:8082; ringmaster deploy",
+        "ringmaster init --redis-port 0 node-4=127.0.0.3:8082; ringmaster deploy",
         4,
         &["node-3 and node-4 are both on 127.0.0.3"],
     )

@@ -101,6 +101,8 @@ fn the_footer_names_a_node_that_is_open_to_its_network() {
 /// In the second zone, midnight was three minutes ago, so the earlier times have their day.
 #[test]
 fn every_time_on_a_screen_is_local_and_ends_with_its_offset() {
+    // the end of a standby, as the message of its node has it
+    const IN_MESSAGE: &str = "2026-11-22T13:04:30Z";
     let mut seen = 0;
     for (name, mut app) in fixture::all() {
         for (minutes, offset) in [(-5 * 60, "-05"), (11 * 60 + 59, "+11:59")] {
@@ -114,7 +116,7 @@ fn every_time_on_a_screen_is_local_and_ends_with_its_offset() {
                     let clock = word.rsplit('T').next().unwrap_or_default().as_bytes();
                     matches!(clock, [b'0'..=b'2', b'0'..=b'9', b':', b'0'..=b'5', ..])
                 };
-                for time in words.filter(is_time) {
+                for time in words.filter(is_time).filter(|time| *time != IN_MESSAGE) {
                     let time = time.trim_end_matches([':', '.']);
                     let has_offset = time.trim_end_matches(":00").ends_with(offset);
                     assert!(has_offset, "{time} in {name}:\n{text}");
@@ -407,7 +409,6 @@ fn the_overview_reports_no_outage_seen_only_by_an_isolated_node() {
 
 /// The bytes that the real backend writes to the terminal.
 fn bytes(app: &App, width: u16, height: u16) -> String {
-    use jiff::tz::Offset;
     use ratatui::{TerminalOptions, Viewport, backend::CrosstermBackend};
     crossterm::style::force_color_output(true);
     let mut out = Vec::new();
