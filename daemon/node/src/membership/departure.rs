@@ -30,7 +30,7 @@ const LINGER: Duration = Duration::from_secs(15);
 const REJOIN_BY_ORDER: &str = "to join again with its data, send it POST /api/v1/admin/adopt with a seed; keep its \
                                data directory: writes that reached only this node are nowhere else";
 
-/// Instead of the [refusal](super::exit_reasons::departed), for a supervisor that restarts after every exit. Only an order or a signal ends it.
+/// Instead of the [refusal](crate::lifecycle::exit_reasons::departed), for a supervisor that restarts after every exit. Only an order or a signal ends it.
 pub(crate) async fn wait<T>(node: &LocalMember, departure: &Departure) -> T {
     let id = &node.facts.id;
     let rejoin = if departure.as_asked {

@@ -136,7 +136,7 @@ impl Limits {
         Ok(())
     }
 
-    /// Sets or removes a limit on this node. [`exchange::once`] spreads it.
+    /// Sets or removes a limit on this node. `once` in `queries/limits.rs` spreads it.
     pub fn change(
         &self,
         order: LimitOrder,
