@@ -39,7 +39,7 @@ impl Site {
         fs::write(site.path("ssh_config"), config).expect("written");
         site.ok(&format!(
             "for key in key host_key; do ssh-keygen -q -t ed25519 -N '' -f $key; done
-             echo \"127.0.0.? $(cat host_key.pub)\" > known_hosts
+             echo \"127.0.0.?,localhost $(cat host_key.pub)\" > known_hosts
              ringmaster init --redis-port 6379 $(seq {nodes} | sed 's/.*/node-&=127.0.0.&/')"
         ))
         .await;

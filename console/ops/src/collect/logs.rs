@@ -123,7 +123,7 @@ pub async fn read(
         let result = source.read(client, &mut lines).await;
         (lines, result)
     };
-    let answers = join_all(sources.iter_mut().map(|source| read(source))).await;
+    let answers = join_all(sources.iter_mut().map(read)).await;
     let (mut lines, mut errors) = (Vec::new(), Vec::new());
     for (source, (new, answer)) in sources.iter_mut().zip(answers) {
         lines.extend(new);

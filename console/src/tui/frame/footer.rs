@@ -117,8 +117,8 @@ fn badges(view: &View) -> Line<'static> {
     }
     line.push_span(permissions(view));
     if let Some(frozen) = &view.ctx.frozen {
-        let s = view.ctx.now_ms.saturating_sub(frozen.since_ms) / 1000;
-        let text = format!(" FROZEN {:02}:{:02} +{} ", s / 60, s % 60, frozen.held);
+        let age = Duration::from_millis(view.ctx.now_ms.saturating_sub(frozen.since_ms));
+        let text = format!(" FROZEN {} +{} ", format::age_short(age), frozen.held);
         line.extend([Span::raw(" "), Span::styled(text, theme.selected())]);
     }
     line

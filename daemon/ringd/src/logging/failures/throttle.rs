@@ -139,7 +139,7 @@ fn summary(cause: Cause, clients: &mut BTreeMap<String, Entry>) -> Line {
     let (mut names, mut all) = (Sample::<String>::default(), Failures::default());
     for (name, failures) in pending {
         names.add(name);
-        all.merge(failures);
+        all.merge(&failures);
     }
     Line {
         cause,
@@ -199,7 +199,7 @@ impl Failures {
         self.count += count;
     }
 
-    fn merge(&mut self, other: Self) {
+    fn merge(&mut self, other: &Self) {
         self.count_in(other.count, (other.first, other.last), &other.request_id);
         self.operations.add_all(&other.operations.0);
         self.addresses.add_all(&other.addresses.0);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
+use ringmaster_shared::list::with_commas;
 
 use crate::{data::archive::Entry, format::shell_word};
 
@@ -41,7 +42,7 @@ impl Selection {
             Self::Keys(mut lacking) => ensure!(
                 entries.any(|entry| lacking.remove(&entry.key) && lacking.is_empty()),
                 "the backup has no key {}; nothing was written",
-                Vec::from_iter(lacking.iter().map(|key| shell_word(key))).join(", ")
+                with_commas(lacking.iter().map(|key| shell_word(key)))
             ),
         }
         Ok(())
