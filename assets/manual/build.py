@@ -25,11 +25,14 @@ LINK = re.compile(
 )
 
 
-def all_pages() -> Iterator[Path]:
-    for directory, subdirectories, names in os.walk(ROOT):
-        subdirectories[:] = [name for name in subdirectories if name != "target" and not name.startswith(".")]
-        paths = (Path(directory, name) for name in names if name.endswith(".md"))
-        yield from (path for path in paths if not path.is_symlink())
+def linked_pages(text: str) -> Iterator[Path]:
+    """The pages that this part of the index links."""
+    files = (DOCS / link["file"] for link in LINK.finditer(text) if link["file"])
+    return (file.resolve() for file in files if file.suffix == ".md")
+
+
+def all_pages() -> set[Path]:
+    return {*DOCS.rglob("*.md"), *linked_pages(INDEX.read_text("utf-8"))}
 
 
 def path_in_manual(file: Path) -> Path:
@@ -40,12 +43,12 @@ def path_in_manual(file: Path) -> Path:
 
 def navigation() -> str:
     """Returns mdBook's SUMMARY.md: the sections of the index, with each page where the index first links it."""
-    lines, unlisted = ["[Contents](README.md)\n"], set(all_pages()) - {INDEX}
+    lines, unlisted = ["[Contents](README.md)\n"], all_pages() - {INDEX}
     for line in INDEX.read_text("utf-8").splitlines():
         if line.startswith("## "):
             lines.append(f"\n{line[1:]}\n")
-        for link in LINK.finditer(line):
-            if link["file"] and (page := (DOCS / link["file"]).resolve()) in unlisted:
+        for page in linked_pages(line):
+            if page in unlisted:
                 unlisted.remove(page)
                 title = page.read_text("utf-8").partition("\n")[0].removeprefix("# ")
                 lines.append(f"- [{title}]({path_in_manual(page)})")
@@ -81,9 +84,11 @@ def copy_page(page: Path, directory: Path) -> None:
 
 
 def main(mdbook: str, manual: Path) -> None:
+    if manual.exists():
+        sys.exit(f"{manual} exists; remove it, or name a new directory")
     with tempfile.TemporaryDirectory() as work:
         source = Path(work, "src")
-        for page in all_pages():
+        for page in sorted(all_pages()):
             copy_page(page, source)
         shutil.copytree(source, manual)
         (source / "SUMMARY.md").write_text(navigation(), "utf-8")
