@@ -1,4 +1,4 @@
-//! The only file that a new commit recompiles.
+//! A new commit recompiles this file, and not the library.
 
 fn main() -> std::process::ExitCode {
     ringd::main(ringmaster_commit::commit!())
