@@ -22,9 +22,17 @@ use crate::{
 };
 
 const KINDS: [Kind; 4] = [Kind::GetAny, Kind::Put, Kind::Ttl, Kind::Create];
-const TARGETS: [&str; 3] = ["ringd", "etcd leader", "etcd follower"];
+const TARGETS: [&str; 5] = [
+    "ringd",
+    "one distant",
+    "one dead",
+    "etcd leader",
+    "etcd follower",
+];
 /// So long that all other work of a request takes less than one step.
 const COUNTED_STEP: Duration = Duration::from_millis(40);
+/// Added to the round trip of the distant replica. A request that waited for it would count five more steps.
+const FURTHER: Duration = Duration::from_millis(200);
 const COUNTING_TIME: Duration = Duration::from_secs(1);
 const PIPELINE: usize = 32;
 
@@ -99,15 +107,18 @@ async fn lone_requests(
     turns: u32,
     turn: Duration,
 ) -> anyhow::Result<Vec<Vec<Figures>>> {
-    let (cluster, dir) = (
-        Ringd::start_distant(ringd, delays).await?,
-        tempfile::tempdir()?,
-    );
+    let start = async |last_further| Ringd::start_distant(ringd, delays, last_further).await;
+    let (even, with_distant) = (start(Duration::ZERO).await?, start(FURTHER).await?);
+    let mut with_dead = start(Duration::ZERO).await?;
+    with_dead.kill_last_and_wait().await?;
+    let dir = tempfile::tempdir()?;
     let etcd = match etcd {
         Some(path) => Some(Etcd::start(path, dir.path(), delays).await?),
         None => None,
     };
-    let mut targets = vec![cluster.target()];
+    let mut targets = [&even, &with_distant, &with_dead]
+        .map(Ringd::first_node)
+        .to_vec();
     for members in etcd.iter().map(Etcd::members) {
         let through = |at: usize| Target {
             addresses: vec![members.addresses[at].clone()],
@@ -146,7 +157,7 @@ async fn pipelines(
     delays: Delays,
     rates: &crate::rates::Settings,
 ) -> anyhow::Result<()> {
-    let cluster = Ringd::start_distant(ringd, delays).await?;
+    let cluster = Ringd::start_distant(ringd, delays, Duration::ZERO).await?;
     let address = &cluster.redis_target().addresses[0];
     println!(
         "{:<28}{:>16}{:>16}{:>16}",

@@ -42,8 +42,12 @@ impl Ringd {
         Self::start_with(Cluster::empty().with_redis(), ringd, None).await
     }
 
-    /// With Redis ports whose commands overlap.
-    pub async fn start_distant(ringd: &Path, delays: Delays) -> anyhow::Result<Self> {
+    /// With Redis ports whose commands overlap. The round trip to the last node is longer by `last_further`.
+    pub async fn start_distant(
+        ringd: &Path,
+        delays: Delays,
+        last_further: Duration,
+    ) -> anyhow::Result<Self> {
         let mut cluster = Cluster::empty().with_redis();
         cluster.set_program(ringd);
         cluster.set_env("RINGD_REDIS_OVERLAP", "true");
@@ -51,6 +55,10 @@ impl Ringd {
         for i in 0..NODES {
             cluster.prepare(1);
             let node = &mut cluster.nodes[i];
+            let mut delays = delays;
+            if i == NODES - 1 {
+                delays.round_trip += last_further;
+            }
             let address = format!("127.0.0.1:{}", delays.relay(node.port)?);
             node.set_env("RINGD_ADVERTISE", &address);
             node.add_wrapper(delays.wrapper());
@@ -112,6 +120,13 @@ impl Ringd {
             },
             None => target,
         }
+    }
+
+    /// All requests go to the first node.
+    pub fn first_node(&self) -> Target {
+        let mut target = self.target();
+        target.addresses.truncate(1);
+        target
     }
 
     pub fn redis_target(&self) -> Target {
