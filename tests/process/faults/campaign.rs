@@ -148,6 +148,9 @@ impl Campaign {
         if let Some(ringd) = std::env::var_os("RINGD_CAMPAIGN_RINGD") {
             empty.set_program(ringd.as_ref());
         }
+        if let Some(ringd) = std::env::var_os("RINGD_CAMPAIGN_MIXED_WITH") {
+            empty.set_alternate_program(ringd.as_ref());
+        }
         if let Some(distance_ms) = setting("RINGD_CAMPAIGN_DISTANCE_MS") {
             let round_trip = Duration::from_millis(distance_ms);
             empty.network().set_round_trip(round_trip);

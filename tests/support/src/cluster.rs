@@ -58,6 +58,8 @@ pub struct Cluster {
     environment: Vec<(String, String)>,
     /// Instead of the program under test.
     program: Option<PathBuf>,
+    /// Instead of both, for every second node.
+    alternate_program: Option<PathBuf>,
     allows_wrong_clocks: bool,
     has_redis_ports: bool,
     /// Indexes of the nodes that are not members.
@@ -81,6 +83,7 @@ impl Cluster {
             root: tempfile::tempdir().expect("a temporary directory"),
             environment: Vec::new(),
             program: None,
+            alternate_program: None,
             allows_wrong_clocks: false,
             has_redis_ports: false,
             retired: BTreeSet::new(),
@@ -196,6 +199,11 @@ impl Cluster {
         self.program = Some(ringd.to_owned());
     }
 
+    /// Of the nodes added later, `node-2`, `node-4` and so on run this `ringd`.
+    pub fn set_alternate_program(&mut self, ringd: &Path) {
+        self.alternate_program = Some(ringd.to_owned());
+    }
+
     /// The flag that names node `i` as a seed.
     pub fn seed(&self, i: usize) -> Vec<String> {
         vec![format!("--seed-node={}", self.nodes[i].address())]
@@ -232,7 +240,8 @@ impl Cluster {
     fn node_at(&self, host: usize, id: &str, root: &Path) -> Node {
         let mut node = Node::new(id, root);
         node.redis_port = self.has_redis_ports.then(free_port);
-        if let Some(program) = &self.program {
+        let alternate = self.alternate_program.as_ref().filter(|_| host % 2 == 1);
+        if let Some(program) = alternate.or(self.program.as_ref()) {
             node.set_program(program.clone());
         }
         for (name, value) in &self.environment {
