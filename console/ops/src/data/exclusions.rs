@@ -19,16 +19,20 @@ pub struct Exclusions {
 }
 
 impl Exclusions {
-    /// A pattern may begin with one of the `roots`, which are the prefixes and the directory as they were typed.
-    pub fn new(patterns: &[String], roots: &[String], is_raw: bool) -> Result<Self, String> {
+    /// A pattern may begin with one of the `prefixes`, like a whole key.
+    pub fn new(patterns: &[String], prefixes: &[&str], is_raw: bool) -> Result<Self, String> {
         let mut all = Vec::new();
         for typed in patterns {
             let invalid = |why: &str| format!("invalid pattern {typed:?}: {why}");
-            let roots = roots.iter().map(String::as_str).chain(["./", "/"]);
+            let roots = prefixes.iter().copied().chain(["./", "/"]);
             let from_top = roots.filter_map(|root| typed.strip_prefix(root));
             let mut paths: Vec<String> = from_top.map(str::to_owned).collect();
             if typed.is_empty() || paths.iter().any(|path| path == "/") {
                 return Err(invalid("it names no file"));
+            } else if typed.contains(',') {
+                return Err(invalid(
+                    "repeat --exclude for each pattern; `?` matches a comma",
+                ));
             }
             paths.push(format!("**/{typed}"));
             for path in paths.iter().filter(|path| !path.is_empty()) {
@@ -69,8 +73,7 @@ mod tests {
     use super::*;
 
     fn exclusions(pattern: &str, is_raw: bool) -> Result<Exclusions, String> {
-        let roots = ["config/".to_owned(), "repo/".to_owned()];
-        Exclusions::new(&[pattern.to_owned()], &roots, is_raw)
+        Exclusions::new(&[pattern.to_owned()], &["config/"], is_raw)
     }
 
     #[test]
@@ -86,7 +89,6 @@ mod tests {
             ("./db", "db", "a/db"),
             ("local.json", "local local.json a/local", "local2"),
             ("config/db", "db a/config/db", "a/db"),
-            ("repo/db.json", "db", "a/db"),
             ("config/", "config/a", "a"),
             ("cafe\u{301}", "caf\u{e9} cafe\u{301}", "cafe"),
             ("*.sw[op]", "a.swp a.swo", "a.swx"),
@@ -100,7 +102,7 @@ mod tests {
             }
         }
         assert!(!exclusions("*.json", true).expect("valid").has_key("a.txt"));
-        for invalid in ["", "a[", "a**"] {
+        for invalid in ["", "a[", "a**", "*.{md,txt}", "*.md,*~"] {
             assert!(exclusions(invalid, false).is_err(), "{invalid}");
         }
     }

@@ -62,13 +62,12 @@ pub struct SyncArgs {
 impl SyncArgs {
     pub fn exclusions(&self) -> Result<Exclusions, String> {
         let prefixes = [&self.prefix].into_iter().chain(&self.from_prefix);
-        let mut roots: Vec<String> = prefixes.map(|prefix| prefix.to_string()).collect();
-        roots.extend(
-            self.from_dir
-                .iter()
-                .map(|dir| dir.join("").display().to_string()),
-        );
-        Exclusions::new(&self.exclude, &roots, self.raw)
+        let prefixes: Vec<&str> = prefixes.map(|prefix| &**prefix).collect();
+        let mut patterns = self.exclude.clone();
+        if let Some(dir) = &self.from_dir {
+            patterns.extend(self.exclude.iter().filter_map(|path| from_top(path, dir)));
+        }
+        Exclusions::new(&patterns, &prefixes, self.raw)
     }
 
     /// As the config file describes it. The shared options are for the destination, and must not reach it.
@@ -79,4 +78,13 @@ impl SyncArgs {
         let config = clusters::load(config).map_err(|why| format!("{why:#}"))?;
         clusters::find(&config.clusters, name).cloned().map(Some)
     }
+}
+
+/// `/db` for a pattern that is the path of `db` in `dir`, however the two are spelled.
+fn from_top(pattern: &str, dir: &Path) -> Option<String> {
+    let pattern = std::path::absolute(pattern).ok()?;
+    let dir = dir.canonicalize().ok()?;
+    let is_dir = |above: &&Path| above.canonicalize().is_ok_and(|above| above == dir);
+    let top = pattern.ancestors().skip(1).find(is_dir)?;
+    Some(format!("/{}", pattern.strip_prefix(top).ok()?.display()))
 }

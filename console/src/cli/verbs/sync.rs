@@ -164,7 +164,7 @@ fn warn_of_expiring(plan: &Summary) {
     if let Some((count, first)) = &plan.expiring {
         let (keys, first) = (format::plural(*count as usize, "key"), key_line(first));
         report!(
-            "warning: it deletes {keys} with a TTL, such as {first}, which `revert` cannot restore; --exclude spares keys"
+            "warning: this sync deletes {keys} with a TTL, such as {first}, which `revert` cannot restore; --exclude spares keys"
         );
     }
 }

@@ -38,6 +38,21 @@ async fn excluded_files_are_not_read_and_excluded_keys_stay() {
         assert_eq!((&*ended.out, &*ended.err), ("equal    1\n", ""));
     }
 
+    for (dir, pattern) in [
+        ("./config", "config/db.json"),
+        ("config", "./config/db.json"),
+        ("$PWD/config/", "config/db"),
+        ("config", "$PWD/config/db"),
+    ] {
+        let others = "--exclude '*~' --exclude docs --exclude app";
+        let sync = format!("ringmaster sync --prefix other/ --from-dir {dir} {others}");
+        let plan = site.run(&format!("{sync} --exclude {pattern}")).await;
+        assert_eq!(
+            plan, "add      other/README.md\nequal    0\n",
+            "{dir} {pattern}"
+        );
+    }
+
     site.run("ringmaster put prod/local 5; ringmaster put prod/own 5")
         .await;
     let promote = "ringmaster sync --prefix prod/ --from-prefix config/ --delete --yes";
