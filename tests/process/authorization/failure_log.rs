@@ -29,6 +29,9 @@ async fn each_kind_of_refusal_has_its_line_on_both_ports() {
         shop.post(url("batch/get")).json(&batch),
         shop.get(url("data/ours:private?consistency=private")),
         http().get(url(key).replace("https", "http")),
+        shop.post(url(key)),
+        shop.get(url("dta/private")),
+        shop.get(url("data/")),
     ] {
         let sent = request.header("user-agent", "app/1").send().await;
         sent.expect("a response");
@@ -53,7 +56,7 @@ async fn each_kind_of_refusal_has_its_line_on_both_ports() {
     });
     let unknown = "unknown or revoked token, or one that has expired";
     let (no_token, no_tls) = ("no token", "the client does not use TLS");
-    let (lacks, invalid) = ("the token lacks the permission", "it is invalid");
+    let (lacks, invalid) = ("the token lacks the permission", "invalid request");
     let (s400, s401, s403) = (
         "status=400 error=BAD_REQUEST",
         "status=401 error=NOT_AUTHENTICATED",
@@ -65,6 +68,14 @@ async fn each_kind_of_refusal_has_its_line_on_both_ports() {
         (lacks, s403, "delete", "shop"),
         (invalid, s400, "get", "shop"),
         (no_tls, s403, "get", "app"),
+        (
+            "wrong method",
+            "status=405 error=METHOD_NOT_ALLOWED",
+            "/api/v1/data/{key}",
+            "shop",
+        ),
+        ("no such path", "status=404 error=NOT_FOUND", "none", "shop"),
+        (invalid, "status=400 error=BAD_KEY", "/api/v1/data/", "shop"),
         (no_token, s401, "/api/v1/admin/drain", "tool"),
         (no_token, s401, "GET", "redis"),
         (unknown, s401, "AUTH", "redis"),

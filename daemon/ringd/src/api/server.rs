@@ -64,7 +64,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::{
     error::ApiError,
-    middleware::recording::log_refusal,
+    middleware::recording::log_unrouted,
     routes::data::watch,
     server::client_connection::{
         CONNECTED_FROM, READ_AHEAD_TIME,
@@ -572,7 +572,7 @@ fn too_many_connections<B>(request: &hyper::Request<B>) -> Response {
     if request.uri().path() == WATCH_PATH
         && let Some(mut event) = watch::refusal_as_event(request.headers(), &refusal)
     {
-        log_refusal(request, ("", None), &refusal, "");
+        log_unrouted(request, &refusal, "");
         let headers = event.headers_mut();
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -587,10 +587,7 @@ fn too_many_connections<B>(request: &hyper::Request<B>) -> Response {
 /// A refusal before the router, which ends the connection.
 fn refused<B>(request: &hyper::Request<B>, refusal: ApiError) -> Response {
     let request_id = uuid::Uuid::new_v4().simple().to_string();
-    // nodes and health checks are no clients
-    if ![PEER_PATH, "/healthz", "/readyz"].contains(&request.uri().path()) {
-        log_refusal(request, ("", None), &refusal, &request_id);
-    }
+    log_unrouted(request, &refusal, &request_id);
     let mut response = refusal.close().render(&request_id);
     if let Ok(id) = HeaderValue::from_str(&request_id) {
         response.headers_mut().insert(HEADER_REQUEST_ID, id);

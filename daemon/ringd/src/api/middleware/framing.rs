@@ -27,12 +27,12 @@ use ringmaster_shared::{
 use super::{
     browser_guard::BrowserGuard,
     forwarding::{Forwarded, Forwarder},
-    login::{Login, NO_ROUTE, Permit},
-    recording::{Arrival, Recording, Waited, log_refusal},
+    login::{Login, NO_ROUTE},
+    recording::{Arrival, Recording, Sender, Waited, is_of_client},
 };
 use crate::api::{
     body,
-    error::{ApiError, ApiResult},
+    error::ApiError,
     routes::data::wait,
     server::client_connection::{Discarded, REPEATED_IN, WAITED},
 };
@@ -107,6 +107,8 @@ pub async fn around<F: Future<Output = Response>>(
     let login = login.map(|login| (login, login.token(&request)));
     let token = login.as_ref().and_then(|(_, token)| token.as_ref());
     let arrival = Arrival::of(&request, route, token);
+    let unrecorded = arrival.is_none() && is_of_client(route);
+    let unrecorded = unrecorded.then(|| Sender::of(request.headers(), token));
     let answer = AssertUnwindSafe(if_allowed(
         frame,
         login,
@@ -140,6 +142,9 @@ pub async fn around<F: Future<Output = Response>>(
             .record(&arrival, &response, request_id, took);
     }
     let error = response.extensions().get::<ApiError>();
+    if let Some((sender, error)) = unrecorded.zip(error.filter(|e| is_mistake_of_client(e))) {
+        sender.log_failure(route, error, request_id);
+    }
     let overloaded = error.is_some_and(ApiError::is_overloaded);
     // a response that this node only passes on has no `ApiError`: its coordinator has counted it
     if let Some(error) = error.filter(|error| error.reaches_client() && !error.is_limited())
@@ -186,9 +191,13 @@ async fn if_allowed<F: Future<Output = Response>>(
     mut request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> Response {
-    let permit = match check_access(frame, login, (route, arrival.is_some()), &request) {
+    if let Err(refusal) = frame.guard.check(&request) {
+        return refusal.into_response();
+    }
+    let permit = login.map(|(login, token)| login.admit(&request, route, token));
+    let permit = match permit.transpose() {
         Ok(permit) => permit,
-        Err(refusal) => return refusal.into_response(),
+        Err(refusal) => return refusal.close().into_response(),
     };
     if let Some(arrival) = arrival
         && let Err(refusal) = arrival.admit(
@@ -213,26 +222,13 @@ async fn if_allowed<F: Future<Output = Response>>(
     }
 }
 
-/// `is_recorded`: the request is one for keys, so a refusal is logged with its other failures.
-fn check_access(
-    frame: &Frame,
-    login: Option<(&Login, Option<Arc<Token>>)>,
-    (route, is_recorded): (&str, bool),
-    request: &Request,
-) -> ApiResult<Option<Permit>> {
-    let token = login.as_ref().and_then(|(_, token)| token.as_ref());
-    let token = token.filter(|_| !is_recorded).cloned();
-    let permit = frame.guard.check(request).and_then(|()| {
-        let permit = login.map(|(login, token)| login.admit(request, route, token));
-        permit.transpose().map_err(ApiError::close)
-    });
-    if let (Err(refusal), false) = (&permit, is_recorded) {
-        let token = token.as_ref().map_or("", |token| &token.name);
-        let id = request.headers().get(REQUEST_ID).map(HeaderValue::to_str);
-        let id = id.and_then(Result::ok).unwrap_or_default();
-        log_refusal(request, (token, Some(route)), refusal, id);
-    }
-    permit
+/// Whether an error of a request without keys is logged. The others are results of admin commands, which have events.
+fn is_mistake_of_client(error: &ApiError) -> bool {
+    use ErrorCode::{BadKey, MethodNotAllowed, NotAllowed, NotAuthenticated, NotFound};
+    matches!(
+        error.code(),
+        NotAuthenticated | NotAllowed | NotFound | MethodNotAllowed | BadKey
+    )
 }
 
 async fn here_or_forwarded<F: Future<Output = Response>>(

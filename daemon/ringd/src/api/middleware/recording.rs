@@ -24,6 +24,7 @@ use ringd_node::{
     usage::{Access, Client, Recorder, limits::Kind},
 };
 use ringd_replication::coordinator::authors::set_author;
+use ringd_rpc::accept::PEER_PATH;
 use ringmaster_shared::{
     api::{
         HEADER_COORDINATOR,
@@ -35,7 +36,7 @@ use ringmaster_shared::{
 };
 use serde::Deserialize;
 
-use super::login::Permit;
+use super::login::{NO_ROUTE, Permit};
 use crate::api::{
     error::{ApiError, ApiResult},
     routes::{data::key, limits},
@@ -156,32 +157,59 @@ fn is_refusal(code: ErrorCode) -> bool {
     !matches!(code, KeyNotFound | PreconditionFailed | Conflict)
 }
 
-/// Logs a refusal that [`Recording`] does not see: before the router, or for the token of a request that has no keys.
-/// `route` is the pattern of its path, if that is known.
-pub fn log_refusal<B>(
-    request: &Request<B>,
-    (token, route): (&str, Option<&str>),
-    error: &ApiError,
-    request_id: &str,
-) {
+/// The client of a request, kept beyond the request itself.
+pub struct Sender {
+    token: Option<Arc<Token>>,
+    address: IpAddr,
+    agent: Option<HeaderValue>,
+}
+
+impl Sender {
+    pub fn of(headers: &HeaderMap, token: Option<&Arc<Token>>) -> Self {
+        Self {
+            token: token.cloned(),
+            address: address(headers),
+            agent: headers.get(header::USER_AGENT).cloned(),
+        }
+    }
+
+    fn client(&self) -> Client<'_> {
+        Client {
+            token: self.token.as_ref().map_or("", |token| &token.name),
+            address: self.address,
+            agent: agent(self.agent.as_ref()),
+        }
+    }
+
+    /// For a failure that [`Recording`] does not see.
+    pub fn log_failure(&self, operation: &str, error: &ApiError, request_id: &str) {
+        failures::log(&FailedRequest {
+            cause: error.cause(),
+            client: self.client(),
+            operation,
+            request_id,
+            missing: &[],
+        });
+    }
+}
+
+/// Nodes and health checks are no clients, so their failures are not logged.
+pub fn is_of_client(path: &str) -> bool {
+    ![PEER_PATH, "/healthz", "/readyz"].contains(&path)
+}
+
+/// Logs a refusal before the router, where neither the route nor the token is known.
+pub fn log_unrouted<B>(request: &Request<B>, error: &ApiError, request_id: &str) {
     let path = request.uri().path();
-    let guessed = if key::matches_route(path) {
+    let route = if key::matches_route(path) {
         key::ROUTE
     } else {
         path
     };
-    let of_keys = operation(request.method(), guessed).map(<&str>::from);
-    failures::log(&FailedRequest {
-        cause: error.cause(),
-        client: Client {
-            token,
-            address: address(request.headers()),
-            agent: agent(request.headers().get(header::USER_AGENT)),
-        },
-        operation: route.or(of_keys).unwrap_or("other"),
-        request_id,
-        missing: &[],
-    });
+    let operation = operation(request.method(), route).map_or(NO_ROUTE, <&str>::from);
+    if is_of_client(path) {
+        Sender::of(request.headers(), None).log_failure(operation, error, request_id);
+    }
 }
 
 /// Where a node records its requests.
@@ -194,9 +222,7 @@ pub struct Recording {
 pub struct Arrival {
     operation: Operation,
     uri: Uri,
-    token: Option<Arc<Token>>,
-    address: IpAddr,
-    agent: Option<HeaderValue>,
+    sender: Sender,
     body_bytes: u64,
 }
 
@@ -206,19 +232,9 @@ impl Arrival {
         Some(Self {
             operation: operation(request.method(), route)?,
             uri: request.uri().clone(),
-            token: token.cloned(),
-            address: address(request.headers()),
-            agent: request.headers().get(header::USER_AGENT).cloned(),
+            sender: Sender::of(request.headers(), token),
             body_bytes: request.body().size_hint().lower(),
         })
-    }
-
-    fn client(&self) -> Client<'_> {
-        Client {
-            token: self.token.as_ref().map_or("", |token| &token.name),
-            address: self.address,
-            agent: agent(self.agent.as_ref()),
-        }
     }
 
     /// Names its client for admission control and key history, and counts it against the operators' limits.
@@ -233,7 +249,7 @@ impl Arrival {
             Operation::Delete => headers.contains_key(header::IF_MATCH),
             _ => false,
         };
-        let client = self.client();
+        let client = self.sender.client();
         set_caller(Caller::of(client, may_keep_lock));
         if self.operation.is_write() {
             set_author(client.token, client.address, client.agent);
@@ -277,7 +293,7 @@ impl Recording {
         if is_passed_on || error.is_some_and(|error| !error.reaches_client()) {
             return;
         }
-        let client = request.client();
+        let client = request.sender.client();
         let mut refusal = error.map(ApiError::code).filter(|code| is_refusal(*code));
         // a body that no handler has read may have been announced, and never sent
         let has_read_body =
