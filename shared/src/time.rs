@@ -32,7 +32,7 @@ pub enum TimeError {
     #[error("expected a date as YYYY-MM-DD, such as 2027-06-30")]
     Date,
     #[error(
-        "expected an age such as 10m, a local time such as 09:30 or 14:07, or a time with its offset such as 14:07:31Z or 2027-01-31T15:07:31+01:00"
+        "expected an age such as 10m, a local time as HH:MM such as 09:30 or 14:07, or a time with its offset such as 14:07:31Z or 2027-01-31T15:07:31+01:00"
     )]
     Moment,
     #[error("it is in the future")]
