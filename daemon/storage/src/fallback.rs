@@ -59,10 +59,15 @@ impl Fallback {
     }
 
     /// Passes its records to `each`, until that returns `false`. The scratch files are inside the store.
-    pub fn read(&self, mut each: impl FnMut(Key, Record) -> bool) -> Result<(), StorageError> {
+    pub fn read(
+        &self,
+        partition_count: u16,
+        mut each: impl FnMut(Key, Record) -> bool,
+    ) -> Result<(), StorageError> {
         let scratch = self.path.join("scratch");
         drop(fs::remove_dir_all(&scratch));
-        let read = Salvage::new(&scratch).and_then(|mut salvage| {
+        let read = Salvage::new(&scratch).and_then(|salvage| {
+            let mut salvage = salvage.without_dropped(partition_count);
             salvage.add(&self.path)?;
             for found in salvage.records() {
                 let (key, record) = found?;

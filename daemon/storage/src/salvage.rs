@@ -3,6 +3,7 @@
 //! All records of the tables and of the logs are merged by their versions in a scratch table. So the order does not
 //! matter, and memory holds only sled's caches and one segment. Entries that remove records are ignored: a collected
 //! tombstone is still needed to supersede what an older entry or another store has.
+//! Only [`Salvage::without_dropped`] obeys the drops of partitions.
 
 use std::{
     fs::{File, TryLockError},
@@ -12,6 +13,7 @@ use std::{
 };
 
 use ringmaster_shared::{
+    id::PartitionId,
     key::{Key, PARTITION_COUNT_DEFAULT},
     version::Record,
 };
@@ -19,7 +21,7 @@ use ringmaster_shared::{
 use crate::{
     StorageError, checkpoint,
     commit_log::{LogOp, survey::Survey},
-    core::{item_key, split_item_key},
+    core::{item_key, key_part, split_item_key},
     last_entry::{self, LastEntry},
     recovery::{log_dir, set_aside},
     table::{
@@ -51,6 +53,8 @@ pub struct Unreadable {
 pub struct Salvage {
     scratch_dir: PathBuf,
     merged: Table,
+    /// Of the store, if the drops in its log count.
+    partition_count: Option<u16>,
     /// Names the bodies in `merged`.
     writes: u64,
     unflushed: u64,
@@ -84,9 +88,16 @@ impl Salvage {
         Ok(Self {
             scratch_dir: scratch_dir.to_owned(),
             merged: merged.map_err(|e| failed(scratch_dir, &e))?,
+            partition_count: None,
             writes: 0,
             unflushed: 0,
         })
+    }
+
+    /// For one store whose records are served again. It has missed the deletes in a partition since it dropped that.
+    pub(crate) fn without_dropped(mut self, partition_count: u16) -> Self {
+        self.partition_count = Some(partition_count);
+        self
     }
 
     /// Adds the records of the store in `dir`. Damage is no error, but a file that the system cannot read is.
@@ -101,6 +112,9 @@ impl Salvage {
         survey.each_entry(|_, op| match op {
             Some(LogOp::Put { key, record } | LogOp::Replace { key, record, .. }) => {
                 self.merge(&key, &record)
+            }
+            Some(LogOp::Drop { partition, through }) if self.partition_count.is_some() => {
+                self.drop_through(partition, &through)
             }
             Some(_) => Ok(()),
             None => {
@@ -151,7 +165,7 @@ impl Salvage {
         match found {
             Found::Record(key, record) => self.merge(&key, &record)?,
             Found::Version(key, clock) => {
-                let logged = self.merged.records.version(&item_of(&key))?;
+                let logged = self.merged.records.version(&self.item_of(&key))?;
                 lost.records += u64::from(logged.is_none_or(|v| !v.clock.dominates(&clock)));
             }
             Found::DamagedRecord => lost.records += 1,
@@ -161,7 +175,7 @@ impl Salvage {
     }
 
     fn merge(&mut self, key: &Key, record: &Record) -> Result<(), TableError> {
-        let item = item_of(key);
+        let item = self.item_of(key);
         let known = self.merged.records.get(&item)?;
         let merged = known.as_ref().map(|known| known.merge(record));
         if known.is_some() && merged == known {
@@ -182,6 +196,24 @@ impl Salvage {
         Ok(())
     }
 
+    fn drop_through(&self, partition: PartitionId, through: &Key) -> Result<(), TableError> {
+        let (records, last) = (&self.merged.records, through.as_str().as_bytes());
+        for row in records.rows(&partition.to_be_bytes(), None) {
+            let item = row?.key;
+            if key_part(item.as_ref()) > last {
+                break;
+            }
+            records.remove(item.as_ref())?;
+        }
+        Ok(())
+    }
+
+    /// In the order of the table that is read, so that neighbours enter sled together.
+    fn item_of(&self, key: &Key) -> Vec<u8> {
+        let count = self.partition_count.unwrap_or(PARTITION_COUNT_DEFAULT);
+        item_key(key.partition(count), key.as_str().as_bytes())
+    }
+
     /// The merged record of each key, also of deleted ones.
     pub fn records(&self) -> impl Iterator<Item = Result<(Key, Record), StorageError>> {
         let records = &self.merged.records;
@@ -193,14 +225,6 @@ impl Salvage {
         let all = records.range(Bound::Unbounded, &[]).map(load);
         all.map(|found| found.map_err(|e| failed(&self.scratch_dir, &e)))
     }
-}
-
-/// In the order of the table that is read, so that neighbours enter sled together.
-fn item_of(key: &Key) -> Vec<u8> {
-    item_key(
-        key.partition(PARTITION_COUNT_DEFAULT),
-        key.as_str().as_bytes(),
-    )
 }
 
 /// Keeps a node from opening the store. One that was set aside has no lock.

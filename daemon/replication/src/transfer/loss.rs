@@ -132,7 +132,7 @@ impl Loss {
         let (watermarks, count) = (self.partitions.clone(), topology.partition_count());
         let (records, mut received) = mpsc::channel(BATCH_RECORDS);
         let reading = spawn_blocking(move || {
-            fallback.read(|key, record| {
+            fallback.read(count, |key, record| {
                 // a collected tombstone is older than the watermark, and so is each value that it has superseded
                 let watermark = watermarks.get(&key.partition(count));
                 let is_wanted = watermark.is_some_and(|at| record.max_hlc() > *at);

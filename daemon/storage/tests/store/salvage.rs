@@ -8,9 +8,9 @@ use std::{
 
 use ringmaster_shared::{clock::Hlc, key::Key, version::Record};
 
-use super::{PARTITIONS, config, crash::fill, only_segment, open, used};
+use super::{PARTITIONS, config, crash::fill, key_in, only_segment, open, used};
 use crate::{
-    Store, StoreConfig,
+    Fallback, Store, StoreConfig,
     salvage::{Salvage, Unreadable, latest_set_aside},
     testing::{key, record, tombstone},
 };
@@ -219,4 +219,34 @@ async fn a_crash_while_a_store_is_set_aside_leaves_it_in_one_piece() {
         assert!(parts.iter().all(|part| aside.join(part).exists()));
         assert!(!open(dir.path()).1.lost_data, "only once");
     }
+}
+
+#[tokio::test]
+async fn a_fallback_lacks_what_its_store_has_dropped_and_a_salvage_has_it() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = open(dir.path());
+    let [dropped, regained, kept] = [key_in(3, 0), key_in(3, 1), key_in(4, 0)];
+    let write = async |keys: &[&Key]| {
+        let entries = keys
+            .iter()
+            .map(|key| ((*key).clone(), record("a", 1, 1, 10)));
+        store.merge_many(entries.collect()).await.expect("stored");
+    };
+    write(&[&dropped, &regained, &kept]).await;
+    store.drop_partition(3).await.expect("dropped");
+    write(&[&regained]).await;
+    await_sled(store, dir.path());
+
+    let fallback = Fallback {
+        path: dir.path().join("store"),
+        last_write: None,
+    };
+    let mut found = Vec::new();
+    let read = fallback.read(PARTITIONS, |key, _| {
+        found.push(key);
+        true
+    });
+    read.expect("readable");
+    assert_eq!(found, [regained, kept]);
+    assert!(salvage(&[fallback.path]).0.contains_key(&dropped));
 }
