@@ -234,4 +234,8 @@ async fn an_only_replica_serves_what_it_has_and_reports_its_loss() {
         .await;
     assert_eq!(backup.code, Some(0), "{backup:?}");
     assert!(backup.err.contains("node-1 serves although"), "{backup:?}");
+    let dir = backups.path().to_string_lossy();
+    let nightly = site.console(&["backup", &dir, "--keep", "1"]).await;
+    assert_eq!(nightly.code, Some(1), "{nightly:?}");
+    assert!(nightly.err.contains("kept all old backups"), "{nightly:?}");
 }
