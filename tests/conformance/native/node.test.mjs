@@ -229,6 +229,24 @@ test("a process that exits at the error of a closed client has released its keys
   assert.deepEqual([await ring.get(`${key}/own`), await ring.get(`${key}/lock`)].filter(Boolean), []);
 });
 
+test("a process that exits at the error of a closed client has let its block end", async ({ name: key }) => {
+  const text = `const events = ring.watch("none/"); await events.next();
+    ring.withLock("${key}", { ttl: 600 }, () => { ring.close(); return new Promise((end) => setTimeout(end, 20)); });
+    try { for await (const event of events); } finally { process.exit(0); }`;
+  execFileSync("node", program(text));
+  assert.ok(!(await ring.get(key)));
+});
+
+test("a block that waits for a call releases its lock before close returns", async ({ name: key }) => {
+  const text = `await ring.withLock("${key}", { ttl: 600 }, async () => {
+      const events = ring.watch("none/"); await events.next();
+      ring.close().then(() => process.exit(0));
+      try { for await (const event of events); } catch {}
+    });`;
+  execFileSync("node", program(text));
+  assert.ok(!(await ring.get(key)));
+});
+
 test("work that never settles keeps neither its lock nor the process after close", async ({ name: key }) => {
   const text = `ring.withLock("${key}", { ttl: 600 }, () => { ring.close(); return new Promise(() => {}); });`;
   execFileSync("node", program(text), { timeout: 60_000 });

@@ -112,6 +112,11 @@ class Nodes {
     if (this.closed.aborted) await Promise.allSettled(this.#releases);
   }
 
+  /** Lets {@link released} wait for this too. @param {Promise<unknown>} release */
+  awaitBeforeErrors(release) {
+    this.#releases.add(release);
+  }
+
   /** The signals that end a call. @param {Caller} caller */
   signals({ signal, background }) {
     return background ? [signal] : [signal, this.closed];

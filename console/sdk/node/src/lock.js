@@ -159,7 +159,12 @@ class Lock {
 
   #stop = async () => {
     // the renewals end with the block, or at a loss
-    if (this.#apply("close") === "stopping") await sleep(GRACE, this.#renewals.signal).catch(() => {});
+    const blockEnds = (/** @type {number} */ patience) => sleep(patience, this.#renewals.signal).catch(() => {});
+    if (this.#apply("close") === "stopping") {
+      // Errors wait only half as long, because the block itself may be waiting for one.
+      this.#claim.nodes.awaitBeforeErrors(blockEnds(GRACE / 2).then(() => this.#released?.catch(() => {})));
+      await blockEnds(GRACE);
+    }
     if (!this.#isRenewed()) await this.release();
     // with an empty event loop, the work cannot continue
     else process.once("beforeExit", this.release);

@@ -141,7 +141,7 @@ class Client:
         """Ends all calls, maps and watches, and releases the locks and registrations of this process.
 
         A lock whose `with` block is running stays until that ends, but its `held()` is false.
-        It is safe in a signal handler.
+        It is safe in a signal handler; with gevent or eventlet, the handler has to spawn it.
         """
         self._nodes.close()
 
