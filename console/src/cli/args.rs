@@ -61,6 +61,7 @@ pub use top::{DuArgs, TopArgs};
 pub use values::{OutputArgs, ttl};
 
 use super::mistake::refusal_or_warning;
+use crate::output::Output;
 
 /// Operator's console of a ringd cluster.
 ///
@@ -135,6 +136,8 @@ impl Cli {
                 .last()
                 .and_then(|last| last.value_source("dir"))
                 == Some(ValueSource::CommandLine);
+        common.prints_json = levels(&matches)
+            .any(|level| matches!(level.try_get_one("output"), Ok(Some(Output::Json))));
         common.warnings = overridden_flags(&words, levels(&matches).count() - 1, common);
         common.warnings.extend(dry_run_warning);
         common.read_only |= common.dry_run && purpose == Purpose::Dashboard;

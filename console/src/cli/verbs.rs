@@ -369,8 +369,9 @@ impl Call<'_> {
             return Err(CliError::usage(NO_PLAN));
         }
         if self.changes || self.is_plan {
-            // not for a script, because cron would mail it
-            if (stderr().is_terminal() || common.dry_run) && !self.has_own_target {
+            // not for a script: cron would mail it, and `ssh -t` would mix it into JSON
+            let is_for_person = stderr().is_terminal() && !common.prints_json;
+            if (is_for_person || common.dry_run) && !self.has_own_target {
                 report!("{}", common.target_line());
             }
             ensure_may_change(common.refuses_changes(), self.changes)?;

@@ -170,6 +170,7 @@ async fn only_a_terminal_gets_the_target_and_a_word_that_is_read_as_a_key_gets_a
         ("put k 1", true),
         ("del --prefix k", true),
         ("get k", false),
+        ("put k 1 --output json", false),
     ] {
         let (_, screen) = typed(&cluster, dir.path(), line);
         assert_eq!(screen.starts_with(&target), has_target, "{screen}");

@@ -75,6 +75,9 @@ pub struct Common {
     /// The subcommand has `--dir` on the command line.
     #[arg(skip)]
     pub has_dir_flag: bool,
+    /// The subcommand has `--output json`.
+    #[arg(skip)]
+    pub prints_json: bool,
     /// About settings that have no effect.
     #[arg(skip)]
     pub warnings: Vec<String>,
