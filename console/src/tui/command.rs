@@ -360,6 +360,7 @@ mod tests {
             (r#"put k "a\nb""#, "keeps its backslash"),
             ("put k hello world", "unexpected argument 'world'"),
             ("put k 5 --raw", "--raw works only in a shell"),
+            ("put k --dry-run", "--dry-run works only in a shell"),
             ("put k -", "standard input"),
             ("del --prefix a", "--prefix works only in a shell"),
             ("history k --purge", "--purge works only in a shell"),

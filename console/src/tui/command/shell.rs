@@ -29,6 +29,11 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
     } else {
         split(rest)?
     };
+    // `put` would store it as its value
+    let mut flags = words.iter().take_while(|word| *word != "--");
+    if flags.any(|word| word.split('=').next() == Some("--dry-run")) {
+        return Err("--dry-run works only in a shell".to_owned());
+    }
     if let ("put", [key]) = (verb, &words[..]) {
         return Ok(Command::Edit(valid(key)?));
     }
