@@ -36,10 +36,11 @@ impl Exclusions {
             }
             paths.push(format!("**/{typed}"));
             for path in paths.iter().filter(|path| !path.is_empty()) {
-                let path: String = path.nfc().collect();
-                let below = format!("{}/**", path.trim_end_matches('/'));
-                for text in [path, below] {
-                    all.push(Pattern::new(&text).map_err(|why| invalid(why.msg))?);
+                for path in readings(path) {
+                    let below = format!("{}/**", path.trim_end_matches('/'));
+                    for text in [path, below] {
+                        all.push(Pattern::new(&text).map_err(|why| invalid(why.msg))?);
+                    }
                 }
             }
         }
@@ -49,23 +50,25 @@ impl Exclusions {
         })
     }
 
-    fn is_empty(&self) -> bool {
-        self.patterns.is_empty()
-    }
-
     /// The name of a directory ends with `/`.
     pub fn matches(&self, name: &str) -> bool {
         let matches = |name: String| {
             let mut patterns = self.patterns.iter();
             patterns.any(|pattern| pattern.matches_with(&name, WITHIN_A_NAME))
         };
-        !self.is_empty() && matches(name.nfc().collect())
+        !self.patterns.is_empty() && readings(name).into_iter().any(matches)
     }
 
     /// Also if a pattern matches the JSON file that would give this key.
     pub fn has_key(&self, name: &str) -> bool {
         self.matches(name) || (!self.is_raw && self.matches(&format!("{name}.json")))
     }
+}
+
+/// A colon is part of a file's name, but in a key it also ends a folder.
+fn readings(text: &str) -> [String; 2] {
+    let composed: String = text.nfc().collect();
+    [composed.replace(':', "/"), composed]
 }
 
 #[cfg(test)]
@@ -84,7 +87,9 @@ mod tests {
             ("docs", "docs docs/a a/docs/b/c", "docs2/a mydocs"),
             ("docs/", "docs/ docs/a a/docs/b", "docs2/a"),
             ("docs/*.md", "docs/a.md x/docs/a.md", "docs/x/a.md a.md"),
-            ("a*z", "az a-z", "a/z"),
+            ("a*z", "az a-z a:z", "a/z"),
+            ("tmp:", "tmp:1 a:tmp:1/2", "tmp2:1"),
+            ("config/tmp", "tmp tmp:1", "a:tmp"),
             ("/db", "db db/host", "a/db"),
             ("./db", "db", "a/db"),
             ("local.json", "local local.json a/local", "local2"),

@@ -53,6 +53,19 @@ async fn excluded_files_are_not_read_and_excluded_keys_stay() {
         );
     }
 
+    site.run("ringmaster put app:session:1 0; ringmaster put app:a:tmp 0")
+        .await;
+    site.write("flat/x", "1");
+    let sync = "ringmaster sync --prefix app: --from-dir flat --delete --exclude tmp";
+    for pattern in ["app:session:", "session:", "session", "'session:*'"] {
+        let plan = site.run(&format!("{sync} --exclude {pattern}")).await;
+        assert_eq!(plan, "add      app:x\nequal    0\n", "{pattern}");
+    }
+    let copy = "ringmaster sync --prefix copy/ --from-prefix config/ --exclude 'app/*.json'";
+    let left_out =
+        "leaves out 1 key whose name with .json matches a pattern, such as config/app/local";
+    assert!(site.exits(0, copy).await.err.contains(left_out));
+
     site.run("ringmaster put prod/local 5; ringmaster put prod/own 5")
         .await;
     let promote = "ringmaster sync --prefix prod/ --from-prefix config/ --delete --yes";

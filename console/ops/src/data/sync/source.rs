@@ -14,6 +14,7 @@ use crate::data::{
     bulk::{Cluster, Connected, Extent, Page, value_limit},
     exclusions::Exclusions,
 };
+use crate::format::{key_line, plural};
 
 #[derive(Debug, Clone)]
 pub enum Source {
@@ -124,16 +125,22 @@ async fn copy_keys(
     observer: Observer,
 ) -> anyhow::Result<BTreeSet<String>> {
     let (mut meter, mut keys, mut locks) = ((observer.begin)("read"), 0, BTreeSet::new());
+    // they may have come from other files than JSON
+    let (mut doubtful, mut example) = (0, None);
     let each = async |page: Page| {
         keys += page.entries.len() as u64;
         meter(keys, None);
         block_in_place(|| {
             for Entry { key, values } in page.entries {
-                let name = key.strip_prefix(prefix);
-                let Some(name) = name.filter(|name| !exclusions.has_key(name)) else {
+                let Some(name) = key.strip_prefix(prefix) else {
                     continue;
                 };
-                if is_lock(&key, &values) {
+                if exclusions.has_key(name) {
+                    if !exclusions.matches(name) {
+                        doubtful += 1;
+                        example.get_or_insert(key);
+                    }
+                } else if is_lock(&key, &values) {
                     locks.insert(key);
                 } else {
                     intake.add(name, values, &format!("{key:?}"))?;
@@ -144,5 +151,11 @@ async fn copy_keys(
     };
     let read = cluster.each_page(Extent::of(prefix), each).await;
     read.context("cannot read the source, so nothing was changed")?;
+    if let Some(key) = example {
+        let (keys, key) = (plural(doubtful, "key"), key_line(&key));
+        (observer.notice)(&format!(
+            "warning: this sync leaves out {keys} whose name with .json matches a pattern, such as {key}"
+        ));
+    }
     Ok(locks)
 }
