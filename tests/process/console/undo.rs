@@ -338,6 +338,31 @@ async fn two_runs_with_a_pause_stay_apart_and_one_printed_command_undoes_both() 
 }
 
 #[tokio::test]
+async fn a_period_is_undone_whole_although_a_part_of_it_was_undone_before() {
+    let (cluster, all) = lone_node(&[]).await;
+    history_has_a_pause(&all).await;
+    change(&cluster, "seed", ["a", "b"], Some(json!("good"))).await;
+    let from = mark(&all).await;
+    for (client, keys, value) in [
+        ("deploy", "ab", "first"),
+        ("deploy", "ab", "second"),
+        ("undo", "a", "first"),
+        ("person", "b", "by hand"),
+        ("deploy", "ab", "third"),
+    ] {
+        let keys = keys.chars().map(String::from);
+        change(&cluster, client, keys, Some(json!(value))).await;
+    }
+    run(
+        &all,
+        &format!("revert --prefix c: --client deploy --from {from} --yes"),
+    )
+    .await;
+    assert_eq!(value(&all, "c:a").await, "good");
+    assert_eq!(value(&all, "c:b").await, "by hand");
+}
+
+#[tokio::test]
 async fn an_earlier_change_without_a_known_client_is_reported() {
     let mut cluster = Cluster::start(1).await;
     let all = endpoints(&cluster);
@@ -387,6 +412,7 @@ async fn a_time_without_a_zone_has_one_meaning_everywhere_and_a_warning() {
             ("history c:mark --since", "UTC"),
             ("history c:mark --until", "UTC"),
             ("top --at", "UTC"),
+            ("logs --since", "UTC"),
             ("events --since", "an age"),
         ] {
             let ended =

@@ -300,22 +300,21 @@ impl Series {
         client: &Client,
         history: &KeyHistory,
     ) -> Result<Option<Part>> {
-        let mut part: Option<Part> = None;
+        // the last change of the series, and the changes of other clients before that
+        let (mut last, mut others) = (None, Vec::<KeyVersion>::new());
         // the latest first
         let mut add = |_: &KeyHistory, version: &KeyVersion| {
-            let is_own = self.has(version);
-            match &mut part {
-                _ if !has_effect(version) => {}
-                None if is_own => {
-                    part = Some(Part {
-                        last: version.at,
-                        other: None,
-                    });
+            if !has_effect(version) {
+                return;
+            }
+            if self.has(version) {
+                last.get_or_insert(version.at);
+                // a later change that has restored this value was the undo of a part of the period
+                if self.is_period() && version.value.is_some() {
+                    others.retain(|other| !has_same_value(other, version));
                 }
-                Some(part) if !is_own && version.at < part.last => {
-                    part.other = part.other.max(Some(version.at));
-                }
-                _ => {}
+            } else if last.is_some_and(|last| version.at < last) {
+                others.push(version.clone());
             }
         };
         if history.more {
@@ -333,7 +332,8 @@ impl Series {
                 add(history, version);
             }
         }
-        Ok(part)
+        let other = others.iter().map(|other| other.at).max();
+        Ok(last.map(|last| Part { last, other }))
     }
 
     /// Whether the key is as the series left it. Later changes do not count if they were undone.
@@ -364,8 +364,11 @@ fn is_as_after(history: &KeyHistory, own: &KeyVersion) -> bool {
         .iter()
         .filter(|version| version.current)
         .peekable();
-    current.peek().is_some()
-        && current.all(|now| now.value.is_some() && (&now.value, now.raw) == (&own.value, own.raw))
+    current.peek().is_some() && current.all(|now| has_same_value(now, own))
+}
+
+fn has_same_value(one: &KeyVersion, other: &KeyVersion) -> bool {
+    one.value.is_some() && (&one.value, one.raw) == (&other.value, other.raw)
 }
 
 /// Visits all versions after `since`. Returns the node's time when it began.
