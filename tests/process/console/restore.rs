@@ -203,7 +203,8 @@ async fn a_plan_fails_where_the_run_would() {
     assert!(allowed.out.contains("missing  2"), "{allowed:?}");
     assert_eq!(allowed.code, Some(0), "{allowed:?}");
     let read_only = run("admin", &[&import[..], &["--read-only"]].concat()).await;
-    assert!(read_only.err.contains("--yes would be"), "{read_only:?}");
+    let warning = "the change itself would be refused";
+    assert!(read_only.err.contains(warning), "{read_only:?}");
     assert_eq!(run("admin", &["list"]).await.out, "", "plans store nothing");
     fails_alike("shop", &import, "write").await;
     write(json!({"key": "k", "value": "x".repeat(2_000_000)}));

@@ -119,7 +119,7 @@ async fn a_cluster_that_was_founded_with_one_replica_reaches_three() {
     }
     assert_eq!(
         state().await,
-        json!({"replication_factor": 3, "members": 3, "replicas": 3, "quorum": 2, "may_fail": 1, "changing_to": null})
+        json!({"replication_factor": 3, "members": 3, "replicas": 3, "quorum": 2, "may_fail": 1, "changing_to": null, "down": []})
     );
     let doctor = ringmaster(&all, &["doctor"]).await.out;
     assert!(
