@@ -16,8 +16,7 @@ use ringmaster_ops::{
     format::shell_word,
     operations::progress::Progress,
 };
-use ringmaster_shared::time::TimeFormat;
-use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId};
+use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId, time::TimeFormat};
 
 pub use crate::tui::theme::Tone;
 use crate::{

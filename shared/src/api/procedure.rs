@@ -10,8 +10,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::id::NodeId;
-use crate::time::TimeFormat;
+use crate::{id::NodeId, time::TimeFormat};
 
 /// Request header with the ID of the procedure that a request belongs to.
 pub const HEADER_PROCEDURE: &str = "x-procedure-id";

@@ -14,10 +14,10 @@ use ringmaster_client::{
     admin::{Node, PAGE_MAX},
     history::{ChangeKind, Coverage, Gap, KeyHistory, KeyVersion, Keys, VersionsQuery},
 };
-use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::{top::ClientId, versions::ALL_KEYS},
     id::NodeId,
+    time::TimeFormat,
 };
 use serde::Serialize;
 

@@ -11,8 +11,7 @@ use ringmaster_ops::{
     data::{archive::Entry, search, siblings},
     format::{key_line, printable},
 };
-use ringmaster_shared::api::data::ListResponse;
-use ringmaster_shared::time::TimeFormat;
+use ringmaster_shared::{api::data::ListResponse, time::TimeFormat};
 use serde_json::json;
 
 use crate::{

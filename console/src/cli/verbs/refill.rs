@@ -7,11 +7,11 @@
 
 use ringmaster_client::{Client, admin::Order};
 use ringmaster_ops::{cluster::recovery::Blocked, collect::Collector, format, operations::refill};
-use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::{admin::RefillOrder, health::ProblemCode},
     id::NodeId,
     member::Lifecycle,
+    time::TimeFormat,
 };
 
 use crate::{
@@ -166,8 +166,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::cli::verbs::tests::exit_code;
-    use crate::{ops_fixture as fixture, ops_fixture::id};
+    use crate::{cli::verbs::tests::exit_code, ops_fixture as fixture, ops_fixture::id};
     use ringmaster_shared::api::admin::OrderResponse;
 
     /// Runs the verb for node-2, with its status modified by `change`; returns the exit code and the

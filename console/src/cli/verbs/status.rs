@@ -6,8 +6,7 @@ use ringmaster_ops::{
     doctor::{check, verdict::Verdict},
     format::printable,
 };
-use ringmaster_shared::event::Severity;
-use ringmaster_shared::time::TimeFormat;
+use ringmaster_shared::{event::Severity, time::TimeFormat};
 
 use super::quorum::availability;
 use crate::{

@@ -18,8 +18,10 @@ use tokio::{
     sync::mpsc,
 };
 
-use crate::output::IN_DASHBOARD;
-use crate::tui::message::{Msg, Subcommand};
+use crate::{
+    output::IN_DASHBOARD,
+    tui::message::{Msg, Subcommand},
+};
 
 /// Interrupts the process if the dashboard ends before it.
 struct Running(Child);

@@ -34,13 +34,13 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::procedure::{
         CANCELLED, LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, Procedure, ProcedureKind,
         ProcedureStatus,
     },
     id::NodeId,
+    time::TimeFormat,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;

@@ -15,8 +15,10 @@ use ringd_replication::coordinator::Coordinator;
 use ringd_storage::Store;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::server::{Server, Successor};
-use crate::logging::failures;
+use crate::{
+    api::server::{Server, Successor},
+    logging::failures,
+};
 
 /// For the leave message; if it takes longer, the other nodes detect the failure.
 const LEAVE_MESSAGE: Duration = Duration::from_secs(2);

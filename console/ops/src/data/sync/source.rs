@@ -8,13 +8,15 @@ use ringmaster_shared::key::Key;
 use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{Folder, Refused, Wanted, files};
-use crate::data::{
-    archive::{Copier, Entry, Input, Value},
-    backup::{Observer, is_lock},
-    bulk::{Cluster, Connected, Extent, Page, value_limit},
-    exclusions::Exclusions,
+use crate::{
+    data::{
+        archive::{Copier, Entry, Input, Value},
+        backup::{Observer, is_lock},
+        bulk::{Cluster, Connected, Extent, Page, value_limit},
+        exclusions::Exclusions,
+    },
+    format::{key_line, plural},
 };
-use crate::format::{key_line, plural};
 
 #[derive(Debug, Clone)]
 pub enum Source {

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmaster_shared::time::TimeFormat;
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse},
     id::{ClusterId, NodeId},
     member::{Lifecycle, MemberStatus},
     quorum::{LostQuorums, partition_counts},
+    time::TimeFormat,
 };
 
 use super::{Need, OperationKind, Request, Unmet};

@@ -7,8 +7,7 @@ use jiff::Timestamp;
 use ringmaster_ops::format;
 
 use super::{Answered, Data};
-use crate::tui::view::View;
-use crate::tui::{context::Context, message::DataOutcome};
+use crate::tui::{context::Context, message::DataOutcome, view::View};
 
 /// A value that is still there after its countdown has ended is read again this often.
 const OVERDUE_EVERY_MS: u64 = 1_000;

@@ -37,12 +37,14 @@ use ringmaster_shared::{
 use serde::Deserialize;
 
 use super::login::{NO_ROUTE, Permit};
-use crate::api::{
-    error::{ApiError, ApiResult},
-    routes::{data::key, limits},
-    server::client_connection::CONNECTED_FROM,
+use crate::{
+    api::{
+        error::{ApiError, ApiResult},
+        routes::{data::key, limits},
+        server::client_connection::CONNECTED_FROM,
+    },
+    logging::failures::{self, Cause, FailedRequest},
 };
-use crate::logging::failures::{self, Cause, FailedRequest};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);

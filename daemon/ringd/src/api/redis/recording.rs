@@ -13,11 +13,13 @@ use ringmaster_shared::{
 };
 
 use super::{credentials::Credentials, execute::Answer};
-use crate::api::{
-    error::{ApiError, ApiResult},
-    middleware::{login::not_authenticated, recording::Delay},
+use crate::{
+    api::{
+        error::{ApiError, ApiResult},
+        middleware::{login::not_authenticated, recording::Delay},
+    },
+    logging::failures::{self, Cause, FailedRequest},
 };
-use crate::logging::failures::{self, Cause, FailedRequest};
 
 /// In the metrics, whose `method` is the command.
 const ROUTE: &str = "redis";
