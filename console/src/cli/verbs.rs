@@ -86,7 +86,11 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     } else {
         &common.access
     };
-    let client = match connect::client(&common.endpoints, access) {
+    let connect = match verb {
+        BatchVerb::Revert(_) => connect::reverting,
+        _ => connect::client,
+    };
+    let client = match connect(&common.endpoints, access) {
         Ok(client) if is_cluster_wide(verb) => one_cluster::without_foreign_nodes(&client).await,
         Ok(client) => client,
         Err(error) => return end(Err(CliError::usage(error)), false),

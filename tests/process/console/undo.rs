@@ -296,7 +296,7 @@ async fn a_deploy_from_several_addresses_is_undone_whole_or_the_rest_is_named() 
 async fn two_runs_with_a_pause_stay_apart_and_one_printed_command_undoes_both() {
     let (cluster, all) = lone_node(&[]).await;
     history_has_a_pause(&all).await;
-    // the undo has the same name as the second of these clients
+    // the second has the name of the console
     let clients = ["deploy", "ringmaster"];
     let keys = |client: &str, keys: &str| -> Vec<String> {
         keys.chars().map(|key| format!("{client}:{key}")).collect()
@@ -341,25 +341,48 @@ async fn two_runs_with_a_pause_stay_apart_and_one_printed_command_undoes_both() 
 async fn a_period_is_undone_whole_although_a_part_of_it_was_undone_before() {
     let (cluster, all) = lone_node(&[]).await;
     history_has_a_pause(&all).await;
-    change(&cluster, "seed", ["a", "b"], Some(json!("good"))).await;
+    let keys = ["a", "b", "c", "d", "e"];
+    change(&cluster, "seed", keys, Some(json!("good"))).await;
     let from = mark(&all).await;
-    for (client, keys, value) in [
-        ("deploy", "ab", "first"),
-        ("deploy", "ab", "second"),
-        ("undo", "a", "first"),
-        ("person", "b", "by hand"),
-        ("deploy", "ab", "third"),
-    ] {
+    let write = async |client, keys: &str, value: &str| {
         let keys = keys.chars().map(String::from);
         change(&cluster, client, keys, Some(json!(value))).await;
-    }
+    };
+    write("deploy", "abcde", "first").await;
+    write("deploy", "abcde", "second").await;
+    run(&all, "revert c:a --yes; revert c:c --yes").await;
+    write("person", "b", "by hand").await;
+    // an edit is no undo, although it has a value of the period
+    write("person", "de", "first").await;
+    write("deploy", "abd", "third").await;
     run(
         &all,
         &format!("revert --prefix c: --client deploy --from {from} --yes"),
     )
     .await;
-    assert_eq!(value(&all, "c:a").await, "good");
-    assert_eq!(value(&all, "c:b").await, "by hand");
+    let expected = ["good", "by hand", "good", "first", "first"];
+    for (key, expected) in keys.into_iter().zip(expected) {
+        assert_eq!(value(&all, &format!("c:{key}")).await, expected, "{key}");
+    }
+}
+
+#[tokio::test]
+async fn a_repeated_undo_of_a_client_does_not_undo_the_first() {
+    let (cluster, all) = lone_node(&[]).await;
+    history_has_a_pause(&all).await;
+    change(&cluster, "seed", ["a"], Some(json!("good"))).await;
+    // the deploy and its undo have the same address, as they would have the same token
+    for client in ["ringmaster", "127.0.0.1"] {
+        run(&all, "put c:a bad").await;
+        let line = format!("revert --prefix c: --client {client} --yes");
+        for restored in ["restored 1 key", "restored 0 keys"] {
+            let undone = succeeds(&all, &words(&line)).await;
+            assert!(undone.out.contains(restored), "{undone:?}");
+            assert_eq!(values(&all).await, ["good"], "{line}");
+        }
+    }
+    run(&all, "revert --prefix c: --client ringmaster-revert --yes").await;
+    assert_eq!(values(&all).await, ["bad"]);
 }
 
 #[tokio::test]

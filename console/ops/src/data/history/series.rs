@@ -11,7 +11,7 @@ use ringmaster_client::{
     admin::PAGE_MAX,
     history::{ChangeKind, KeyHistory, KeyVersion, Keys, VersionsQuery},
 };
-use ringmaster_shared::api::top::ClientId;
+use ringmaster_shared::api::top::{ClientId, REVERT_AGENT};
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -101,13 +101,17 @@ fn is_by(version: &KeyVersion, name: &str) -> bool {
     version.clients.iter().any(is_named)
 }
 
+fn is_revert(clients: &[ClientId]) -> bool {
+    !clients.is_empty() && clients.iter().all(|id| id.agent == REVERT_AGENT)
+}
+
 /// The author of a value with a TTL is never recorded.
 fn is_unattributed(version: &KeyVersion) -> bool {
     version.clients.is_empty() && version.expires_at.is_none()
 }
 
 /// The latest changes of the client with this token, agent or address: those within a period, or else those that had an
-/// effect. It looks at [`CHANGES_MAX`] changes at most.
+/// effect and were not its reverts. It looks at [`CHANGES_MAX`] changes at most.
 pub async fn latest(
     client: &Client,
     keys: &Keys,
@@ -116,8 +120,11 @@ pub async fn latest(
 ) -> Result<Changes> {
     let is_wanted = |Change { version, .. }: &Change| {
         let is_of_client = client_name.is_none_or(|name| is_by(version, name));
+        // otherwise a rollback job that runs twice would undo its own undo
+        let is_its_undo =
+            client_name.is_some_and(|name| name != REVERT_AGENT) && is_revert(&version.clients);
         // a time may point at any row
-        is_of_client && (period.is_some() || has_effect(version))
+        is_of_client && (period.is_some() || (has_effect(version) && !is_its_undo))
     };
     let mut wanted = Wanted {
         keys: keys.clone(),
@@ -270,18 +277,14 @@ impl Series {
             until: self.last,
         };
         let mut clients = BTreeSet::new();
-        let mut add = |history: &KeyHistory, version: &KeyVersion| {
-            // such as the undo of a part of the period; the plan names the key if it stays
-            let is_planned = || {
-                self.is_period()
-                    && version.at > self.last
-                    && history.versions.iter().any(|other| self.has(other))
-            };
+        let mut add = |_: &KeyHistory, version: &KeyVersion| {
+            // a deploy and its undo are different jobs
+            let is_same_kind = is_revert(&version.clients) == is_revert(&self.clients);
             if self.has(version) {
                 clients.extend(version.clients.iter().cloned());
             } else if is_unattributed(version) {
                 left.unattributed += u64::from(has_effect(version));
-            } else if is_by(version, name) && has_effect(version) && !is_planned() {
+            } else if is_by(version, name) && has_effect(version) && is_same_kind {
                 left.changes += 1;
                 left.from = left.from.min(version.at);
                 left.until = left.until.max(version.at);
@@ -309,9 +312,11 @@ impl Series {
             }
             if self.has(version) {
                 last.get_or_insert(version.at);
-                // a later change that has restored this value was the undo of a part of the period
-                if self.is_period() && version.value.is_some() {
-                    others.retain(|other| !has_same_value(other, version));
+                // a later revert that has restored this value was the undo of a part of the period
+                if self.is_period() {
+                    others.retain(|other| {
+                        !(is_revert(&other.clients) && has_same_value(other, version))
+                    });
                 }
             } else if last.is_some_and(|last| version.at < last) {
                 others.push(version.clone());
@@ -339,8 +344,9 @@ impl Series {
     /// Whether the key is as the series left it. Later changes do not count if they were undone.
     pub(super) fn still_holds(&self, part: &Part, history: &KeyHistory) -> bool {
         // the undo of the end of a period has put the key back to one of the earlier changes in it
-        let may_hold =
-            |own: &&KeyVersion| own.at == part.last || (self.is_period() && self.has(own));
+        let latest = history.versions.iter().find(|version| has_effect(version));
+        let is_undone = self.is_period() && latest.is_some_and(|last| is_revert(&last.clients));
+        let may_hold = |own: &&KeyVersion| own.at == part.last || (is_undone && self.has(own));
         let mut own = history.versions.iter().filter(may_hold);
         own.any(|own| is_as_after(history, own))
     }
