@@ -1,4 +1,4 @@
-//! Live maps through an outage: `linger`, and the `error` of an old map.
+//! A registry through an outage: `linger`, the `error` of an old map, and a cluster that was replaced.
 
 use serde_json::{Value, json};
 use test_support::wait::{GENEROUS, eventually, holds, same};
@@ -19,6 +19,7 @@ super::cases![
     an_outage_does_not_count_as_absence,
     time_that_a_node_does_not_confirm_does_not_count,
     regular_reconnects_keep_no_absent_key,
+    a_registration_returns_in_a_new_cluster,
     // the map of the Rust client has only its age
     an_old_map_has_an_error except Rust,
 ];
@@ -46,6 +47,18 @@ fn after_a_delete(events: &[Value], then: Then) -> Action {
 
 fn refusal() -> Action {
     Action::Respond(error(503, "NOT_SERVING", ""))
+}
+
+async fn a_registration_returns_in_a_new_cluster(scene: &Scene) {
+    let register = json!({"key": scene.key, "value": 1, "ttl": 3});
+    let registration = scene.client.create("register", register).await;
+    let refusal = Action::Respond(error(400, "BAD_CONTEXT", "none"));
+    scene.relays.always(Request::is_renewal, refusal);
+    scene.remove().await;
+    scene.relays.sees(1, Request::is_write).await;
+    scene.relays.rule(|_| Action::Pass);
+    scene.becomes(Some(json!(1))).await;
+    reaches(&registration, "failing", false).await;
 }
 
 async fn a_deleted_key_lingers_and_may_return(scene: &Scene) {
