@@ -129,6 +129,25 @@ async fn misjudged(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs .ci/clients --install, and openssl"]
+async fn python_and_node_also_read_the_trust_settings_of_openssl() {
+    let drivers: Vec<Handle> = ALL[1..].iter().copied().map(driver::start).collect();
+    let openssl = Openssl::new();
+    openssl.root("root", "");
+    openssl.node("node", "root", NAMES);
+    openssl.run("x509 -in root.crt -addtrust serverAuth -out trusted.crt");
+    openssl.run("x509 -in root.crt -addreject serverAuth -out rejected.crt");
+    let files = vec![
+        ("trusted", openssl.bytes("trusted.crt"), true),
+        ("rejected", openssl.bytes("rejected.crt"), false),
+    ];
+    let sources = ["node.crt", "node.key", "root.crt"];
+    let mut wrong = misjudged(&drivers, &openssl, sources, files).await;
+    wrong.retain(|line| !line.starts_with("the console, trusted"));
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs .ci/clients --install, and openssl"]
 async fn the_clients_trust_what_the_console_trusts() {
     let drivers = ALL.map(driver::start);
     let of_companies = join_all(KINDS.map(async |(kind, options)| {

@@ -12,7 +12,7 @@ const { inspect } = require("./builtins.js").util;
 const VERSION = "0.9.0";
 
 const DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083";
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----/g;
+const CERTIFICATE = /-----BEGIN (TRUSTED |)CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END \1CERTIFICATE-----/g;
 const ENDPOINT = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-fA-F:.]+\])(?::(\d{1,5}))?((?:\/[\w.~-]+)*)\/?$/;
 
 /** @param {string} name @param {unknown} value */

@@ -69,10 +69,14 @@ def _check_token(text: str, source: str) -> str:
 def _trusting(ca_file: str | os.PathLike[str]) -> ssl.SSLContext:
     """As in the console, each certificate is a trust anchor, and the text around them does not matter."""
     try:
-        certificates = _CERTIFICATE.findall(Path(ca_file).read_bytes())
-        if not certificates:
+        text = Path(ca_file).read_bytes()
+        if b"-----BEGIN TRUSTED CERTIFICATE-----" in text:
+            # OpenSSL reads this form, with its trust settings, only from a file
+            tls = ssl.create_default_context(cafile=ca_file)
+        elif certificates := _CERTIFICATE.findall(text):
+            tls = ssl.create_default_context(cadata=b"\n".join(certificates).decode())
+        else:
             raise ValueError(f"the CA file {ca_file} has no certificate in PEM")
-        tls = ssl.create_default_context(cadata=b"\n".join(certificates).decode())
     except OSError as error:
         raise ValueError(f"cannot read certificates from the CA file {ca_file}: {error}") from error
     # from Python 3.13, the strict default refuses a CA without key identifiers or key usages
