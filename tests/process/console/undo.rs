@@ -402,6 +402,46 @@ async fn an_earlier_change_without_a_known_client_is_reported() {
 }
 
 #[tokio::test]
+async fn a_later_change_without_a_known_client_may_be_the_latest_deploy() {
+    let mut cluster = cluster().await;
+    let all = endpoints(&cluster)[1..].to_vec();
+    // node-1 passes no authors on, as if it died within a second of each write
+    cluster.nodes[0].stop().await;
+    cluster.nodes[0].set_env("RINGD_BREAK", "history-authors");
+    cluster.run(0, &[]).await;
+    cluster.agree().await;
+    history_has_a_pause(&all).await;
+    run(&all, "put c:password new").await;
+    // the preview returns after the pause
+    let line = "revert --prefix c: --client ringmaster";
+    run(&all, line).await;
+    change(&cluster, "ringmaster", ["pool"], Some(json!("bad"))).await;
+    cluster.nodes[0].kill9();
+
+    let listing = succeeds(&all, &words("history --prefix c:")).await;
+    assert!(listing.err.contains("but not the later"), "{listing:?}");
+    let refused = ringmaster(&all, &words(&format!("{line} --yes"))).await;
+    assert_eq!(refused.code, Some(4), "{refused:?}");
+    assert_eq!(values(&all).await, ["new", "bad"]);
+    let time_of = |flag| words(refused.err.split_once(flag).expect(flag).1)[0];
+    let before = format!(
+        "revert --prefix c: --before {} --delete --incomplete --yes",
+        time_of("--before ")
+    );
+    run(&all, &before).await;
+    assert_eq!(values(&all).await, ["new"]);
+    run(
+        &all,
+        &format!(
+            "{line} --series {} --incomplete --yes",
+            time_of("--series ")
+        ),
+    )
+    .await;
+    assert!(values(&all).await.is_empty());
+}
+
+#[tokio::test]
 async fn a_series_that_still_runs_is_not_undone() {
     let (cluster, all) = lone_node(&[]).await;
     history_has_a_pause(&all).await;

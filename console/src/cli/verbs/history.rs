@@ -5,7 +5,10 @@ use ringmaster_client::{Client, history::Keys};
 use ringmaster_ops::{
     data::{
         bulk::cluster_time,
-        history::{self, Change, Changes, Wanted, authors_text, diff, has_effect, time_text},
+        history::{
+            self, Change, Changes, Wanted, authors_text, diff, has_effect, series::is_unattributed,
+            time_text,
+        },
     },
     doctor::fix::connection_flags,
     format::{self, key_line},
@@ -126,16 +129,22 @@ fn offer_undo(client: &Client, found: &Changes, wanted: &Wanted, times: &TimeFor
             })
             .map_or((), |change| offer(what, change.undo_arguments(times)));
     };
-    let mut offered = Vec::new();
+    let (mut offered, mut doubt) = (Vec::new(), "");
     for change in changes {
         let clients = &change.version.clients;
+        if is_unattributed(&change.version) {
+            doubt = ", but not the later changes of an unknown client";
+        }
         if offered.len() < CLIENTS_OFFERED
             && !offered.contains(&clients)
             && let Some(arguments) = change.series_arguments(prefix, times)
         {
             offered.push(clients);
             offer(
-                &format!("the last series of changes by {}", authors_text(clients)),
+                &format!(
+                    "the last series of changes by {}{doubt}",
+                    authors_text(clients)
+                ),
                 arguments,
             );
         }

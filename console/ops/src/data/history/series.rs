@@ -106,7 +106,7 @@ fn is_revert(clients: &[ClientId]) -> bool {
 }
 
 /// The author of a value with a TTL is never recorded.
-fn is_unattributed(version: &KeyVersion) -> bool {
+pub fn is_unattributed(version: &KeyVersion) -> bool {
     version.clients.is_empty() && version.expires_at.is_none()
 }
 
@@ -261,6 +261,25 @@ impl Series {
 
     fn has(&self, version: &KeyVersion) -> bool {
         (self.first..=self.last).contains(&version.at) && self.authors.wrote(version)
+    }
+
+    /// The first change after its pause whose client is unknown, so that this may not be the latest series of its client.
+    pub async fn later_unattributed(
+        &self,
+        client: &Client,
+        keys: &Keys,
+        until: Timestamp,
+    ) -> Result<Option<Timestamp>> {
+        let (since, mut first) = (self.last + PAUSE, None::<Timestamp>);
+        let mut add = |_: &KeyHistory, version: &KeyVersion| {
+            if is_unattributed(version) && has_effect(version) {
+                first = Some(first.map_or(version.at, |first| first.min(version.at)));
+            }
+        };
+        if since < until {
+            visit(client, keys, since, Some(until), &mut add).await?;
+        }
+        Ok(first)
     }
 
     /// Completes its clients, and returns what its undo leaves of its job; `None` if that is nothing.

@@ -68,7 +68,11 @@ pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Ch
             let is_created = change.change == ChangeKind::Created;
             return Ok(since(just_before(change.at), is_created, heading));
         }
-        around(client, &keys, &change, args.client.as_deref(), times).await?
+        let series = around(client, &keys, &change, args.client.as_deref(), times).await?;
+        if args.series.is_none() {
+            ensure_latest(client, &keys, &series, now, times).await?;
+        }
+        series
     };
     let left = series.survey(client, &keys).await?;
     let heading = format!(
@@ -112,6 +116,25 @@ async fn around(
             "{by} is still writing these keys; stop it first, or {instead}"
         ))
     })
+}
+
+/// A deploy whose coordinator has died has no known client, and the series before it is the good one.
+async fn ensure_latest(
+    client: &Client,
+    keys: &Keys,
+    series: &Series,
+    now: Timestamp,
+    times: &TimeFormat,
+) -> Result<()> {
+    let Some(unknown) = series.later_unattributed(client, keys, now).await? else {
+        return Ok(());
+    };
+    let by = authors_text(&series.clients);
+    let [unknown, known] = [unknown, series.last].map(|at| time_text(at, times));
+    Err(CliError::refused(format!(
+        "the client of the change at {unknown} is unknown, and may be {by}; --before {unknown} undoes that change \
+         and all later ones, and --series {known} undoes the earlier series of {by}"
+    )))
 }
 
 async fn of_period(
