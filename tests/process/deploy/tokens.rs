@@ -108,6 +108,18 @@ async fn an_older_copy_of_the_directory_brings_no_revoked_token_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, sshd and sudo"]
+async fn a_token_that_was_revoked_on_one_machine_stays_revoked() {
+    let site = Site::running().await;
+    site.ok(CREATE).await;
+    site.ok("cd 127.0.0.2/etc/ringd; ringmaster token revoke shop --file tokens.toml")
+        .await;
+    site.expect("ringmaster deploy --overwrite", 0, &["revoked token shop"])
+        .await;
+    assert_eq!(site.accepting("shop").await, NONE);
+}
+
+#[tokio::test]
 #[ignore = "needs root, sshd, sudo, git and the released binaries"]
 async fn neither_a_merge_nor_an_older_clone_revives_a_token() {
     let site = Site::with_the_latest_release_on_node_3().await;

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     certificates::CA,
     layout::{
-        BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, MANIFEST, Manifest, OF_RINGD, RINGD, RINGMASTER,
-        SEEDS, SETTINGS, TLS_CA, TOKENS,
+        BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, LAST_MANIFEST, MANIFEST, Manifest, OF_RINGD, RINGD,
+        RINGMASTER, SEEDS, SETTINGS, TLS_CA, TOKENS,
     },
     read, refuse,
     revoked::Revoked,
@@ -82,7 +82,7 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
         updates.push(install.plan_node(id, own_id, &tokens)?);
     }
     updates.push(install.plan_console()?);
-    let last = install.etc.join(RINGMASTER).join(format!(".{MANIFEST}"));
+    let last = install.etc.join(RINGMASTER).join(LAST_MANIFEST);
     install.ensure_not_older(serial, &last)?;
     if let Some(files) = update::conflicts(&updates) {
         return refuse(format!(

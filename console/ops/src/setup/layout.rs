@@ -48,8 +48,10 @@ pub fn files_of_node() -> impl Iterator<Item = String> {
 /// For the files of `init`, most of which are secret.
 pub const PRIVATE: Rights = Rights::AtMost(0o600);
 
-/// Beside the two directories; the machine keeps the last one in that of the console.
+/// Beside the two directories.
 pub const MANIFEST: &str = "machine.toml";
+/// The manifest that a machine has installed, in the directory of the console.
+pub const LAST_MANIFEST: &str = ".machine.toml";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Manifest {

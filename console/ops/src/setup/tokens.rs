@@ -1,6 +1,9 @@
 //! Creates and revokes tokens. The tokens file gets or loses the hash of a token, and keeps all else that is in it, byte for byte.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Context;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -14,7 +17,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use super::{
-    layout::{CLUSTER, OF_CONSOLES, TOKENS},
+    layout::{CLUSTER, LAST_MANIFEST, OF_CONSOLES, RINGD, RINGMASTER, TOKENS},
     read, refuse,
     revoked::Revoked,
     sha256,
@@ -74,19 +77,15 @@ pub enum Edit<'a> {
 }
 
 impl Edit<'_> {
-    /// In the directory of `init`, it also lists a removed token as revoked.
+    /// In the directory of `init` and on its machines, it also lists a removed token as revoked.
     pub fn apply(self, file: &Path) -> anyhow::Result<()> {
         let target = staged::target_of(file)?;
         let _lock = staged::lock(staged::parent(&target))?;
         let new = self.planned(file)?;
-        let mut dirs = [file, &target].into_iter().filter_map(|path| {
-            let dir = staged::parent(path);
-            (path.ends_with(TOKENS) && dir.join(CLUSTER).exists()).then_some(dir)
-        });
-        if let (Self::Remove(name), Some(dir)) = (self, dirs.next()) {
-            let mut revoked = Revoked::read(dir)?;
+        if let (Self::Remove(name), Some(dir)) = (self, dir_of_revoked(file)) {
+            let mut revoked = Revoked::read(&dir)?;
             revoked.add(name, &read(file)?.unwrap_or_default());
-            revoked.write(dir)?;
+            revoked.write(&dir)?;
         }
         staged::replace(file, &new, RIGHTS)
     }
@@ -121,6 +120,22 @@ impl Edit<'_> {
             }
         }
     }
+}
+
+/// The directory that lists the revoked tokens of this tokens file, if `init` or `install` has written it.
+pub fn dir_of_revoked(file: &Path) -> Option<PathBuf> {
+    let paths = [std::path::absolute(file).ok(), file.canonicalize().ok()];
+    paths.into_iter().flatten().find_map(|path| {
+        let dir = staged::parent(&path);
+        let of_console = dir.with_file_name(RINGMASTER);
+        if !path.ends_with(TOKENS) {
+            None
+        } else if dir.join(CLUSTER).exists() {
+            Some(dir.to_owned())
+        } else {
+            (dir.ends_with(RINGD) && of_console.join(LAST_MANIFEST).exists()).then_some(of_console)
+        }
+    })
 }
 
 /// Adds a new token to a tokens file, and returns the token.

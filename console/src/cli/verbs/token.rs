@@ -165,7 +165,7 @@ async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
             "removed {name} from {}; {next}. Until then they accept the token",
             file.display()
         );
-        if init::has_cluster(staged::parent(file)) {
+        if tokens::dir_of_revoked(file).is_some() {
             report!("its hash is in .revoked, so restoring the file does not undo this");
         }
         return Ok(exit::OK);
