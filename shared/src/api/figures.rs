@@ -43,6 +43,9 @@ pub struct NodeFigures {
     /// Absent from 0.8.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
+    /// Why the node lacks data that no replica could supply. Absent from 0.8.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_us: Option<u32>,
     pub refused_per_s: u32,
@@ -63,6 +66,8 @@ pub struct NodeFigures {
 
 impl NodeFigures {
     pub fn of(status: &StatusResponse) -> Self {
+        let set_aside = status.storage.set_aside.as_ref();
+        let set_aside = set_aside.map(|_| "it has set its damaged store aside".to_owned());
         Self {
             answered: true,
             timestamp: status.timestamp,
@@ -70,6 +75,7 @@ impl NodeFigures {
             disk_free_bytes: status.storage.disk_free_bytes,
             transfer_room_bytes: status.storage.transfer_room_bytes,
             read_only: Some(status.storage.read_only),
+            loss: status.storage.loss.clone().or(set_aside),
             sync_us: status.storage.sync_us,
             refused_per_s: status.replication.refused_per_s,
             hints_owed: status.storage.hints_owed.clone(),

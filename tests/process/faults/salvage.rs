@@ -75,6 +75,48 @@ async fn doctor_has(cluster: &Cluster, code: &str, wanted: bool) -> String {
 }
 
 #[tokio::test]
+async fn a_backup_after_a_loss_neither_removes_nor_hides_the_one_before() {
+    let mut cluster = Cluster::start(1).await;
+    let (all, backups) = (
+        endpoints(&cluster),
+        tempfile::tempdir().expect("a directory"),
+    );
+    let dir = backups.path().to_str().expect("UTF-8");
+    let nightly = async || ringmaster(&all, &["backup", dir, "--keep", "1"]).await;
+    cluster
+        .write(0, "lost", &json!("in the damaged frame"), GENEROUS)
+        .await;
+    cluster.write(0, "kept", &json!(1), GENEROUS).await;
+    assert_eq!(nightly().await.code, Some(0));
+    cluster.nodes[0].kill9();
+    damage_log(&cluster.data_dir(0), "in the damaged frame");
+    cluster.run(0, &[]).await;
+    cluster.nodes[0].serves().await;
+    doctor_has(&cluster, "DATA_SET_ASIDE", true).await;
+    // with as many keys as before, the count shows nothing
+    cluster.write(0, "kept", &json!(2), GENEROUS).await;
+    cluster.write(0, "new", &json!(3), GENEROUS).await;
+
+    let after = nightly().await;
+    assert!(
+        after.code == Some(1) && after.err.contains("node-1 serves although"),
+        "{after:?}"
+    );
+    assert_eq!(ringmaster(&all, &["verify", dir]).await.code, Some(1));
+    let restored = succeeds(&all, &["restore", dir, "--yes"]).await;
+    assert!(restored.err.contains("follows a loss"), "{restored:?}");
+    assert_eq!(export(&cluster).await.len(), 3);
+
+    fs::remove_dir_all(cluster.data_dir(0).join("store/set-aside/1")).expect("removed");
+    eventually("a backup succeeds", GENEROUS, async || {
+        let ended = nightly().await;
+        holds(ended.code == Some(0), ended.err)
+    })
+    .await;
+    succeeds(&all, &["verify", dir]).await;
+}
+
+#[tokio::test]
 async fn a_lone_node_gets_back_every_key_but_those_of_the_damaged_frame() {
     let mut cluster = Cluster::start(1).await;
     let (api, dir) = (cluster.api(0), cluster.data_dir(0));

@@ -3,7 +3,6 @@
 //! Work that never waits for the network runs on a thread of its own, so the caller can drop a future at any moment.
 
 mod locks;
-mod losses;
 mod observer;
 pub mod restore;
 mod retention;
@@ -11,7 +10,6 @@ mod save;
 pub mod undo;
 
 pub(crate) use locks::{CANARY_KEY, is_lock};
-pub use losses::reported_losses;
 pub use observer::Observer;
 pub use retention::{Created, Suspicion};
 pub use save::{Options, age_fault, create, export, prune, verify};

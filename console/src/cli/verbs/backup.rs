@@ -32,8 +32,7 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
         error
     })?;
     print(&backup, args.output.output)?;
-    let losses = backup::reported_losses(client).await;
-    for loss in &losses {
+    for loss in &backup.manifest.losses {
         report!("warning: {loss}, so this backup may lack keys; see `ringmaster doctor`");
     }
     if let Some(gaps) = backup.manifest.gaps() {
@@ -42,10 +41,6 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
     }
     match (suspicion, args.keep) {
         (None, None) => return Ok(exit::OK),
-        (None, Some(_)) if !losses.is_empty() => {
-            report!("kept all old backups, because they may have the lost keys");
-            return Ok(exit::FAILED);
-        }
         (None, Some(keep)) => {
             backup::prune(&catalog, &backup, keep.into(), OBSERVER).await?;
             return Ok(exit::OK);

@@ -238,4 +238,6 @@ async fn an_only_replica_serves_what_it_has_and_reports_its_loss() {
     let nightly = site.console(&["backup", &dir, "--keep", "1"]).await;
     assert_eq!(nightly.code, Some(1), "{nightly:?}");
     assert!(nightly.err.contains("kept all old backups"), "{nightly:?}");
+    let verified = site.console(&["verify", &dir]).await;
+    assert_eq!(verified.code, Some(1), "{verified:?}");
 }

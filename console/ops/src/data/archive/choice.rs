@@ -110,9 +110,20 @@ fn older(history: &History, at: usize) -> Option<String> {
 fn suspects(newer: &[Listed]) -> Option<String> {
     let suspects: Vec<&Listed> = newer.iter().filter(|newer| newer.is_suspect).collect();
     let latest = &suspects.last()?.backup;
+    let (one, several) = if latest.manifest.losses.is_empty() {
+        (
+            "newer backup lacks most keys",
+            "newer backups lack most keys",
+        )
+    } else {
+        (
+            "newer backup follows a loss of data",
+            "newer backups follow a loss of data",
+        )
+    };
     Some(format!(
-        "{} most keys; the latest, {}, has {}",
-        format::plural_of(suspects.len(), "newer backup lacks", "newer backups lack"),
+        "{}; the latest, {}, has {}",
+        format::plural_of(suspects.len(), one, several),
         latest.name(),
         format::plural(latest.manifest.keys as usize, "key")
     ))

@@ -106,6 +106,9 @@ impl History {
     fn is_suspect_at(&self, at: usize) -> bool {
         let listed = &self.all[at];
         let (manifest, cluster) = (&listed.backup.manifest, listed.cluster());
+        if listed.is_suspect && !manifest.losses.is_empty() {
+            return true;
+        }
         // 0.3.0 also named a backup suspect after a mass delete
         if manifest.baseline || largest(&self.all[..at], cluster).is_some() {
             return false;

@@ -58,6 +58,9 @@ pub struct Manifest {
     /// Why keys are missing, if any are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
+    /// The losses of data that members reported at its end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<String>,
     pub files: Vec<FileEntry>,
     /// It has only the keys that a restore changed.
     #[serde(default, skip_serializing_if = "Not::not")]
@@ -91,6 +94,7 @@ impl Manifest {
             baseline: false,
             other_clusters: Vec::new(),
             missing: Vec::new(),
+            losses: Vec::new(),
             files: Vec::new(),
             undo: false,
             added: None,

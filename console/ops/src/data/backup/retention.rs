@@ -1,6 +1,6 @@
 //! Judges a new backup by the earlier ones, and removes old backups.
 //!
-//! - A backup that lacks most keys of an earlier one removes nothing.
+//! - A backup that lacks most keys of an earlier one, or whose cluster reports a loss, removes nothing.
 //! - Only the other backups count as kept, if their checksums match, and the new one is the first of them.
 //! - Backups of other clusters are never removed.
 
@@ -46,7 +46,7 @@ pub struct Created {
 pub enum Suspicion {
     /// The same cluster had far more keys. Its clients have deleted them, so the backup is valid.
     Shrunk(String),
-    /// The cluster is new, and may have replaced one that lost all its disks.
+    /// A member reports a loss, or the cluster is new and may have replaced one that lost all its disks.
     Lost(String),
 }
 
@@ -97,9 +97,10 @@ impl Draft {
         self.writer.add(entry)
     }
 
-    /// `missing` has the reasons why keys could not be read.
-    pub fn finish(mut self, missing: Vec<String>) -> anyhow::Result<Created> {
+    /// `missing` has the reasons why keys could not be read, and `losses` what members report to have lost.
+    pub fn finish(mut self, missing: Vec<String>, losses: Vec<String>) -> anyhow::Result<Created> {
         self.manifest.keys = self.keys();
+        self.manifest.losses = losses;
         let keys = self.manifest.data_keys();
         let reference = self.reference.filter(|_| missing.is_empty());
         let suspicion = reference
@@ -138,6 +139,10 @@ impl Reference {
     }
 
     fn suspicion(&self, new: &Manifest) -> Option<Suspicion> {
+        if !new.losses.is_empty() {
+            let why = format!("it may lack keys of {}", self.backup.name());
+            return Some(Suspicion::Lost(why));
+        }
         let keys = new.data_keys();
         let counted = match new.expiring + self.backup.manifest.expiring {
             0 => "",

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use jiff::Timestamp;
-use ringmaster_client::Client;
+use ringmaster_client::{Client, admin::Node};
 use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{
@@ -69,10 +69,23 @@ pub async fn create(
         drop(meter);
         // the nodes may have been merged into another cluster, with other keys
         if cluster.is_still(&id).await? {
-            return block_in_place(|| draft.finish(missing));
+            let losses = reported_losses(client).await;
+            return block_in_place(|| draft.finish(missing, losses));
         }
         (observer.notice)("the nodes have joined another cluster; beginning again");
     }
+}
+
+/// A clause for each member that serves despite a loss. A backup copies what they serve, so it cannot show that itself.
+async fn reported_losses(client: &Client) -> Vec<String> {
+    let members = client.read(Node::figures).await.map(|all| all.members);
+    let answered = members
+        .into_iter()
+        .flatten()
+        .filter(|(_, own)| own.answered);
+    answered
+        .filter_map(|(id, own)| Some(format!("{id} serves although {}", own.loss?)))
+        .collect()
 }
 
 /// Passes the keys with a prefix to `write` as lines, until it returns false.

@@ -58,7 +58,7 @@ impl Dir {
         let (catalog, now) = (Catalog::lock(self.path()).expect("free"), origin.started);
         let mut draft = Draft::begin(catalog.dir(), origin, baseline).expect("begun");
         keys.for_each(|key| draft.add(&entry(key)).expect("written"));
-        let created = draft.finish(Vec::new()).expect("written");
+        let created = draft.finish(Vec::new(), Vec::new()).expect("written");
         self.1.take();
         if created.suspicion.is_none() {
             let notice = |text: &str| self.1.borrow_mut().push(text.to_owned());
@@ -277,7 +277,7 @@ fn keys_that_have_expired_make_no_backup_suspect() {
             entry.values[0].expires_at = (key >= 1_000).then(|| day(9));
             draft.add(&entry).expect("written");
         }
-        draft.finish(Vec::new()).expect("written")
+        draft.finish(Vec::new(), Vec::new()).expect("written")
     };
     assert_eq!(save(origin(1, 0), 4, 100).backup.manifest.format, 2);
     let quiet = save(origin(1, 1), 4, 0);
