@@ -114,7 +114,13 @@ async fn readers_get_all_settings_of_one_version() {
         panic!("two blocks")
     };
     let run = async |code, script: &str| {
-        exits(code, &cluster, dir.path(), &format!("{publish}\n{script}")).await
+        exits(
+            code,
+            &cluster,
+            dir.path(),
+            &format!("set -o pipefail\n{publish}\n{script}"),
+        )
+        .await
     };
     let has_read = async |number: u64| {
         eventually("the reader has the version", GENEROUS, async || {
