@@ -36,6 +36,7 @@ pub struct Settings {
     pub endpoints: Vec<String>,
     pub access: Access,
     pub read_only: bool,
+    pub dry_run: bool,
     pub display: Display,
     /// Whether the dashboard takes the mouse from the terminal.
     pub mouse: bool,
@@ -75,6 +76,7 @@ impl Settings {
             endpoints: common.endpoints.clone(),
             access: common.access.clone(),
             read_only: common.refuses_changes(),
+            dry_run: common.dry_run,
             display: Display {
                 tier: common.color.resolve(lookup),
                 ascii: common.ascii || !uses_utf8(lookup),

@@ -94,6 +94,8 @@ pub struct Context {
     pub output: Option<Output>,
     pub toast: Option<Toast>,
     pub read_only: bool,
+    /// It changes no file either.
+    pub dry_run: bool,
     /// The clusters of the config file, and the name and colour of the shown one.
     pub clusters: Clusters,
     pub name: Option<(String, NameColor)>,

@@ -152,6 +152,7 @@ impl Loop {
         let ctx = Context::new(settings.display, settings.read_only, Timestamp::now());
         let mut app = App::new(ctx);
         app.ctx.times = TimeFormat::Local(TimeZone::system());
+        app.ctx.dry_run = settings.dry_run;
         app.ctx.size = screen.size()?;
         app.ctx.clusters.clone_from(&settings.clusters);
         app.ctx.name.clone_from(&settings.name);

@@ -7,6 +7,7 @@ use test_support::{
     binaries::binaries,
     cluster::Cluster,
     command::{self, Ended, bash, endpoints, succeeds},
+    dashboard::{COLUMNS, ROWS, is_well},
     pty::Terminal,
     wait::GENEROUS,
 };
@@ -106,6 +107,20 @@ fn typed(cluster: &Cluster, dir: &Path, line: &str) -> (Option<i32>, String) {
     };
     let screen = shell.wait_for("the exit code", GENEROUS, |screen| code(screen).is_some());
     (code(&screen), screen)
+}
+
+#[tokio::test]
+async fn a_dashboard_with_the_flag_writes_no_backup() {
+    let cluster = Cluster::start(1).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let flags = ["--dry-run", "--endpoint", &endpoints(&cluster)[0]];
+    let mut console = Terminal::spawn(&binaries().ringmaster, &flags, ROWS, COLUMNS);
+    console.wait_for("the cluster", GENEROUS, |screen| is_well(screen, 1));
+    console.press(&format!(":backup {}\r", dir.path().display()));
+    console.wait_for("the refusal", GENEROUS, |screen| {
+        screen.contains("opened with --dry-run")
+    });
+    assert_eq!(dir.path().read_dir().expect("listed").count(), 0);
 }
 
 #[tokio::test]

@@ -42,6 +42,8 @@ fn may_run(ctx: &Context, subcommand: &Subcommand) -> Result<(), String> {
         ctx.may_write()
     } else if subcommand.applies_after.is_some() || subcommand.asks_first {
         ctx.may_operate()
+    } else if ctx.dry_run {
+        Err("this dashboard was opened with --dry-run, and runs no subcommand".to_owned())
     } else {
         Ok(())
     }
