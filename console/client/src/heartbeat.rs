@@ -23,9 +23,14 @@ pub struct Heartbeat {
     claim_id: Option<String>,
 }
 
-/// Whether the key has lost the version that the request named.
+/// Whether the key has lost the version that the request named. After a restore or a merge, that is of another cluster.
 pub fn is_gone(error: &Error) -> bool {
-    error.is(ErrorCode::KeyNotFound) || error.is(ErrorCode::PreconditionFailed)
+    let codes = [
+        ErrorCode::KeyNotFound,
+        ErrorCode::PreconditionFailed,
+        ErrorCode::BadContext,
+    ];
+    codes.into_iter().any(|code| error.is(code))
 }
 
 impl Heartbeat {

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::{sync::watch, task::AbortHandle, time::sleep};
 
 use crate::{
-    Client, Context, Error, ErrorCode, Result,
+    Client, Context, Error, Result,
     heartbeat::{Heartbeat, is_gone},
     keys::found,
     queue::Kind,
@@ -133,8 +133,7 @@ async fn keep_registered(heartbeat: Heartbeat, value: JsonText, state: watch::Se
 
 async fn beat(heartbeat: &Heartbeat, value: &JsonText, known: Versions) -> Result<Versions> {
     let gone = match heartbeat.renew(&known.renewed, || ()).await {
-        // after a restore or a merge, the context is that of another cluster
-        Err(error) if is_gone(&error) || error.is(ErrorCode::BadContext) => error,
+        Err(error) if is_gone(&error) => error,
         renewed => return renewed.map(|_| known),
     };
     let client = heartbeat.hasty_client().in_background(Kind::Heartbeat);

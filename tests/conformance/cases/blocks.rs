@@ -14,6 +14,7 @@ super::cases![
     a_lock_serves_one_block except Rust & Node,
     a_block_releases_its_lock_however_it_ends,
     a_block_whose_claim_is_gone_at_its_end_fails,
+    a_block_fails_in_a_new_cluster,
     a_block_whose_release_was_repeated_succeeds,
     // Rust has neither blocks nor `close`: its `release` takes the lock, and reports an expiry
     a_block_may_release_its_lock_itself except Rust,
@@ -72,6 +73,20 @@ async fn a_block_whose_claim_is_gone_at_its_end_fails(scene: &Scene) {
     scene.store(json!({"value": "rival"})).await;
     assert_eq!(block.ask("exit").await, "lost");
     assert_eq!(scene.stored().await, Some(json!("rival")));
+}
+
+async fn a_block_fails_in_a_new_cluster(scene: &Scene) {
+    let refusal = Action::Respond(error(400, "BAD_CONTEXT", "none"));
+    let block = create(&scene.client, "with_lock", scene, LONG).await;
+    scene.remove().await;
+    scene.relays.always(Request::is_delete, refusal.clone());
+    assert_eq!(block.ask("exit").await, "lost");
+
+    // the first refusal ends the lock, and not its deadline
+    scene.relays.always(Request::is_renewal, refusal);
+    let lock = create(&scene.client, "lock", scene, 24).await;
+    reaches(&lock, "held", false).await;
+    assert_eq!(scene.relays.seen(Request::is_renewal).len(), 1);
 }
 
 async fn a_block_whose_release_was_repeated_succeeds(scene: &Scene) {

@@ -109,8 +109,11 @@ async function* readMany(nodes, keys, signal) {
   }
 }
 
-/** Whether the key lacks the version that the request named. @param {RingError} error */
-const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_FAILED";
+/**
+ * Whether the key lacks the version that the request named, which may be that of a former cluster.
+ * @param {RingError} error
+ */
+const isGone = ({ code }) => code === "KEY_NOT_FOUND" || code === "PRECONDITION_FAILED" || code === "BAD_CONTEXT";
 
 /**
  * @param {Nodes} nodes @param {string} key @param {(value: any) => any} change

@@ -75,10 +75,8 @@ class Registration {
     const options = () => ({ ...caller, backoff: new Backoff(ttl / 3), timeout: ttl / 3 });
     try {
       return void (await nodes.call(keys.renew(key, ttl, { ifMatch: state.renewed }), options()));
-    } catch (thrown) {
-      // after a restore or a merge, the context is that of another cluster
-      const error = ringError(thrown);
-      if (!keys.isGone(error) && error.code !== "BAD_CONTEXT") throw error;
+    } catch (error) {
+      if (!keys.isGone(ringError(error))) throw error;
     }
     const found = await keys.read(nodes, keys.get(key), caller);
     const step = state.step(decode(found));

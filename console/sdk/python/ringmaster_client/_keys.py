@@ -142,8 +142,8 @@ def read_batch(nodes: Nodes, keys: list[str], request: Request) -> dict[str, Ent
 
 
 def is_gone(error: RingError) -> bool:
-    """Whether the key lacks the version that the request named."""
-    return error.code in ("KEY_NOT_FOUND", "PRECONDITION_FAILED")
+    """Whether the key lacks the version that the request named, which may be that of a former cluster."""
+    return error.code in ("KEY_NOT_FOUND", "PRECONDITION_FAILED", "BAD_CONTEXT")
 
 
 class Update:

@@ -54,8 +54,7 @@ class Registration:
             nodes.call(_keys.renew(key, ttl, state.renewed), Backoff(ttl / 3), timeout=ttl / 3)
             return
         except RingError as error:
-            # after a restore or a merge, the context is that of another cluster
-            if not _keys.is_gone(error) and error.code != "BAD_CONTEXT":
+            if not _keys.is_gone(error):
                 raise
         found = _keys.read(nodes, _keys.get(key))
         step = state.step("value" in found, "value" in found and _values.decode(found))
