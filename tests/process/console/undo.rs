@@ -341,26 +341,27 @@ async fn two_runs_with_a_pause_stay_apart_and_one_printed_command_undoes_both() 
 async fn a_period_is_undone_whole_although_a_part_of_it_was_undone_before() {
     let (cluster, all) = lone_node(&[]).await;
     history_has_a_pause(&all).await;
-    let keys = ["a", "b", "c", "d", "e"];
+    let keys = ["a", "b", "c", "d", "e", "f"];
     change(&cluster, "seed", keys, Some(json!("good"))).await;
     let from = mark(&all).await;
     let write = async |client, keys: &str, value: &str| {
         let keys = keys.chars().map(String::from);
         change(&cluster, client, keys, Some(json!(value))).await;
     };
-    write("deploy", "abcde", "first").await;
+    write("deploy", "abcdef", "first").await;
     write("deploy", "abcde", "second").await;
-    run(&all, "revert c:a --yes; revert c:c --yes").await;
+    write("person", "f", "typo").await;
+    run(&all, "revert c:a --yes; revert c:c --yes; revert c:f --yes").await;
     write("person", "b", "by hand").await;
     // an edit is no undo, although it has a value of the period
     write("person", "de", "first").await;
-    write("deploy", "abd", "third").await;
+    write("deploy", "abdf", "third").await;
     run(
         &all,
         &format!("revert --prefix c: --client deploy --from {from} --yes"),
     )
     .await;
-    let expected = ["good", "by hand", "good", "first", "first"];
+    let expected = ["good", "by hand", "good", "first", "first", "good"];
     for (key, expected) in keys.into_iter().zip(expected) {
         assert_eq!(value(&all, &format!("c:{key}")).await, expected, "{key}");
     }
@@ -383,6 +384,25 @@ async fn a_repeated_undo_of_a_client_does_not_undo_the_first() {
     }
     run(&all, "revert --prefix c: --client ringmaster-revert --yes").await;
     assert_eq!(values(&all).await, ["bad"]);
+}
+
+#[tokio::test]
+async fn a_large_rollback_under_a_lock_finds_its_deploy_and_can_be_repeated() {
+    let (cluster, all) = lone_node(&[]).await;
+    history_has_a_pause(&all).await;
+    change(&cluster, "seed", 0..600, Some(json!("good"))).await;
+    change(&cluster, "ringmaster", 0..600, Some(json!("bad"))).await;
+    // the preview returns after the pause
+    let revert = "ringmaster revert --prefix c: --client ringmaster";
+    let job = format!(
+        "{revert} >/dev/null; for run in 1 2; do ringmaster lock c:lock -- {revert} --yes || exit; done"
+    );
+    let ended = command::wait(bash(&cluster, &job).spawn().expect("bash starts")).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    for restored in ["restored 600 keys", "restored 0 keys"] {
+        assert!(ended.out.contains(restored), "{ended:?}");
+    }
+    assert_eq!(values(&all).await, ["good"; 600]);
 }
 
 #[tokio::test]
@@ -411,10 +431,16 @@ async fn a_later_change_without_a_known_client_may_be_the_latest_deploy() {
     cluster.run(0, &[]).await;
     cluster.agree().await;
     history_has_a_pause(&all).await;
-    run(&all, "put c:password new").await;
+    run(&all, "put c:pool good").await;
     // the preview returns after the pause
     let line = "revert --prefix c: --client ringmaster";
     run(&all, line).await;
+    change(&cluster, "app", ["counter"], Some(json!(1))).await;
+    cluster.nodes[0].kill9();
+    // the deploy has never written that key
+    run(&all, &format!("{line} --incomplete")).await;
+    cluster.run(0, &[]).await;
+    cluster.agree().await;
     change(&cluster, "ringmaster", ["pool"], Some(json!("bad"))).await;
     cluster.nodes[0].kill9();
 
@@ -422,14 +448,14 @@ async fn a_later_change_without_a_known_client_may_be_the_latest_deploy() {
     assert!(listing.err.contains("but not the later"), "{listing:?}");
     let refused = ringmaster(&all, &words(&format!("{line} --yes"))).await;
     assert_eq!(refused.code, Some(4), "{refused:?}");
-    assert_eq!(values(&all).await, ["new", "bad"]);
+    assert_eq!(value(&all, "c:pool").await, "bad");
     let time_of = |flag| words(refused.err.split_once(flag).expect(flag).1)[0];
     let before = format!(
         "revert --prefix c: --before {} --delete --incomplete --yes",
         time_of("--before ")
     );
     run(&all, &before).await;
-    assert_eq!(values(&all).await, ["new"]);
+    assert_eq!(value(&all, "c:pool").await, "good");
     run(
         &all,
         &format!(
@@ -438,7 +464,7 @@ async fn a_later_change_without_a_known_client_may_be_the_latest_deploy() {
         ),
     )
     .await;
-    assert!(values(&all).await.is_empty());
+    assert_eq!(values(&all).await, [1]);
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 pub mod diff;
 pub mod plan;
 pub mod revert;
+pub mod selection;
 pub mod series;
 
 use std::{cmp::Reverse, collections::BTreeMap};

@@ -1,5 +1,5 @@
-//! Finds the change that an operator points at, and its *series*: all changes of its client around it, of any kind,
-//! between two pauses. The memory does not grow with the number of changes.
+//! Finds the *series* of a change: all changes of its client around it, of any kind, between two pauses.
+//! The memory does not grow with the number of changes.
 //!
 //! The journal does not mark the run of a job. So a series also reports the changes near it that may belong to the same run.
 
@@ -15,7 +15,7 @@ use ringmaster_shared::api::top::{ClientId, REVERT_AGENT};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::{CHANGES_MAX, Change, Changes, Wanted, changes, has_effect, just_before};
+use super::{has_effect, just_before};
 
 /// Changes of one client that are further apart belong to different series.
 pub const PAUSE: SignedDuration = SignedDuration::from_secs(2);
@@ -25,8 +25,6 @@ const REACH: SignedDuration = SignedDuration::from_secs(20);
 const NEAR: SignedDuration = SignedDuration::from_secs(10);
 /// How long a job may pause, for example while it waits for a node that hangs.
 pub const JOB_PAUSE: SignedDuration = SignedDuration::from_mins(2);
-/// The change is usually among so many of the latest.
-const FEW: usize = 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Series {
@@ -96,51 +94,18 @@ fn without_addresses(clients: &[ClientId]) -> BTreeSet<(String, String)> {
 }
 
 /// Whether one of its clients has this token, agent or address.
-fn is_by(version: &KeyVersion, name: &str) -> bool {
+pub(super) fn is_by(version: &KeyVersion, name: &str) -> bool {
     let is_named = |id: &ClientId| id.token == name || id.agent == name || id.address == name;
     version.clients.iter().any(is_named)
 }
 
-fn is_revert(clients: &[ClientId]) -> bool {
+pub(super) fn is_revert(clients: &[ClientId]) -> bool {
     !clients.is_empty() && clients.iter().all(|id| id.agent == REVERT_AGENT)
 }
 
 /// The author of a value with a TTL is never recorded.
 pub fn is_unattributed(version: &KeyVersion) -> bool {
     version.clients.is_empty() && version.expires_at.is_none()
-}
-
-/// The latest changes of the client with this token, agent or address: those within a period, or else those that had an
-/// effect and were not its reverts. It looks at [`CHANGES_MAX`] changes at most.
-pub async fn latest(
-    client: &Client,
-    keys: &Keys,
-    period: Option<(Timestamp, Timestamp)>,
-    client_name: Option<&str>,
-) -> Result<Changes> {
-    let is_wanted = |Change { version, .. }: &Change| {
-        let is_of_client = client_name.is_none_or(|name| is_by(version, name));
-        // otherwise a rollback job that runs twice would undo its own undo
-        let is_its_undo =
-            client_name.is_some_and(|name| name != REVERT_AGENT) && is_revert(&version.clients);
-        // a time may point at any row
-        is_of_client && (period.is_some() || (has_effect(version) && !is_its_undo))
-    };
-    let mut wanted = Wanted {
-        keys: keys.clone(),
-        since: period.map(|(from, _)| just_before(from)),
-        until: period.map(|(_, to)| to),
-        limit: if period.is_some() { CHANGES_MAX } else { FEW },
-        has_values: false,
-    };
-    loop {
-        let mut found = changes(client, &wanted).await?;
-        found.changes.retain(is_wanted);
-        if !found.changes.is_empty() || !found.more || wanted.limit == CHANGES_MAX {
-            return Ok(found);
-        }
-        wanted.limit = CHANGES_MAX;
-    }
 }
 
 /// The changes within one second: the first, the last, and their number.
@@ -263,25 +228,6 @@ impl Series {
         (self.first..=self.last).contains(&version.at) && self.authors.wrote(version)
     }
 
-    /// The first change after its pause whose client is unknown, so that this may not be the latest series of its client.
-    pub async fn later_unattributed(
-        &self,
-        client: &Client,
-        keys: &Keys,
-        until: Timestamp,
-    ) -> Result<Option<Timestamp>> {
-        let (since, mut first) = (self.last + PAUSE, None::<Timestamp>);
-        let mut add = |_: &KeyHistory, version: &KeyVersion| {
-            if is_unattributed(version) && has_effect(version) {
-                first = Some(first.map_or(version.at, |first| first.min(version.at)));
-            }
-        };
-        if since < until {
-            visit(client, keys, since, Some(until), &mut add).await?;
-        }
-        Ok(first)
-    }
-
     /// Completes its clients, and returns what its undo leaves of its job; `None` if that is nothing.
     pub async fn survey(&mut self, client: &Client, keys: &Keys) -> Result<Option<Left>> {
         let name = match &self.authors {
@@ -331,11 +277,12 @@ impl Series {
             }
             if self.has(version) {
                 last.get_or_insert(version.at);
-                // a later revert that has restored this value was the undo of a part of the period
-                if self.is_period() {
-                    others.retain(|other| {
-                        !(is_revert(&other.clients) && has_same_value(other, version))
-                    });
+                // a later revert that has restored this value has undone all that came between
+                let is_undo = |other: &KeyVersion| {
+                    self.is_period() && is_revert(&other.clients) && has_same_value(other, version)
+                };
+                if let Some(undo) = others.iter().position(is_undo) {
+                    others.truncate(undo);
                 }
             } else if last.is_some_and(|last| version.at < last) {
                 others.push(version.clone());
@@ -397,7 +344,7 @@ fn has_same_value(one: &KeyVersion, other: &KeyVersion) -> bool {
 }
 
 /// Visits all versions after `since`. Returns the node's time when it began.
-async fn visit(
+pub(super) async fn visit(
     client: &Client,
     keys: &Keys,
     since: Timestamp,

@@ -7,9 +7,10 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{
     data::history::{
-        self, CHANGES_MAX, authors_text, just_before,
+        self, authors_text, just_before,
         revert::Wanted,
-        series::{self, Left, Series},
+        selection,
+        series::{Left, Series},
         time_text,
     },
     format,
@@ -69,8 +70,8 @@ pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Ch
             return Ok(since(just_before(change.at), is_created, heading));
         }
         let series = around(client, &keys, &change, args.client.as_deref(), times).await?;
-        if args.series.is_none() {
-            ensure_latest(client, &keys, &series, now, times).await?;
+        if let (None, Some(name)) = (&args.series, &args.client) {
+            ensure_latest(client, &keys, (&series, name), now, times).await?;
         }
         series
     };
@@ -122,11 +123,12 @@ async fn around(
 async fn ensure_latest(
     client: &Client,
     keys: &Keys,
-    series: &Series,
+    (series, name): (&Series, &str),
     now: Timestamp,
     times: &TimeFormat,
 ) -> Result<()> {
-    let Some(unknown) = series.later_unattributed(client, keys, now).await? else {
+    let Some(unknown) = selection::possible_successor(client, keys, (series, name), now).await?
+    else {
         return Ok(());
     };
     let by = authors_text(&series.clients);
@@ -168,23 +170,22 @@ async fn pointed_at(client: &Client, args: &RevertArgs, now: Timestamp) -> Resul
         args.keys(),
         reading.map(|reading| (reading.time, reading.end)),
     );
-    let found = series::latest(client, &keys, period, args.client.as_deref()).await?;
-    if history::is_off(&found.coverage) && !args.incomplete {
+    let name = args.client.as_deref();
+    let (versions, coverage) = if let Some(period) = period {
+        selection::within(client, &keys, period, name).await?
+    } else {
+        let (latest, coverage) = selection::latest(client, &keys, name).await?;
+        (Vec::from_iter(latest), coverage)
+    };
+    if history::is_off(&coverage) && !args.incomplete {
         return Err(CliError::refused(
-            history::why_off(client, &keys, &found.coverage).await,
+            history::why_off(client, &keys, &coverage).await,
         ));
     }
-    let mut versions = found.changes.into_iter().map(|change| change.version);
+    let mut versions = versions.into_iter();
     let Some(latest) = versions.next() else {
-        let by = args
-            .client
-            .as_ref()
-            .map(|name| format!(" by {name:?}"))
-            .unwrap_or_default();
+        let by = name.map(|name| format!(" by {name:?}")).unwrap_or_default();
         return Err(CliError::refused(match period {
-            _ if found.more => format!(
-                "none of the latest {CHANGES_MAX} changes is one{by} to undo; give the time of one with --series"
-            ),
             Some((time, _)) => format!(
                 "no change{by} is known at {}; give a time that `history` prints",
                 time_text(time, times)
@@ -192,7 +193,7 @@ async fn pointed_at(client: &Client, args: &RevertArgs, now: Timestamp) -> Resul
             None => format!(
                 "no change{by} is known{}; {}",
                 prefix_hint(&keys),
-                history::completeness(&found.coverage, times)
+                history::completeness(&coverage, times)
             ),
         }));
     };
