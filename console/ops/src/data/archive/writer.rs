@@ -78,12 +78,18 @@ impl Writer {
     pub fn create(parent: &Path, started: Timestamp) -> anyhow::Result<Self> {
         Rights::AtMost(0o700).create_dir(parent)?;
         let mut time = started;
-        while !layout::is_free(parent, time) {
-            time = time.checked_add(1.second())?;
-        }
-        let dir = parent.join(layout::partial_name(time));
-        let created = DirBuilder::new().mode(0o700).create(&dir);
-        created.with_context(|| cannot("create", &dir))?;
+        let dir = loop {
+            let dir = parent.join(layout::partial_name(time));
+            let create = || DirBuilder::new().mode(0o700).create(&dir);
+            match layout::is_free(parent, time).then(create) {
+                Some(Ok(())) => break dir,
+                // another console may take the name after the check
+                Some(Err(error)) if error.kind() != io::ErrorKind::AlreadyExists => {
+                    return Err(error).with_context(|| cannot("create", &dir));
+                }
+                _ => time = time.checked_add(1.second())?,
+            }
+        };
         let lock = File::open(&dir)?;
         // some network file systems cannot lock a directory; they have no leftovers to remove either
         let _ = lock.try_lock();
@@ -224,4 +230,30 @@ fn create_file(path: &Path) -> io::Result<File> {
         .create_new(true)
         .mode(0o600)
         .open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::HashSet, sync::Barrier, thread};
+
+    use super::*;
+
+    #[test]
+    fn backups_that_begin_at_once_get_different_names() {
+        const WRITERS: usize = 16;
+        for _ in 0..50 {
+            let parent = tempfile::tempdir().expect("a directory");
+            let barrier = Barrier::new(WRITERS);
+            let begin = || {
+                barrier.wait();
+                Writer::create(parent.path(), Timestamp::UNIX_EPOCH)
+            };
+            let writers = thread::scope(|scope| {
+                let threads = [begin; WRITERS].map(|begin| scope.spawn(begin));
+                threads.map(|thread| thread.join().expect("it ends").expect("begun"))
+            });
+            let names: HashSet<_> = writers.iter().map(|writer| &writer.dir).collect();
+            assert_eq!(names.len(), WRITERS);
+        }
+    }
 }
