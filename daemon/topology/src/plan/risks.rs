@@ -148,7 +148,7 @@ pub(super) fn risks(input: &PlanInput<'_>, change: &Change, next: &Topology) -> 
     let before = input.topology.members.len();
     let after = next.members.len() - transition.leaving.len();
     let copies_after = usize::from(next.replication_factor).min(after);
-    if after < before && copies_after == 1 {
+    if after < before && after == 1 {
         found.push("afterwards a single member holds the only copy of all data".to_owned());
     } else if after < before && copies_after == 2 {
         found.push(format!(

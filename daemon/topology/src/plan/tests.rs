@@ -316,6 +316,8 @@ fn risks_are_described() {
     );
     let text = risks(&Case::new(&["a", "b"]), &leave("b"));
     assert!(text.contains("the only copy"), "{text}");
+    let text = risks(&three.after(&replicas(1)), &leave("c"));
+    assert!(!text.contains("single member"), "{text}");
     assert_eq!(risks(&Case::new(&["a", "b", "c", "d"]), &leave("d")), "");
 
     let mut five = Case::new(&["a", "b", "c", "d", "e"]).with("e", MemberStatus::Stopped);
