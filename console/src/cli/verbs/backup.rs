@@ -62,7 +62,11 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
             );
         }
     }
-    report!("if the cluster is right as it is, repeat this backup once with --new-baseline");
+    if backup.manifest.losses.is_empty() {
+        report!("if the cluster is right as it is, repeat this backup once with --new-baseline");
+    } else {
+        report!("backups stay suspect until you end that finding, as `ringmaster doctor` shows");
+    }
     Ok(exit::FAILED)
 }
 

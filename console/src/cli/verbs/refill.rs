@@ -27,6 +27,8 @@ use crate::{
 const CODES: [ProblemCode; 2] = [ProblemCode::RefillBlocked, ProblemCode::VotesForgotten];
 
 const ONLY_SHOWN: &str = "Nothing was changed; --yes accepts the loss.";
+/// No node reports an accepted loss, so the next backup counts as a good one.
+const COMPARE_FIRST: &str = "before the next backup, see with `ringmaster restore DIR` whether the latest one has keys that were lost";
 
 pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
     match &args.node {
@@ -59,6 +61,7 @@ async fn for_cluster(client: &Client, args: &RefillArgs) -> Result<Exit> {
     let document = serde_json::json!({"nodes": blocked, "ordered": true, "continued": continued});
     let end = "No node is blocked. `ringmaster doctor` names those that serve older data.";
     output.print(&document, [end.to_owned()])?;
+    report!("{COMPARE_FIRST}");
     Ok(exit::OK)
 }
 
@@ -145,6 +148,7 @@ async fn for_node(client: &Client, node: &NodeId, args: &RefillArgs) -> Result<E
     let answer = target.node(client).order(&Order::Refill(order)).await;
     let answer = answer.map_err(CliError::Order)?;
     output.print(&answer, [answer.message.clone()])?;
+    report!("{COMPARE_FIRST}");
     Ok(exit::OK)
 }
 

@@ -59,7 +59,7 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
     verify(&choice, OBSERVER).await?;
     let (backup, output) = (choice.backup, args.output.output);
     let is_whole = backup.manifest.missing.is_empty();
-    let restore = begin(cluster, Input::Backup(backup), plan).await?;
+    let restore = begin(cluster, Input::Backup(backup.into()), plan).await?;
     if args.yes {
         apply(client, &restore, undo_dir.as_deref(), output).await?;
     } else if args.list {

@@ -26,7 +26,7 @@ pub async fn run(args: &VerifyArgs) -> Result<Exit> {
     let (suspects, gaps) = (choice.suspects.as_ref(), backup.manifest.gaps());
     let faults = [
         suspects.map(|why| {
-            format!("{why}. Restore the keys, or accept the loss with `backup --new-baseline`")
+            format!("{why}. Restore the keys, or accept the loss: as `doctor` shows if a node reports it, or else with `backup --new-baseline`")
         }),
         max_age.and_then(|max| age_fault(backup, max, now)),
         gaps.map(|gaps| format!("it is incomplete: {gaps}")),

@@ -7,9 +7,11 @@ mod counterexamples;
 mod site;
 
 use futures_util::future::join_all;
+use serde_json::Value;
 use test_support::{
     binaries::binaries,
     released::{Release, V0_7_0, V0_8_0},
+    wait::{GENEROUS, eventually, holds},
 };
 
 use site::{History, KEYS, Seen, Site};
@@ -211,7 +213,20 @@ async fn restored_copies_keep_their_keys_and_revive_none_beside_an_intact_replic
         cell(Source::Snapshot, 3, Order::InTurn),
         cell(Source::OneRunningCopy, 3, Order::Together),
     ];
-    check(3, History::Deletes, &cells).await;
+    let mut site = check(3, History::Deletes, &cells).await;
+    // only the node with the copy reports the loss, and that still counts while it is down
+    let backups = tempfile::tempdir().expect("a directory");
+    let backup = ["backup", backups.path().to_str().expect("UTF-8")];
+    let first = site.console(&backup).await;
+    assert!(first.err.contains("node-3 serves although"), "{first:?}");
+    site.stop(2..3).await;
+    eventually("node-3 is silent in the figures", GENEROUS, async || {
+        let figures: Value = site.cluster.api(0).get("/api/v1/figures").await?;
+        holds(figures["members"]["node-3"]["answered"] == false, figures)
+    })
+    .await;
+    let second = site.console(&backup).await;
+    assert!(second.err.contains("this backup is suspect"), "{second:?}");
 }
 
 #[tokio::test]

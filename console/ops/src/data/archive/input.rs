@@ -25,7 +25,7 @@ const FROM_ETCD: &str = "`etcdctl get \"\" --prefix -w json`";
 /// A sequence of entries that can be read several times.
 #[derive(Debug)]
 pub enum Input {
-    Backup(Backup),
+    Backup(Box<Backup>),
     /// Entries from elsewhere, copied to a file without a name.
     Copy {
         file: File,

@@ -94,7 +94,7 @@ pub async fn load(client: &Client, dir: &Path, observer: Observer) -> anyhow::Re
     }
     verify(&choice, observer).await?;
     let connected = Cluster::connect(client, observer.notice).await?;
-    let input = Input::Backup(choice.backup);
+    let input = Input::Backup(choice.backup.into());
     let restore = Restore::new(connected, input, Plan::default(), observer).await?;
     let Tally { added, refused, .. } = restore.write(&Saved::default()).await?;
     ensure!(refused.is_empty(), "refused: {}", refused.join("; "));
@@ -129,7 +129,7 @@ impl Restore {
         observer: Observer,
     ) -> anyhow::Result<Self> {
         let undone = match &input {
-            Input::Backup(backup) if backup.is_undo() => Some(backup.clone()),
+            Input::Backup(backup) if backup.is_undo() => Some((**backup).clone()),
             _ => None,
         };
         if !plan.selection.is_all() {
@@ -249,7 +249,7 @@ impl Restore {
             .entries()?
             .map(move |entry| entry.map(|entry| hash(&entry)));
         let known: HashSet<u64> = spawn_blocking(|| known.collect::<anyhow::Result<_>>()).await??;
-        let undo = Input::Backup(undo.clone()).entries()?;
+        let undo = Input::Backup(undo.clone().into()).entries()?;
         let (mut tally, mut progress) = (Tally::default(), (self.observer.begin)("deleted"));
         let is_new = |entry: &Entry| !known.contains(&hash(entry));
         let deletes = batches(undo, &self.plan.selection)

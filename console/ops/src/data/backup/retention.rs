@@ -173,7 +173,7 @@ impl Reference {
 
 fn data_keys(backup: Backup) -> anyhow::Result<HashSet<u64>> {
     let mut keys = HashSet::new();
-    for entry in Input::Backup(backup).entries()? {
+    for entry in Input::Backup(backup.into()).entries()? {
         let entry = entry?;
         if !is_lock(&entry.key, &entry.values) && entry.expires_at().is_none() {
             keys.extend(Key::new(&entry.key).map(|key| key.hash()));

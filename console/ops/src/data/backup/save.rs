@@ -79,11 +79,9 @@ pub async fn create(
 /// A clause for each member that serves despite a loss. A backup copies what they serve, so it cannot show that itself.
 async fn reported_losses(client: &Client) -> Vec<String> {
     let members = client.read(Node::figures).await.map(|all| all.members);
-    let answered = members
-        .into_iter()
-        .flatten()
-        .filter(|(_, own)| own.answered);
-    answered
+    // a member that is down has its last known figures
+    let members = members.into_iter().flatten();
+    members
         .filter_map(|(id, own)| Some(format!("{id} serves although {}", own.loss?)))
         .collect()
 }
