@@ -74,6 +74,7 @@ struct Read {
     machine: ReadMachine,
     epoch: Epoch,
     began: Time,
+    has_found_value: bool,
 }
 
 pub struct World {
@@ -298,6 +299,7 @@ impl World {
             machine,
             epoch: topology.epoch,
             began: self.now,
+            has_found_value: false,
         };
         self.reads.insert(self.last_read, read);
         self.step_read(node, self.last_read, step);

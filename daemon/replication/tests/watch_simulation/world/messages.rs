@@ -124,14 +124,21 @@ impl World {
         read: u64,
         request: ReplicaRequest,
     ) -> Option<ReplicaResponse> {
-        let read = self.reads.get(&read)?;
+        let read = self.reads.get_mut(&read)?;
         let key = read.ticket.key().clone();
         self.replicas.of(&key).contains(id).then_some(())?;
         let replica = self.replicas.serving(id, read.epoch).ok()?;
+        let has_outlasted_gc = read.began <= replica.gc_watermark;
         let ReplicaRequest::Store(record) = request else {
-            return Some(ReplicaResponse::Record(replica.records.get(&key).cloned()));
+            let held = replica.records.get(&key).cloned();
+            // GC is immediate here. A real read times out before a value that it has found is deleted and collected.
+            if has_outlasted_gc && read.has_found_value && held.is_none() {
+                return None;
+            }
+            read.has_found_value |= held.as_ref().is_some_and(|record| !record.is_deleted());
+            return Some(ReplicaResponse::Record(held));
         };
-        (read.began > replica.gc_watermark).then(|| replica.store(&key, &record))?;
+        (!has_outlasted_gc).then(|| replica.store(&key, &record))?;
         self.note_stable(&key);
         Some(ReplicaResponse::Stored)
     }
