@@ -97,6 +97,7 @@ pub struct Terminal {
     output: Arc<Mutex<Output>>,
     pty: Arc<Pty>,
     child: Child,
+    reading: thread::JoinHandle<()>,
 }
 
 impl Terminal {
@@ -130,7 +131,7 @@ impl Terminal {
         let reader = pty.clone();
         let reader_output = output.clone();
         // ends when the program's side of the terminal is closed
-        thread::spawn(move || {
+        let reading = thread::spawn(move || {
             let mut buffer = [0_u8; 4096];
             while let Ok(n) = (&*reader).read(&mut buffer) {
                 if n == 0 {
@@ -139,7 +140,12 @@ impl Terminal {
                 lock(&reader_output).add(&buffer[..n]);
             }
         });
-        Self { output, pty, child }
+        Self {
+            output,
+            pty,
+            child,
+            reading,
+        }
     }
 
     /// The text of the last complete frame, one line per row.
@@ -272,11 +278,17 @@ impl Terminal {
         }
     }
 
-    /// Waits until the program exits and returns its exit code; none if a signal ended it.
+    /// Waits until the program has exited and its output has been read. Returns its exit code; none
+    /// if a signal ended it.
     pub fn wait_exit(&mut self, deadline: Duration) -> Option<i32> {
         let until = Instant::now() + deadline;
         loop {
             if let Some(status) = self.child.try_wait().expect("its status") {
+                // a process that it has started may keep the terminal open
+                let until = Instant::now() + OUTPUT_DELAY;
+                while !self.reading.is_finished() && Instant::now() < until {
+                    thread::sleep(POLL);
+                }
                 return status.code();
             }
             assert!(
