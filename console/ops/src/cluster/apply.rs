@@ -167,9 +167,12 @@ impl Cluster {
             let node = self.nodes.entry(id.clone());
             let node = node.or_insert_with(|| NodeRecord::at(&info.address));
             if node.address != info.address {
-                // The error is about the old address, which is not polled any more.
-                node.answers_at
-                    .retain(|at| !same_address(at, &node.address));
+                // The answer and the error are about the old address, which is not polled any more.
+                // Before the first list, that address is an endpoint, which still is.
+                if self.members.is_some() {
+                    node.answers_at
+                        .retain(|at| !same_address(at, &node.address));
+                }
                 node.address.clone_from(&info.address);
                 node.error = None;
             }

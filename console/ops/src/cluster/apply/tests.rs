@@ -214,6 +214,27 @@ fn a_node_behind_a_forwarded_port_fails_only_with_that_port() {
 }
 
 #[test]
+fn an_answer_at_a_forwarded_port_outlasts_the_first_list_of_members() {
+    let status = picture().status;
+    let (id, advertised) = (status.node.id.clone(), status.node.address.clone());
+    let asked = |address: &str, result| {
+        Report::Node(Box::new(NodeReport {
+            address: address.to_owned(),
+            cause: None,
+            result,
+            rtt_ms: 2,
+            interval_ms: 2_000,
+        }))
+    };
+    let mut cluster = Cluster::default();
+    cluster.apply(asked("gateway:9001", Ok(status)), at(0));
+    cluster.apply(snapshot(0, picture()), at(0));
+    cluster.apply(asked(&advertised, Err("unknown name".into())), at(0));
+    assert!(cluster.own_status(&id).is_some());
+    assert_eq!(cluster.target(&id).expect("known").address, "gateway:9001");
+}
+
+#[test]
 fn what_a_node_answered_before_it_died_is_outdated() {
     let mut cluster = Cluster::default();
     cluster.apply(snapshot(0, picture()), at(0));
