@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::{
-    api::{history::HistoryResponse, ring::ClusterResponse},
+    api::{health::StatusResponse, history::HistoryResponse, ring::ClusterResponse},
     event::{Event, EventCode, Severity},
     feed::{Delta, Frame, FrameBody, HEARTBEAT_MS, Snapshot},
     id::NodeId,
@@ -56,6 +56,16 @@ fn snapshot(now_ms: u64, picture: ClusterResponse) -> Report {
 fn heartbeat(now_ms: u64) -> Report {
     let node_id = NodeId::new("node-1").expect("valid");
     frame(now_ms, FrameBody::Heartbeat { node_id })
+}
+
+fn asked(address: &str, result: Result<StatusResponse, String>) -> Report {
+    Report::Node(Box::new(NodeReport {
+        address: address.to_owned(),
+        cause: None,
+        result,
+        rtt_ms: 2,
+        interval_ms: 2_000,
+    }))
 }
 
 fn event(seq: u64, reporter: &str, second: i64) -> Event {
@@ -141,15 +151,6 @@ fn a_node_that_stops_answering_keeps_its_last_status() {
     let status = picture().status;
     let id = status.node.id.clone();
     let address = status.node.address.clone();
-    let asked = |address: &str, result| {
-        Report::Node(Box::new(NodeReport {
-            address: address.to_owned(),
-            cause: None,
-            result,
-            rtt_ms: 2,
-            interval_ms: 2_000,
-        }))
-    };
     cluster.apply(asked(&address, Ok(status)), at(1_000));
     for now in [3_000, 5_000] {
         cluster.apply(asked(&address, Err("connection refused".into())), at(now));
@@ -217,15 +218,6 @@ fn a_node_behind_a_forwarded_port_fails_only_with_that_port() {
 fn an_answer_at_a_forwarded_port_outlasts_the_first_list_of_members() {
     let status = picture().status;
     let (id, advertised) = (status.node.id.clone(), status.node.address.clone());
-    let asked = |address: &str, result| {
-        Report::Node(Box::new(NodeReport {
-            address: address.to_owned(),
-            cause: None,
-            result,
-            rtt_ms: 2,
-            interval_ms: 2_000,
-        }))
-    };
     let mut cluster = Cluster::default();
     cluster.apply(asked("gateway:9001", Ok(status)), at(0));
     cluster.apply(snapshot(0, picture()), at(0));
