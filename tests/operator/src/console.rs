@@ -18,6 +18,8 @@ use crate::{
 
 /// Without output for so long, the last line has to say what the console waits for.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// After so long without output, the next line was written later than all before it.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The clusters are small, so a console that needs longer waits for something that will not come.
 const RUN_MAX: Duration = Duration::from_secs(120);
 /// From the first output, which is the plan, to an accident during the subcommand.
@@ -50,6 +52,30 @@ impl Ended {
     /// Whether the exit code means that nothing was done.
     pub fn did_nothing(&self) -> bool {
         (2..=4).contains(&self.code)
+    }
+}
+
+/// The last line of each stream since the output has paused. Two pipes do not say which of them was written last.
+#[derive(Default)]
+struct Burst {
+    lines: [String; 2],
+    read: Option<Instant>,
+}
+
+impl Burst {
+    fn add(&mut self, stream: usize, line: &str) {
+        if self.read.is_some_and(|read| read.elapsed() > PAUSE_MIN) {
+            self.lines = Default::default();
+        }
+        line.clone_into(&mut self.lines[stream]);
+        self.read = Some(Instant::now());
+    }
+
+    fn explains_wait(&self) -> bool {
+        let words = ["wait", "epoch ", "trying again"];
+        self.lines.iter().any(|line| {
+            line.starts_with("counting") || words.iter().any(|word| line.contains(word))
+        })
     }
 }
 
@@ -99,21 +125,17 @@ impl Operator {
             left_joining: false,
         };
         let (mut began, mut last) = (Instant::now(), String::new());
+        let mut burst = Burst::default();
         // the ID and the host of the node that an accident hits, or of both ends of a cut
         let mut victim: Vec<String> = Vec::new();
         loop {
             let left = RUN_MAX.saturating_sub(began.elapsed());
             // a subcommand that reads all keys is at work, and reports that once a minute
-            let explains = words[0] == "backup"
-                || words[0] == "list"
-                || last.starts_with("counting")
-                || ["wait", "epoch ", "trying again"]
-                    .iter()
-                    .any(|word| last.contains(word));
+            let explains = words[0] == "backup" || words[0] == "list" || burst.explains_wait();
             let next = async {
                 tokio::select! {
-                    Ok(Some(line)) = out.next_line() => Some((line, &mut ended.out)),
-                    Ok(Some(line)) = err.next_line() => Some((line, &mut ended.err)),
+                    Ok(Some(line)) = out.next_line() => Some((line, 0, &mut ended.out)),
+                    Ok(Some(line)) = err.next_line() => Some((line, 1, &mut ended.err)),
                     else => None,
                 }
             };
@@ -123,7 +145,8 @@ impl Operator {
                 left.min(SILENCE_MAX)
             };
             match tokio::time::timeout(limit, next).await {
-                Ok(Some((printed, all))) => {
+                Ok(Some((printed, stream, all))) => {
+                    burst.add(stream, &printed);
                     all.push_str(&printed);
                     all.push('\n');
                     last = printed;
@@ -137,10 +160,12 @@ impl Operator {
                 Err(_) if is_held_up(&last) && victim.iter().any(|name| last.contains(name)) => {
                     interrupt(&child);
                     (began, last, victim) = (Instant::now(), "Ctrl+C".to_owned(), Vec::new());
+                    burst = Burst::default();
                 }
                 Err(_) if waits_for_join(&last) => {
                     interrupt(&child);
                     (began, last, ended.left_joining) = (Instant::now(), "Ctrl+C".to_owned(), true);
+                    burst = Burst::default();
                 }
                 Err(_) => {
                     return Rule::ExplainsWaits.broken(format!("`{line}` does not end: {last}"));
