@@ -10,7 +10,7 @@ use crate::{
     commands::{Line, cluster},
     console::Ended,
     operator::Operator,
-    site::{Machine, POLL, Views},
+    site::{Machine, POLL, Site, Views},
     story::{Accident, At, Subcommand},
     verdict::{Rule, Verdict},
 };
@@ -52,12 +52,13 @@ impl Operator {
         let Some(line) = self.line_of(step, &views) else {
             return Ok(false);
         };
+        let expired = expired_leases(&self.site);
         let outcome = self.run_judged(&line, accident).await?;
         let mut has_changed = outcome.has_changed;
         if let Some(accident) = accident {
             self.cause(accident).await;
         } else if outcome.ended.code == 4 {
-            has_changed |= self.follow_refusal(&outcome.ended).await?;
+            has_changed |= self.follow_refusal(&outcome.ended, expired).await?;
         }
         if step.0 == Subcommand::Cancel && outcome.ended.code == 0 {
             has_changed |= Box::pin(self.try_step(At(Subcommand::Apply, 0), None)).await?;
@@ -66,7 +67,9 @@ impl Operator {
     }
 
     /// Tries the first command that a refusal proposes. One with a plan only has to be accepted.
-    async fn follow_refusal(&mut self, refusal: &Ended) -> Verdict<bool> {
+    ///
+    /// `expired` is the result of [`expired_leases`] before the refusal.
+    async fn follow_refusal(&mut self, refusal: &Ended, expired: usize) -> Verdict<bool> {
         let Some(line) = refusal.proposed() else {
             return Ok(false);
         };
@@ -80,6 +83,11 @@ impl Operator {
             let outcome = self.run_judged(&line, None).await?;
             (outcome.ended, outcome.has_changed)
         };
+        // a restart without its console may end between the refusal and the command that takes it over
+        let has_ended = |site: &mut Site, _: &Views| expired_leases(site) > expired;
+        if ended.err.contains("no restart is under way") && self.site.until(5, has_ended).await {
+            return Ok(has_changed);
+        }
         let what = format!(
             "a refusal proposes `{}`, which fails: {}",
             line.0.join(" "),
@@ -453,6 +461,13 @@ fn named_view<'a>(line: &Line, views: &'a Views) -> Option<(usize, &'a ClusterRe
 /// The plan of a command for single nodes exits with 0 in any case.
 fn announces_refusal(plan: &Ended) -> bool {
     plan.err.contains("would be refused")
+}
+
+/// How often a node has left a restart because the console was gone.
+fn expired_leases(site: &Site) -> usize {
+    let logs: String = site.machines.iter().map(Machine::log).collect();
+    logs.matches("the lease of the procedure has expired")
+        .count()
 }
 
 /// Whether nothing changes without a subcommand: no ring change or restart is under way, and none is due.
