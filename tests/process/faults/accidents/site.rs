@@ -23,10 +23,12 @@ use test_support::{
 /// The limit for a release to return all values or report their loss. A shorter one only makes it look worse.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
 /// A message about a loss names at least one of these.
-const WAYS_OUT: [&str; 3] = [
+const WAYS_OUT: [&str; 4] = [
     "ringd --salvage ",
     "ringmaster restore ",
     "--accept-loss --yes; it then also uses the store",
+    // each partition has an intact replica, so nothing has to be salvaged
+    "partitions. Writes that existed only on them are lost. To continue with the data that is left: ringmaster refill ",
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -312,10 +314,8 @@ impl Site {
 
     /// The number of keys that are wrong after the operator has accepted the loss.
     pub async fn count_losses(&mut self) -> usize {
-        if !self.cluster.nodes[0]
-            .logged(EventCode::RefillBlocked)
-            .is_empty()
-        {
+        let is_blocked = |node: &Node| !node.logged(EventCode::RefillBlocked).is_empty();
+        if self.cluster.nodes.iter().any(is_blocked) {
             self.recover().await;
         }
         self.wrong_keys().await.len()
