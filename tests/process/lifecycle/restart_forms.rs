@@ -9,7 +9,7 @@ use test_support::{
     binaries::binaries,
     cluster::Cluster,
     command::{LONG, endpoints, ringmaster, succeeds},
-    dashboard::{open, types_what_is_asked},
+    dashboard::{CLEAR, open, types_what_is_asked},
     port::free_port,
     wait::GENEROUS,
 };
@@ -198,7 +198,9 @@ fn in_dashboard(cluster: &Cluster, state: State, command: &str) -> String {
     };
     console.wait_for(sign, GENEROUS, |s| s.contains(sign));
     let asks = |s: &str| s.contains(" and press Enter.");
-    let seen = console.press_until(&format!("{command}\r"), "the plan", GENEROUS, |s| {
+    // a command that is refused, because a node has not answered yet, stays in the prompt
+    let keys = format!(":{CLEAR}{}\r", &command[1..]);
+    let seen = console.press_until(&keys, "the plan", GENEROUS, |s| {
         asks(s) || s.contains("Ready to start")
     });
     if !asks(&seen) {

@@ -9,6 +9,8 @@ use crate::{
 
 pub const ROWS: u16 = 40;
 pub const COLUMNS: u16 = 120;
+/// Ctrl+U, which empties the prompt or the field of a dialog.
+pub const CLEAR: char = '\x15';
 const STATES: [&str; 3] = ["Connected", "Fallback Mode", "Disconnected"];
 
 /// Opens the dashboard.
@@ -90,7 +92,8 @@ pub fn types_what_is_asked(console: &mut Terminal) {
     let seen = console.wait_for("the question", GENEROUS, |s| s.contains(END));
     let (before, _) = seen.split_once(END).expect("the question");
     let (_, name) = before.rsplit_once("Type ").expect("the question");
-    console.press(&format!("{name}\r"));
+    // keys that were repeated until the dialog showed may have reached its field
+    console.press(&format!("{CLEAR}{name}\r"));
 }
 
 /// Carries out what the doctor's screen proposes, if that needs no typed confirmation.
