@@ -7,7 +7,7 @@ use serde_json::json;
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
     command::{LONG, endpoints, succeeds},
-    dashboard::{is_well, open, quits, types_what_is_asked},
+    dashboard::{choose_proposal, is_well, open, quits, types_what_is_asked},
     pty::Terminal,
     wait::{GENEROUS, eventually, holds},
 };
@@ -186,7 +186,7 @@ async fn each_side_of_a_split_brain_has_its_own_figures_and_enter_merges_them() 
         ];
         screen.contains("SPLIT BRAIN") && figures.iter().all(|figure| screen.contains(figure))
     });
-    console.press("\r");
+    choose_proposal(&mut console);
     types_what_is_asked(&mut console);
     console.wait_for("its end", LONG, |screen| screen.contains("2 nodes merged"));
     console.press("1");

@@ -9,8 +9,8 @@ use test_support::{
     cluster::Cluster,
     command::{LONG, endpoints},
     dashboard::{
-        COLUMNS, ROWS, accept_proposal, both_are_well, both_show, connected_to, footer, is_well,
-        open, quits, types_what_is_asked,
+        COLUMNS, ROWS, accept_proposal, both_are_well, both_show, choose_proposal, connected_to,
+        footer, is_well, open, quits, types_what_is_asked,
     },
     network::Traffic,
     pty::Terminal,
@@ -162,7 +162,7 @@ async fn a_split_cluster_is_merged_whole() {
     console.wait_for("the finding", GENEROUS, |s| {
         s.contains("belong to 2 clusters") && s.contains("Enter plan the merge")
     });
-    console.press("\r");
+    choose_proposal(&mut console);
     let seen = console.wait_for("the plan", GENEROUS, |s| s.contains("Merge into cluster"));
     assert!(seen.contains("node-4") && seen.contains("node-5"), "{seen}");
     types_what_is_asked(&mut console);
@@ -189,7 +189,7 @@ async fn one_merge_unites_three_clusters() {
     console.wait_for("the finding", GENEROUS, |s| {
         s.contains("belong to 3 clusters") && s.contains("Enter plan the merge")
     });
-    console.press("\r");
+    choose_proposal(&mut console);
     console.wait_for("the plan", GENEROUS, |s| s.contains("Merge into cluster"));
     types_what_is_asked(&mut console);
     console.wait_for("its end", LONG, |s| s.contains("2 nodes merged in"));

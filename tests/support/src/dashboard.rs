@@ -96,9 +96,17 @@ pub fn types_what_is_asked(console: &mut Terminal) {
     console.press(&format!("{CLEAR}{name}\r"));
 }
 
+/// Presses Enter on a proposal. A new dashboard can show one while it still refuses all orders.
+pub fn choose_proposal(console: &mut Terminal) {
+    console.wait_for("the state of the cluster", GENEROUS, |s| {
+        state(s) == Some("Connected") && !s.contains("No ring data received yet")
+    });
+    console.press("\r");
+}
+
 /// Carries out what the doctor's screen proposes, if that needs no typed confirmation.
 pub fn accept_proposal(console: &mut Terminal) {
-    console.press("\r");
+    choose_proposal(console);
     console.wait_for("the question", GENEROUS, |s| {
         s.contains("Press Enter to confirm")
     });
