@@ -59,6 +59,12 @@ impl Pause {
     }
 }
 
+/// A free port by node ID. Nodes test their new ports at the same time, so they cannot share one.
+fn new_ports(cluster: &Cluster) -> HashMap<String, u16> {
+    let ids = cluster.nodes.iter().map(|node| node.id.clone());
+    ids.map(|id| (id, free_port())).collect()
+}
+
 /// Puts the first node into standby, and copies its data to [`other_directory`].
 async fn copy_in_standby(cluster: &Cluster) {
     succeeds(cluster, STANDBY).await;
@@ -99,16 +105,18 @@ async fn only_a_single_restart_changes_the_address() {
     for count in [1, 3] {
         let mut cluster = start(count).await;
         let before = cluster.statuses().await;
-        let port = free_port();
-        for change in ["bind = '127.0.0.2'".to_owned(), format!("port = {port}")] {
-            edit(&cluster, |_| change.clone() + "\nseed_node = []");
+        let ports = new_ports(&cluster);
+        let new_bind = |_: &Node| "bind = '127.0.0.2'".to_owned();
+        let new_port = |node: &Node| format!("port = {}", ports[&node.id]);
+        for change in [&new_bind as &dyn Fn(&Node) -> String, &new_port] {
+            edit(&cluster, |node| change(node) + "\nseed_node = []");
             refuses(&cluster, &[CLEAN], "its address would change").await;
             if count > 1 {
                 refuses(&cluster, &[ROLLING], "its address would change").await;
             }
         }
         succeeds(&cluster, SINGLE).await;
-        cluster.nodes[0].port = port;
+        cluster.nodes[0].port = ports["node-1"];
         same_cluster_with_data(&cluster, &before).await;
     }
 }
@@ -146,7 +154,7 @@ async fn nodes_that_lose_the_race_for_a_redis_port_serve_without_it() {
     ] {
         let cluster = start(3).await;
         let before = cluster.statuses().await;
-        let ports: HashMap<_, _> = cluster.nodes.iter().map(|n| (&n.id, free_port())).collect();
+        let ports = new_ports(&cluster);
         edit(&cluster, |node| format!("redis_port = {}", ports[&node.id]));
         let has_redis = async || -> Vec<bool> {
             let all = cluster.statuses().await;
