@@ -77,7 +77,6 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
     console.press("no\r");
     console.wait_for("no deletion yet", GENEROUS, |s| s.contains("type exactly"));
     cluster.reads(0, "screen:key", &elsewhere).await;
-    console.press("\x15");
     types_what_is_asked(&mut console);
     console.wait_for("the confirmation", GENEROUS, |s| {
         s.contains("deleted, on disk at")

@@ -9,8 +9,8 @@ use test_support::{
     cluster::Cluster,
     command::{LONG, endpoints},
     dashboard::{
-        COLUMNS, ROWS, accept_proposal, both_are_well, both_show, choose_proposal, connected_to,
-        footer, is_well, open, quits, types_what_is_asked,
+        CLEAR, COLUMNS, ROWS, accept_proposal, both_are_well, both_show, choose_proposal,
+        connected_to, footer, is_well, open, quits, types_what_is_asked,
     },
     network::Traffic,
     pty::Terminal,
@@ -269,7 +269,7 @@ async fn the_console_switches_between_named_clusters() {
     console.press(":put k v\r");
     console.wait_for("the refusal", GENEROUS, |s| s.contains("read-only"));
     // the refused command is still in the prompt
-    console.press("\x15cluster blue\r");
+    console.press(&format!("{CLEAR}cluster blue\r"));
     console.wait_for("the first again", GENEROUS, |s| {
         shows(s, " blue ", &address(0), "RW")
     });

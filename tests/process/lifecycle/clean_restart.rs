@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use test_support::{
     cluster::Cluster,
     command::{LONG, endpoints, interrupt, ringmaster, signal, wait},
-    dashboard::{confirm, is_well, open, open_preview, quits},
+    dashboard::{CLEAR, confirm, is_well, open, open_preview, quits},
     raw::start_incomplete_request,
     restarts::{
         has_started, paused_restart, restarted_with_data, same_cluster_with_data,
@@ -49,7 +49,7 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
         let (old, new) = (old.node.generation, new.node.generation);
         assert_eq!(old, new, "restarted without confirmation");
     }
-    console.press("\x15clean restart\r");
+    console.press(&format!("{CLEAR}clean restart\r"));
     let running = |s: &str| s.contains("stop all") && s.contains("clear gossip");
     console.wait_for("its progress", GENEROUS, running);
     let seen = console.wait_for("its end", LONG, |s| s.contains("clean restart done in"));
