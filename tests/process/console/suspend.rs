@@ -1,29 +1,59 @@
 //! The dashboard under job control: Ctrl+Z, signals, `fg`, `bg` and `kill`.
 
+use std::{fs, path::PathBuf};
+
 use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
 use test_support::{
-    binaries::binaries,
+    binaries::{binaries, write_program},
     dashboard::{COLUMNS, ROWS, open, quits},
+    holder::{pid, reaches},
     port::free_port,
     pty::Terminal,
     wait::GENEROUS,
 };
 
+/// A script that records its process ID, and then becomes the dashboard.
+struct Script(TempDir);
+
+impl Script {
+    fn new() -> Self {
+        let script = Self(tempfile::tempdir().expect("temp dir"));
+        let (console, port) = (binaries().ringmaster.display(), free_port());
+        let text =
+            format!("#!/bin/sh\necho $$ >\"$0.pid\"\nexec '{console}' -e localhost:{port}\n");
+        write_program(text, &script.path());
+        script
+    }
+
+    fn path(&self) -> PathBuf {
+        self.0.path().join("dashboard")
+    }
+
+    /// Enters a `job` that runs this script. Returns the process ID of the dashboard.
+    fn start(&self, shell: &mut Terminal, job: &str) -> Pid {
+        shell.press(&format!("{job}\r"));
+        shell.wait_for("the dashboard", GENEROUS, is_drawn);
+        pid(&fs::read_to_string(self.path().with_extension("pid")).expect("written"))
+    }
+}
+
 /// The job includes the shell of a script, and the other commands of a pipeline.
-#[test]
-fn ctrl_z_stops_the_whole_job() {
-    let console = binaries().ringmaster.display();
-    let console = format!("'{console}' -e localhost:{}", free_port());
+#[tokio::test]
+async fn ctrl_z_stops_the_whole_job() {
+    let script = Script::new();
+    let console = format!("'{}'", script.path().display());
     let mut shell = Terminal::spawn("sh".as_ref(), &["-i", "-m"], ROWS, COLUMNS);
     for job in [
         console.clone(),
         format!("sh -c \"{console}; true\""),
         format!("true | {console}"),
     ] {
-        shell.press(&format!("{job}\r"));
-        shell.wait_for("the dashboard", GENEROUS, is_drawn);
+        let dashboard = script.start(&mut shell, &job);
         shell.press("\x1a");
         shell.wait_restored(GENEROUS);
+        // as long as it runs, it may read keys that are meant for the shell
+        reaches(dashboard, Some('T')).await;
         // the shell computes 42, so the echoed command line does not contain it
         shell.press("clear; echo prompt $((6 * 7))\r");
         shell.wait_for("the shell", GENEROUS, |s| s.contains("prompt 42"));
@@ -31,6 +61,7 @@ fn ctrl_z_stops_the_whole_job() {
         shell.wait_for("the dashboard again", GENEROUS, is_drawn);
         shell.press("Q");
         shell.wait_restored(GENEROUS);
+        reaches(dashboard, None).await;
         shell.press("clear; echo prompt $((7 * 7))\r");
         shell.wait_for("the shell", GENEROUS, |s| s.contains("prompt 49"));
     }
@@ -42,17 +73,10 @@ fn is_drawn(screen: &str) -> bool {
 
 /// Starts the dashboard as a job of an interactive shell, and returns its process ID.
 fn start_job() -> (Terminal, Pid) {
-    let dir = tempfile::tempdir().expect("temp dir");
-    let file = dir.path().join("pid");
-    let console = binaries().ringmaster.display();
-    let console = format!("exec \"{console}\" -e localhost:{}", free_port());
+    let script = Script::new();
     let mut shell = Terminal::spawn("sh".as_ref(), &["-i", "-m"], ROWS, COLUMNS);
-    let job = format!("sh -c 'echo $$ > {}; {console}'\r", file.display());
-    shell.press(&job);
-    shell.wait_for("the dashboard", GENEROUS, is_drawn);
-    let pid = std::fs::read_to_string(file).expect("written");
-    let pid = Pid::from_raw(pid.trim().parse().expect("a number"));
-    (shell, pid.expect("positive"))
+    let dashboard = script.start(&mut shell, &format!("'{}'", script.path().display()));
+    (shell, dashboard)
 }
 
 fn waits_for_prompt(shell: &mut Terminal) {
