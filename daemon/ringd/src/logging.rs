@@ -23,6 +23,7 @@ use ringd_base::failure::Failure;
 use ringd_node::config::LogConfig;
 use ringmaster_shared::{api::log::LogLine, time::TimeFormat};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tracing::subscriber::set_global_default;
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
     fmt::{
@@ -30,7 +31,6 @@ use tracing_subscriber::{
         time::FormatTime,
     },
     layer::SubscriberExt,
-    util::SubscriberInitExt,
 };
 
 use latest::LatestLines;
@@ -91,15 +91,16 @@ pub fn start(log: &LogConfig) -> Result<LogGuard, Failure> {
         .with(filter(log))
         .with(&*LATEST);
     let lines = tracing_subscriber::fmt::layer().with_writer(|| QueuedLine);
+    // `try_init` would also set the logger of the crate `log`, which belongs to the store
     let _ = if log.json {
-        registry.with(lines.json().flatten_event(true)).try_init()
+        set_global_default(registry.with(lines.json().flatten_event(true)))
     } else if io::stdout().is_terminal() {
         let times = TimeFormat::Local(jiff::tz::TimeZone::system());
         let lines = lines.event_format(terminal::ForTerminal(times));
-        registry.with(lines.with_ansi(takes_colours())).try_init()
+        set_global_default(registry.with(lines.with_ansi(takes_colours())))
     } else {
         let lines = lines.event_format(journal::WithPriority::new(text_format()));
-        registry.with(lines.with_ansi(false)).try_init()
+        set_global_default(registry.with(lines.with_ansi(false)))
     };
     panic::set_hook(Box::new(log_panic));
     let write = || QUEUE.write_to(io::stdout(), warn_of_gap);

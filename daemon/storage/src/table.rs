@@ -9,6 +9,7 @@
 //! - It overwrites old copies of pages before the new ones are sure to be on disk, so its file is
 //!   written through: see [`write_through`].
 //! - Its file does not shrink after deletes, so a [`compaction`] copies the live items into a new one.
+//! - On a slow disk, a truncation of its file can deadlock with its writes: see [`truncations`].
 //! - For a moment after a handle was dropped, opening fails with a lock error, so it is retried.
 //! - It may panic on damaged files, so panics are caught while it opens.
 
@@ -19,6 +20,7 @@ mod files;
 mod memtable;
 pub(super) mod page_cache;
 mod rows;
+mod truncations;
 
 use std::{
     fs::{self, File},
@@ -309,6 +311,7 @@ fn remove_damaged_settings(dir: &Path) -> io::Result<()> {
 }
 
 fn open_with_retries(dir: &Path, cache_bytes: u64) -> Result<Db, TableError> {
+    truncations::guard();
     let config = sled::Config::new()
         .path(dir)
         .cache_capacity(cache_bytes)

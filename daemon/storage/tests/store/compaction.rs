@@ -247,7 +247,7 @@ impl Written {
     }
 }
 
-fn open_table(dir: &Path) -> Table {
+pub(super) fn open_table(dir: &Path) -> Table {
     Table::open(&dir.join("table"), 8 << 20).expect("opens")
 }
 

@@ -20,6 +20,7 @@ mod proposals;
 mod rare_keys;
 mod read_only;
 mod salvage;
+mod slow_disk;
 
 use std::{fs, path::Path, time::Duration};
 
