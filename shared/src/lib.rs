@@ -26,6 +26,7 @@ pub mod placement;
 pub mod plural;
 pub mod proposal;
 pub mod quorum;
+pub mod release;
 pub mod rights;
 pub mod settings;
 pub mod signals;

@@ -9,7 +9,7 @@ const { inspect } = require("./builtins.js").util;
 /** @import * as api from "../index.js" */
 /** @typedef {{host: string, port: number, path: string, address: string, isHttps: boolean}} Endpoint */
 
-const VERSION = "0.9.0";
+const VERSION = "0.10.0";
 
 const DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083";
 const CERTIFICATE = /-----BEGIN (TRUSTED |)CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END \1CERTIFICATE-----/g;

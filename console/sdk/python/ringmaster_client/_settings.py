@@ -10,7 +10,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TypedDict
 
-VERSION = "0.9.0"
+VERSION = "0.10.0"
 
 Duration = float | timedelta
 

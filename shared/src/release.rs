@@ -1,0 +1,40 @@
+//! Which releases work in one cluster: this one, and the one before it.
+
+use semver::Version;
+
+/// The oldest release whose nodes work beside those of this one.
+pub const PREVIOUS: Version = Version::new(0, 9, 0);
+
+/// Sorts versions by their numbers, so that 0.10.0 follows 0.9.0. Any other text sorts first.
+pub fn sort_key(version: &str) -> Option<Version> {
+    Version::parse(version).ok()
+}
+
+/// Whether a node that reports this version is older than [`PREVIOUS`].
+pub fn is_too_old(version: &str) -> bool {
+    sort_key(version).is_some_and(|version| version < PREVIOUS)
+}
+
+/// What the operator can do about nodes that are too old. Every refusal of such a node ends with it.
+pub fn upgrade_advice() -> String {
+    format!(
+        "upgrade all nodes to {PREVIOUS} first, or stop all nodes and then start them all with {}",
+        env!("CARGO_PKG_VERSION")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_compare_by_their_numbers() {
+        let sorted = ["", "0.1.0", "0.8.12", "0.9.0", "0.10.0", "1.0.0"];
+        assert!(sorted.is_sorted_by_key(|version| sort_key(version)));
+        assert_eq!(
+            sorted.map(is_too_old),
+            [false, true, true, false, false, false]
+        );
+        assert!(sort_key(env!("CARGO_PKG_VERSION")) > Some(PREVIOUS));
+    }
+}
