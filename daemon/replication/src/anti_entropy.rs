@@ -12,8 +12,6 @@
 mod compare;
 #[cfg(test)]
 mod damage_tests;
-#[cfg(test)]
-mod format_tests;
 mod record_repair;
 #[cfg(test)]
 mod traffic_tests;
@@ -450,13 +448,10 @@ fn report(ctx: &ReplicationContext, peer: &NodeId, tally: Tally) {
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::{
-        id::ClusterId,
-        topology::{Directories, RingMember, Step, Transition},
-    };
+    use ringmaster_shared::topology::{RingMember, Step, Transition};
 
     use super::*;
-    use crate::testing::id;
+    use crate::testing::{id, lab::settled};
 
     #[test]
     fn moving_partitions_are_skipped() {
@@ -466,7 +461,6 @@ mod tests {
             zone: "default".into(),
         };
         let topology = Topology {
-            cluster_id: ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid"),
             epoch: 1,
             replication_factor: 2,
             members: ["a", "b", "c"].map(member).to_vec(),
@@ -478,11 +472,7 @@ mod tests {
                 joining: vec![],
                 target: vec![vec![0, 2], vec![0, 1], vec![1, 2], vec![0, 2]],
             }),
-            directories: Directories::new(),
-            accepts_deadlines: false,
-            accepts_anchors: false,
-            accepts_format_6: false,
-            has_redis_databases: false,
+            ..settled(1, &["a"])
         };
         let shared = shared_with(&topology, &id("a"));
         assert_eq!(

@@ -1,7 +1,6 @@
 use ringmaster_shared::{
-    id::ClusterId,
     key::Key,
-    topology::{Directories, RingMember, Transition},
+    topology::{RingMember, Transition},
     version::Value,
 };
 
@@ -25,7 +24,6 @@ fn set(names: &[&str]) -> BTreeSet<NodeId> {
 /// One partition on the first `rf` of five nodes, one on the last two.
 fn topology(rf: u16, transition: Option<Transition>) -> Topology {
     Topology {
-        cluster_id: ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid"),
         epoch: 9,
         replication_factor: 5,
         members: NAMES
@@ -37,11 +35,7 @@ fn topology(rf: u16, transition: Option<Transition>) -> Topology {
             .to_vec(),
         table: vec![(0..rf).collect(), vec![3, 4]],
         transition,
-        directories: Directories::new(),
-        accepts_deadlines: false,
-        accepts_anchors: false,
-        accepts_format_6: false,
-        has_redis_databases: false,
+        ..settled(1, &["a"])
     }
 }
 

@@ -135,11 +135,11 @@ async fn a_locked_key_holds_up_no_other_key_of_its_batch() {
 }
 
 #[tokio::test]
-async fn nodes_of_earlier_releases_get_single_requests() {
-    for earlier in [&["c"][..], &["b"], &["b", "c"]] {
+async fn the_keys_of_a_lost_batch_get_single_requests() {
+    for losing in [&["c"][..], &["b"], &["b", "c"]] {
         let (lab, keys) = (three(), names(20));
-        for name in earlier {
-            lab.wire(name, Wire::NoBatches);
+        for name in losing {
+            lab.wire(name, Wire::BatchesLost);
         }
         write_all(&lab, "a", adds(&keys[..10], 0)).await;
         write_all(&lab, "a", puts(&keys, 0)).await;
@@ -147,7 +147,7 @@ async fn nodes_of_earlier_releases_get_single_requests() {
         assert!(lab.node("a").replica.store.pending_hints().is_empty());
         let read = read(&lab, "a", &keys).await;
         assert!(read.iter().flatten().all(Result::is_ok));
-        assert!(earlier.len() == 1 || read.iter().all(Option::is_none));
+        assert!(losing.len() == 1 || read.iter().all(Option::is_none));
     }
 }
 
@@ -251,49 +251,8 @@ fn adds(keys: &[String], base: u64) -> Vec<WriteRequest> {
 }
 
 #[tokio::test]
-async fn without_elections_a_batch_that_only_adds_keys_reports_values_and_concurrent_writes() {
-    let (lab, keys) = (three(), names(4));
-    lab.put("b", "k1", 7).await.expect("written");
-    lab.put("b", "k2", 7).await.expect("written");
-    lab.write("b", "k2", None, None).await.expect("deleted");
-    lab.hold(|_, request| matches!(request, Request::WriteBatch { .. }));
-    let between = async {
-        until("its records are under way", || lab.held() > 0).await;
-        lab.wire("a", Wire::Stalled);
-        lab.put("b", "k3", 7).await.expect("written");
-        lab.hold(|_, _| false);
-    };
-    let (results, ()) = tokio::join!(write(&lab, "a", adds(&keys, 100)), between);
-    let is_expected = matches!(
-        results[..],
-        [
-            Err(ReplicationError::Precondition { .. }),
-            Ok(_),
-            Err(ReplicationError::ConcurrentWrite { .. }),
-            Ok(_)
-        ]
-    );
-    assert!(is_expected, "{results:?}");
-    let siblings = |read: Option<ReadResult>| {
-        read.expect("not skipped")
-            .expect("read")
-            .record
-            .siblings
-            .len()
-    };
-    let siblings: Vec<usize> = read(&lab, "a", &keys)
-        .await
-        .into_iter()
-        .map(siblings)
-        .collect();
-    assert_eq!(siblings, [1, 1, 2, 1]);
-    assert_eq!(head(&lab.get("a", "k1").await.expect("read").record), 7);
-}
-
-#[tokio::test]
 async fn a_batch_that_only_adds_keys_and_a_create_have_one_winner() {
     let (lab, keys) = (three(), names(4));
-    lab.use_latest_format().await;
     lab.put("b", "k1", 7).await.expect("written");
     lab.hold(|_, request| matches!(request, Request::PrepareGroup { .. }));
     let between = async {
@@ -322,7 +281,6 @@ async fn a_batch_that_only_adds_keys_and_a_create_have_one_winner() {
 #[tokio::test]
 async fn a_key_of_a_batch_that_is_outbid_after_its_proposal_learns_that_it_has_won() {
     let (lab, keys) = (three(), names(3));
-    lab.use_latest_format().await;
     lab.hold(|_, request| matches!(request, Request::ProposeGroup { .. }));
     let between = async {
         let is_proposed = || lab.node("a").replica.store.has_proposal(&key("k2"));

@@ -117,7 +117,6 @@ async fn cluster(names: &[&str], skew_ms: i64, clock_check_wait: Duration) -> Te
         ..RepairSettings::default()
     };
     let mut lab = TestCluster::start_with(&settled(1, names), names, settings);
-    lab.use_latest_format().await;
     for name in names {
         lab.restart(name, skew_ms);
     }

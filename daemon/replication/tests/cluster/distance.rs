@@ -22,9 +22,8 @@ const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 /// Both replicas take part in every round, so no request is hedged or left behind.
-async fn two() -> TestCluster {
+fn two() -> TestCluster {
     let lab = TestCluster::start(&settled(1, &["a", "b"]), &["a", "b"]);
-    lab.use_latest_format().await;
     lab.wire("b", Wire::Far);
     lab
 }
@@ -82,7 +81,7 @@ async fn expire(coordinator: &Coordinator, name: &str) -> Result<u64, Replicatio
 
 #[tokio::test]
 async fn a_ttl_adds_no_step_to_a_write() {
-    let lab = two().await;
+    let lab = two();
     for (name, condition, ttl, expected) in [
         ("plain", Condition::Always, None, (2, 1)),
         ("plain-ttl", Condition::Always, Some(HOUR_MS), (2, 1)),
@@ -138,7 +137,7 @@ async fn a_batch_takes_one_sync_with_more_nodes_than_replicas() {
 
 #[tokio::test]
 async fn a_paced_round_is_not_committed_early() {
-    let lab = two().await;
+    let lab = two();
     lab.wire("b", Wire::Up);
     let own = &lab.node("a").replica;
     own.promises
@@ -162,11 +161,10 @@ async fn a_paced_round_is_not_committed_early() {
 
 #[tokio::test]
 async fn a_replica_that_votes_after_the_answer_gets_the_record() {
-    // its commit overtakes the proposal, or it knows no commits
-    for wire in [Wire::Up, Wire::NoGroups] {
+    // its commit overtakes the proposal, or is lost
+    for wire in [Wire::Up, Wire::GroupsLost] {
         let names = ["a", "b", "c"];
         let lab = TestCluster::with_jobs(&settled(1, &names), &names, &[]);
-        lab.use_latest_format().await;
         lab.wire("b", Wire::Far);
         lab.wire("c", wire);
         lab.hold(|to, request| to == "c" && matches!(request, Request::Propose { .. }));
@@ -188,7 +186,7 @@ async fn a_replica_that_votes_after_the_answer_gets_the_record() {
 #[tokio::test]
 async fn a_lock_is_renewed_released_or_refused_without_a_round_for_the_time() {
     for (what, expected) in [("renew", (2, 2)), ("release", (2, 2)), ("refuse", (1, 0))] {
-        let lab = two().await;
+        let lab = two();
         let take = || put("lock", Condition::Absent, Some(HOUR_MS));
         let taken = lab
             .node("b")
@@ -226,7 +224,6 @@ async fn no_deadline_counts_from_the_estimate_of_a_wrong_clock() {
     for (skew, is_update) in [(DAY_MS, true), (-DAY_MS, true), (-DAY_MS, false)] {
         let names = ["a", "b", "c"];
         let mut lab = TestCluster::start(&settled(1, &names), &names);
-        lab.use_latest_format().await;
         lab.put("a", "k", 1).await.expect("written");
         lab.converge(&["k"]).await;
         lab.restart("b", skew);
@@ -252,7 +249,7 @@ async fn no_deadline_counts_from_the_estimate_of_a_wrong_clock() {
 
 #[tokio::test]
 async fn after_a_vote_the_saved_bound_follows_the_clock() {
-    let lab = two().await;
+    let lab = two();
     let bound = |name| lab.node(name).replica.identity.ballot_bound();
     let create = put("k", Condition::Absent, None);
     lab.node("a")

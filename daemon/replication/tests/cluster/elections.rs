@@ -6,8 +6,7 @@ use futures_util::future::join_all;
 use ringd_base::{jobs::Job, time::unix_ms};
 use ringd_rpc::frames::{Request, Response, TombstoneState};
 use ringmaster_shared::{
-    api::data::Consistency, clock::MAX_DRIFT_MS, id::Epoch, proposal::WriteBallot,
-    topology::Topology, version::Record,
+    api::data::Consistency, clock::MAX_DRIFT_MS, proposal::WriteBallot, version::Record,
 };
 use tokio::task::JoinHandle;
 
@@ -27,22 +26,8 @@ const SHORT: Duration = Duration::from_secs(2);
 
 type Written = Result<WriteOutcome, ReplicationError>;
 
-fn with_directories(lab: &TestCluster, epoch: Epoch) -> Topology {
-    let mut topology = settled(epoch, &THREE);
-    for (id, node) in &lab.nodes {
-        topology
-            .directories
-            .insert(id.clone(), node.replica.identity.directory());
-    }
-    topology
-}
-
-/// Three nodes at epoch 2 that hold elections.
-async fn electing(jobs: &'static [Job]) -> TestCluster {
-    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs);
-    lab.adopt_everywhere(&with_directories(&lab, 2), &THREE)
-        .await;
-    lab
+fn three(jobs: &'static [Job]) -> TestCluster {
+    TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs)
 }
 
 fn write(
@@ -89,7 +74,7 @@ async fn outbid_at(lab: &TestCluster, at: &str, k: &str) {
         ballot,
         whole: false,
     };
-    let answer = lab.node(at).replica.serve(2, request).await;
+    let answer = lab.node(at).replica.serve(1, request).await;
     assert!(matches!(answer, Response::Promised { .. }), "{answer:?}");
 }
 
@@ -99,7 +84,7 @@ fn is_proposal(request: &Request) -> bool {
 
 #[tokio::test]
 async fn a_ballot_that_is_outbid_does_not_wait_for_a_silent_replica() {
-    let lab = electing(&[]).await;
+    let lab = three(&[]);
     lab.wire("c", Wire::Stalled);
     outbid_at(&lab, "b", "k").await;
     create(&lab, "a", "k", 1)
@@ -119,7 +104,7 @@ async fn a_ballot_that_is_outbid_does_not_wait_for_a_silent_replica() {
 
 #[tokio::test]
 async fn tombstone_gc_waits_for_a_write_that_the_tombstone_covers() {
-    let lab = electing(&[]).await;
+    let lab = three(&[]);
     lab.hold(|_, request| is_proposal(request));
     let writing = write(&lab, "a", "k", Some(1), Condition::Absent, PATIENCE);
     let a = &lab.node("a").replica;
@@ -144,7 +129,7 @@ async fn tombstone_gc_waits_for_a_write_that_the_tombstone_covers() {
             .partition_of(&key("k"));
         let keys = vec![(key("k"), lab.stored("k")[&a.node_id])];
         match a
-            .serve(2, Request::TombstoneCheck { partition, keys })
+            .serve(1, Request::TombstoneCheck { partition, keys })
             .await
         {
             Response::Tombstones { states, .. } => states[0],
@@ -197,13 +182,13 @@ async fn end_the_outage(lab: &TestCluster) {
 #[tokio::test]
 async fn a_write_with_an_unknown_outcome_can_take_effect_until_another_one_succeeds() {
     let unrepeated = async {
-        let lab = electing(&[Job::OpenProposals]).await;
+        let lab = three(&[Job::OpenProposals]);
         strand_a_write(&lab).await;
         end_the_outage(&lab).await;
         found(&read(&lab, "b", "k").await)
     };
     let repeated = async {
-        let lab = electing(&[Job::OpenProposals]).await;
+        let lab = three(&[Job::OpenProposals]);
         strand_a_write(&lab).await;
         let created = create(&lab, "b", "k", 2).await.expect("the key is absent");
         let release = write(
@@ -223,7 +208,7 @@ async fn a_write_with_an_unknown_outcome_can_take_effect_until_another_one_succe
 
 #[tokio::test]
 async fn a_node_saves_no_promise_that_the_others_refuse() {
-    let mut lab = electing(&[]).await;
+    let mut lab = three(&[]);
     lab.restart("a", TWO_YEARS_MS.cast_signed());
     let refused = create(&lab, "a", "k", 1).await;
     assert!(
@@ -240,7 +225,7 @@ async fn a_node_saves_no_promise_that_the_others_refuse() {
 
 #[tokio::test]
 async fn a_node_withdraws_promises_that_are_years_ahead() {
-    let mut lab = electing(Job::ALL).await;
+    let mut lab = three(Job::ALL);
     outbid_at(&lab, "c", "k").await;
     let legitimate = lab.node("c").replica.promises.latest();
     let a = lab.node("a").replica.identity.clone();
@@ -250,8 +235,7 @@ async fn a_node_withdraws_promises_that_are_years_ahead() {
     // b can recover only from a, and has no promises to report
     let b = &lab.node("b").replica.identity;
     b.mark_data_lost().expect("saved");
-    lab.adopt_everywhere(&with_directories(&lab, 3), &THREE)
-        .await;
+    lab.adopt_everywhere(&settled(2, &THREE), &THREE).await;
     until("b has recovered", || !b.needs_refill()).await;
     let kept = lab.node("a").replica.promises.latest();
     assert!(
@@ -265,7 +249,7 @@ async fn a_node_withdraws_promises_that_are_years_ahead() {
 
 #[tokio::test]
 async fn ballots_of_many_keys_do_not_outrun_the_clock() {
-    let lab = electing(&[]).await;
+    let lab = three(&[]);
     let keys: Vec<String> = (0..2000).map(|n| format!("k{n}")).collect();
     let created = join_all(keys.iter().map(|k| create(&lab, "a", k, 1))).await;
     assert!(created.iter().all(Result::is_ok));
@@ -284,7 +268,7 @@ async fn ballots_of_many_keys_do_not_outrun_the_clock() {
 
 #[tokio::test]
 async fn a_ballot_that_is_far_ahead_of_the_clock_lasts_for_a_round() {
-    let lab = electing(&[]).await;
+    let lab = three(&[]);
     let mut ahead = record("w", 1, 1);
     ahead.clock = ahead.clock.decided_in(unix_ms() + 3_600_000);
     for node in lab.nodes.values() {

@@ -14,7 +14,7 @@ use crate::{
     coordinator::{Condition, ReplicationError, WriteRequest},
     testing::{
         found, id, key,
-        lab::{PATIENCE, TestCluster, Wire, plain, settled, until},
+        lab::{PATIENCE, TestCluster, Wire, is_group, plain, settled, until},
         number, page_of,
     },
 };
@@ -25,10 +25,8 @@ const DAY_MS: i64 = 24 * 3_600_000;
 /// A deadline that has passed.
 const PAST: u64 = 1;
 
-async fn with_deadlines(jobs: &'static [Job]) -> TestCluster {
-    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs);
-    lab.use_latest_format().await;
-    lab
+fn three(jobs: &'static [Job]) -> TestCluster {
+    TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs)
 }
 
 async fn put_until(lab: &TestCluster, k: &str, deadline: u64) {
@@ -44,7 +42,7 @@ fn expiring_keys(lab: &TestCluster, name: &str) -> u64 {
 
 #[tokio::test]
 async fn no_request_finds_a_due_value() {
-    let lab = with_deadlines(&[]).await;
+    let lab = three(&[]);
     let coordinator = &lab.node("b").coordinator;
     put_until(&lab, "live", unix_ms() + HOUR_MS).await;
 
@@ -126,7 +124,7 @@ async fn no_request_finds_a_due_value() {
 #[tokio::test]
 async fn one_wrong_clock_changes_nothing_and_is_named() {
     for skew in [DAY_MS, -DAY_MS] {
-        let mut lab = with_deadlines(&[]).await;
+        let mut lab = three(&[]);
         lab.restart("b", skew);
         let coordinator = &lab.node("b").coordinator;
         let before = unix_ms();
@@ -172,7 +170,7 @@ async fn one_wrong_clock_changes_nothing_and_is_named() {
 
 #[tokio::test]
 async fn a_silent_clock_is_not_waited_for() {
-    let lab = with_deadlines(&[]).await;
+    let lab = three(&[]);
     let rules: [fn(&str, &Request) -> bool; 2] = [|to, _| to == "b", |to, _| to == "c"];
     for rule in rules {
         lab.hold(rule);
@@ -189,7 +187,7 @@ async fn a_silent_clock_is_not_waited_for() {
 
 #[tokio::test]
 async fn the_sweep_needs_no_request_and_no_particular_replica() {
-    let lab = with_deadlines(Job::ALL).await;
+    let lab = three(Job::ALL);
     put_until(&lab, "live", unix_ms() + HOUR_MS).await;
     lab.converge(&["live"]).await;
     // the others take over for it, at first without knowing that it is down
@@ -241,11 +239,11 @@ async fn backlog(lab: &TestCluster, count: usize) -> Vec<String> {
 
 #[tokio::test]
 async fn the_sweep_shares_the_messages_of_its_keys_and_is_no_client() {
-    let lab = with_deadlines(&[]).await;
+    let lab = three(&[]);
     backlog(&lab, 100).await;
     lab.hold(|_, request| match request {
         Request::WriteGroup { is_background, .. } => !is_background,
-        other => !other.is_group() && *other != Request::Clock,
+        other => !is_group(other) && *other != Request::Clock,
     });
     let before = lab.carried();
     lab.node("a").coordinator.sweep_passes(usize::MAX).await;
@@ -256,7 +254,7 @@ async fn the_sweep_shares_the_messages_of_its_keys_and_is_no_client() {
 
 #[tokio::test]
 async fn a_watched_key_expires_before_a_backlog() {
-    let lab = with_deadlines(&[]).await;
+    let lab = three(&[]);
     let names = backlog(&lab, 200).await;
     let (unwatched, watched) = (key(&names[198]), key(&names[199]));
     let poll = Request::Changes {
@@ -266,7 +264,7 @@ async fn a_watched_key_expires_before_a_backlog() {
         hold_ms: 0,
     };
     let node = lab.node("a");
-    node.replica.serve(2, poll).await;
+    node.replica.serve(1, poll).await;
     node.coordinator.sweep_passes(2).await;
     let is_due = |key| {
         let record = node.replica.store.get(key).expect("readable");
@@ -281,7 +279,7 @@ async fn a_watched_key_expires_before_a_backlog() {
 
 #[tokio::test]
 async fn renewals_keep_the_context_and_raise_the_fencing_number() {
-    let lab = with_deadlines(&[]).await;
+    let lab = three(&[]);
     let deadline = unix_ms() + HOUR_MS;
     let take = WriteRequest {
         condition: Condition::Absent,
@@ -324,7 +322,7 @@ async fn renewals_keep_the_context_and_raise_the_fencing_number() {
 
 #[tokio::test]
 async fn the_readers_of_a_due_value_share_its_expiry_and_report_their_wait() {
-    let lab = with_deadlines(&[]).await;
+    let lab = three(&[]);
     put_until(&lab, "k", PAST).await;
     let promises = &lab.node("a").replica.promises;
     let reads = join_all((0..300).map(|_| lab.get("a", "k"))).await;

@@ -6,11 +6,8 @@ use futures_util::poll;
 use ringd_base::{jobs::Job, time::unix_ms};
 use ringd_rpc::frames::{Request, Response};
 use ringmaster_shared::{
-    api::data::Consistency,
-    clock::Hlc,
-    member::MemberStatus,
-    proposal::WriteBallot,
-    version::{Record, RecordFormat},
+    api::data::Consistency, clock::Hlc, member::MemberStatus, proposal::WriteBallot,
+    version::Record,
 };
 use tokio::time::Instant;
 
@@ -27,10 +24,8 @@ use crate::{
 const THREE: [&str; 3] = ["a", "b", "c"];
 const HOUR_MS: u64 = 3_600_000;
 
-async fn three(jobs: &'static [Job]) -> TestCluster {
-    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs);
-    lab.use_latest_format().await;
-    lab
+fn three(jobs: &'static [Job]) -> TestCluster {
+    TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs)
 }
 
 /// Written by another coordinator so many milliseconds ago.
@@ -66,47 +61,34 @@ fn is_overtaken(error: &ReplicationError) -> bool {
 }
 
 #[tokio::test]
-async fn only_data_format_6_hides_a_failed_write() {
-    for (format, value) in [(RecordFormat::Anchors, 99), (RecordFormat::Six, 1)] {
-        let mut topology = settled(1, &THREE).with_format(format);
-        let lab = TestCluster::start(&topology, &THREE);
-        topology.epoch += 1;
-        for (id, node) in &lab.nodes {
-            topology
-                .directories
-                .insert(id.clone(), node.replica.identity.directory());
-        }
-        lab.adopt_everywhere(&topology, &THREE).await;
-        let create = WriteRequest {
-            condition: Condition::Absent,
-            ..plain("k", Some(number(1)))
-        };
-        lab.node("a").coordinator.write(create).await.expect("won");
-        let returning = Request::Write {
-            key: key("k"),
-            record: written_ago(60_000),
-            issued: Hlc(u64::MAX),
-        };
-        let answer = lab.node("a").replica.serve(2, returning).await;
-        // a node of 0.4.0 could not decode the other answer
-        assert_eq!(answer == Response::Done, format < RecordFormat::Six);
-        assert_eq!(
-            found(&lab.get("a", "k").await.expect("read").record),
-            Some(value)
-        );
-    }
+async fn an_election_hides_a_failed_write() {
+    let lab = three(&[]);
+    let create = WriteRequest {
+        condition: Condition::Absent,
+        ..plain("k", Some(number(1)))
+    };
+    lab.node("a").coordinator.write(create).await.expect("won");
+    let returning = Request::Write {
+        key: key("k"),
+        record: written_ago(60_000),
+        issued: Hlc(u64::MAX),
+    };
+    let answer = lab.node("a").replica.serve(1, returning).await;
+    assert_eq!(answer, Response::Overtaken);
+    let read = lab.get("a", "k").await.expect("read");
+    assert_eq!(found(&read.record), Some(1));
 }
 
 #[tokio::test]
 async fn a_promise_during_the_sync_overtakes_a_write() {
-    let lab = three(&[]).await;
+    let lab = three(&[]);
     for k in (0..).map(|n| format!("k{n}")) {
         let write = Request::Write {
             key: key(&k),
             record: written_ago(0),
             issued: Hlc(u64::MAX),
         };
-        let mut storing = pin!(lab.node("a").replica.serve(2, write));
+        let mut storing = pin!(lab.node("a").replica.serve(1, write));
         if poll!(&mut storing).is_pending() {
             promise_far_ahead(&lab, "a", &k);
             return assert_eq!(storing.await, Response::Overtaken);
@@ -116,7 +98,7 @@ async fn a_promise_during_the_sync_overtakes_a_write() {
 
 #[tokio::test]
 async fn a_write_needs_a_quorum_that_has_stored_it_in_time() {
-    let lab = three(&[]).await;
+    let lab = three(&[]);
     let cases = [
         ("one", Consistency::Quorum, &["b"][..], true),
         ("all", Consistency::All, &["b"], true),
@@ -147,7 +129,7 @@ async fn a_write_needs_a_quorum_that_has_stored_it_in_time() {
 
 #[tokio::test]
 async fn a_replica_that_lost_its_data_counts_once_it_has_the_promises_of_the_others() {
-    let lab = three(&[Job::PromiseRepair]).await;
+    let lab = three(&[Job::PromiseRepair]);
     promise_far_ahead(&lab, "c", "other");
     lab.hold(|_, request| matches!(request, Request::Proposals { .. }));
     let a = &lab.node("a").replica;
@@ -172,7 +154,7 @@ async fn a_replica_that_lost_its_data_counts_once_it_has_the_promises_of_the_oth
 
 #[tokio::test]
 async fn a_write_gets_no_timestamp_after_the_deadline_of_its_request() {
-    let lab = three(&[]).await;
+    let lab = three(&[]);
     lab.gossip("c", MemberStatus::Dead);
     // the local replica answers at once, so that no timer is looked at
     let request = WriteRequest {

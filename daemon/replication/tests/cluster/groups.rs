@@ -24,10 +24,8 @@ use crate::{
 
 const THREE: [&str; 3] = ["a", "b", "c"];
 
-async fn three() -> TestCluster {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
-    lab.use_latest_format().await;
-    lab
+fn three() -> TestCluster {
+    TestCluster::start(&settled(1, &THREE), &THREE)
 }
 
 fn put(n: u64) -> WriteRequest {
@@ -63,7 +61,7 @@ async fn expect_written(lab: &TestCluster, results: Vec<WriteResult>) {
 #[tokio::test]
 async fn the_messages_of_plain_and_conditional_writes_do_not_grow_with_their_number() {
     for request in [put, create] {
-        let lab = three().await;
+        let lab = three();
         let results = together(&lab, (0..25).map(request)).await;
         // a query of each other node, and the records
         assert!(lab.carried() <= 4, "{}", lab.carried());
@@ -73,7 +71,7 @@ async fn the_messages_of_plain_and_conditional_writes_do_not_grow_with_their_num
 
 #[tokio::test]
 async fn each_write_has_its_own_condition_consistency_and_caller() {
-    let lab = three().await;
+    let lab = three();
     lab.put("b", "k1", 7).await.expect("written");
     lab.wire("c", Wire::Cut);
     let coordinator = &lab.node("a").coordinator;
@@ -99,7 +97,7 @@ async fn each_write_has_its_own_condition_consistency_and_caller() {
 
 #[tokio::test]
 async fn a_contended_key_and_a_large_value_hold_up_no_other_write() {
-    let lab = three().await;
+    let lab = three();
     let ballot = WriteBallot {
         round: unix_ms() + 5_000,
         tie: 1,
@@ -109,7 +107,7 @@ async fn a_contended_key_and_a_large_value_hold_up_no_other_write() {
         ballot,
         whole: false,
     };
-    lab.node("a").replica.serve(2, outbid).await;
+    lab.node("a").replica.serve(1, outbid).await;
     let large = WriteRequest {
         value: Some(Value::Raw(vec![0; LARGE_BYTES].into())),
         ..create(9)
@@ -130,7 +128,7 @@ async fn a_contended_key_and_a_large_value_hold_up_no_other_write() {
 #[tokio::test]
 async fn a_small_write_that_keeps_a_large_value_holds_up_no_other_write() {
     for condition in [Condition::Always, Condition::Present] {
-        let lab = three().await;
+        let lab = three();
         let large = WriteRequest {
             value: Some(Value::Raw(vec![0; 2 * LARGE_BYTES].into())),
             ..put(0)
@@ -157,10 +155,10 @@ async fn a_small_write_that_keeps_a_large_value_holds_up_no_other_write() {
 
 #[tokio::test]
 async fn expiries_without_a_quorum_hold_up_no_write_of_another_key() {
-    let lab = three().await;
+    let lab = three();
     // so all expiries continue alone, and the last one waits for its turn
-    lab.wire("b", Wire::NoGroups);
-    lab.wire("c", Wire::NoGroups);
+    lab.wire("b", Wire::GroupsLost);
+    lab.wire("c", Wire::GroupsLost);
     lab.hold(|_, request| matches!(request, Request::Prepare { key, .. } if key.as_str() != "k99"));
     let coordinator = &lab.node("a").coordinator;
     let keys = (10..).take(SINGLES_AT_ONCE).chain([99]);
@@ -179,7 +177,6 @@ async fn writes_with_a_quorum_are_answered_while_others_of_their_group_time_out(
     let five = ["a", "b", "c", "d", "e"];
     let topology = settled(1, &five);
     let lab = TestCluster::start(&topology, &five);
-    lab.use_latest_format().await;
     lab.wire("d", Wire::Stalled);
     lab.wire("e", Wire::Stalled);
     let has_quorum = |n| {
@@ -205,11 +202,11 @@ async fn writes_with_a_quorum_are_answered_while_others_of_their_group_time_out(
 }
 
 #[tokio::test]
-async fn nodes_of_earlier_releases_get_single_requests() {
-    for wire in [Wire::NoGroups, Wire::NoBatches] {
-        for earlier in [&["b"][..], &["c"], &["b", "c"]] {
-            let lab = three().await;
-            for name in earlier {
+async fn the_keys_of_a_lost_group_get_single_requests() {
+    for wire in [Wire::GroupsLost, Wire::BatchesLost] {
+        for losing in [&["b"][..], &["c"], &["b", "c"]] {
+            let lab = three();
+            for name in losing {
                 lab.wire(name, wire);
             }
             let requests = (0..5).map(put).chain((5..10).map(create));
@@ -222,7 +219,7 @@ async fn nodes_of_earlier_releases_get_single_requests() {
 #[tokio::test]
 async fn writes_whose_records_exceed_an_answer_continue_alone() {
     for condition in [Condition::Always, Condition::Present] {
-        let lab = three().await;
+        let lab = three();
         let large = |n| WriteRequest {
             value: Some(Value::Raw(vec![0; BATCH_ANSWER_BYTES * 2 / 5].into())),
             ..put(n)
@@ -242,7 +239,7 @@ async fn writes_whose_records_exceed_an_answer_continue_alone() {
 
 #[tokio::test]
 async fn a_write_joins_no_group_that_has_begun() {
-    let lab = three().await;
+    let lab = three();
     lab.hold(|_, request| matches!(request, Request::WriteGroup { .. }));
     let late = async {
         until("their records are under way", || lab.held() > 0).await;
@@ -258,7 +255,7 @@ async fn a_write_joins_no_group_that_has_begun() {
 
 #[tokio::test]
 async fn groups_at_all_nodes_create_each_key_once() {
-    let lab = three().await;
+    let lab = three();
     let at = |name| {
         let write = |n| lab.node(name).coordinator.write(create(n));
         join_all((0..20).map(write))

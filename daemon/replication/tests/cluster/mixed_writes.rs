@@ -23,7 +23,6 @@ async fn a_conditional_write_that_lost_against_a_delete_is_collected_with_it() {
         ..RepairSettings::default()
     };
     let lab = TestCluster::start_with(&settled(1, &THREE), &THREE, settings);
-    lab.use_latest_format().await;
     let session = lab.put("a", "k", 1).await.expect("written");
     let update = WriteRequest {
         condition: Condition::Exactly(session.context),
@@ -53,7 +52,6 @@ async fn a_conditional_write_that_lost_against_a_delete_is_collected_with_it() {
 #[tokio::test]
 async fn a_delete_with_a_context_keeps_a_conditional_write_that_it_has_not_seen() {
     let lab = TestCluster::start(&settled(1, &THREE), &THREE);
-    lab.use_latest_format().await;
     let seen = lab.put("a", "k", 1).await.expect("written").context;
     let update = WriteRequest {
         condition: Condition::Present,

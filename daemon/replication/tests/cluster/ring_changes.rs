@@ -279,11 +279,14 @@ async fn a_node_that_lost_its_data_directory_refuses_writes_until_it_knows_its_e
             .expect("read from the others");
         assert!(!read.responded.contains(&id("a")), "{read:?}");
     }
+    let is_refused = async || matches!(a.serve(1, write()).await, Response::Refused { .. });
     a.identity.limit_abstention(1).expect("noted");
-    assert!(!matches!(
-        a.serve(1, write()).await,
-        Response::Refused { .. }
-    ));
+    assert!(
+        is_refused().await,
+        "the others may still count its old directory"
+    );
+    assert!(a.identity.mark_recovered(1).expect("noted"));
+    assert!(!is_refused().await);
 }
 
 /// It would refuse all writes for days, and a watermark is never lowered.

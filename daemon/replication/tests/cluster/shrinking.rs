@@ -33,9 +33,7 @@ async fn shrink(lab: &TestCluster, kind: ChangeKind, names: &[&str]) {
         let topology = &lab.node(name).replica.topology;
         until("it is bootstrapped", || topology.progress(ring.epoch).1).await;
     }
-    let mut after = settled(ring.epoch + 2, &names[1..]).with_format(ring.record_format());
-    after.directories = ring.directories;
-    after.directories.remove(&id(names[0]));
+    let after = settled(ring.epoch + 2, &names[1..]);
     lab.adopt_everywhere(&after, &names[1..]).await;
 }
 
@@ -43,7 +41,6 @@ async fn shrink(lab: &TestCluster, kind: ChangeKind, names: &[&str]) {
 async fn the_last_replica_has_every_write_proposal_and_promise() {
     for first in [ChangeKind::Leave, ChangeKind::Remove] {
         let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, &[Job::Transfer]);
-        lab.use_latest_format().await;
         lab.wire("c", Wire::Cut);
         lab.put("a", "written", 7).await.expect("written");
         let stored = lab.node("a").replica.store.get(&key("written"));
@@ -61,7 +58,7 @@ async fn the_last_replica_has_every_write_proposal_and_promise() {
                 issued,
             };
             assert_eq!(
-                lab.node(name).replica.serve(2, request).await,
+                lab.node(name).replica.serve(1, request).await,
                 Response::Done
             );
         }

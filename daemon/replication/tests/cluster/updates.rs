@@ -41,10 +41,8 @@ impl Update for Add {
     }
 }
 
-async fn three() -> TestCluster {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
-    lab.use_latest_format().await;
-    lab
+fn three() -> TestCluster {
+    TestCluster::start(&settled(1, &THREE), &THREE)
 }
 
 /// Returns the count before.
@@ -56,7 +54,7 @@ async fn add(lab: &TestCluster, at: &str, amount: u64) -> Result<u64, Replicatio
 
 #[tokio::test]
 async fn updates_that_wait_together_share_an_election() {
-    let lab = three().await;
+    let lab = three();
     let found = join_all((0..600).map(|_| add(&lab, "a", 1))).await;
     assert!(found.into_iter().flatten().eq(0..600));
     assert!(lab.carried() < 100, "{} messages", lab.carried());
@@ -65,7 +63,7 @@ async fn updates_that_wait_together_share_an_election() {
 
 #[tokio::test]
 async fn competing_coordinators_count_each_update_once() {
-    let lab = three().await;
+    let lab = three();
     let client = async |at| {
         let mut found = Vec::new();
         for _ in 0..10 {
@@ -82,7 +80,7 @@ async fn competing_coordinators_count_each_update_once() {
 /// Admission control would take that time for load, and one busy key would lower the limit for all.
 #[tokio::test]
 async fn an_outbid_update_reports_the_time_that_it_lost_as_waiting() {
-    let lab = three().await;
+    let lab = three();
     lab.wire("c", Wire::Cut);
     lab.hold(|to, request| to == "b" && matches!(request, Request::Prepare { .. }));
     let coordinator = &lab.node("a").coordinator;
@@ -105,7 +103,7 @@ async fn an_outbid_update_reports_the_time_that_it_lost_as_waiting() {
 
 #[tokio::test]
 async fn an_update_that_changes_nothing_keeps_the_version() {
-    let lab = three().await;
+    let lab = three();
     let written = lab.put("a", "k", 7).await.expect("written");
     assert_eq!(add(&lab, "b", 0).await.expect("read"), 7);
     assert_eq!(
@@ -116,7 +114,7 @@ async fn an_update_that_changes_nothing_keeps_the_version() {
 
 #[tokio::test]
 async fn an_update_expires_a_due_value_first() {
-    let lab = three().await;
+    let lab = three();
     let due = Some(number(7).until(1));
     lab.write("a", "k", due, None).await.expect("written");
     assert_eq!(add(&lab, "b", 1).await.expect("counted"), 0);

@@ -8,7 +8,7 @@ use ringmaster_shared::{
     clock::Hlc,
     key::Key,
     proposal::{Proposal, WriteBallot},
-    version::{Record, RecordFormat, Sibling},
+    version::{Record, Sibling},
 };
 
 use super::replica::{Refusal, Replica, end_of};
@@ -166,7 +166,7 @@ impl Pair<'_> {
 
 #[tokio::test]
 async fn the_replica_in_memory_answers_as_the_real_one() {
-    let topology = settled(EPOCH, &["a"]).with_format(RecordFormat::LATEST);
+    let topology = settled(EPOCH, &["a"]);
     let cluster = PassiveCluster::start(&topology, &["a"]);
     let mut pair = Pair {
         real: &cluster.node("a").replica,

@@ -26,11 +26,8 @@ use crate::{
     testing::{dot, found, sibling},
 };
 
-/// The first seed whose history is not linearizable.
-fn first_violation(seeds: std::ops::Range<u64>) -> Option<u64> {
-    seeds
-        .into_iter()
-        .find(|seed| check(&Simulation::new(*seed).run().history).is_err())
+fn is_linearizable(seed: u64) -> bool {
+    check(&Simulation::new(seed).run().history_with_conditions()).is_ok()
 }
 
 #[test]
@@ -38,19 +35,11 @@ fn reads_and_writes_are_linearizable_under_faults() {
     let mut sum = Counters::default();
     for seed in 0..1500 {
         let end = Simulation::new(seed).run();
-        assert_eq!(check(&end.history), Ok(()), "seed {seed}");
-        assert_eq!(
-            end.lost_writes(),
-            0,
-            "seed {seed}: an acknowledged write was lost"
-        );
-        assert_eq!(
-            end.duplicate_wins(),
-            0,
-            "seed {seed}: two conditional writes replaced one version"
-        );
+        assert_eq!(check(&end.history_with_conditions()), Ok(()), "seed {seed}");
+        assert_eq!(fault(&end), None, "seed {seed}");
         sum.conditional_writes += end.counters.conditional_writes;
-        sum.not_alone += end.counters.not_alone;
+        sum.outbid += end.counters.outbid;
+        sum.finished += end.counters.finished;
         sum.false_conditions += end.counters.false_conditions;
         sum.lost += end.counters.lost;
         sum.crashes += end.counters.crashes;
@@ -75,14 +64,15 @@ fn reads_and_writes_are_linearizable_under_faults() {
         ("acknowledged writes", sum.acknowledged),
         ("writes that left siblings", sum.siblings),
         ("conditional writes", sum.conditional_writes),
-        ("conditional writes with a concurrent write", sum.not_alone),
+        ("outbid elections", sum.outbid),
+        ("writes finished by others", sum.finished),
         ("false conditions", sum.false_conditions),
     ] {
         assert!(count > 100, "too few {what}: {sum:?}");
     }
 }
 
-/// What went wrong in a run in which elections decide conditional writes.
+/// What went wrong in a run.
 fn fault(end: &Simulation) -> Option<String> {
     if let Err(violation) = check(&end.history) {
         return Some(violation.explanation);
@@ -91,10 +81,6 @@ fn fault(end: &Simulation) -> Option<String> {
         ("acknowledged writes were lost", end.lost_writes()),
         ("versions were replaced twice", end.duplicate_wins()),
         ("existing keys were created", end.duplicate_creations()),
-        (
-            "refused conditional writes were stored",
-            end.counters.not_alone,
-        ),
     ];
     let fault = counts.into_iter().find(|(_, count)| *count > 0);
     fault.map(|(what, count)| format!("{count} {what}"))
@@ -104,7 +90,7 @@ fn fault(end: &Simulation) -> Option<String> {
 fn elections_decide_each_version_once() {
     let mut sum = Counters::default();
     for seed in 0..2000 {
-        let end = Simulation::with_elections(seed).run();
+        let end = Simulation::with_changes(seed).run();
         assert_eq!(fault(&end), None, "seed {seed}");
         let counters = end.counters;
         sum.conditional_writes += counters.conditional_writes;
@@ -171,7 +157,7 @@ fn writes_that_wait_for_the_key_are_coalesced() {
 fn the_checks_notice_each_missing_rule_of_elections() {
     // `exhaustive` has all of them
     for rule in ["promises", "open-proposals", "own-dot", "same-record"] {
-        let fails = |seed: &u64| fault(&Simulation::with_elections(*seed).run()).is_some();
+        let fails = |seed: &u64| fault(&Simulation::with_changes(*seed).run()).is_some();
         let broken = || (0..1000).find(fails);
         let seed = while_broken(rule, broken);
         eprintln!("{rule}: seed {seed:?}");
@@ -181,21 +167,25 @@ fn the_checks_notice_each_missing_rule_of_elections() {
 
 #[test]
 fn the_checker_notices_a_missing_write_back() {
-    let violation = while_broken("write-back", || first_violation(0..1500));
-    assert!(violation.is_some());
+    assert!(!while_broken("write-back", || (0..1500).all(is_linearizable)));
 }
 
 #[test]
 fn the_checker_notices_a_missing_version_query() {
-    let violation = while_broken("version-query", || first_violation(0..1500));
-    assert!(violation.is_some());
+    assert!(!while_broken("version-query", || (0..1500).all(is_linearizable)));
 }
 
 #[test]
-fn the_checker_notices_a_missing_final_query() {
-    let wins = |seed| Simulation::new(seed).run().duplicate_wins();
-    let found = while_broken("last-question", || (0..1500).any(|seed| wins(seed) > 0));
-    assert!(found);
+fn the_checker_notices_a_conditional_write_that_hides_another_write() {
+    for rule in [
+        "promises",
+        "open-proposals",
+        "base-anchor",
+        "cutoff-lag,overtaken",
+    ] {
+        let holds = while_broken(rule, || (0..1500).all(is_linearizable));
+        assert!(!holds, "nothing fails without {rule}");
+    }
 }
 
 /// The values that two reads return, one after the other, on the shortest schedule that tells whether

@@ -221,9 +221,8 @@ pub struct Counters {
     pub restarts: usize,
     pub acknowledged: usize,
     pub siblings: usize,
-    /// Conditional writes: successful, concurrent with another, refused.
+    /// Conditional writes: successful, and refused.
     pub conditional_writes: usize,
-    pub not_alone: usize,
     pub false_conditions: usize,
     pub outbid: usize,
     /// Writes that another coordinator finished.
@@ -253,8 +252,9 @@ pub struct Simulation {
     lateness: f64,
     /// The operation that last asked for a promise of each round.
     bidders: BTreeMap<u64, OpId>,
-    /// The cluster decides conditional writes by elections.
-    elections: bool,
+    /// The contexts that clients got, each with the value that it stands for.
+    versions: Vec<(VersionVector, Option<u64>)>,
+    has_tombstone_gc: bool,
     /// Clients use only the last so many nodes.
     coordinators: usize,
     /// The longest time for which a client rests, and the delay of a stranded record. 0 without such outages.
@@ -287,7 +287,8 @@ impl Simulation {
             loss,
             lateness,
             bidders: BTreeMap::new(),
-            elections: false,
+            versions: Vec::new(),
+            has_tombstone_gc: false,
             coordinators: NODES,
             outage: 0,
             counters: Counters::default(),
@@ -306,20 +307,21 @@ impl Simulation {
                 simulation.at(watermark + late, Event::Forget { replica, watermark });
             }
         }
+        simulation.plan_finishing();
         simulation
     }
 
-    /// With elections, and with deleted keys, tombstone GC and lost data.
-    pub fn with_elections(seed: u64) -> Self {
+    /// With tombstone GC, and with replicas that lose their data.
+    pub fn with_changes(seed: u64) -> Self {
         let mut simulation = Self::new(seed);
-        simulation.elections = true;
+        simulation.has_tombstone_gc = true;
         simulation.plan_changes();
         simulation
     }
 
-    /// With elections, and with twice as many clients on half as many coordinators.
+    /// With changes, and with twice as many clients on half as many coordinators.
     pub fn with_hot_key(seed: u64) -> Self {
-        let mut simulation = Self::with_elections(seed);
+        let mut simulation = Self::with_changes(seed);
         simulation.coordinators = NODES / 2;
         simulation.left = vec![OPERATIONS / 2; 2 * CLIENTS];
         simulation.contexts = vec![None; 2 * CLIENTS];
@@ -329,9 +331,9 @@ impl Simulation {
         simulation
     }
 
-    /// With elections, and with records that arrive seconds after their write has failed. A tick is a millisecond.
+    /// With changes, and with records that arrive seconds after their write has failed. A tick is a millisecond.
     pub fn with_outages(seed: u64) -> Self {
-        let mut simulation = Self::with_elections(seed);
+        let mut simulation = Self::with_changes(seed);
         simulation.outage = 12_000;
         simulation
     }

@@ -10,7 +10,7 @@ use crate::{
     settings::RepairSettings,
     testing::{
         id,
-        lab::{TestNetwork, open_replica, wires},
+        lab::{TestNetwork, open_replicas, wires},
     },
 };
 
@@ -25,13 +25,12 @@ impl PassiveCluster {
         let settings = RepairSettings::default();
         let wires = wires(names);
         let mut nodes = BTreeMap::new();
-        for name in names {
-            let (replica, events) = open_replica(root.path(), name, topology, settings);
+        for (replica, events) in open_replicas(root.path(), names, topology, settings) {
             wires.attach(&replica);
             let network = Arc::new(TestNetwork(wires.clone()));
             let stop = CancellationToken::new();
             nodes.insert(
-                id(name),
+                replica.node_id.clone(),
                 ReplicationContext::new(replica, network, events, settings, stop),
             );
         }

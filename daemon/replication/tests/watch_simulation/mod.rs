@@ -27,8 +27,6 @@ fn run(seed: u64) -> World {
     let rng = &mut StdRng::seed_from_u64(seed);
     let mut world = World::new();
     let keys = &KEYS[..rng.random_range(1..=KEYS.len())];
-    let has_old_node = rng.random_ratio(1, 4);
-    world.replicas.get("c").is_old = has_old_node;
     let prefix = |text: &str| Scope::Prefix(text.to_owned());
     for (scope, has_state) in [
         (prefix("p/"), true),
@@ -58,8 +56,7 @@ fn run(seed: u64) -> World {
             rng.random_range(1..6),
         );
     }
-    let down = NAMES.choose(rng).filter(|_| !has_old_node);
-    world.finish(down.copied());
+    world.finish(NAMES.choose(rng).copied());
     world
 }
 

@@ -21,8 +21,6 @@ pub const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 #[derive(Default)]
 pub struct Replica {
     pub is_up: bool,
-    /// Of a release that knows no watches.
-    pub is_old: bool,
     pub records: BTreeMap<Key, Record>,
     /// It refuses the write-back of a read that began before.
     pub gc_watermark: Time,
@@ -97,13 +95,6 @@ impl Replicas {
         }
         let replica = self.all.get_mut(replica).filter(|replica| replica.is_up);
         replica.ok_or_else(|| "down".to_owned())
-    }
-
-    pub fn serving_watches(&mut self, replica: &NodeId, epoch: Epoch) -> Result<&Replica, String> {
-        let replica = self.serving(replica, epoch)?;
-        (!replica.is_old)
-            .then_some(&*replica)
-            .ok_or_else(|| "old".to_owned())
     }
 
     pub fn of(&self, key: &Key) -> Vec<NodeId> {

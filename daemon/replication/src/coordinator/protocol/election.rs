@@ -171,3 +171,6 @@ impl Election {
             .is_some_and(|own| record.clock.covers(&own.dot))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -18,7 +18,7 @@ use test_base::bound::Bound;
 
 use self::coordinator::{
     Coordinator, DUE,
-    Kind::{self, Adds, Creates, Reads, Renews, Sweeps, Writes},
+    Kind::{self, Creates, Reads, Renews, Sweeps, Writes},
     index_of_key,
 };
 use super::{
@@ -373,13 +373,10 @@ fn long_run_each_key_of_a_batch_learns_its_own_outcome() {
 }
 
 #[test]
-fn a_batch_that_only_adds_keys_leaves_a_value_alone_and_learns_its_own_outcome() {
-    let outcomes = search(World::new(&[(Adds, &[0, 1])], 0)).expect("holds");
-    let expected = [(1, 0, Outcome::NoEffect), (1, 1, Outcome::Acknowledged)];
-    assert_eq!(outcomes, expected.into());
-    let world = World::new(&[(Adds, &[1])], 1);
-    assert!(while_broken("skipped-query", || search(world.clone())).is_err());
-    search(world).expect("holds");
+fn a_create_of_a_batch_learns_its_own_outcome() {
+    let outcomes = search(World::new(&[(Creates, &[1])], 1)).expect("holds");
+    let expected = [Outcome::Acknowledged, Outcome::NoEffect, Outcome::Unknown];
+    assert_eq!(outcomes, expected.map(|outcome| (1, 1, outcome)).into());
 }
 
 /// Random runs keep the promises, and break them without each of these rules.

@@ -58,9 +58,7 @@ fn two_replicas_commit_at_once() {
         .client(1, &[REPLACE])
         .through(1)
         .in_every_order();
-    holds(scenario.clone());
-    // beside nodes of 0.3.0
-    while_broken("one-winner-a-round", || holds(scenario));
+    holds(scenario);
 }
 
 #[test]

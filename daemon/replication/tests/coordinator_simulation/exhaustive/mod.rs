@@ -78,11 +78,6 @@ fn needs(rules: &[&'static str], scenario: Scenario) {
     holds(scenario);
 }
 
-/// For a rule that matters while replicas vote for further ballots of a round in which they have accepted a proposal.
-fn needs_with_replicas_of_0_3_0(rules: &'static str, scenario: Scenario) {
-    while_broken("one-winner-a-round", || needs(&[rules], scenario));
-}
-
 fn two_writes(ballots: u8) -> Scenario {
     Scenario::present(Register)
         .client(ballots, &[REPLACE])
@@ -182,7 +177,11 @@ fn a_round_decides_one_write() {
         .client(1, &[RELEASE])
         .client(1, &[TAKE])
         .client(1, &[TAKE]);
-    needs_with_replicas_of_0_3_0("one-winner-a-round,decided-round", scenario);
+    holds(scenario.clone());
+    // either rule suffices here
+    while_broken("one-winner-a-round", || {
+        needs(&["one-winner-a-round,decided-round"], scenario);
+    });
 }
 
 #[test]

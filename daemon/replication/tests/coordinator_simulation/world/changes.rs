@@ -17,6 +17,9 @@ impl Simulation {
             let replica = self.random.random_range(0..REPLICAS);
             self.within(SPAN / 2, Event::Lose { replica });
         }
+    }
+
+    pub(super) fn plan_finishing(&mut self) {
         for replica in 0..REPLICAS {
             for _ in 0..8 {
                 self.within(2 * SPAN, Event::Finish { replica });

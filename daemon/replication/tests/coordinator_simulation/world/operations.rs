@@ -22,8 +22,8 @@ impl Simulation {
         let conditional = self.random.random_bool(0.6);
         let condition = with_context.clone().map(Condition::Exactly);
         let condition = condition.filter(|_| conditional);
-        let deletes = write && self.elections && self.random.random_bool(0.3);
-        let creates = write && !deletes && self.elections && self.random.random_bool(0.4);
+        let deletes = write && self.random.random_bool(0.3);
+        let creates = write && !deletes && self.random.random_bool(0.4);
         let condition = if creates && with_context.is_none() {
             Some(Condition::Absent)
         } else {
@@ -123,8 +123,9 @@ impl Simulation {
                 let client = self.ops[id].client;
                 self.contexts[client] = Some(done.record.clock.clone());
                 let found = self.value_of(&done.record);
+                self.versions.push((done.record.clock.clone(), found));
                 // tombstone GC may turn a deleted key into a missing one
-                let is_told = found.is_some() || !self.elections;
+                let is_told = found.is_some() || !self.has_tombstone_gc;
                 self.decide(id, is_told.then_some(Action::Read(found)), true);
                 if let Machine::Read(machine) = &mut self.ops[id].machine {
                     let asks = machine.leftovers();
@@ -140,7 +141,7 @@ impl Simulation {
         let op = &mut self.ops[id];
         op.decided = true;
         let may_have_written = action.is_some();
-        let is_elected = self.elections && op.condition != Condition::Always;
+        let is_elected = op.condition != Condition::Always;
         if let Some(action) = action {
             self.history.push(Operation {
                 client: format!("client {}", op.client),

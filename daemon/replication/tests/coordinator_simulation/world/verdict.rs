@@ -1,8 +1,33 @@
-//! What must hold at the end of a run, besides linearizability.
+//! What must hold at the end of a run, and the history that its linearizability is judged by.
+
+use linearizability::{Effect, Expect, NEVER, Step};
 
 use super::*;
 
 impl Simulation {
+    /// The history in which each `If-Match` must directly follow the value of its tag. Only without tombstone GC.
+    pub fn history_with_conditions(&self) -> Vec<Operation> {
+        let replaced_by = |value| {
+            let write = self.ops.iter().find(|op| op.value == value)?;
+            let Condition::Exactly(tag) = &write.condition else {
+                return None;
+            };
+            let known = self.versions.iter().find(|(context, _)| context == tag);
+            known.map(|(_, replaced)| *replaced)
+        };
+        let mut history = self.history.clone();
+        for operation in &mut history {
+            if let Action::Write(value) = operation.action
+                && let Some(replaced) = replaced_by(value)
+            {
+                let deadline = NEVER;
+                let put = Effect::Put { value, deadline };
+                operation.action = Action::Step(Step::new(Expect::exactly(replaced), put));
+            }
+        }
+        history
+    }
+
     /// Acknowledged writes that are neither stored nor superseded by a write that knew them.
     pub fn lost_writes(&self) -> usize {
         let end = self.nodes[..REPLICAS]

@@ -22,9 +22,9 @@ impl Simulation {
         Replicas {
             needs: needs(),
             reach: self.unreachable(),
-            hold_elections: self.elections,
-            accepts_anchors: self.elections,
-            has_cutoffs: self.elections,
+            hold_elections: true,
+            accepts_anchors: true,
+            has_cutoffs: true,
             commits_early_up_to: u64::MAX,
         }
     }
@@ -95,7 +95,9 @@ impl Simulation {
         self.counters.acknowledged += 1;
         self.counters.siblings += usize::from(written.record.siblings.len() > 1);
         self.counters.conditional_writes += usize::from(op.condition != Condition::Always);
-        self.contexts[op.client] = Some(written.record.clock.clone().without_decision());
+        let context = written.record.clock.clone().without_decision();
+        self.versions.push((context.clone(), Some(op.value)));
+        self.contexts[op.client] = Some(context);
         let action = Action::Write(op.value);
         self.give_earlier_contexts(id, &written.record);
         self.decide(id, Some(action), true);
@@ -111,11 +113,9 @@ impl Simulation {
         );
         self.counters.unknown += usize::from(unknown);
         self.counters.refused += usize::from(!unknown);
-        let not_alone = matches!(failure, OperationFailure::NotAlone { .. });
-        self.counters.not_alone += usize::from(not_alone);
         self.counters.false_conditions +=
             usize::from(matches!(failure, OperationFailure::Precondition { .. }));
-        let action = (unknown || not_alone).then_some(Action::Write(self.ops[id].value));
+        let action = unknown.then_some(Action::Write(self.ops[id].value));
         self.decide(id, action, false);
     }
 

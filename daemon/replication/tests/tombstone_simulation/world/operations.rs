@@ -101,7 +101,10 @@ impl World {
                 } else {
                     number(which)
                 };
-                let sibling = Sibling::new(dot(at, which), hlc, (!deletes).then_some(value));
+                let mut sibling = Sibling::new(dot(at, which), hlc, (!deletes).then_some(value));
+                if covered != base.clock {
+                    sibling = sibling.sparing_unseen();
+                }
                 let record = Record::after_write(&base, &covered, sibling);
                 let by_stamp = self.broken == Broken::WritesByStamp;
                 let issued = if by_stamp { hlc } else { issued };

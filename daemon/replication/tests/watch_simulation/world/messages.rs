@@ -17,7 +17,7 @@ impl World {
         let Body::Poll(ticket, filter) = &self.messages[at].body else {
             return true;
         };
-        let Ok(replica) = self.replicas.serving_watches(&ticket.replica, ticket.epoch) else {
+        let Ok(replica) = self.replicas.serving(&ticket.replica, ticket.epoch) else {
             return true;
         };
         let changed = replica.changes(ticket.poll.cursor, filter).changed;
@@ -95,15 +95,12 @@ impl World {
         let answer = match body {
             Body::Store(write) => return self.store(&write, replica.as_str()),
             Body::Poll(ticket, filter) => {
-                let serving = self.replicas.serving_watches(&replica, ticket.epoch);
+                let serving = self.replicas.serving(&replica, ticket.epoch);
                 let result = serving.map(|replica| replica.changes(ticket.poll.cursor, &filter));
                 Body::Polled(ticket, result)
             }
             Body::Scan(ticket, partitions, prefix, after, limit) => {
-                let serves = self
-                    .replicas
-                    .serving_watches(&replica, ticket.epoch)
-                    .map(drop);
+                let serves = self.replicas.serving(&replica, ticket.epoch).map(drop);
                 let mut page = self
                     .replicas
                     .scan(&replica, &partitions, &prefix, after.as_ref());

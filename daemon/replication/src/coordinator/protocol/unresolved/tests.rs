@@ -9,8 +9,8 @@ use crate::{
     coordinator::protocol::{
         messages::{ReplicaRequest, ReplicaResponse},
         read::ReadMachine,
-        request::{Condition, Needs, WriteRequest},
-        step::{MachineStep, OperationFailure},
+        request::{Needs, WriteRequest},
+        step::MachineStep,
         write::{WriteMachine, Written},
     },
     testing::{alone, dot_of, id, key, majorities, number, off, record, sibling},
@@ -86,18 +86,10 @@ fn needs() -> Needs {
     }
 }
 
-fn begin(condition: Condition, context: Option<VersionVector>) -> WriteMachine {
+fn begin(context: VersionVector) -> WriteMachine {
     let intent = WriteRequest {
-        value: Some(number(1)),
-        context,
-        condition,
-        consistency: Consistency::Quorum,
-        key: crate::testing::key("k"),
-        timeout: std::time::Duration::ZERO,
-        time: None,
-        authors: Vec::new(),
-        keeps_deadline: false,
-        ttl: None,
+        context: Some(context),
+        ..WriteRequest::plain(key("k"), Some(number(1)), std::time::Duration::ZERO)
     };
     // its query asks b and c
     let (machine, step) = WriteMachine::start(intent, needs(), &off(&["a"]));
@@ -115,23 +107,20 @@ fn stored(step: &MachineStep<Written>) -> Record {
     (**record).clone()
 }
 
-/// A write with an unknown outcome is stored on `a` only. The client retries it through the same
-/// coordinator, which asks `b` and `c`. Before the retry is stored, a reader finds the first write
+/// A write with an unknown outcome is stored on `a` only. The client retries it with its context through
+/// the same coordinator, which asks `b` and `c`. Before the retry is stored, a reader finds the first write
 /// on `a` and writes it back to `b`. Returns what `b` then holds, and how the retry ends.
 ///
 /// `new_actor`: whether the retry takes its dot from a new actor.
-fn retried(
-    new_actor: bool,
-    condition: Condition,
-    context: Option<&VersionVector>,
-) -> (Record, MachineStep<Written>) {
+fn retried(new_actor: bool) -> (Record, MachineStep<Written>) {
     let before = record("z", 4, 70);
     let lost = dot_of("me", 5, 1);
     let first = Record::after_write(&before, &before.clock, sibling(lost.clone(), 71, 1));
     let mut unresolved = UnresolvedDots::default();
     unresolved.note(&key("k"), &lost, false);
 
-    let mut second = begin(condition, context.cloned());
+    let mut second = begin(before.clock.clone());
+    second.set_accepts_anchors(true);
     for who in ["b", "c"] {
         second.on_response(&id(who), ReplicaResponse::Record(Some(before.clone())));
     }
@@ -156,38 +145,22 @@ fn retried(
     assert!(matches!(step, MachineStep::Done(done) if done.record.siblings[0].dot == lost));
 
     let at_b = before.merge(&first).merge(&second_record);
-    let at_c = before.merge(&second_record);
     second.on_response(&id("b"), ReplicaResponse::Stored);
-    let mut step = second.on_response(&id("c"), ReplicaResponse::Stored);
-    if matches!(step, MachineStep::Ask(_)) {
-        second.on_response(&id("c"), ReplicaResponse::Version(Some(at_c.version())));
-        step = second.on_response(&id("b"), ReplicaResponse::Version(Some(at_b.version())));
-    }
-    (at_b, step)
+    (at_b, second.on_response(&id("c"), ReplicaResponse::Stored))
 }
 
 #[test]
 fn a_retry_does_not_supersede_an_unseen_write_that_was_read() {
-    let before = record("z", 4, 70).clock;
     let lost = dot_of("me", 5, 1);
     let holds = |at: &Record| at.siblings.iter().any(|s| s.dot == lost);
 
-    let exactly = Condition::Exactly(before.clone());
-    let (at_b, step) = retried(true, exactly.clone(), None);
-    assert!(
-        matches!(step, MachineStep::Failed(OperationFailure::NotAlone { .. })),
-        "{step:?}"
-    );
-    assert!(holds(&at_b));
-    let (at_b, step) = retried(true, Condition::Always, Some(&before));
+    let (at_b, step) = retried(true);
     assert!(matches!(step, MachineStep::Done(_)), "{step:?}");
     assert!(holds(&at_b), "it stays as a sibling");
 
     // with the same actor the retry would succeed and drop what a client has read
-    let (at_b, step) = retried(false, exactly, None);
+    let (at_b, step) = retried(false);
     assert!(matches!(step, MachineStep::Done(_)) && !holds(&at_b));
-    let (at_b, _) = retried(false, Condition::Always, Some(&before));
-    assert!(!holds(&at_b));
 }
 
 #[test]

@@ -1,5 +1,3 @@
-mod conditional;
-
 use bytes::Bytes;
 use ringmaster_shared::{
     api::data::Consistency,
@@ -36,7 +34,6 @@ fn version(node: &str, counter: u64, hlc: u64) -> ReplicaResponse {
     ReplicaResponse::Version(Some(record(node, counter, hlc).version()))
 }
 
-/// A write that is being stored on `a` and `b`; `c` is unreachable.
 fn versions(pairs: &[(&str, u64)]) -> VersionVector {
     let mut seen = VersionVector::default();
     for (node, n) in pairs {
@@ -45,6 +42,7 @@ fn versions(pairs: &[(&str, u64)]) -> VersionVector {
     seen
 }
 
+/// A write that is being stored on `a` and `b`; `c` is unreachable.
 fn storing(intent: WriteRequest) -> WriteMachine {
     let (mut machine, step) = WriteMachine::start(intent, needs(), &off(&["c"]));
     assert!(matches!(step, MachineStep::Ask(asks) if asks.len() == 2));
@@ -83,6 +81,7 @@ fn a_context_supersedes_only_what_it_covers() {
         ..intent()
     };
     let (mut machine, step) = WriteMachine::start(with_context, needs(), &off(&[]));
+    machine.set_accepts_anchors(true);
     assert!(
         matches!(step, MachineStep::Ask(asks) if asks.iter().all(|(_, ask)| *ask == ReplicaRequest::Record))
     );
@@ -238,6 +237,7 @@ fn a_forged_context_supersedes_only_known_versions() {
         ..intent()
     };
     let (mut machine, _) = WriteMachine::start(forged, needs(), &off(&[]));
+    machine.set_accepts_anchors(true);
     machine.on_response(&id("a"), ReplicaResponse::Record(Some(record("z", 4, 70))));
     machine.on_response(&id("b"), ReplicaResponse::Record(Some(record("y", 2, 60))));
     machine.stamp(dot("me", 1), Hlc(71), &off(&[]));

@@ -17,10 +17,10 @@ use crate::{
         protocol::{
             in_place::InPlace,
             messages::{FailureKind, ReplicaRequest},
-            operation::{Replicas, Step, WriteOperation},
+            operation::{Step, WriteOperation},
             quorum::Reach,
             read::{ReadDone, ReadMachine},
-            step::{MachineStep, OperationFailure},
+            step::MachineStep,
         },
     },
     testing::{dot_of, key},
@@ -36,8 +36,6 @@ const BALLOTS_MAX: u8 = 2;
 pub enum Kind {
     Reads,
     Writes,
-    /// Creates in a cluster without elections. They are judged as plain writes that may have no effect.
-    Adds,
     /// Writes with [`Condition::Absent`].
     Creates,
     Renews,
@@ -104,7 +102,7 @@ impl Coordinator {
         };
         let call = match self.kind {
             Kind::Reads => Call::Read,
-            Kind::Writes | Kind::Adds => write(Requires::Nothing),
+            Kind::Writes => write(Requires::Nothing),
             Kind::Creates => write(Requires::Absent),
             Kind::Renews => Call::Renew {
                 requires: Requires::Nothing,
@@ -120,14 +118,6 @@ impl Coordinator {
         Report::Called(call, times)
     }
 
-    fn replicas(&self) -> Replicas {
-        let hold_elections = self.kind != Kind::Adds;
-        Replicas {
-            hold_elections,
-            ..replicas()
-        }
-    }
-
     /// `None` for a read.
     fn operation(&self) -> Option<WriteOperation> {
         let write = |condition| {
@@ -135,7 +125,7 @@ impl Coordinator {
                 time: Some(0),
                 ..request_for(1 << self.id, condition)
             };
-            WriteOperation::new(request, self.replicas(), self.node())
+            WriteOperation::new(request, replicas(), self.node())
         };
         let change = |condition, change| {
             let request = WriteRequest {
@@ -148,7 +138,7 @@ impl Coordinator {
         Some(match self.kind {
             Kind::Reads => return None,
             Kind::Writes => write(Condition::Always),
-            Kind::Adds | Kind::Creates => write(Condition::Absent),
+            Kind::Creates => write(Condition::Absent),
             Kind::Renews => change(Condition::Present, InPlace::Renewal { deadline: RENEWED }),
             Kind::Sweeps => change(Condition::Always, InPlace::Expiry { now: DUE }),
         })
@@ -198,11 +188,11 @@ impl Coordinator {
                         Input::Response(from, response) => operation.on_response(&from, response),
                         Input::Failed(from, failure) => operation.on_failure(&from, failure),
                         Input::TopologyChanged(refuser) => {
-                            operation.on_topology_change(refuser.as_ref(), self.replicas())
+                            operation.on_topology_change(refuser.as_ref(), replicas())
                         }
                         Input::Skipped => match operation.on_skipped() {
                             // it begins again alone, which is another operation
-                            Step::Attempt if matches!(self.kind, Kind::Writes | Kind::Adds) => {
+                            Step::Attempt if self.kind == Kind::Writes => {
                                 self.end(at, Outcome::NoEffect);
                                 continue;
                             }
@@ -290,12 +280,6 @@ impl Coordinator {
                     }
                 }
                 Step::Done(_) => return self.end(at, Outcome::Acknowledged),
-                Step::Failed(OperationFailure::Precondition { .. }) if self.kind == Kind::Adds => {
-                    return self.end(at, Outcome::NoEffect);
-                }
-                Step::Failed(OperationFailure::NotAlone { .. }) => {
-                    return self.end(at, Outcome::Unknown);
-                }
                 Step::Failed(failure) => return self.end(at, outcome_of(&failure)),
             };
         }
