@@ -23,9 +23,6 @@ pub const ELEMENTS_MAX: usize = 10_000;
 
 const TYPICAL_PAIR_BYTES: usize = 20;
 
-/// Why a cluster before data format 6 refuses them.
-pub const NOT_YET_ACCEPTED: &str = "hashes and sorted sets need data format 6, which begins when all members have run 0.5.0 or later for the rollback window";
-
 /// The order of the variants is the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display)]
 pub enum CollectionKind {

@@ -78,12 +78,6 @@ impl Environment {
 
     /// Keeps the deadline. A collection without elements is deleted.
     pub fn store(&mut self, kind: CollectionKind, pairs: &[Pair<'_>]) -> Result<()> {
-        if !self.keyspace.abilities.has_collections {
-            return Err(Error::unsupported(
-                "hashes and sorted sets until the rollback window ends",
-                collection::NOT_YET_ACCEPTED,
-            ));
-        }
         if pairs.len() > ELEMENTS_MAX {
             return Err(Error::lacking(format!(
                 "more than {ELEMENTS_MAX} elements in a {kind}"

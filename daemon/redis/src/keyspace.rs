@@ -14,9 +14,8 @@ use crate::{
 /// What the node knows of its cluster when a command begins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Abilities {
-    /// Otherwise every connection is in database 0, as in 0.4.0.
+    /// Otherwise every connection is in database 0.
     pub has_databases: bool,
-    pub has_collections: bool,
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -32,7 +32,7 @@ pub use self::{
     handshake::{Identity, UNNAMED},
     keyspace::Abilities,
     pipeline::{Following, PIPELINE_BYTES_MAX, PIPELINE_COMMANDS_MAX, Pipeline, next_runs},
-    program::{Access, Job, Plan, Program, Rename},
+    program::{Access, Job, Program, Rename},
     reply::{Protocol, REPLY_BYTES_MAX, Reply},
     scan::Scan,
     script::Scripts,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use ringmaster_shared::{
     clock::Now,
     key::Key,
-    topology::Topology,
     version::{Revision, Value},
 };
 
@@ -116,14 +115,6 @@ pub enum Access {
     Update,
 }
 
-/// How the coordinator runs a program on one key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Plan {
-    Read,
-    PlainWrite,
-    Update,
-}
-
 pub struct Outcome {
     /// What the key holds afterwards.
     pub value: Option<Value>,
@@ -143,15 +134,6 @@ impl Program {
             _ if self.may_run(Command::may_store_value) => Access::Update,
             _ if self.may_run(|command| !command.only_reads()) => Access::Delete,
             _ => Access::Read,
-        }
-    }
-
-    pub fn plan(&self, topology: Option<&Topology>) -> Plan {
-        match self.access() {
-            Access::Read => Plan::Read,
-            // without anchors, plain writes and elections have no common order
-            Access::Overwrite if topology.is_some_and(|t| t.accepts_anchors) => Plan::PlainWrite,
-            Access::Overwrite | Access::Delete | Access::Update => Plan::Update,
         }
     }
 

@@ -143,10 +143,7 @@ impl Scan {
 
     /// Whether the keys that match must also be read, because a listing has no types.
     pub fn needs_values(&self) -> bool {
-        let has_other_types = self.keyspace.abilities.has_collections;
-        self.wanted_type
-            .as_ref()
-            .is_some_and(|name| has_other_types || name != "string")
+        self.wanted_type.is_some()
     }
 
     pub fn wants(&self, value: &Value) -> bool {

@@ -259,8 +259,6 @@ impl Coordinator {
         timeout: Duration,
     ) -> Result<Updated, ReplicationError> {
         let slot = self.inner.admit()?;
-        // such a cluster also holds elections
-        self.check_deadlines_accepted()?;
         let (caller, answer) = Caller::new(arrived, timeout, |_| drop(slot));
         key_queue::update(&self.inner, key, update, caller);
         answer.await

@@ -56,11 +56,7 @@ async fn restore(ctx: &ReplicationContext) -> anyhow::Result<()> {
     let replica = &ctx.replica;
     // the epoch at which it takes writes again has ended the ballots from before
     let is_due = replica.promises.may_be_lost() && replica.topology.may_acknowledge();
-    let Some(topology) = replica
-        .topology
-        .current()
-        .filter(|t| is_due && t.accepts_format_6)
-    else {
+    let Some(topology) = replica.topology.current().filter(|_| is_due) else {
         return Ok(());
     };
     let mut latest = 0;
@@ -81,7 +77,7 @@ async fn withdraw(ctx: &ReplicationContext) -> Result<(), String> {
     let is_far_above =
         |round: u64| ctx.replica.identity.ballot_bound() > round.saturating_add(MAX_DRIFT_MS);
     let topology = ctx.replica.topology.current();
-    let Some(topology) = topology.filter(|t| is_far_above(now_ms) && t.holds_elections()) else {
+    let Some(topology) = topology.filter(|_| is_far_above(now_ms)) else {
         return Ok(());
     };
     let mut latest = now_ms;

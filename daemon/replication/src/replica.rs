@@ -8,7 +8,6 @@
 mod batches;
 mod changes;
 mod cutoffs;
-mod format;
 mod listing;
 pub mod paced_scans;
 mod refusals;
@@ -99,9 +98,9 @@ impl LocalReplica {
 
     fn read_key(&self, epoch: Epoch, key: &Key, whole: bool) -> Result<Response, ReplicaRefusal> {
         self.must_replicate()?;
-        let guard = self.guard_read(epoch, key)?;
+        let _guard = self.guard_read(epoch, key)?;
         let held = self.held(key, whole)?;
-        Ok(self.respond(self.with_round(&guard.topology, key, held)))
+        Ok(self.respond(self.with_round(key, held)))
     }
 
     fn held(&self, key: &Key, whole: bool) -> Result<Held, StorageError> {
@@ -141,7 +140,6 @@ impl LocalReplica {
                 self.must_hold(&guard, guard.topology.partition_of(&key))?;
                 let written = record.max_hlc();
                 self.must_not_be_far_ahead(written)?;
-                self.must_accept_format(&record)?;
                 self.store.merge_issued(key.clone(), record, issued).await?;
                 drop(guard);
                 clients.served(began.elapsed());
@@ -325,8 +323,6 @@ impl LocalReplica {
         if let Some((key, _)) = entries.iter().find(|(key, _)| foreign(key)) {
             return Err(not_replica(topology.partition_of(key)));
         }
-        let stored = self.may_store(entries.iter().map(|(_, record)| record));
-        stored.map_err(|why| refusal(RefusalCode::NotServing, why))?;
         let now = self.identity.least_time_ms();
         let offered = entries.len();
         entries.retain(|(_, record)| !record.max_hlc().exceeds_max_drift(now));

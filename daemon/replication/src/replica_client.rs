@@ -5,7 +5,7 @@
 //! - A replica at an earlier epoch gets the current topology, then the same request again.
 //! - All requests are idempotent (reads and merges), so a lost connection is retried until the
 //!   deadline.
-//! - A batch is sent once. Without an answer to it, as from a node of an earlier release, its keys get single requests.
+//! - A batch is sent once. If its connection is lost, or the replica is at an earlier epoch, its keys get single requests.
 
 mod batches;
 
@@ -375,18 +375,17 @@ fn kind_after(may_have_arrived: bool) -> FailureKind {
 }
 
 fn may_arrive(error: &PeerError) -> bool {
-    match error {
-        PeerError::Timeout { .. } | PeerError::Lost { .. } | PeerError::Protocol { .. } => true,
+    !matches!(
+        error,
         PeerError::UnknownAddress { .. }
-        | PeerError::Unreachable { .. }
-        | PeerError::SetBack { .. }
-        | PeerError::Refused { .. }
-        | PeerError::Tls { .. }
-        | PeerError::WrongCluster { .. }
-        | PeerError::WrongNode { .. }
-        | PeerError::Unsupported { .. }
-        | PeerError::Full { .. } => false,
-    }
+            | PeerError::Unreachable { .. }
+            | PeerError::SetBack { .. }
+            | PeerError::Refused { .. }
+            | PeerError::Tls { .. }
+            | PeerError::WrongCluster { .. }
+            | PeerError::WrongNode { .. }
+            | PeerError::Full { .. }
+    )
 }
 
 fn no_answer(waited: Duration) -> String {

@@ -202,7 +202,8 @@ mod tests {
         let (expired, renewed) = (record.expired(150), record.renewed(200));
         let (expired, renewed) = (expired.expect("due"), renewed.expect("expires"));
         assert_eq!(expired.merge(&renewed).presence(), Presence::Until(200));
-        let in_format_4 = expired.without_anchors();
+        let mut in_format_4 = expired;
+        in_format_4.siblings[0].expired_at = None;
         assert_eq!(in_format_4.merge(&renewed).presence(), Presence::Absent);
     }
 

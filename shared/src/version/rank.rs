@@ -109,16 +109,6 @@ impl Record {
         ours
     }
 
-    /// The same winner in data format 4, where timestamps alone decide.
-    #[must_use]
-    pub fn without_anchors(&self) -> Record {
-        let mut record = self.without_later_losers();
-        for sibling in &mut record.siblings {
-            (sibling.anchor, sibling.expired_at) = (None, None);
-        }
-        record
-    }
-
     /// Supersedes the elected writes that were overwritten, and would win by their timestamps.
     fn without_later_losers(&self) -> Record {
         let last = self.winner().map(|winner| (winner.hlc, &winner.dot));
@@ -190,17 +180,6 @@ mod tests {
                 winner(&theirs.merge(&ours.ranked_against(&theirs))),
                 expected
             );
-        }
-    }
-
-    #[test]
-    fn a_record_without_anchors_has_the_same_winner() {
-        let update = elected(&alone(put("a", 10)), put("b", 30));
-        for other in [put("c", 5), put("c", 20), delete("c", 20), put("c", 40)] {
-            let both = update.merge(&alone(other));
-            let plain = both.without_anchors();
-            assert_eq!(winner(&plain), winner(&both));
-            assert!(plain.siblings.iter().all(|s| s.anchor.is_none()));
         }
     }
 }

@@ -13,7 +13,6 @@
 //! steps are in `ringd_base::identity::ClusterMerge`.
 
 mod cluster_reader;
-mod contents;
 mod paths;
 pub mod plan;
 mod push;
@@ -27,13 +26,13 @@ use ringd_base::{
 use ringd_rpc::names;
 use ringd_storage::{StorageError, Store};
 use ringmaster_shared::{
-    api::health::WaitingCause, event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT,
+    api::health::WaitingCause, database::RESERVED_PREFIX, event::EventCode, id::NodeId,
+    key::PARTITION_COUNT_DEFAULT,
 };
 use tokio::time::{Instant, sleep};
 
 use self::{
     cluster_reader::ClusterReader,
-    contents::Lacking,
     plan::{Seen, Us, Verdict, judge},
 };
 use crate::{
@@ -74,7 +73,13 @@ pub async fn ask_about_merge(
         Trigger::Flag
     };
     let mut outcome = ask_seeds(node, seeds, patience, trigger).await;
-    if matches!(outcome, Outcome::Go { lacking, .. } if !lacking.is_nothing()) {
+    if matches!(
+        outcome,
+        Outcome::Go {
+            lacks_databases: true,
+            ..
+        }
+    ) {
         // only the store knows whether that matters
         open_store.await?;
         outcome = ask_seeds(node, seeds, patience, trigger).await;
@@ -231,7 +236,11 @@ enum Trigger {
 
 /// What the seeds answered.
 enum Outcome {
-    Go { route: MergeRoute, lacking: Lacking },
+    Go {
+        route: MergeRoute,
+        /// This node's cluster has Redis databases, and the other one has none.
+        lacks_databases: bool,
+    },
     Nothing(String),
     Refused(String),
     Silent(String),
@@ -253,11 +262,14 @@ async fn ask_seeds(
         let mut nothing = None;
         for seed in seeds {
             let seen = reader.fetch(seed).await;
-            let (ours, format) = (node.topology.current(), node.identity.record_format());
-            let lacking = seen
-                .as_ref()
-                .map(|seen| Lacking::of(&seen.topology, ours.as_deref(), format))
-                .unwrap_or_default();
+            let has_databases = node
+                .topology
+                .current()
+                .is_some_and(|t| t.has_redis_databases);
+            let lacks_databases = has_databases
+                && seen
+                    .as_ref()
+                    .is_ok_and(|seen| !seen.topology.has_redis_databases);
             let verdict = match seen {
                 Ok(seen) if trigger == Trigger::Flag && has_left(node, &seen) => {
                     Verdict::Wait(format!(
@@ -268,7 +280,7 @@ async fn ask_seeds(
                 Err(why) => Verdict::Wait(why),
             };
             match verdict {
-                Verdict::Go(route) => return check_store(node, route, lacking).await,
+                Verdict::Go(route) => return check_store(node, route, lacks_databases).await,
                 Verdict::Refuse(why) => return Outcome::Refused(why),
                 Verdict::Nothing(why) => nothing = Some(why),
                 Verdict::Wait(why) => reasons.push(why),
@@ -290,17 +302,25 @@ async fn ask_seeds(
     }
 }
 
-/// Refuses the merge if the store is open and uses what is `lacking`.
-async fn check_store(node: &LocalMember, route: MergeRoute, lacking: Lacking) -> Outcome {
-    let (store, partitions) = (node.stage().store().cloned(), route.partition_count);
-    let search = move || store.map_or(Ok(None), |store| lacking.find_in(&store, partitions));
+/// Refuses the merge if the store is open, and has keys of Redis databases that the other cluster lacks.
+async fn check_store(node: &LocalMember, route: MergeRoute, lacks_databases: bool) -> Outcome {
+    let store = node.stage().store().filter(|_| lacks_databases).cloned();
+    let partitions: Vec<_> = (0..route.partition_count).collect();
+    let search = move || {
+        store.map_or(Ok(Vec::new()), |store| {
+            store.list(&partitions, RESERVED_PREFIX, None, 1)
+        })
+    };
     match tokio::task::spawn_blocking(search)
         .await
         .unwrap_or(Err(StorageError::Closed))
     {
-        Ok(None) => Outcome::Go { route, lacking },
-        Ok(Some(what)) => Outcome::Refused(format!(
-            "{} holds {what}, or delete these keys",
+        Ok(keys) if keys.is_empty() => Outcome::Go {
+            route,
+            lacks_databases,
+        },
+        Ok(_) => Outcome::Refused(format!(
+            "{} holds keys of Redis databases other than 0, and the other cluster has no databases: run `ringmaster enable-databases` there, or delete these keys",
             node.facts.id
         )),
         Err(error) => Outcome::Refused(format!(
@@ -338,7 +358,6 @@ fn verdict(node: &LocalMember, seen: &Seen) -> Verdict {
         topology: topology.as_deref(),
         partition_count,
         left_cluster: on_the_way.is_some(),
-        expiring_keys: node.store_stats().expiring_keys,
     };
     judge(&us, seen)
 }

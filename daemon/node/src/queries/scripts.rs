@@ -51,8 +51,7 @@ pub(crate) async fn fetch_all(node: SharedNode, running: Arc<Running>) {
 
 /// Loads a script from the first member that has it. The cache computes the digest of what it gets.
 pub async fn fetch(node: &Node, digest: &str) {
-    let topology = node.topology.current().filter(|t| t.accepts_format_6);
-    let Some((_, running)) = topology.zip(node.running()) else {
+    let Some(running) = node.running() else {
         return;
     };
     let members = running.gossip.members();

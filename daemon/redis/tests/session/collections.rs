@@ -84,18 +84,3 @@ fn a_collection_beyond_a_limit_stays_as_it_was() {
         assert_eq!(client.values, before);
     }
 }
-
-#[test]
-fn none_is_stored_while_a_rollback_is_possible() {
-    let port = port();
-    let mut client = Client::new(&port);
-    client.abilities.has_collections = false;
-    for line in [
-        "HSET k a 1",
-        "ZADD k 1 a",
-        r#"EVAL "redis.pcall('hincrby', KEYS[1], 1, 1)" 1 k"#,
-    ] {
-        assert!(client.call(line).contains("data format 6"), "{line}");
-    }
-    assert!(client.values.is_empty());
-}

@@ -21,7 +21,6 @@ use crate::{
 
 const ALL: Abilities = Abilities {
     has_databases: true,
-    has_collections: true,
 };
 const NOW: Now = Now::exactly(1_000_000);
 const VALUE_BYTES_MAX: usize = 1 << 20;

@@ -202,8 +202,6 @@ impl<'a> Comparison<'a> {
                 rest = &rest[at.ok_or(UnexpectedResponse)? + 1..];
                 entries
                     .retain(|(_, record)| !self.ctx.is_too_far_ahead(self.peer, record.max_hlc()));
-                let records = entries.iter().map(|(_, record)| record);
-                self.ctx.replica.may_store(records)?;
                 let store = &self.ctx.replica.store;
                 let merged = store.merge_many_issued(entries, self.issued).await;
                 match merged {

@@ -154,7 +154,6 @@ async fn repair(
             }
         }
     }
-    ctx.replica.may_store(&found).map_err(str::to_owned)?;
     let all = found.iter().fold(Record::default(), |all, r| all.merge(r));
     for record in std::iter::once(all).chain(found) {
         let store = &ctx.replica.store;

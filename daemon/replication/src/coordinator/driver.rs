@@ -379,7 +379,6 @@ impl OperationFailure {
             Self::Contended => ReplicationError::TooBusy,
             Self::MayBeDue { deadline } => ReplicationError::MayBeDue { deadline },
             Self::NoDeadline => ReplicationError::NoDeadline,
-            Self::NotAlone { clock } => ReplicationError::ConcurrentWrite { clock },
             Self::Siblings { clock, count } => ReplicationError::Siblings { clock, count },
         }
     }

@@ -45,11 +45,6 @@ pub enum ReplicationError {
     },
     #[error("{}", if *.present { "the condition does not hold for the key" } else { "the key has no value" })]
     Precondition { clock: VersionVector, present: bool },
-    /// A conditional write was concurrent with another write. Only without an election.
-    #[error(
-        "a concurrent write of the key was stored as well; this one is its sibling or was superseded by it: read the key, resolve the siblings, and write with the context of that read"
-    )]
-    ConcurrentWrite { clock: VersionVector },
     #[error(
         "the key has {count} siblings that the context does not cover; at most {SIBLINGS_MAX} are stored, and {} MiB: read it, resolve the siblings, and write with the context of that read (or without one)",
         SIBLING_BYTES_MAX >> 20
@@ -69,10 +64,6 @@ pub enum ReplicationError {
     MayBeDue { deadline: u64 },
     #[error("the value has no deadline; to give it one, write it again with a ttl")]
     NoDeadline,
-    #[error(
-        "the cluster accepts no ttl until all its members have run a version with deadlines for an hour; upgrade them, or write without a ttl"
-    )]
-    DeadlinesNotAccepted,
     /// See `cluster_time`.
     #[error("the time is not known, so nothing was changed: {0}")]
     NoTime(String),

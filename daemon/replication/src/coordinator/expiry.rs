@@ -44,18 +44,9 @@ pub struct ExpiryCounters {
 }
 
 impl Coordinator {
-    /// Fails unless values may have deadlines.
-    pub fn check_deadlines_accepted(&self) -> Result<(), ReplicationError> {
-        let is_accepted = self.inner.topology()?.accepts_deadlines;
-        is_accepted
-            .then_some(())
-            .ok_or(ReplicationError::DeadlinesNotAccepted)
-    }
-
     /// The time, for a request that needs it before its write begins. It asks other members.
     pub async fn time_for_deadlines(&self, until: Instant) -> Result<Now, ReplicationError> {
         let _slot = self.inner.admit()?;
-        self.check_deadlines_accepted()?;
         self.inner.time_for_deadlines(until).await
     }
 
@@ -67,9 +58,7 @@ impl Coordinator {
     /// This node's clock, corrected by recent readings of other clocks, if those arrive soon.
     pub async fn checked_time(&self) -> u64 {
         const PATIENCE: Duration = Duration::from_millis(250);
-        if self.check_deadlines_accepted().is_ok() {
-            drop(self.inner.estimate_time(Instant::now() + PATIENCE).await);
-        }
+        drop(self.inner.estimate_time(Instant::now() + PATIENCE).await);
         let own = self.inner.ctx.replica.clock.wall_ms();
         self.inner.time.corrected(own)
     }
@@ -89,7 +78,6 @@ impl Coordinator {
     ) -> WriteResult {
         let (inner, began) = (&self.inner, Instant::now());
         let _slot = inner.admit()?;
-        self.check_deadlines_accepted()?;
         let request = WriteRequest {
             condition,
             ttl: Some(ttl),

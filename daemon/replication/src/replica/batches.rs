@@ -45,7 +45,7 @@ impl LocalReplica {
     ) -> Result<Response, ReplicaRefusal> {
         self.answer_each(epoch, keys, |guard, key| {
             self.must_hold(guard, guard.topology.partition_of(key))?;
-            Ok(self.with_round(&guard.topology, key, self.held(key, whole)?))
+            Ok(self.with_round(key, self.held(key, whole)?))
         })
     }
 
@@ -125,7 +125,6 @@ impl LocalReplica {
         let (answers, accepted) = screen(entries, |(key, record)| {
             self.must_hold(&guard, guard.topology.partition_of(&key))?;
             self.must_not_be_far_ahead(record.max_hlc())?;
-            self.must_accept_format(&record)?;
             Ok((key, Arc::unwrap_or_clone(record)))
         });
         let merged = self.store.merge_each(accepted, issued).await;

@@ -2,23 +2,21 @@
 //!
 //! A replica that has promised a ballot before it stores a write may have let the election miss that write. So a query
 //! reports the promised round, and a write is [overtaken](rules::is_overtaken) if the cutoff of that round has passed it.
-//!
-//! Earlier data formats have no cutoffs, and their nodes cannot decode these answers.
 
 use ringd_rpc::frames::{Held, KeyAnswer};
-use ringmaster_shared::{clock::Hlc, key::Key, topology::Topology};
+use ringmaster_shared::{clock::Hlc, key::Key};
 
 use super::{LocalReplica, rules};
 
 impl LocalReplica {
-    pub(super) fn with_round(&self, topology: &Topology, key: &Key, held: Held) -> KeyAnswer {
+    pub(super) fn with_round(&self, key: &Key, held: Held) -> KeyAnswer {
         let stored = match &held {
             Held::Version(Some(version)) => version.hlc,
             Held::Record(Some(record)) => record.max_hlc(),
             _ => Hlc::default(),
         };
         let promised = self.promises.round_of(key);
-        if topology.accepts_format_6 && rules::reports_round(promised, stored) {
+        if rules::reports_round(promised, stored) {
             return KeyAnswer::ReadWithRound { held, promised };
         }
         KeyAnswer::Read(held)
@@ -27,8 +25,6 @@ impl LocalReplica {
     /// For a record with this timestamp that can be read here by now. Every later promise returns it.
     pub(super) fn is_overtaken(&self, key: &Key, written: Hlc) -> bool {
         let are_lost = self.promises.may_be_lost();
-        // not the epoch of the request: the format may have changed during the sync
         rules::is_overtaken(written, self.promises.round_of(key), are_lost)
-            && self.topology.current().is_some_and(|t| t.accepts_format_6)
     }
 }

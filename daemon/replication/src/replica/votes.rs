@@ -53,7 +53,7 @@ impl LocalReplica {
         // first: it is removed only after the record that decides it is stored
         let proposal = self.store.proposal(key)?;
         let held = match self.held(key, whole)? {
-            Held::Record(None) if guard.topology.accepts_anchors => Held::Nothing {
+            Held::Record(None) => Held::Nothing {
                 gc_watermark: self.store.gc_watermark(guard.topology.partition_of(key)),
             },
             held => held,

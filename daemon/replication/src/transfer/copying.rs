@@ -93,9 +93,7 @@ pub(super) async fn scan(
     let epoch = topology.epoch;
     // must precede the first read there
     let issued = ctx.issued();
-    if topology.holds_elections() {
-        copy_proposals(ctx, epoch, partition, from).await?;
-    }
+    copy_proposals(ctx, epoch, partition, from).await?;
     let mut highest = Hlc::default();
     let mut after = None;
     let mut keys = 0;

@@ -300,3 +300,16 @@ async fn a_ballot_that_is_far_ahead_of_the_clock_lasts_for_a_round() {
     drop(frozen);
     paced.await.expect("no panic").expect("replaced");
 }
+
+/// As a cluster directly after its migration from data format 1 or 2.
+#[tokio::test]
+async fn a_cluster_that_lists_no_data_directories_holds_elections() {
+    let lab = three(&[]);
+    for node in lab.nodes.values() {
+        let adopted = node.replica.topology.adopt(settled(2, &THREE)).await;
+        adopted.expect("adopted");
+    }
+    let created = create(&lab, "a", "k", 1).await.expect("created");
+    assert!(created.fence.is_some());
+    assert!(read(&lab, "b", "k").await.siblings[0].anchor.is_some());
+}

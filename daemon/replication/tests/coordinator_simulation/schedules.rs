@@ -110,9 +110,6 @@ impl Trio {
         let replicas = Replicas {
             needs: needs(),
             reach,
-            hold_elections: true,
-            accepts_anchors: true,
-            has_cutoffs: true,
             commits_early_up_to: u64::MAX,
         };
         let (ballot, step) = Ballot::begin(&attempt.election, ballot, &replicas, &id(attempt.name));

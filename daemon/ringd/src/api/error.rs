@@ -10,7 +10,7 @@ use axum::{
 use ringd_base::lifecycle::LifecycleState;
 use ringd_node::{Node, stage::Running};
 use ringd_replication::coordinator::{ReplicationError, SIBLING_BYTES_MAX, SIBLINGS_MAX};
-use ringmaster_shared::api::expiry::{REASON_DEADLINES_NOT_ACCEPTED, REASON_NO_DEADLINE};
+use ringmaster_shared::api::expiry::REASON_NO_DEADLINE;
 use ringmaster_shared::error::ErrorCode;
 use ringmaster_shared::id::NodeId;
 use serde::Serialize;
@@ -305,10 +305,9 @@ fn meaning(error: &ReplicationError) -> (ErrorCode, Option<u32>) {
         ReplicationError::ReadOnly { .. } => (ErrorCode::ReadOnly, Some(30)),
         ReplicationError::Deadline { .. } => (ErrorCode::DeadlineExceeded, None),
         ReplicationError::Precondition { .. } => (ErrorCode::PreconditionFailed, None),
-        ReplicationError::ConcurrentWrite { .. }
-        | ReplicationError::Siblings { .. }
-        | ReplicationError::NoDeadline
-        | ReplicationError::DeadlinesNotAccepted => (ErrorCode::Conflict, None),
+        ReplicationError::Siblings { .. } | ReplicationError::NoDeadline => {
+            (ErrorCode::Conflict, None)
+        }
         ReplicationError::NotServing(_) => (ErrorCode::NotServing, Some(1)),
         ReplicationError::TooBusy | ReplicationError::MayBeDue { .. } => {
             (ErrorCode::TooBusy, Some(1))
@@ -347,14 +346,10 @@ fn details(error: ReplicationError) -> Value {
         ReplicationError::Precondition { present, .. } => {
             json!({"exists": present, "outcome": "none"})
         }
-        ReplicationError::ConcurrentWrite { .. } => json!({"outcome": "stored"}),
         ReplicationError::Siblings { count, .. } => {
             json!({"outcome": "none", "siblings": count, "limit": SIBLINGS_MAX, "limit_bytes": SIBLING_BYTES_MAX})
         }
         ReplicationError::NoDeadline => json!({"outcome": "none", "reason": REASON_NO_DEADLINE}),
-        ReplicationError::DeadlinesNotAccepted => {
-            json!({"outcome": "none", "reason": REASON_DEADLINES_NOT_ACCEPTED})
-        }
         ReplicationError::NotServing(_)
         | ReplicationError::NoTime(_)
         | ReplicationError::MayBeDue { .. }
@@ -421,13 +416,6 @@ mod tests {
                 },
                 412,
                 json!({"exists": true, "outcome": "none"}),
-            ),
-            (
-                ReplicationError::ConcurrentWrite {
-                    clock: VersionVector::default(),
-                },
-                409,
-                json!({"outcome": "stored"}),
             ),
             (
                 ReplicationError::Siblings {

@@ -48,7 +48,6 @@ impl RedisApi {
         let topology = self.node().topology.current();
         topology.map_or_else(Abilities::default, |topology| Abilities {
             has_databases: topology.has_redis_databases,
-            has_collections: topology.accepts_format_6,
         })
     }
 }

@@ -544,8 +544,8 @@ fn agent_of<B>(request: &hyper::Request<B>) -> &str {
     agent.map_or("", |text| agent_name(text.as_bytes()))
 }
 
-/// A proxy and this node could read two `Host` headers differently (RFC 9112, 3.2). Nodes of released versions send
-/// none.
+/// A proxy and this node could read two `Host` headers differently (RFC 9112, 3.2). The handshake of a peer has
+/// its own checks.
 fn host_refusal<B>(request: &hyper::Request<B>) -> Option<ApiError> {
     let hosts = request.headers().get_all(header::HOST).iter().count();
     let is_valid = match request.version() {

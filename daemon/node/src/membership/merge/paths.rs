@@ -93,7 +93,7 @@ async fn test_once(node: &LocalMember, seeds: &[String], peers: &[String]) -> Re
     }
 }
 
-/// Fails only if the member at `address` reports that it does not reach this node. Nodes of 0.6.0 or earlier report nothing.
+/// Fails only if the member at `address` reports that it does not reach this node.
 async fn path_back(node: &LocalMember, address: &str) -> Result<(), String> {
     let file = node.config.file_status();
     let is_edited = file.is_some_and(|file| !file.changed.is_empty());

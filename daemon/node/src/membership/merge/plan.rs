@@ -11,7 +11,7 @@
 //! the node in its old cluster; after it, the next start resumes at the same step, with or without the
 //! flag. Pushing begins again from the start, because pushing a record twice changes nothing.
 
-use ringd_base::{identity::MergeRoute, plural::plural};
+use ringd_base::identity::MergeRoute;
 use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
     id::{ClusterId, NodeId},
@@ -31,8 +31,6 @@ pub struct Us<'a> {
     pub partition_count: u16,
     /// It has left its old cluster.
     pub left_cluster: bool,
-    /// Of its store; 0 while that is closed.
-    pub expiring_keys: u64,
 }
 
 /// What a seed reported.
@@ -69,14 +67,6 @@ pub fn judge(us: &Us, seen: &Seen) -> Verdict {
             theirs.partition_count(),
             us.cluster,
             us.partition_count
-        ));
-    }
-    if us.expiring_keys > 0 && !theirs.accepts_deadlines {
-        return Verdict::Refuse(format!(
-            "{} holds {} with a deadline, and cluster {} accepts no deadlines: upgrade its nodes and wait an hour, or delete these keys",
-            us.id,
-            plural(us.expiring_keys, "key"),
-            theirs.cluster_id
         ));
     }
     let namesake = seen
@@ -133,7 +123,7 @@ const THROUGH_MAX: usize = 64;
 mod tests {
     use ringmaster_shared::{
         member::{Lifecycle, Load, MemberStatus, RingStamp},
-        topology::{Directories, RingMember},
+        topology::RingMember,
     };
 
     use super::*;
@@ -156,17 +146,9 @@ mod tests {
             zone: "z".into(),
         };
         Topology {
-            cluster_id: cluster(of),
             epoch,
-            replication_factor: 3,
             members: names.iter().map(member).collect(),
-            table: vec![vec![0]; 256],
-            transition: None,
-            directories: Directories::new(),
-            accepts_deadlines: false,
-            accepts_anchors: false,
-            accepts_format_6: false,
-            has_redis_databases: false,
+            ..Topology::initial(cluster(of), member(&names[0]), 3, 256)
         }
     }
 
@@ -202,7 +184,6 @@ mod tests {
             topology: ours,
             partition_count: partitions,
             left_cluster: on_the_way,
-            expiring_keys: 0,
         };
         judge(&us, seen)
     }
@@ -235,29 +216,6 @@ mod tests {
             panic!("it is adoptable");
         };
         assert_eq!(route.from, route.into);
-    }
-
-    #[test]
-    fn deadlines_go_only_to_a_cluster_that_accepts_them() {
-        for (expiring_keys, accepts_deadlines, goes) in
-            [(0, false, true), (1, false, false), (1, true, true)]
-        {
-            let us = Us {
-                id: &id("me"),
-                address: "me:1",
-                cluster: &cluster(OURS),
-                topology: None,
-                partition_count: 256,
-                left_cluster: false,
-                expiring_keys,
-            };
-            let theirs = Topology {
-                accepts_deadlines,
-                ..topology(THEIRS, 3, &["a"])
-            };
-            let found = judge(&us, &seen(theirs, Vec::new()));
-            assert_eq!(matches!(found, Verdict::Go(_)), goes, "{found:?}");
-        }
     }
 
     #[test]

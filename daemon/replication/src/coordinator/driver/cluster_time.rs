@@ -201,8 +201,7 @@ impl Inner {
             return;
         };
         let at = clock.moment();
-        // releases without deadlines do not report their clocks
-        if !clock.time().needs_others(at) || !ring.accepts_deadlines {
+        if !clock.time().needs_others(at) {
             return clock.adjust(|time| time.trust(at));
         }
         let others = ring

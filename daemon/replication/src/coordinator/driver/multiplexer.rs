@@ -25,7 +25,7 @@ pub enum Source {
 pub enum Input {
     Response(NodeId, ReplicaResponse),
     Failed(NodeId, ReplicaFailure),
-    /// A replica does not answer this read or ballot in a message of several keys. Unless it is a final query, the key continues alone.
+    /// A replica does not answer this read or ballot in a message of several keys. The key continues alone.
     Skipped,
     /// A later topology was adopted. Names the replica that refused the old epoch, if it did nothing.
     TopologyChanged(Option<NodeId>),

@@ -505,9 +505,6 @@ impl Driver {
         Replicas {
             needs: self.needs(at),
             reach: self.reach.clone(),
-            hold_elections: self.quorums.topology.holds_elections(),
-            accepts_anchors: self.quorums.topology.accepts_anchors,
-            has_cutoffs: self.quorums.topology.accepts_format_6,
             commits_early_up_to: match self.source {
                 Source::SingleRequests => {
                     rounds::last_unpaced(self.inner.ctx.replica.clock.now_ms())

@@ -102,7 +102,7 @@ pub const READ_ONLY: &str = "read-only: its disk is nearly full";
 pub struct Promise {
     pub record: Option<Record>,
     pub proposal: Option<Proposal>,
-    /// Only without a record, in a cluster that accepts anchors.
+    /// Only without a record.
     pub gc_watermark: Hlc,
 }
 

@@ -49,12 +49,6 @@ pub type Requests = Vec<(NodeId, ReplicaRequest)>;
 pub struct Replicas {
     pub needs: Needs,
     pub reach: Reach,
-    /// False while a member may run 0.1.0.
-    pub hold_elections: bool,
-    /// False while a member may run 0.3.0.
-    pub accepts_anchors: bool,
-    /// False while a member may run 0.4.0, which takes an overtaken write for a successful one.
-    pub has_cutoffs: bool,
     /// The last round whose winner may be stored by early commits. Later ones may be paced.
     pub commits_early_up_to: u64,
 }
@@ -210,15 +204,9 @@ impl WriteOperation {
         }
     }
 
-    fn needs_election(&self) -> bool {
-        self.replicas.hold_elections
-            && self.request.needs_election()
-            && self.request.consistency != Consistency::One
-    }
-
     fn begin(&mut self) -> Step {
         let Replicas { needs, reach, .. } = &self.replicas;
-        if self.election.is_none() && !self.needs_election() {
+        if self.election.is_none() && !self.request.needs_election() {
             let (machine, step) = WriteMachine::start(self.request.clone(), needs.clone(), reach);
             self.phase = Phase::Write(machine);
             return self.after_write(step);
@@ -480,7 +468,6 @@ impl WriteOperation {
         self.dot = Some(dot.clone());
         match (&mut self.phase, &mut self.election) {
             (Phase::Write(machine), _) => {
-                machine.set_accepts_anchors(self.replicas.accepts_anchors);
                 let step = machine.stamp(dot, hlc, &self.replicas.reach);
                 self.after_write(step)
             }

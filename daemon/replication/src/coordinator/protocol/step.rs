@@ -31,8 +31,6 @@ pub enum OperationFailure {
         /// Whether there is a value.
         present: bool,
     },
-    /// A conditional write was stored, but so was a concurrent write. Only without an election.
-    NotAlone { clock: VersionVector },
     /// The write would leave too many siblings; nothing was stored.
     Siblings { clock: VersionVector, count: usize },
     /// Other writes changed the key during each attempt; nothing was stored.

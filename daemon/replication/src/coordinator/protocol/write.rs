@@ -13,7 +13,6 @@
 //!   the record before it was [overtaken](ReplicaResponse::Overtaken).
 //!
 //! **Conditional writes** win an election before they come here: see `election`.
-//! While nodes of 0.1.0 are members, they end with a [`final_query`] instead.
 
 use std::sync::Arc;
 
@@ -26,9 +25,6 @@ use ringmaster_shared::{
     version::{Dot, Record, RecordVersion},
 };
 
-pub mod final_query;
-
-use self::final_query::{Exclusion, FinalQuery};
 use super::{
     messages::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
     quorum::{Nodes, QuorumTracker, Reach},
@@ -85,8 +81,6 @@ enum WritePhase {
         possible: Nodes,
         /// A replica may have stored the record before the topology changed.
         earlier: bool,
-        /// Begins when a write quorum has the record.
-        final_query: Option<Box<FinalQuery>>,
     },
 }
 
@@ -108,10 +102,10 @@ pub struct WriteMachine {
     stale: bool,
     /// Restarts left after a stale refusal.
     attempts_left: u32,
-    exclusion: Exclusion,
+    /// The record has won an election, so no cutoff hides it.
+    is_elected: bool,
     /// No read quorum is reachable, so a write with `consistency=one` queries a single replica.
     lacks_quorum: bool,
-    accepts_anchors: bool,
 }
 
 /// The merged responses of the version query.
@@ -158,9 +152,8 @@ impl WriteMachine {
             refused: false,
             stale: false,
             attempts_left: AGAIN_MAX,
-            exclusion: Exclusion::Query,
+            is_elected: false,
             lacks_quorum: false,
-            accepts_anchors: false,
         }
     }
 
@@ -172,7 +165,7 @@ impl WriteMachine {
         reach: &Reach,
     ) -> (Self, MachineStep<Written>) {
         let mut machine = Self::new(request, needs);
-        machine.exclusion = Exclusion::Elected;
+        machine.is_elected = true;
         // others may store it as well
         let step = machine.store(record, true, reach);
         (machine, step)
@@ -255,8 +248,7 @@ impl WriteMachine {
     ) -> MachineStep<Written> {
         let least = rounds::least_timestamp(response.promised_round());
         self.seen.hlc = self.seen.hlc.max(least);
-        let needs_order =
-            self.exclusion != Exclusion::Elected && self.request.consistency != Consistency::One;
+        let needs_order = !self.is_elected && self.request.consistency != Consistency::One;
         if needs_order && matches!(response, ReplicaResponse::Overtaken) {
             self.overtaken.push(replica.clone());
         }
@@ -268,9 +260,6 @@ impl WriteMachine {
                 self.seen.record(&record.unwrap_or_default());
             }
             (WritePhase::Store { .. }, ReplicaResponse::Stored) => {}
-            (WritePhase::Store { .. }, ReplicaResponse::Version(version)) => {
-                return self.on_final_version(replica, &version.unwrap_or_default());
-            }
             // a late response to the previous phase
             _ => return MachineStep::Wait,
         }
@@ -283,23 +272,10 @@ impl WriteMachine {
         replica: &NodeId,
         failure: ReplicaFailure,
     ) -> MachineStep<Written> {
-        if let WritePhase::Store {
-            possible,
-            final_query,
-            ..
-        } = &mut self.phase
+        if let WritePhase::Store { possible, .. } = &mut self.phase
+            && !matches!(failure.kind, FailureKind::Unknown | FailureKind::Storage)
         {
-            if let Some(final_query) = final_query {
-                // the failure does not say which request it belongs to; a confirmed record stays
-                // stored
-                final_query.responses.failed(replica, failure.why.clone());
-                if self.responses.responders().contains(replica) {
-                    return self.next_step();
-                }
-            }
-            if !matches!(failure.kind, FailureKind::Unknown | FailureKind::Storage) {
-                possible.retain(|id| id != replica);
-            }
+            possible.retain(|id| id != replica);
         }
         self.stale |= failure.kind == FailureKind::Stale;
         self.refused |= matches!(failure.kind, FailureKind::ReadOnly | FailureKind::Stale);
@@ -315,12 +291,8 @@ impl WriteMachine {
                 let more = self.responses.ask_for_failed();
                 self.send_query(&more)
             }
-            WritePhase::Store {
-                final_query: Some(_),
-                ..
-            } => self.after_final_query(),
             WritePhase::Store { .. } if self.responses.is_met() => match self.lacks_order() {
-                None => self.stored(),
+                None => self.done(),
                 Some(in_time) if in_time.can_be_met() => MachineStep::Wait,
                 Some(in_time) => MachineStep::Failed(in_time.unanswered(true)),
             },
@@ -396,16 +368,11 @@ impl WriteMachine {
         self.request.set_time(time);
     }
 
-    /// Says whether the record may have an anchor.
-    pub fn set_accepts_anchors(&mut self, accepts: bool) {
-        self.accepts_anchors = accepts;
-    }
-
     /// Continues after [`MachineStep::Stamp`].
     pub fn stamp(&mut self, dot: Dot, hlc: Hlc, unreachable: &Reach) -> MachineStep<Written> {
         let base = std::mem::take(&mut self.seen.base);
         let mut write = self.request.sibling(&base, dot, hlc);
-        if self.accepts_anchors && self.request.context.is_some() {
+        if self.request.context.is_some() {
             write = write.sparing_unseen();
         }
         let record = Arc::new(self.request.over(&base, write));
@@ -435,7 +402,6 @@ impl WriteMachine {
             record,
             possible,
             earlier,
-            final_query: None,
         };
         if feasible {
             MachineStep::Ask(asks)
@@ -472,11 +438,8 @@ impl WriteMachine {
                 record,
                 possible,
                 earlier,
-                ..
             } => {
-                // a replica that refused only the final query still holds the record
-                let holds = |id: &NodeId| self.responses.responders().contains(id);
-                if let Some(refuser) = refuser.filter(|id| !holds(id)) {
+                if let Some(refuser) = refuser {
                     possible.retain(|id| id != refuser);
                 }
                 let earlier = *earlier || !possible.is_empty();
@@ -488,13 +451,7 @@ impl WriteMachine {
 
     pub fn on_deadline(&self) -> OperationFailure {
         let in_time = self.lacks_order();
-        let responses = match &self.phase {
-            WritePhase::Store {
-                final_query: Some(final_query),
-                ..
-            } => &final_query.responses,
-            _ => in_time.as_ref().unwrap_or(&self.responses),
-        };
+        let responses = in_time.as_ref().unwrap_or(&self.responses);
         responses.unanswered(self.may_have_written())
     }
 

@@ -104,9 +104,6 @@ pub fn replicas() -> Replicas {
     Replicas {
         needs: needs(),
         reach: Reach::default(),
-        hold_elections: true,
-        accepts_anchors: true,
-        has_cutoffs: true,
         commits_early_up_to: u64::MAX,
     }
 }

@@ -22,9 +22,6 @@ impl Simulation {
         Replicas {
             needs: needs(),
             reach: self.unreachable(),
-            hold_elections: true,
-            accepts_anchors: true,
-            has_cutoffs: true,
             commits_early_up_to: u64::MAX,
         }
     }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use ringd_node::{Node, access::tokens::Need};
-use ringd_redis::{Access, Job, Pipeline, Plan, Program, Reply, Work};
+use ringd_redis::{Access, Job, Pipeline, Program, Reply, Work};
 use ringd_replication::coordinator::{ReadOutcome, Scope, Update, Updated, WriteRequest, value_of};
 use ringmaster_shared::{
     api::data::Consistency::Quorum,
@@ -136,17 +136,16 @@ impl Update for AsUpdate {
 /// For a job with one key.
 pub async fn on_key(service: &DataService<'_>, job: &Job) -> ApiResult<Answer> {
     let (program, key) = (&job.program, &job.keys[0]);
-    let plan = program.plan(service.node().topology.current().as_deref());
-    let written = match plan {
-        Plan::Read => {
+    let written = match program.access() {
+        Access::Read => {
             return Ok(after_read(
                 service,
                 program,
                 &service.read(key, Quorum).await?,
             ));
         }
-        Plan::PlainWrite => overwrite(service, program, key).await,
-        Plan::Update => {
+        Access::Overwrite => overwrite(service, program, key).await,
+        Access::Delete | Access::Update => {
             let updated = match service.update(key, AsUpdate::of(job), job.bytes).await {
                 Err(full) if is_full(&full) && program.may_remove() => {
                     Box::pin(without_storing(service, job, full)).await

@@ -225,7 +225,7 @@ fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
     responses(
         (status = 200, description = "Stored by a quorum", body = WriteResponse,
             headers(("etag" = String, description = "The context of the answer, as a tag"))),
-        (status = 409, description = "Stored as a sibling of a concurrent write, too many siblings, or the cluster accepts no ttl yet"),
+        (status = 409, description = "Too many siblings"),
         (status = 412, description = "The condition is not met; this request stored nothing")))]
 pub async fn write(
     State(node): State<SharedNode>,
@@ -255,7 +255,6 @@ pub async fn write(
             keep_ttl: false,
         },
     };
-    service.check_format(Some(&put.value))?;
     let in_body = put.context.as_deref();
     let mut order = order(&service, key, &headers, in_body, options.consistency)?;
     let in_query = Lifetime::parse(options.ttl, options.expires_at)?;
@@ -283,7 +282,7 @@ pub async fn write(
     responses(
         (status = 200, description = "Deleted by a quorum", body = WriteResponse,
             headers(("etag" = String, description = "The context of the answer, as a tag"))),
-        (status = 409, description = "Stored as a sibling of a concurrent write, or too many siblings"),
+        (status = 409, description = "Too many siblings"),
         (status = 412, description = "The condition is not met; this request deleted nothing")))]
 pub async fn delete(
     State(node): State<SharedNode>,

@@ -1,4 +1,4 @@
-//! `/api/v1/admin/redis-databases`: lets `SELECT` keep databases apart in a cluster that an earlier release founded.
+//! `/api/v1/admin/redis-databases`: lets `SELECT` keep databases apart in a cluster that was founded without them.
 
 use axum::{Json, extract::State};
 use ringd_node::SharedNode;
@@ -17,7 +17,7 @@ use crate::api::{
 /// Moves the Redis clients that have selected a database out of database 0. Their keys stay there.
 #[utoipa::path(post, path = "/api/v1/admin/redis-databases", tag = "admin", security(("token" = ["operate"])),
     responses((status = 200, body = DatabasesResponse),
-              (status = 409, description = "An upgrade or a ring change is running, or keys have the prefix of the databases")))]
+              (status = 409, description = "A ring change is running, or keys have the prefix of the databases")))]
 pub async fn enable(
     State(node): State<SharedNode>,
     _: Query<NoParameters>,
@@ -48,10 +48,6 @@ pub async fn enable(
 }
 
 async fn obstacle(node: &SharedNode, base: &Topology) -> ApiResult<Option<String>> {
-    if !base.accepts_format_6 {
-        let why = "databases need data format 6, which begins when all members have run 0.5.0 or later for the rollback window";
-        return Ok(Some(why.into()));
-    }
     if base.transition.is_some() {
         return Ok(Some(
             "a ring change is running; try again when it has ended".into(),

@@ -69,13 +69,12 @@ impl RingSnapshot {
     async fn of(node: &SharedNode) -> ApiResult<Self> {
         let mut reported = figures::of_cluster(node).await.members;
         reported.retain(|_, own| own.answered);
-        // earlier releases report only their space
-        let room = reported.iter().filter_map(|(id, own)| {
-            Some((id.clone(), own.transfer_room_bytes.or(own.disk_free_bytes)?))
-        });
+        let room = reported
+            .iter()
+            .filter_map(|(id, own)| Some((id.clone(), own.transfer_room_bytes?)));
         let read_only = reported
             .iter()
-            .filter(|(_, own)| own.read_only.unwrap_or(own.transfer_room_bytes == Some(0)));
+            .filter(|(_, own)| own.read_only == Some(true));
         let look = node.snapshot();
         let topology = look.topology.clone().ok_or_else(|| not_serving(node))?;
         let members = look.members(&node.facts, RingStamp::default());

@@ -1,9 +1,7 @@
 //! Whether the cluster has the Redis types and databases of a restore's input.
 
-use anyhow::ensure;
 use ringmaster_shared::{
     api::{health::StatusResponse, ring::RingResponse},
-    collection::NOT_YET_ACCEPTED,
     database::RESERVED_PREFIX,
 };
 use tokio::task::spawn_blocking;
@@ -17,10 +15,6 @@ pub(super) async fn check(
     input: &Input,
     observer: Observer,
 ) -> anyhow::Result<()> {
-    ensure!(
-        ring.accepts_format_6 || !input.has_collections(),
-        NOT_YET_ACCEPTED
-    );
     let is_foreign = matches!(input, Input::Backup(backup) if backup.manifest.origin.cluster_id.as_str() != status.cluster.cluster_id);
     if ring.has_redis_databases && !(is_foreign && status.node.redis_port.is_some()) {
         return Ok(());

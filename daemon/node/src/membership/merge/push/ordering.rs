@@ -43,10 +43,6 @@ impl RecordPusher {
 
     async fn promise_all(&self, round: u64) -> Result<(), WriteError> {
         let topology = self.topology();
-        // such a cluster may have members that do not know the request
-        if !topology.accepts_anchors {
-            return Ok(());
-        }
         let partitions = 0..topology.partition_count();
         let groups =
             partitions.flat_map(|p| topology.requirement(p, Access::Write).groups.to_vec());
@@ -62,9 +58,6 @@ impl RecordPusher {
         key: &Key,
         record: &Record,
     ) -> Result<Record, WriteError> {
-        if !topology.accepts_anchors {
-            return Ok(record.without_anchors());
-        }
         if self.is_former_member() {
             return Ok(record.clone());
         }

@@ -181,17 +181,6 @@ impl RecordPusher {
     /// Returns when a write quorum has stored the record.
     async fn write(&self, key: &Key, record: &Record) -> Result<(), WriteError> {
         let topology = self.topology();
-        // the check before the merge does not see hints, nor a write that came after it
-        if !topology.accepts_deadlines && record.earliest_deadline().is_some() {
-            let why = "a value that expires: that cluster accepts no deadlines; upgrade its nodes";
-            return Err(WriteError::Failed(why.into()));
-        }
-        if !topology.accepts_format_6
-            && record.format() >= ringmaster_shared::version::RecordFormat::Six
-        {
-            let why = "a hash or sorted set: that cluster accepts none; upgrade its nodes";
-            return Err(WriteError::Failed(why.into()));
-        }
         let need = topology.requirement(topology.partition_of(key), Access::Write);
         let record = self.ranked(&topology, key, record).await?;
         let bytes = weight(&record);

@@ -26,9 +26,6 @@ use crate::{replica::weight, rounds};
 pub struct Ballot {
     number: WriteBallot,
     need: QuorumRequirement,
-    accepts_anchors: bool,
-    /// Zero in a cluster without cutoffs.
-    cutoff: Hlc,
     /// To the requests of this phase.
     responses: QuorumTracker,
     phase: Phase,
@@ -77,12 +74,9 @@ impl Ballot {
             promised: Promised::default(),
             held_back: own_place.map(|place| first.remove(place)),
         };
-        let has_cutoff = replicas.has_cutoffs && !broken("cutoff");
         let ballot = Self {
             number,
             need: needs.write.clone(),
-            accepts_anchors: replicas.accepts_anchors,
-            cutoff: rounds::cutoff(if has_cutoff { number.round } else { 0 }),
             responses,
             phase,
             outbid: None,
@@ -102,6 +96,13 @@ impl Ballot {
             None => ballot.prepare(first),
         };
         (ballot, step)
+    }
+
+    fn cutoff(&self) -> Hlc {
+        if broken("cutoff") {
+            return Hlc(0);
+        }
+        rounds::cutoff(self.number.round)
     }
 
     fn prepare(&self, to: Vec<NodeId>) -> MachineStep<Decision> {
@@ -293,7 +294,7 @@ impl Ballot {
     }
 
     fn await_stamp(&mut self, promised: Promised) -> MachineStep<Decision> {
-        let seen = promised.base.max_hlc().max(self.cutoff);
+        let seen = promised.base.max_hlc().max(self.cutoff());
         self.phase = Phase::Stamping(promised);
         MachineStep::Stamp { seen }
     }
@@ -314,12 +315,9 @@ impl Ballot {
         election: &mut Election,
         changed: Option<Record>,
     ) -> MachineStep<Decision> {
-        let Some(mut record) = changed else {
+        let Some(record) = changed else {
             return MachineStep::Done(Decision::Idle);
         };
-        if !self.accepts_anchors {
-            record = record.without_anchors();
-        }
         election.has_proposed = true;
         if broken("in-place-election") {
             return MachineStep::Done(Decision::Won(Arc::new(record)));
@@ -337,8 +335,8 @@ impl Ballot {
             return MachineStep::Wait;
         };
         let mut write = request.sibling(&promised.base, dot.clone(), hlc);
-        if self.accepts_anchors && !request.ranks_as_plain_delete(&promised.base) {
-            write = promised.anchored(write, self.cutoff);
+        if !request.ranks_as_plain_delete(&promised.base) {
+            write = promised.anchored(write, self.cutoff());
         }
         let record = in_round(request.over(&promised.base, write), self.number.round);
         election.own = Some(Own {

@@ -29,9 +29,6 @@ fn after_promises(condition: Condition, held: [Option<Record>; 2]) -> MachineSte
             write: majorities(&[&["a", "b", "c"]]),
         },
         reach: off(&["c"]),
-        hold_elections: true,
-        accepts_anchors: true,
-        has_cutoffs: true,
         commits_early_up_to: 0,
     };
     let number = WriteBallot { round: 1, tie: 0 };

@@ -137,10 +137,6 @@ impl WriteOperation {
     /// A replica does not answer a read or ballot in a message of several keys. After [`Step::Attempt`], the write continues alone.
     pub fn on_skipped(&mut self) -> Step {
         match &self.phase {
-            // its record is stored, and the other replicas were asked too
-            Phase::Write(machine) if machine.is_in_final_query() && !broken("skipped-query") => {
-                Step::Wait
-            }
             Phase::Write(_) => Step::Attempt,
             Phase::Look(_) => self.next(Start::Beginning),
             Phase::Ballot(_) => self.next(Start::Ballot),
@@ -193,16 +189,9 @@ impl WriteOperation {
     pub fn on_topology_change(&mut self, refuser: Option<&NodeId>, replicas: Replicas) -> Step {
         self.replicas = replicas;
         self.commits = Commits::default();
-        let needs_election = self.needs_election();
         let Replicas { needs, reach, .. } = &self.replicas;
         match &mut self.phase {
-            Phase::Write(machine) if needs_election && machine.record().is_none() => {
-                self.next(Start::Beginning)
-            }
             Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine) => {
-                if needs_election {
-                    machine.supersede();
-                }
                 let step = machine.on_topology_change(refuser, needs.clone(), reach);
                 self.after_write(step)
             }

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use ringd_base::failpoints::broken;
 use ringd_rpc::frames::FRAME_BYTES_MAX;
-use ringmaster_shared::version::{Presence, Record, Value, VersionVector};
+use ringmaster_shared::{
+    api::data::Consistency,
+    version::{Presence, Record, Value, VersionVector},
+};
 
 use super::WriteRequest;
 use crate::coordinator::protocol::{step::OperationFailure, update::Chain};
@@ -49,11 +52,6 @@ impl Condition {
             Self::ChangedBy(_) => false,
         }
     }
-
-    /// Whether at most one of several writes with this condition may succeed.
-    pub fn excludes_others(&self) -> bool {
-        !matches!(self, Self::Always | Self::Present)
-    }
 }
 
 impl WriteRequest {
@@ -62,8 +60,10 @@ impl WriteRequest {
         self.condition != Condition::Always || self.keeps_deadline
     }
 
-    /// Whether the write holds an election, if the cluster does.
     pub fn needs_election(&self) -> bool {
+        if self.consistency == Consistency::One {
+            return false;
+        }
         match self.condition {
             Condition::Always => self.keeps_deadline && !broken("deadline-election"),
             Condition::Present => !broken("present-election"),

@@ -120,7 +120,6 @@ fn retried(new_actor: bool) -> (Record, MachineStep<Written>) {
     unresolved.note(&key("k"), &lost, false);
 
     let mut second = begin(before.clock.clone());
-    second.set_accepts_anchors(true);
     for who in ["b", "c"] {
         second.on_response(&id(who), ReplicaResponse::Record(Some(before.clone())));
     }

@@ -81,7 +81,6 @@ fn a_context_supersedes_only_what_it_covers() {
         ..intent()
     };
     let (mut machine, step) = WriteMachine::start(with_context, needs(), &off(&[]));
-    machine.set_accepts_anchors(true);
     assert!(
         matches!(step, MachineStep::Ask(asks) if asks.iter().all(|(_, ask)| *ask == ReplicaRequest::Record))
     );
@@ -237,7 +236,6 @@ fn a_forged_context_supersedes_only_known_versions() {
         ..intent()
     };
     let (mut machine, _) = WriteMachine::start(forged, needs(), &off(&[]));
-    machine.set_accepts_anchors(true);
     machine.on_response(&id("a"), ReplicaResponse::Record(Some(record("z", 4, 70))));
     machine.on_response(&id("b"), ReplicaResponse::Record(Some(record("y", 2, 60))));
     machine.stamp(dot("me", 1), Hlc(71), &off(&[]));

@@ -400,7 +400,6 @@ impl<'a> Batch<'a> {
             .value
             .map(|value| value::kept(value, change.value_type, max_bytes))
             .transpose()?;
-        self.service.check_format(value.as_ref())?;
         let context = change
             .context
             .as_ref()

@@ -79,7 +79,7 @@ impl Lifetime {
             }
             Self::Until(deadline) => write.value = write.value.take().map(|v| v.until(deadline)),
         }
-        Ok(coordinator.check_deadlines_accepted()?)
+        Ok(())
     }
 }
 

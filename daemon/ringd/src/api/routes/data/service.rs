@@ -14,7 +14,7 @@ use ringd_replication::coordinator::{
 use ringmaster_shared::{
     api::data::Consistency,
     clock::Now,
-    collection, context,
+    context,
     error::ErrorCode,
     id::ClusterId,
     key::Key,
@@ -120,20 +120,6 @@ impl<'a> DataService<'a> {
 
     pub fn coordinator(&self) -> &Coordinator {
         &self.running.coordinator
-    }
-
-    /// Refuses a hash or sorted set while nodes of 0.4.0 may be members.
-    pub fn check_format(&self, value: Option<&Value>) -> ApiResult<()> {
-        let is_accepted = || {
-            self.node
-                .topology
-                .current()
-                .is_some_and(|t| t.accepts_format_6)
-        };
-        if value.is_some_and(Value::is_collection) && !is_accepted() {
-            return Err(ApiError::conflict(collection::NOT_YET_ACCEPTED));
-        }
-        Ok(())
     }
 
     /// An admission slot for a read.
@@ -339,7 +325,6 @@ impl<'a> DataService<'a> {
     fn refusal(&self, key: &Key, error: ReplicationError) -> ApiError {
         let clock = match &error {
             ReplicationError::Precondition { clock, .. }
-            | ReplicationError::ConcurrentWrite { clock }
             | ReplicationError::Siblings { clock, .. } => Some(clock.clone()),
             _ => None,
         };
@@ -382,11 +367,8 @@ fn waited(done: &WriteOutcome) -> Duration {
 
 /// Whether the client asked for something that the key does not allow, which another node would say as well.
 fn is_answer(error: &ReplicationError) -> bool {
-    use ReplicationError::{ConcurrentWrite, NoDeadline, Precondition, Siblings};
-    matches!(
-        error,
-        Precondition { .. } | ConcurrentWrite { .. } | Siblings { .. } | NoDeadline
-    )
+    use ReplicationError::{NoDeadline, Precondition, Siblings};
+    matches!(error, Precondition { .. } | Siblings { .. } | NoDeadline)
 }
 
 /// How many times as long as a small read one of these values may take.
