@@ -34,7 +34,7 @@ use super::{pinned::Pinned, record::Brief, space::guard::is_full};
 /// earlier state of the table leads to the same result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LogOp {
-    /// The key now holds (at least) this record. Only in logs of the first build of 0.1.0.
+    /// The key now holds (at least) this record. Only old logs have it.
     Put { key: Key, record: Record },
     /// All records of the partition up to this key, inclusive, are deleted.
     Drop {
@@ -55,7 +55,7 @@ pub(super) enum LogOp {
         partition: PartitionId,
         keys: Vec<Key>,
         watermark: Hlc,
-        /// The record of each key. It is in the frame's trailer, which 0.5.0 and earlier neither write nor read.
+        /// The record of each key. It is in the frame's trailer, which the frames of old logs lack.
         #[serde(skip)]
         removed: Vec<Brief>,
     },

@@ -1,7 +1,7 @@
 //! A store that was set aside only because it lacks its latest writes. Its records are used if no replica can supply
 //! better ones.
 //!
-//! Its mark is a file with the timestamp of its last write; 0.8.0 leaves the file empty. All functions here block.
+//! Its mark is a file with the timestamp of its last write; in old data, the file is empty. All functions here block.
 
 use std::{
     fs, io,
@@ -19,8 +19,7 @@ use crate::{
 };
 
 const MARK: &str = "fallback";
-/// The mark of a store that is whole, but older. 0.8.0 must not see it after a rollback, because it would merge
-/// deleted keys too.
+/// The mark of a store that is whole, but older. Merging all its records would restore deleted keys.
 const MARK_OF_OUTDATED: &str = "outdated";
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,8 @@
 //! inventory = postcard(Inventory) | crc u32
 //! ```
 //!
-//! It follows the note in `last-entry`. 0.7.0 overwrites only that note, so the checksum covers both.
+//! It follows the note in `last-entry`. Old data may have a later note before a stale inventory, so the checksum covers
+//! both.
 
 use std::{fs, io, path::Path};
 

@@ -4,7 +4,7 @@
 //! start can tell whether that has cost any entry.
 //!
 //! The committer overwrites the note after each sync of the log, but does not sync it. So it is a lower bound: a failed
-//! write leaves an earlier note, and releases up to 0.6.0 leave it as it is. Only the note of a clean close is exact, and
+//! write leaves an earlier note, and old data may have a stale one. Only the note of a clean close is exact, and
 //! only until sled opens the table again.
 //!
 //! ```text
@@ -71,7 +71,7 @@ pub(crate) fn read(dir: &Path) -> Option<LastEntry> {
     if modified == 0 {
         return Some(LastEntry::Open { lsn });
     }
-    // with another checkpoint or other snapshots, a release has run since, or the operator has restored a copy
+    // with another checkpoint or other snapshots, a process has run since, or the operator has restored a copy
     if matches!(checkpoint::read(dir), Ok(Some(at)) if at != lsn) {
         return None;
     }
@@ -93,7 +93,7 @@ pub(crate) struct Recorder {
     /// `None` if it could not be created, as on a full disk.
     file: Option<File>,
     store: AtomicU32,
-    /// Only 0.7.0 reads it.
+    /// Part of the format, and never read.
     boot: u32,
 }
 

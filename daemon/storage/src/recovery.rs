@@ -105,7 +105,7 @@ pub(super) fn mark(dir: &Path, id: &str) -> io::Result<()> {
     durable::replace(dir, MARKER, &format!("{MARKER}.new"), id.as_bytes())
 }
 
-/// The ID of the store in `dir`. `None`: it is not in use yet, 0.1.0 marked it, or the file is damaged.
+/// The ID of the store in `dir`. `None`: it is not in use yet, its marker has no ID, or the file is damaged.
 pub(super) fn marked_id(dir: &Path) -> Option<String> {
     let id = fs::read_to_string(Layout::new(dir).marker).ok()?;
     Some(id).filter(|id| id.parse::<DirectoryId>().is_ok())

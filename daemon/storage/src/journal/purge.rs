@@ -27,7 +27,7 @@ const REMEMBERED_MAX: usize = 1000;
 /// Keys with timestamps in the future that one purge remembers singly.
 const AHEAD_MAX: usize = 100;
 
-/// The order of the fields is the format. 0.7.0 has only the first, and ignores the second.
+/// The order of the fields is the format. Old files have only the first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purges {
     /// They remove the values that were written up to their timestamp.

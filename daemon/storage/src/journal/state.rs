@@ -58,7 +58,7 @@ struct Journal {
 }
 
 /// A journal whose prefix the setting has replaced with a longer or a shorter one. For the keys that both cover, it
-/// continues its successor into the past, until that has a gap. These follow [`Saved`] in the file, where 0.7.0 ignores them.
+/// continues its successor into the past, until that has a gap. These follow [`Saved`] in the file; old files have none.
 #[derive(Serialize, Deserialize)]
 struct Predecessor {
     journal: Journal,

@@ -275,7 +275,7 @@ async fn a_purge_that_keeps_the_current_value_refuses_only_the_replaced_ones() {
 }
 
 #[tokio::test]
-async fn the_purges_of_0_7_0_are_remembered() {
+async fn the_purges_of_a_file_with_one_field_are_remembered() {
     let dir = tempfile::tempdir().expect("a directory");
     write(&open(dir.path(), &[""]), "k", record("a", 1, 1, 1)).await;
     let purges = postcard::to_allocvec(&vec![(Keys::Key("k".into()), Hlc(1))]).expect("encoded");

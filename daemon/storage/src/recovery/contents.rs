@@ -53,7 +53,7 @@ pub struct Closed {
     pub is_table_smaller: bool,
     /// By the time of sled's file.
     pub is_table_older: bool,
-    /// `None` if 0.7.0 has closed the store.
+    /// `None` if the close left no inventory.
     pub missing_values: Option<usize>,
 }
 

@@ -313,7 +313,7 @@ fn truncate(file: &File) -> io::Result<()> {
 
 /// Completes or reverts a replacement of `db` that a crash has interrupted.
 ///
-/// 0.2.0 and earlier ignore the successor, so after a rollback `db` may be far ahead of it. sled leaves a snapshot
+/// In old data, `db` may be far ahead of a successor that a binary without compaction ignored. sled leaves a snapshot
 /// whenever it opens a file with data, so a snapshot shows that `db` is either untouched or in use again.
 pub(super) fn recover_successor(table: &Path) -> io::Result<()> {
     let successor = table.join(SUCCESSOR);

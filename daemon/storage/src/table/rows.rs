@@ -32,7 +32,7 @@ const FILES: &str = "bodies";
 
 /// Bytes of a body in one item; like [`record::INLINE_MAX`], it keeps items small.
 const CHUNK_BYTES: usize = 6 * 1024;
-/// Empty items that builds before 0.1.0 stored after the chunks of a large body.
+/// Empty items that old tables have after the chunks of a large body.
 const PADDING: u32 = 16;
 /// Maximum attempts of a reader that finds its body replaced.
 const READ_ATTEMPTS: usize = 100;
@@ -225,7 +225,7 @@ impl RecordTree {
                 Err(e) => return Err(e.into()),
             }
         }
-        // builds before 0.1.0 stored large bodies here too
+        // old tables have large bodies here too
         let mut body = Vec::new();
         for index in 0..chunk_count(at) {
             match self.chunks.get(chunk_key(at.lsn, index))? {

@@ -380,7 +380,7 @@ fn a_copy_never_replaces_a_table_that_an_earlier_release_has_used_since() {
         drop(switched);
         drop(written.table);
 
-        // as 0.2.0, which does not see the copy
+        // as a binary without compaction, which does not see the copy
         written.table = open_table(dir.path());
         written.change(100);
         written.checkpoint();

@@ -127,7 +127,7 @@ async fn without_the_note_a_log_with_no_visible_end_is_a_loss() {
     }
 }
 
-/// Releases up to 0.6.0 leave the note as they find it.
+/// In old data, a later process may have left the note as it found it.
 #[tokio::test]
 async fn the_note_of_an_earlier_close_proves_nothing() {
     let dir = tempfile::tempdir().expect("temp dir");
@@ -143,7 +143,7 @@ async fn the_note_of_an_earlier_close_proves_nothing() {
     assert_eq!(contents(dir.path()).log_end, LogEnd::Unknown);
 }
 
-/// A copy from such a release has no note, so that of the later store remains.
+/// A copy of old data has no note, so that of the later store remains.
 #[tokio::test]
 async fn a_copy_that_is_restored_over_a_later_store_opens() {
     let (dir, copy) = (
@@ -261,7 +261,7 @@ async fn the_inventory_of_a_close_shows_what_a_copy_lacks() {
         .expect("changed");
     assert!(closed().is_table_smaller && closed().is_table_older);
 
-    // 0.7.0 overwrites only the note
+    // old data: a later note before a stale inventory
     let note = fs::read(path("last-entry")).expect("readable");
     fs::write(path("last-entry"), [&note[..32], &earlier[32..]].concat()).expect("written");
     assert_eq!(closed().missing_values, None);
