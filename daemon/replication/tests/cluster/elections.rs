@@ -303,7 +303,7 @@ async fn a_ballot_that_is_far_ahead_of_the_clock_lasts_for_a_round() {
 
 /// As a cluster directly after its migration from data format 1 or 2.
 #[tokio::test]
-async fn a_cluster_that_lists_no_data_directories_holds_elections() {
+async fn a_cluster_that_lists_no_data_directories_elects_conditional_writes() {
     let lab = three(&[]);
     for node in lab.nodes.values() {
         let adopted = node.replica.topology.adopt(settled(2, &THREE)).await;
