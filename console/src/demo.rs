@@ -362,7 +362,6 @@ fn spawn(
         .arg(format!("--port={port}"))
         .arg(format!("--data-dir={}", dir.join(&name).display()))
         .arg("--exit-with-parent")
-        // 0.3.0 would refuse the flag
         .env("RINGD_REDIS_PORT", redis_port.to_string())
         .env("RINGD_HISTORY_PREFIXES", ALL_KEYS)
         .stdin(Stdio::piped())

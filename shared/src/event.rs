@@ -109,7 +109,7 @@ pub struct Event {
     /// The facts of the message as fields, which depend on the code.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub details: Value,
-    /// The ID of the restart or ring change that caused it. Absent from 0.2.0 and earlier.
+    /// The ID of the restart or ring change that caused it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub procedure: Option<String>,
     /// The name of the token that gave the order, or began the procedure, if the reporter knows it.

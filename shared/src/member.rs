@@ -41,7 +41,7 @@ impl MemberStatus {
     }
 }
 
-/// Prefix of `waiting_for` on a node that drains in order to stop. Consoles of 0.3.0 and earlier depend on it.
+/// Prefix of `waiting_for` on a node that drains in order to stop. Consoles read the purpose of the stop after it.
 pub const STOPPING_REASON: &str = "it is about to stop";
 /// In the `waiting_for` of a node that has left the ring with all its data handed over: before it stops, and after
 /// each later start.

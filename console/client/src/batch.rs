@@ -3,9 +3,8 @@
 //! The requests go one after the other. Each key succeeds or fails by itself, and is repeated by the rule of
 //! `retry.rs`. If a whole request fails, the keys after it are not sent.
 
-use std::{collections::HashMap, sync::OnceLock, time::Duration};
+use std::{collections::HashMap, time::Duration};
 
-use futures_util::{StreamExt, stream};
 use ringmaster_shared::{
     api::{
         data::{
@@ -20,7 +19,6 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     Client, Context, Entry, Error, ErrorCode, Expiry, Receipt, Renewed, Result,
-    admin::Mutation,
     keys::found,
     retry::Effect,
     value::{Written, to_json},
@@ -28,8 +26,6 @@ use crate::{
 
 /// A quarter of the largest body that a node accepts, so that a request ends well before its deadline.
 const REQUEST_BYTES: usize = 4 * 1024 * 1024;
-/// Deletes in flight to a node that takes no batch of them.
-const SINGLE_DELETES: usize = 16;
 
 /// The outcome of one key of a batch.
 #[derive(Debug, Clone)]
@@ -187,38 +183,7 @@ impl Client {
         };
         let may_repeat = |_, error: &Error| Effect::Writes.may_repeat_after(error);
         let size = |e: &BatchDelete| e.key.len() + e.context.as_ref().map_or(0, String::len);
-        let answers = self.in_parts(entries, size, send, may_repeat).await;
-        let failure = &OnceLock::new();
-        let complete = |(entry, answer)| async move {
-            match answer {
-                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error)
-                    if error.is_unsupported() =>
-                {
-                    self.delete_alone(entry, failure).await
-                }
-                answer => answer,
-            }
-        };
-        let completed: Vec<_> = entries.iter().zip(answers).map(complete).collect();
-        stream::iter(completed)
-            .buffered(SINGLE_DELETES)
-            .collect()
-            .await
-    }
-
-    /// After a request has failed, those in flight end, and no other begins.
-    async fn delete_alone(&self, entry: &BatchDelete, failure: &OnceLock<Error>) -> KeyAnswer {
-        if let Some(error) = failure.get() {
-            return KeyAnswer::NotSent(error.clone());
-        }
-        let delete = &Mutation::delete().with_context(entry.context.clone());
-        match self.write(|node| node.write(&entry.key, delete)).await {
-            Err(error) if error.code().is_none() => {
-                failure.get_or_init(|| error.clone());
-                KeyAnswer::RequestFailed(error)
-            }
-            answer => KeyAnswer::Answered(answer),
-        }
+        self.in_parts(entries, size, send, may_repeat).await
     }
 
     /// Reads at most [`BATCH_MAX`] keys, up to the first one for which the response has no room, but at least one.

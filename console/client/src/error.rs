@@ -189,15 +189,15 @@ impl Error {
         error
     }
 
-    pub(crate) fn exact_details<T: DeserializeOwned + Default>(&self) -> Result<T> {
+    pub(crate) fn exact_details<T: DeserializeOwned>(&self) -> Result<T> {
         #[derive(Deserialize)]
         struct Body<T> {
-            details: Option<T>,
+            details: T,
         }
         let body: Body<T> = serde_json::from_str(&self.0.text).map_err(|why| {
             Self::invalid_response(self.endpoint(), 200, format!("unexpected answer: {why}"))
         })?;
-        Ok(body.details.unwrap_or_default())
+        Ok(body.details)
     }
 
     /// For how long the node has asked not to get the request again.

@@ -80,7 +80,7 @@ impl Client {
     /// supersedes them all.
     ///
     /// The new value [keeps the deadline](Write::keep_ttl) of the old one. If the key has no value, the new one never
-    /// expires. Nodes before 0.4.0 get the deadline that was read, so there an update may undo a concurrent renewal.
+    /// expires.
     pub async fn update<T>(&self, key: &str, mut change: impl FnMut(Option<T>) -> T) -> Result<T>
     where
         T: Serialize + DeserializeOwned,
@@ -130,20 +130,17 @@ impl Client {
         let _turn = self.turn(key).await?;
         let (first, longest) = UPDATE_PAUSES;
         let mut backoff = self.retry.clone().pausing(first, longest).begin();
-        let mut can_keep_ttl = true;
         loop {
             let began = Instant::now();
-            let (old, version) = self
-                .get(key)
-                .await?
+            let read = self.get(key).await?;
+            let (old, version) = read
                 .map(|entry| (entry.value, (entry.context, entry.expires_at)))
                 .unzip();
             let new = change(old)?;
             let write = self.put(key, &new);
-            let keeps_ttl = can_keep_ttl && matches!(version, Some((_, Some(_))));
             let write = match version {
-                Some((context, _)) if keeps_ttl => write.if_match(&context).keep_ttl(),
-                Some((context, deadline)) => write.if_match(&context).expires_at(deadline),
+                Some((context, Some(_))) => write.if_match(&context).keep_ttl(),
+                Some((context, None)) => write.if_match(&context),
                 None => write.if_absent().map(|write| write.with_expiry(if_created)),
             };
             let Err(error) = write.await else {
@@ -151,11 +148,6 @@ impl Client {
             };
             // a node that was slow is no sign of contention
             backoff.exclude(began.elapsed());
-            if keeps_ttl && error.is_unsupported() {
-                // reads again, so that the copied deadline is as recent as possible
-                can_keep_ttl = false;
-                continue;
-            }
             let has_lost =
                 error.is(ErrorCode::PreconditionFailed) && error.outcome() == Outcome::NotStored;
             if !has_lost || backoff.is_exhausted() {
@@ -217,9 +209,6 @@ impl<'a> Write<'a> {
     }
 
     /// The value expires after this time, unless it is [renewed](Client::renew): from one second to ten years.
-    ///
-    /// Nodes before 0.3.0 fail it with [`Unsupported`](crate::ErrorKind::Unsupported). Until an hour after the last of
-    /// them was upgraded, the cluster refuses it with [`ErrorCode::Conflict`].
     pub fn ttl(self, ttl: Duration) -> Self {
         self.map(|write| write.with_expiry(ttl))
     }
@@ -229,8 +218,7 @@ impl<'a> Write<'a> {
     /// If the key has no value, or one without a deadline, the new value never expires. So add [`Self::if_match`] for
     /// a key that may have expired.
     ///
-    /// Nodes refuse it with [`Consistency::One`](crate::Consistency::One). Nodes before 0.4.0 fail it with
-    /// [`Unsupported`](crate::ErrorKind::Unsupported).
+    /// Nodes refuse it with [`Consistency::One`](crate::Consistency::One).
     pub fn keep_ttl(self) -> Self {
         self.map(Mutation::keeping_ttl)
     }

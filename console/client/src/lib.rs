@@ -61,7 +61,7 @@ pub mod admin {
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},
-        value::{Content, Versions, blank_context},
+        value::{Content, Versions},
         watch::ExactChanges,
     };
 }

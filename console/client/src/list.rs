@@ -29,8 +29,6 @@ impl Client {
     ///
     /// Keys that contain one of the `delimiters` after the prefix appear as their folder, like the common prefixes of an
     /// object store. A folder costs the same however many keys it has. Otherwise it works like [`Client::list`].
-    ///
-    /// Nodes before 0.3.0 list no folders. If all endpoints are that old, the error is [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
     pub fn list_folder(&self, prefix: &str, delimiters: &[&str]) -> Children {
         let delimiters = delimiters.iter().map(|&d| d.to_owned()).collect();
         let pages = self.listing(prefix, delimiters, None).map_ok(|page| {

@@ -1,6 +1,6 @@
 //! The routes of a node, one method each. No other file knows a path.
 //!
-//! A node of an earlier release refuses what it does not know. Its `OpenAPI` document then decides whether it lacks
+//! A node of the previous release refuses what it does not know. Its `OpenAPI` document then decides whether it lacks
 //! the feature. So a current node costs no extra request, and no cached answer outlives an upgrade.
 
 mod cluster;
@@ -175,16 +175,8 @@ impl<'a> Node<'a> {
         self.call(request).await
     }
 
-    /// As [`Self::using`], for a request that may use no feature.
-    async fn using_any<T>(self, feature: Option<Feature>, response: Result<T>) -> Result<T> {
-        match feature {
-            Some(feature) => self.using(feature, response).await,
-            None => response,
-        }
-    }
-
     /// The response to a request that uses `feature`, or [`ErrorKind::Unsupported`] if the node lacks it.
-    async fn using<T>(self, feature: Feature, response: Result<T>) -> Result<T> {
+    pub async fn using<T>(self, feature: Feature, response: Result<T>) -> Result<T> {
         let error = match response {
             // any other response is of a node that understood the request, or is too busy for a second one
             Err(error)

@@ -24,7 +24,6 @@ struct ReadAhead<P, F: Future> {
     requested: usize,
     requests: FuturesOrdered<F>,
     keys_per_request: usize,
-    keys_per_request_max: usize,
 }
 
 impl Client {
@@ -34,24 +33,12 @@ impl Client {
         &self,
         pages: P,
     ) -> impl Stream<Item = Result<Vec<(String, KeyAnswer)>>> {
-        self.read_pages_within(pages, usize::MAX)
-    }
-
-    /// [`Self::read_pages`] with about `keys_at_once` keys in flight.
-    #[doc(hidden)]
-    pub fn read_pages_within<P: Stream<Item = Result<Vec<String>>> + Unpin>(
-        &self,
-        pages: P,
-        keys_at_once: usize,
-    ) -> impl Stream<Item = Result<Vec<(String, KeyAnswer)>>> {
-        let keys_per_request_max = (keys_at_once / REQUESTS_AT_ONCE).clamp(1, BATCH_MAX);
         let state = ReadAhead {
             pages: pages.fuse(),
             keys: VecDeque::new(),
             requested: 0,
             requests: FuturesOrdered::new(),
-            keys_per_request: FIRST_KEYS.min(keys_per_request_max),
-            keys_per_request_max,
+            keys_per_request: FIRST_KEYS,
         };
         stream::try_unfold(state, move |mut state| async move {
             while state.requests.len() < REQUESTS_AT_ONCE
@@ -93,7 +80,7 @@ impl<P: Stream<Item = Result<Vec<String>>> + Unpin, F: Future> ReadAhead<P, F> {
         });
         let fitting = RESPONSE_BYTES * answers.len() / bytes.sum::<usize>().max(1);
         let grown = GROWTH_MAX * self.keys_per_request;
-        self.keys_per_request = fitting.clamp(1, grown.min(self.keys_per_request_max));
+        self.keys_per_request = fitting.clamp(1, grown.min(BATCH_MAX));
         self.keys.drain(..answers.len()).zip(answers).collect()
     }
 }

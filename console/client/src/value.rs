@@ -60,8 +60,6 @@ pub struct Receipt {
     /// Its deadline, by the clocks of the cluster.
     pub expires_at: Option<SystemTime>,
     /// The fencing token of a conditional write: it grows from each winner of the key to the next.
-    ///
-    /// Nodes before 0.3.0 return none.
     pub fence: Option<u64>,
 }
 
@@ -174,7 +172,7 @@ impl Content {
 #[derive(Debug, Deserialize)]
 pub struct Versions {
     pub value: JsonText,
-    /// Nodes of 0.1.0 do not say it.
+    /// Absent for plain JSON.
     pub raw: Option<ValueType>,
     /// All versions, if there are several.
     pub siblings: Option<Vec<Version>>,
@@ -222,7 +220,7 @@ impl Versions {
 
     pub(crate) fn into_bytes(self) -> Result<Entry<Vec<u8>>> {
         self.into_entry(
-            |value, raw| match Content::of(value, raw.unwrap_or(ValueType::Bytes)) {
+            |value, raw| match Content::of(value, raw.unwrap_or_default()) {
                 Content::Collection(kind, _) => {
                     let why = format!("the value is a {kind}, which has no bytes of its own");
                     Err(Error::new(ErrorKind::WrongType, "", why))
@@ -238,12 +236,11 @@ impl Versions {
 }
 
 /// The `details` of the response for a key without a value.
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[derive(Deserialize)]
 pub struct Absent {
-    /// Nodes of 0.1.0 have none for a key that was never written.
-    pub context: Option<String>,
+    pub context: String,
     /// If a delete has won over concurrent writes.
+    #[serde(default)]
     pub siblings: Vec<Version>,
 }
 

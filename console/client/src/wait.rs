@@ -18,8 +18,6 @@ impl Client {
     /// With `None` it waits until the key has a value. It returns at once if the change has already happened.
     /// The read is always from a quorum, and has no time limit: wrap it in `tokio::time::timeout` for one.
     /// It fails if no node has served it for [`retry_for`](crate::ClientBuilder::retry_for).
-    ///
-    /// With nodes before 0.3.0, the error is [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
     pub async fn wait_for_change<T: DeserializeOwned>(
         &self,
         key: &str,

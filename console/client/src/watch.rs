@@ -61,8 +61,7 @@ impl Client {
 
 /// The options of a [`Watch`]. Await it to connect.
 ///
-/// That fails as a read does. With nodes before 0.3.0, the error is
-/// [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
+/// That fails as a read does.
 #[derive(Debug, Clone)]
 #[must_use = "a watch begins only when it is awaited"]
 pub struct WatchRequest {

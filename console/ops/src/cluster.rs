@@ -23,6 +23,7 @@ pub mod paths;
 pub mod quorum;
 pub mod reach;
 pub mod recovery;
+pub mod release;
 pub mod replicas;
 pub mod restart;
 mod roster;
@@ -231,7 +232,7 @@ pub enum Report {
 pub struct NodeReport {
     pub address: String,
     pub result: Result<StatusResponse, String>,
-    /// Of a failure. Absent from bundles of 0.3.0 and earlier.
+    /// Of a failure. Absent in older bundles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<FailureCause>,
     pub rtt_ms: u64,

@@ -112,7 +112,7 @@ fn apply_rules(case: &Case) -> Vec<Finding> {
     found.sort_by_key(|f| {
         (
             std::cmp::Reverse(f.severity),
-            f.code == Code::RestartUnfinished,
+            matches!(f.code, Code::ReleaseUnsupported | Code::RestartUnfinished),
         )
     });
     found

@@ -419,7 +419,7 @@ pub enum BatchVerb {
     Refill(RefillArgs),
     EnableDatabases(EnableDatabasesArgs),
     /// Manage the keys that encrypt gossip
-    #[command(subcommand, alias = "keys")]
+    #[command(subcommand)]
     Keyring(KeyringVerb),
     /// `token list`, the only one of its group that uses the endpoints.
     #[command(skip)]
@@ -452,7 +452,7 @@ pub struct WaitArgs {
     pub output: OutputArgs,
 }
 
-/// Let SELECT on the Redis port keep databases apart, in a cluster that was founded before 0.5.0.
+/// Let SELECT on the Redis port keep databases apart, in a cluster that has only database 0.
 ///
 /// Clients that ask for a database leave database 0 at once, and their keys stay there.
 #[derive(Debug, Clone, Args)]

@@ -226,12 +226,8 @@ pub async fn keys_of(client: &Client, lines: &KeyLines<'_>, file: &str) -> Resul
 #[cfg(test)]
 mod tests {
     use crate::ops_fixture::client;
-    use fake_node::{FakeNode, Reply, document, nobody, refused};
-    use ringmaster_shared::{
-        api::{data::BATCH_MAX, feature::DOCUMENT_PATH},
-        error::ErrorCode,
-        version::ValueType,
-    };
+    use fake_node::{FakeNode, Reply, nobody};
+    use ringmaster_shared::{api::data::BATCH_MAX, version::ValueType};
 
     use super::*;
 
@@ -330,21 +326,5 @@ mod tests {
         let only = FakeNode::prepared(vec![not_serving()]).await;
         let error = sent(&[only.address.clone(), nobody()], 3).await;
         assert!(error.expect_err("refused").may_try_next_node());
-    }
-
-    #[tokio::test]
-    async fn each_delete_in_flight_has_its_own_result() {
-        let node = FakeNode::start(|request, _| match request {
-            "DELETE /api/v1/data/d0" => Reply::text(429, "<html>"),
-            // a node of an earlier release
-            "POST /api/v1/batch/delete" => refused(ErrorCode::NotFound, "unknown path"),
-            _ if request.ends_with(DOCUMENT_PATH) => document(&[]),
-            _ => Reply::text(200, "{}"),
-        })
-        .await;
-        let client = client(std::slice::from_ref(&node.address));
-        let keys = ["d0", "d1", "d2"].map(str::to_owned);
-        let exit = crate::cli::error::exit_of(delete(&client, &keys, &[], Output::Table).await);
-        assert_eq!(exit, exit::FAILED, "two were deleted");
     }
 }

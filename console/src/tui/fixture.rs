@@ -24,11 +24,6 @@ use super::{
     message::{DataOp, Effect, Op, Request},
 };
 
-pub fn accept_deadlines(app: &mut App, accepts: bool) {
-    let ring = app.ctx.cluster.ring.as_mut().expect("a ring");
-    ring.value.accepts_deadlines = accepts;
-}
-
 impl Effect {
     /// What it asks for, if it is a request.
     pub fn op(&self) -> Option<&Op> {

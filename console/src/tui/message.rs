@@ -58,7 +58,7 @@ pub enum Msg {
     /// The answer to [`Op::Keys`].
     Keys(u64, Result<ListResponse, KeysFailure>),
     /// The answer to [`Op::Sizes`]: empty after a failure, and `None` if the node's version reports no sizes.
-    Sizes(u64, Option<Vec<PrefixSize>>),
+    Sizes(u64, Vec<PrefixSize>),
     History(u64, Result<Changes, String>),
     Folder(u64, folder::FolderRequest, Box<folder::FolderAnswer>),
     /// The answer to [`Op::Follow`].
@@ -213,8 +213,6 @@ pub enum Listed {
     Names,
     /// Subfolders with their counts.
     Counts,
-    /// All keys, from a node that lists no folders.
-    Flat,
     /// All keys, to search their names.
     Search,
     /// The size of the key that the prefix names.
@@ -224,15 +222,9 @@ pub enum Listed {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KeysFailure {
-    /// The version of this node lists no folders.
-    NoFolders {
-        endpoint: String,
-    },
-    Other {
-        why: String,
-        is_denied: bool,
-    },
+pub struct KeysFailure {
+    pub why: String,
+    pub is_denied: bool,
 }
 
 impl KeysRequest {
@@ -244,11 +236,7 @@ impl KeysRequest {
         }
     }
 
-    pub async fn send(
-        &self,
-        client: &Client,
-        endpoint: String,
-    ) -> Result<ListResponse, KeysFailure> {
+    pub async fn send(&self, client: &Client, endpoint: &str) -> Result<ListResponse, KeysFailure> {
         let delimiters = DELIMITERS.map(str::to_owned);
         let (is_names, counts) = (self.kind == Listed::Names, self.kind == Listed::Counts);
         let groups = is_names || counts || self.kind == Listed::Deadlines;
@@ -265,8 +253,7 @@ impl KeysRequest {
             cursor: self.cursor.as_deref(),
             partial: false,
         };
-        let node = client.node(&endpoint);
-        let mut page = node.list(query).await;
+        let mut page = client.node(endpoint).list(query).await;
         if (groups || self.kind == Listed::Search)
             && let Err(error) = &page
             && error.is(ErrorCode::QuorumNotMet)
@@ -276,19 +263,12 @@ impl KeysRequest {
                 ..query
             };
             let stale = client.with_consistency(Consistency::One);
-            page = match stale.node(&endpoint).list(partial).await {
-                Err(error) if error.is_unsupported() => node.list(partial).await.or(page),
-                listed => listed.or(page),
-            };
+            page = stale.node(endpoint).list(partial).await.or(page);
         }
-        match page {
-            Ok(page) => Ok(page),
-            Err(error) if error.is_unsupported() => Err(KeysFailure::NoFolders { endpoint }),
-            Err(error) => Err(KeysFailure::Other {
-                why: error.why().to_owned(),
-                is_denied: error.status() == Some(403),
-            }),
-        }
+        page.map_err(|error| KeysFailure {
+            why: error.why().to_owned(),
+            is_denied: error.status() == Some(403),
+        })
     }
 }
 

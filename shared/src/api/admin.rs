@@ -65,7 +65,7 @@ pub struct StartOrder {
     /// directory only.
     #[serde(default)]
     pub seeds: Option<Vec<String>>,
-    /// Only test whether the node would end its standby. Nodes of 0.8.0 and earlier refuse the field.
+    /// Only test whether the node would end its standby.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub check_only: bool,
 }
@@ -143,7 +143,7 @@ pub struct RepairResponse {
     pub started: bool,
     pub message: String,
     /// The round has ended when `runs` of the job `anti_entropy` has reached this number. Absent if no round was
-    /// started, and from 0.3.0 and earlier.
+    /// started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u64>,
 }

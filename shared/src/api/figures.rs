@@ -1,6 +1,6 @@
 //! `GET /api/v1/figures`: the figures of all members, from one node.
 //!
-//! They do not travel with gossip: released nodes reject a packet with further fields.
+//! They do not travel with gossip: nodes of the previous release reject a packet with further fields.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct FiguresResponse {
     /// partition has ever reported to this process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
-    /// The members that have reported to this process. Those of 0.2.0 and earlier never do.
+    /// The members that have reported to this process.
     #[schema(value_type = BTreeMap<String, NodeFigures>)]
     pub members: BTreeMap<NodeId, NodeFigures>,
 }
@@ -40,10 +40,9 @@ pub struct NodeFigures {
     pub disk_free_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer_room_bytes: Option<u64>,
-    /// Absent from 0.8.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<bool>,
-    /// Why the node lacks data that no replica could supply. Absent from 0.8.0 and earlier.
+    /// Why the node lacks data that no replica could supply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,7 +55,7 @@ pub struct NodeFigures {
     pub copying: Option<CopyProgress>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
-    /// As in the member list, which takes longer to follow the larger the cluster is. Absent from 0.5.0 and earlier.
+    /// As in the member list, which takes longer to follow the larger the cluster is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<Load>,
     /// Its load in the last ten seconds. Absent if it did not answer.

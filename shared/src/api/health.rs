@@ -31,10 +31,8 @@ pub struct StatusResponse {
     /// Absent while gossip is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gossip: Option<GossipHealth>,
-    /// Absent from 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessStatus>,
-    /// Absent from 0.3.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub background: Option<BackgroundStatus>,
     /// The unsupported features that clients of the Redis port have used since the node started; the latest 32.
@@ -88,7 +86,7 @@ pub struct AccessStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub certificate_expires: Option<Timestamp>,
-    /// The certificate of this node, then each CA above it. Empty without TLS, and from earlier releases.
+    /// The certificate of this node, then each CA above it. Empty without TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chain: Vec<ChainCertificate>,
     /// Tokens that expire within a week, and expired ones that a client sent in the last hour; the first 32.
@@ -101,10 +99,10 @@ pub struct AccessStatus {
     /// right.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub insufficient: Vec<InsufficientToken>,
-    /// The name of the token of this request. Absent without a valid one, in `/ws`, and from 0.2.0 and earlier.
+    /// The name of the token of this request. Absent without a valid one and in `/ws`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The permissions of that token. Absent without `token`, unless `enforced`, and from 0.4.0 and earlier.
+    /// The permissions of that token. Absent without `token`, unless `enforced`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rights: Option<crate::rights::Rights>,
 }
@@ -190,7 +188,7 @@ pub struct UnreachedMember {
     pub since: Timestamp,
     /// The latest error.
     pub error: String,
-    /// Why the probes of this path fail. Absent if only gossip misses the member, and from 0.2.0 and earlier.
+    /// Why the probes of this path fail. Absent if only gossip misses the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<PathFault>,
     /// Only new connections fail: those that were opened earlier still carry small and large requests.
@@ -258,10 +256,10 @@ pub struct ProcessInfo {
     /// The systemd unit that runs it, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
-    /// Present if it runs in the container image. Absent from 0.3.0 and earlier.
+    /// Present if it runs in the container image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<Container>,
-    /// Path of the program; absent from 0.1.0.
+    /// Path of the program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
 }
@@ -278,7 +276,7 @@ pub struct ConfigFileStatus {
     /// Why the running version could not start with the file any more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The file does not exist, which is also the `error`. Absent from 0.7.0 and earlier.
+    /// The file does not exist, which is also the `error`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub absent: bool,
     /// The `error` is only that the node cannot read the file since it gave up root. A start as root can.
@@ -330,10 +328,10 @@ pub struct NodeStatus {
     /// What the node waits for while it is not serving, or is serving without a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
-    /// Present with `waiting_for`. Absent from 0.3.0 and earlier.
+    /// Present with `waiting_for`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_cause: Option<WaitingCause>,
-    /// The code of the reason why it is not admitted, such as `TOO_OLD`. Absent from 0.7.0 and earlier.
+    /// The code of the reason why it is not admitted, such as `TOO_OLD`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_refusal: Option<String>,
     pub zone: String,
@@ -353,10 +351,10 @@ pub struct NodeStatus {
     /// The systemd unit that runs this process, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
-    /// Present if it runs in the container image. Absent from 0.3.0 and earlier.
+    /// Present if it runs in the container image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<Container>,
-    /// Path of the program; absent from 0.1.0.
+    /// Path of the program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
     /// The program file has been replaced since this process started; a restart runs the new one.
@@ -371,7 +369,7 @@ pub struct NodeStatus {
     /// What the last restart could not apply, and why. The node serves without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restart_failure: Option<String>,
-    /// Absent from 0.5.0 and earlier, where a clean restart always replaces the process.
+    /// Absent in older bundles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clean_restart: Option<CleanRestartStatus>,
     /// The address of another process that serves with this node's ID, from a copy of its data directory.
@@ -381,20 +379,20 @@ pub struct NodeStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub timestamps_ahead_until: Option<jiff::Timestamp>,
-    /// Absent if it is off, and from 0.4.0 and earlier.
+    /// Absent if it is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis_port: Option<u16>,
     /// Settings that have no effect or probably cannot work, one sentence each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub setting_warnings: Vec<String>,
-    /// Absent without a config file, and from 0.6.0 and earlier.
+    /// Absent without a config file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_file: Option<Box<ConfigFileStatus>>,
     /// Why a new process would exit, unless `config_file` or the problem `FILE_NOT_LOADED` says so. The node tests that
-    /// every ten seconds; 0.8.0 and earlier do not.
+    /// every ten seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_obstacle: Option<String>,
-    /// The absolute path of the data directory in use. Absent from 0.6.0 and earlier.
+    /// The absolute path of the data directory in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_dir: Option<String>,
     /// The running restart procedure that includes this node, if any.
@@ -406,7 +404,7 @@ pub struct NodeStatus {
     /// What must be equal on all nodes, by name: a setting's value, or a digest that reveals no secret.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub uniform: BTreeMap<String, String>,
-    /// Absent on systems without `/proc`, and from 0.2.0 and earlier.
+    /// Absent on systems without `/proc`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
 }
@@ -484,7 +482,7 @@ pub struct StorageStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_bytes: Option<u64>,
     /// What the node can still copy from other replicas. At 0 a transfer pauses, so that clients can go on writing.
-    /// Absent when unknown, and from 0.4.0 and earlier.
+    /// Absent when unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer_room_bytes: Option<u64>,
     /// When the node will refuse writes. Absent unless free space has shrunk steadily for ten minutes or more.
@@ -498,7 +496,7 @@ pub struct StorageStatus {
     /// Absent once the operator has accepted the loss with `POST /api/v1/admin/refill`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
-    /// Absent unless the node is recovering, and has set an older or incomplete store aside. Absent from 0.8.0 and earlier.
+    /// Absent unless the node is recovering, and has set an older or incomplete store aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback: Option<FallbackStatus>,
     /// The journals of key history, one for each of `history.prefixes`.

@@ -22,7 +22,7 @@ pub struct HistoryResponse {
     pub step_seconds: u64,
     /// Oldest first; `null` where the process was paused or did not run.
     pub samples: Vec<Option<LoadSample>>,
-    /// The last ten minutes. Absent from 0.2.0 and earlier.
+    /// The last ten minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<Seconds>,
     /// By target: pairs of Unix seconds and the pending hints from then on. Absent without any.

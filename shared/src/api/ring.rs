@@ -241,7 +241,7 @@ pub struct PlanResponse {
     pub plan_id: String,
     pub base_epoch: Epoch,
     pub change: Change,
-    /// The replication factor before the change. Nodes before 0.8.0 omit it.
+    /// The replication factor before the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication_factor: Option<u8>,
     /// One sentence.
@@ -324,7 +324,7 @@ pub struct PlannedShare {
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
     pub plan_id: String,
-    /// Start the change although disk space is missing, or replicas are read-only. Nodes of 0.4.0 and earlier refuse the field.
+    /// Start the change although disk space is missing, or replicas are read-only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }

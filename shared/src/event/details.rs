@@ -49,7 +49,7 @@ pub enum Details {
 }
 
 impl Details {
-    /// `None` for other codes, and if the node's release does not send these fields.
+    /// `None` for other codes, and for a stored event that lacks these fields.
     pub fn of(event: &Event) -> Option<Self> {
         let details = event.details.as_object()?;
         Self::deserialize(json!({"code": event.code, "details": details})).ok()
@@ -108,7 +108,6 @@ pub enum AdminCommand {
     },
     EndRestart {
         kind: ProcedureKind,
-        /// Absent from 0.1.0.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         last_step: Option<LastStep>,
     },
@@ -189,5 +188,18 @@ impl fmt::Display for ForeignSender {
             (Some(id), None) => write!(f, "{id}"),
             (None, address) => f.write_str(address.as_deref().unwrap_or_default()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_of_a_later_release_keeps_its_summary() {
+        let later = json!({"command": "fly", "summary": "fly away", "height": 3});
+        let order = ReceivedOrder::deserialize(later).expect("an order");
+        assert_eq!(order.command, AdminCommand::Unknown);
+        assert_eq!(order.summary, "fly away");
     }
 }

@@ -18,7 +18,7 @@ const KEYRING: &str = "RINGD_GOSSIP_KEYRING_FILE";
 
 /// Generates a key and stores it in a file.
 async fn new_key(dir: &Path, name: &str) -> (PathBuf, String) {
-    let made = ringmaster(&[], &["keys", "generate"]).await;
+    let made = ringmaster(&[], &["keyring", "generate"]).await;
     assert_eq!(made.code, Some(0), "{made:?}");
     let path = dir.join(name);
     std::fs::write(&path, &made.out).expect("written");
@@ -84,7 +84,7 @@ async fn keys_are_rotated_without_downtime() {
     let listed = keys(&all, &["list"], 0).await;
     let old_name = listed["nodes"][0]["keyring"]["primary"].as_str();
     let old_name = old_name.expect("a fingerprint").to_owned();
-    let early = ringmaster(&all, &["keys", "use", "--key-file", &text(&new_file)]).await;
+    let early = ringmaster(&all, &["keyring", "use", "--key-file", &text(&new_file)]).await;
     assert_eq!(early.code, Some(4), "{early:?}");
     assert!(
         early
@@ -107,7 +107,7 @@ async fn keys_are_rotated_without_downtime() {
     let name = installed["fingerprint"].as_str().expect("a fingerprint");
     let used = keys(&all, &["use", name], 1).await;
     assert_eq!(outcome(&used, "node-1"), "done");
-    let held = ringmaster(&all, &["keys", "remove", name]).await;
+    let held = ringmaster(&all, &["keyring", "remove", name]).await;
     assert_eq!(
         held.code,
         Some(4),
@@ -118,7 +118,7 @@ async fn keys_are_rotated_without_downtime() {
     let seed = cluster.seed(0);
     cluster.run(2, &seed).await;
     cluster.agree().await;
-    let listed = ringmaster(&all, &["keys", "list"]).await;
+    let listed = ringmaster(&all, &["keyring", "list"]).await;
     assert_eq!(listed.code, Some(1), "{listed:?}");
     assert!(listed.out.contains("have different keys"), "{listed:?}");
     let installed = keys(&all, &install, 0).await;
@@ -162,7 +162,7 @@ async fn encryption_is_enabled_without_downtime() {
     let keyring = format!("--gossip-keyring-file={}", file.display());
     let mut cluster = Cluster::start(3).await;
     let all = endpoints(&cluster);
-    let listed = ringmaster(&all, &["keys", "list"]).await;
+    let listed = ringmaster(&all, &["keyring", "list"]).await;
     assert!(listed.out.contains("gossip is not encrypted"), "{listed:?}");
     let steps: [&[&str]; 3] = [
         &[

@@ -157,7 +157,7 @@ async fn common_file_formats_are_accepted() {
         ),
         (r"printf '\xff\xfea\0' | ringmaster get --batch -", "UTF-16"),
         (
-            r"printf '\xff\xfea\0' | ringmaster keys install --key-file -",
+            r"printf '\xff\xfea\0' | ringmaster keyring install --key-file -",
             "UTF-16",
         ),
         (

@@ -191,11 +191,6 @@ impl LockKey {
             Ok(read) => State::of_read(read),
             Err(error) if error.is(ErrorCode::KeyNotFound) => {
                 let Absent { context, siblings } = error.exact_details()?;
-                let context = match context {
-                    Some(context) => context,
-                    // a never-written key, from a node of 0.1.0
-                    None => self.blank().await?,
-                };
                 State::of_absent(context, siblings)
             }
             Err(error) => return Err(error),

@@ -10,7 +10,6 @@ use ringmaster_shared::{
             StartOrder,
         },
         background::{BackgroundOrder, BackgroundStatus},
-        feature::Feature,
         figures::FiguresResponse,
         health::StatusResponse,
         history::HistoryResponse,
@@ -108,23 +107,19 @@ impl Node<'_> {
     }
 
     pub async fn history(self) -> Result<HistoryResponse> {
-        let response = self.call(get("/api/v1/history")).await;
-        self.using(Feature::HISTORY, response).await
+        self.call(get("/api/v1/history")).await
     }
 
     /// The figures of all members.
     pub async fn figures(self) -> Result<FiguresResponse> {
-        let response = self.call(get("/api/v1/figures")).await;
-        self.using(Feature::FIGURES, response).await
+        self.call(get("/api/v1/figures")).await
     }
 
     /// The latest log lines, or those after the line with this number.
     pub async fn log(self, after: Option<u64>) -> Result<LogResponse> {
         let after = after.map_or_else(String::new, |number| format!("&after={number}"));
-        let response = self
-            .call(get(format!("/api/v1/log?limit={LOG_PAGE}{after}")))
-            .await;
-        self.using(Feature::LOG, response).await
+        self.call(get(format!("/api/v1/log?limit={LOG_PAGE}{after}")))
+            .await
     }
 
     /// The events of this generation after `mark`, and the mark for the next call.
@@ -161,8 +156,7 @@ impl Node<'_> {
     /// Has the node probe the paths to all other members.
     pub async fn try_paths(self) -> Result<PathsResponse> {
         let node = self.with_timeout(PATHS_TIMEOUT);
-        let response = node.post("/api/v1/admin/paths", &json!({})).await;
-        self.using(Feature::PATHS, response).await
+        node.post("/api/v1/admin/paths", &json!({})).await
     }
 
     /// Plans a ring change without applying it.
@@ -171,11 +165,7 @@ impl Node<'_> {
             change: change.clone(),
         };
         let patient = self.with_timeout(PATIENT_TIMEOUT);
-        let response = patient.post("/api/v1/ring/plan", &body).await;
-        match change {
-            Change::Replicas { .. } => self.using(Feature::REPLICAS, response).await,
-            _ => response,
-        }
+        patient.post("/api/v1/ring/plan", &body).await
     }
 
     /// Applies a plan; 409 if the ring has changed since it was made. `force` overrides missing disk space.
@@ -190,39 +180,22 @@ impl Node<'_> {
     }
 
     pub async fn order(self, order: &Order) -> Result<OrderResponse> {
-        let (verb, body, feature) = match order {
-            Order::Drain(body) => ("drain", json!(body), None),
-            Order::Resume(body) => ("resume", json!(body), None),
-            Order::Restart(body) => (
-                "restart",
-                json!(body),
-                body.check_only.then_some(Feature::RESTART_CHECK),
-            ),
-            Order::Standby(body) => ("standby", json!(body), None),
-            Order::Start(body) => (
-                "start",
-                json!(body),
-                body.check_only.then_some(Feature::START_CHECK),
-            ),
-            Order::Adopt(body) if !body.peers.is_empty() => {
-                ("adopt", json!(body), Some(Feature::MERGE_PEERS))
-            }
-            Order::Adopt(body) => (
-                "adopt",
-                json!(body),
-                body.check_only.then_some(Feature::MERGE_CHECK),
-            ),
-            Order::Refill(body) => ("refill", json!(body), Some(Feature::REFILL)),
+        let (verb, body) = match order {
+            Order::Drain(body) => ("drain", json!(body)),
+            Order::Resume(body) => ("resume", json!(body)),
+            Order::Restart(body) => ("restart", json!(body)),
+            Order::Standby(body) => ("standby", json!(body)),
+            Order::Start(body) => ("start", json!(body)),
+            Order::Adopt(body) => ("adopt", json!(body)),
+            Order::Refill(body) => ("refill", json!(body)),
         };
-        let response = self.post(&format!("/api/v1/admin/{verb}"), &body).await;
-        self.using_any(feature, response).await
+        self.post(&format!("/api/v1/admin/{verb}"), &body).await
     }
 
     /// Has the node hold new requests for keys; returns when those in flight have ended. Needs a lease.
     pub async fn quiesce(self) -> Result<OrderResponse> {
         let node = self.with_timeout(PATIENT_TIMEOUT);
-        let response = node.post("/api/v1/admin/quiesce", &json!({})).await;
-        self.using(Feature::QUIESCE, response).await
+        node.post("/api/v1/admin/quiesce", &json!({})).await
     }
 
     pub async fn clear_gossip(self) -> Result<ClearGossipResponse> {
@@ -231,8 +204,7 @@ impl Node<'_> {
 
     /// Takes, renews or releases the lease of a procedure.
     pub async fn lease(self, order: &LeaseOrder) -> Result<LeaseResponse> {
-        let response = self.post("/api/v1/admin/procedure", order).await;
-        self.using(Feature::LEASES, response).await
+        self.post("/api/v1/admin/procedure", order).await
     }
 
     /// Starts anti-entropy for all partitions of the node.
@@ -243,15 +215,13 @@ impl Node<'_> {
     /// Sets the percentage of the time that background jobs get beside clients, until the node restarts.
     pub async fn set_background_share(self, share: u8) -> Result<BackgroundStatus> {
         let order = BackgroundOrder { share };
-        let response = self.post("/api/v1/admin/background", &order).await;
-        self.using(Feature::BACKGROUND, response).await
+        self.post("/api/v1/admin/background", &order).await
     }
 
     /// Succeeds also if the cluster has them already.
     pub async fn enable_redis_databases(self) -> Result<DatabasesResponse> {
         let node = self.with_timeout(PATIENT_TIMEOUT);
-        let response = node.post("/api/v1/admin/redis-databases", &json!({})).await;
-        self.using(Feature::DATABASES, response).await
+        node.post("/api/v1/admin/redis-databases", &json!({})).await
     }
 
     pub async fn keyring(self) -> Result<KeysResponse> {

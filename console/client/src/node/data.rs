@@ -15,12 +15,8 @@ use ringmaster_shared::{
             DeleteRequest, ListResponse, PutRequest, RecordsResponse, ReplicasResponse,
         },
         expiry::{BatchRenewRequest, HEADER_TTL, RenewRequest, RenewResponse},
-        feature::Feature,
     },
-    collection::CollectionKind,
-    id::ClusterId,
     json_text::JsonText,
-    version::ValueType,
 };
 use serde::de::DeserializeOwned;
 
@@ -29,7 +25,7 @@ use crate::{
     Consistency, Error, ErrorCode, Expiry, Result,
     expiry::time_left,
     http::Request,
-    value::{Absent, Content, Version, Versions, blank_context},
+    value::{Absent, Content, Version, Versions},
 };
 
 /// The most keys that a node lists in one page.
@@ -141,13 +137,7 @@ impl Node<'_> {
             Err(error) if error.is(ErrorCode::KeyNotFound) => error.exact_details()?,
             found => return found.map(Versions::into_parts),
         };
-        if let Some(context) = absent.context {
-            return Ok((absent.siblings, context));
-        }
-        let cluster = ClusterId::new(&self.status().await?.cluster.cluster_id);
-        let cluster = cluster
-            .map_err(|_| Error::invalid_response(self.address, 200, "it is in no cluster"))?;
-        Ok((Vec::new(), blank_context(&cluster, key)))
+        Ok((absent.siblings, absent.context))
     }
 
     /// The winning value as it is stored, the number of siblings, and the time that the value has left.
@@ -182,18 +172,9 @@ impl Node<'_> {
             keep_ttl,
         } = mutation.clone();
         let (ttl, expires_at) = expiry.fields()?;
-        let feature = match (&value, expiry) {
-            (Some(Content::Collection(CollectionKind::Hash, _)), _) => Some(Feature::HASHES),
-            (Some(Content::Collection(..)), _) => Some(Feature::SORTED_SETS),
-            (_, Expiry::Never) if !keep_ttl => None,
-            (None, _) => return Err(Error::invalid("a delete cannot expire")),
-            (Some(Content::Json(_)), Expiry::Never) => Some(Feature::KEEP_TTL),
-            (Some(Content::Raw(_)), Expiry::Never) => Some(Feature::KEEP_TTL_IN_QUERY),
-            (Some(Content::Json(_)), Expiry::After(_)) => Some(Feature::TTL),
-            (Some(Content::Json(_)), Expiry::At(_)) => Some(Feature::DEADLINE),
-            (Some(Content::Raw(_)), Expiry::After(_)) => Some(Feature::TTL_IN_QUERY),
-            (Some(Content::Raw(_)), Expiry::At(_)) => Some(Feature::DEADLINE_IN_QUERY),
-        };
+        if value.is_none() && (keep_ttl || expiry != Expiry::Never) {
+            return Err(Error::invalid("a delete cannot expire"));
+        }
         let mut request = match value {
             None => json(Method::DELETE, &path, &DeleteRequest { context })?,
             Some(content @ (Content::Json(_) | Content::Collection(..))) => {
@@ -227,7 +208,7 @@ impl Node<'_> {
             }
         };
         request.headers.extend(condition.map(Condition::header));
-        self.using_any(feature, self.call(request).await).await
+        self.call(request).await
     }
 
     /// With a `context`, it renews only that version. Always with the default consistency.
@@ -242,7 +223,7 @@ impl Node<'_> {
         let mut request = json(Method::POST, &path, &RenewRequest { ttl })?;
         let condition = context.map(|context| Condition::Match(context.to_owned()));
         request.headers.extend(condition.map(Condition::header));
-        self.using(Feature::RENEW, self.call(request).await).await
+        self.call(request).await
     }
 
     /// For each key, the response that [`Self::get`] would have had.
@@ -254,8 +235,7 @@ impl Node<'_> {
     /// For each entry, the response that [`Self::write`] would have had.
     pub async fn put_batch(self, request: &BatchPutRequest) -> Result<Vec<Result<JsonText>>> {
         let path = format!("/api/v1/batch/put{}", self.query());
-        let response = self.post(&path, request).await;
-        let response = self.using_any(feature_of(request), response).await?;
+        let response = self.post(&path, request).await?;
         self.results(response, request.entries.len())
     }
 
@@ -264,24 +244,22 @@ impl Node<'_> {
         self,
         request: &BatchPutRequest,
     ) -> Result<Vec<Result<JsonText>>> {
-        let response = self.post("/api/v1/batch/put?if_absent=true", request).await;
-        let response = self.using(Feature::BATCH_IF_ABSENT, response).await;
-        let response = self.using_any(feature_of(request), response).await?;
+        let response = self
+            .post("/api/v1/batch/put?if_absent=true", request)
+            .await?;
         self.results(response, request.entries.len())
     }
 
     /// As [`Self::put_batch`], for deletes.
     pub async fn delete_batch(self, request: &BatchDeleteRequest) -> Result<Vec<Result<JsonText>>> {
         let path = format!("/api/v1/batch/delete{}", self.query());
-        let response = self.post(&path, request).await;
-        let response = self.using(Feature::BATCH_DELETE, response).await?;
+        let response = self.post(&path, request).await?;
         self.results(response, request.entries.len())
     }
 
     /// As [`Self::put_batch`], for renewals.
     pub async fn renew_batch(self, request: &BatchRenewRequest) -> Result<Vec<Result<JsonText>>> {
-        let response = self.post("/api/v1/batch/renew", request).await;
-        let response = self.using(Feature::BATCH_RENEW, response).await?;
+        let response = self.post("/api/v1/batch/renew", request).await?;
         self.results(response, request.entries.len())
     }
 
@@ -340,34 +318,14 @@ impl Node<'_> {
             ("cursor", query.cursor),
         ]);
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
-        let response = patient.call(get(path("/api/v1/data", &parameters))).await;
-        let feature = match query {
-            _ if is_stale => Feature::STALE_LISTING,
-            ListQuery { partial: true, .. } => Feature::PARTIAL_LISTING,
-            // one release has added these three
-            _ if !query.delimiters.is_empty() => Feature::FOLDERS,
-            ListQuery { counts: true, .. } => Feature::FOLDER_COUNTS,
-            ListQuery { sizes: true, .. } => Feature::KEY_SIZES,
-            _ => return response,
-        };
-        self.using(feature, response).await
+        patient.call(get(path("/api/v1/data", &parameters))).await
     }
 
-    /// A page of the records of a partition, without the values that expire.
+    /// A page of the records of a partition, including the values that expire.
     pub async fn records(self, partition: u16, after: Option<&str>) -> Result<RecordsResponse> {
-        let response = self.call(get(records_path(partition, after))).await;
-        self.using(Feature::RECORDS, response).await
-    }
-
-    /// As [`Self::records`], with the values that expire. A node that lacks this stores no such value.
-    pub async fn records_with_expiring(
-        self,
-        partition: u16,
-        after: Option<&str>,
-    ) -> Result<RecordsResponse> {
-        let path = records_path(partition, after) + "&expiring=true";
-        let response = self.call(get(path)).await;
-        self.using(Feature::EXPIRING_RECORDS, response).await
+        let after = after.map_or_else(String::new, |after| format!("&after={}", encode(after)));
+        let path = format!("/api/v1/records?partition={partition}{after}&expiring=true");
+        self.call(get(path)).await
     }
 
     /// The state of each replica of a key.
@@ -381,29 +339,6 @@ impl Node<'_> {
             Consistency::Quorum => "",
             Consistency::All => "?consistency=all",
         }
-    }
-}
-
-fn records_path(partition: u16, after: Option<&str>) -> String {
-    let after = after.map_or_else(String::new, |after| format!("&after={}", encode(after)));
-    format!("/api/v1/records?partition={partition}{after}")
-}
-
-/// The latest feature that the entries of a batch need.
-fn feature_of(request: &BatchPutRequest) -> Option<Feature> {
-    let entries = || request.entries.iter();
-    let has = |raw| entries().any(|entry| entry.raw == raw);
-    if has(ValueType::Collection(CollectionKind::Hash)) {
-        Some(Feature::BATCH_HASHES)
-    } else if has(ValueType::Collection(CollectionKind::SortedSet)) {
-        Some(Feature::BATCH_SORTED_SETS)
-    } else if has(ValueType::Bytes) {
-        Some(Feature::BATCH_RAW)
-    } else {
-        entries().find_map(|entry| {
-            let deadline = entry.expires_at.map(|_| Feature::BATCH_DEADLINE);
-            entry.ttl.map(|_| Feature::BATCH_TTL).or(deadline)
-        })
     }
 }
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use ringmaster_shared::api::{
-    feature::Feature,
-    versions::{Keys, PurgeResponse, VersionsQuery, VersionsResponse, WAIT_MAX},
+use ringmaster_shared::api::versions::{
+    Keys, PurgeResponse, VersionsQuery, VersionsResponse, WAIT_MAX,
 };
 
 use super::{Node, get, path};
@@ -28,24 +27,21 @@ impl Node<'_> {
             ("values", text(query.values)),
         ];
         let patient = self.with_timeout(TIMEOUT.max(self.timeout));
-        let response = patient
+        patient
             .call(get(path("/api/v1/versions", &parameters)))
-            .await;
-        self.using(Feature::VERSIONS, response).await
+            .await
     }
 
     pub async fn purge_history(self, keys: &Keys) -> Result<PurgeResponse> {
         let patient = self.with_timeout(TIMEOUT.max(self.timeout));
-        let response = patient.post("/api/v1/versions/purge", keys).await;
-        self.using(Feature::PURGE_VERSIONS, response).await
+        patient.post("/api/v1/versions/purge", keys).await
     }
 
     /// A purge that keeps the current values.
     pub async fn purge_replaced(self, keys: &Keys) -> Result<PurgeResponse> {
         let patient = self.with_timeout(TIMEOUT.max(self.timeout));
-        let response = patient
+        patient
             .post("/api/v1/versions/purge?keep_current=true", keys)
-            .await;
-        self.using(Feature::PURGE_REPLACED, response).await
+            .await
     }
 }

@@ -2,7 +2,6 @@
 
 use ringmaster_shared::api::{
     contents::{LocksResponse, SizesResponse},
-    feature::Feature,
     limits::{LimitOrder, LimitsResponse},
     tokens::TokensResponse,
     top::{TopQuery, TopResponse},
@@ -24,35 +23,29 @@ impl Node<'_> {
             ("agent", query.agent.as_ref()),
             ("limit", limit.as_ref()),
         ];
-        let response = self.call(get(path("/api/v1/top", &parameters))).await;
-        let feature = at.map_or(Feature::TOP, |_| Feature::PAST_TOP);
-        self.using(feature, response).await
+        self.call(get(path("/api/v1/top", &parameters))).await
     }
 
     /// The limits that are in force.
     pub async fn limits(self) -> Result<LimitsResponse> {
-        let response = self.call(get("/api/v1/limits")).await;
-        self.using(Feature::LIMITS, response).await
+        self.call(get("/api/v1/limits")).await
     }
 
     /// Sets or removes a limit in the whole cluster.
     pub async fn change_limit(self, order: &LimitOrder) -> Result<LimitsResponse> {
-        let response = self.post("/api/v1/limits", order).await;
-        self.using(Feature::SET_LIMIT, response).await
+        self.post("/api/v1/limits", order).await
     }
 
     /// The tokens of all members, with their last use.
     pub async fn tokens(self) -> Result<TokensResponse> {
-        let response = self.call(get("/api/v1/tokens")).await;
-        self.using(Feature::TOKENS, response).await
+        self.call(get("/api/v1/tokens")).await
     }
 
     /// The sizes of up to `limit` folders below `prefix`. The nodes read a sample of their data for it.
     pub async fn sizes(self, prefix: &str, limit: usize) -> Result<SizesResponse> {
         let path = format!("/api/v1/sizes?prefix={}&limit={limit}", encode(prefix));
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
-        let response = patient.call(get(path)).await;
-        self.using(Feature::SIZES, response).await
+        patient.call(get(path)).await
     }
 
     /// A page of up to `limit` locks with this prefix.
@@ -69,7 +62,6 @@ impl Node<'_> {
             ("limit", Some(&limit)),
         ];
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
-        let response = patient.call(get(path("/api/v1/locks", &parameters))).await;
-        self.using(Feature::LOCKS, response).await
+        patient.call(get(path("/api/v1/locks", &parameters))).await
     }
 }

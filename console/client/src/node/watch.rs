@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use hyper::{StatusCode, header::IF_NONE_MATCH};
-use ringmaster_shared::api::{
-    feature::Feature,
-    watch::{HEADER_LAST_EVENT_ID, SILENCE_MAX, WATCH_PATH},
-};
+use ringmaster_shared::api::watch::{HEADER_LAST_EVENT_ID, SILENCE_MAX, WATCH_PATH};
 
 use super::{Node, data::key_path, encode, get};
 use crate::{ErrorCode, Result, pool::Body, value::Versions};
@@ -68,7 +65,7 @@ impl Node<'_> {
                     Waited::Changed(None)
                 });
             }
-            response => self.using(Feature::WAIT, response).await?,
+            response => response?,
         };
         // a proxy may drop the condition
         if known == Some(&read.context) {
@@ -92,7 +89,8 @@ impl Node<'_> {
             .headers
             .extend(last_id.map(|id| (HEADER_LAST_EVENT_ID, id)));
         self.check_identity().await?;
-        let body = self.transport.open(self.address, &request, SILENCE_MAX);
-        self.using(Feature::WATCH, body.await).await
+        self.transport
+            .open(self.address, &request, SILENCE_MAX)
+            .await
     }
 }

@@ -1,7 +1,7 @@
 use std::time::{Duration, SystemTime};
 
-use fake_node::{FakeNode, Reply, document, nobody, ok, refused};
-use ringmaster_client::{Consistency, ErrorCode, ErrorKind, Expiry, Outcome};
+use fake_node::{FakeNode, Reply, nobody, ok, refused};
+use ringmaster_client::{Consistency, ErrorCode, ErrorKind, Outcome};
 use serde_json::{Value, json};
 
 use crate::{client, patient, read, written};
@@ -49,32 +49,6 @@ async fn json_has_its_expiry_in_the_body_and_bytes_have_it_in_the_query() {
 }
 
 #[tokio::test]
-async fn a_node_without_deadlines_is_reported_as_unsupported() {
-    let replies = [refused(ErrorCode::BadRequest, "unknown"), document(&[])];
-    let node = FakeNode::prepared(replies.iter().cycle().take(14).cloned().collect()).await;
-    let client = client(&[&node.address]);
-    let batch = |expiry: Expiry| client.put_many_expiring([("k", 1, expiry)]);
-    for error in [
-        client.put("k", &1).ttl(TTL).await.err(),
-        client.put_bytes("k", [1]).ttl(TTL).await.err(),
-        batch(TTL.into()).await.remove(0).err(),
-        batch(deadline().into()).await.remove(0).err(),
-        client.renew("k", TTL).await.err(),
-        client.renew_many([("k", TTL)]).await.remove(0).err(),
-        (client.node(&node.address).records_with_expiring(0, None))
-            .await
-            .err(),
-    ] {
-        let error = error.expect("refused");
-        assert_eq!(
-            (error.kind(), error.outcome()),
-            (ErrorKind::Unsupported, Outcome::NotStored)
-        );
-        assert!(error.why().contains("values that expire"), "{error}");
-    }
-}
-
-#[tokio::test]
 async fn a_renewal_is_repeated_after_an_unknown_outcome() {
     let node = FakeNode::prepared(vec![Reply::Dies, renewed()]).await;
     let context = "c".to_owned().into();
@@ -111,27 +85,6 @@ async fn an_update_keeps_the_deadline_and_sets_one_only_for_a_new_value() {
     assert!(asked[3].ends_with(kept), "{asked:?}");
     assert!(asked[5].ends_with(r#"{"value":2,"ttl":1.5}"#), "{asked:?}");
     assert!(asked[7].ends_with(r#"{"value":2}"#), "{asked:?}");
-}
-
-#[tokio::test]
-async fn an_update_copies_the_deadline_only_for_a_node_without_keep_ttl() {
-    let expiring = ok(&json!({"value": 1, "context": "c", "ttl": 9, "expires_at": DEADLINE}));
-    let lacks = [refused(ErrorCode::BadBody, "unknown"), document(&[])];
-    let replies = [
-        &[expiring.clone()][..],
-        &lacks,
-        &[expiring, written()],
-        &lacks,
-    ];
-    let node = FakeNode::prepared(replies.concat()).await;
-    let client = client(&[&node.address]);
-    client.update("k", |_| 2).await.expect("updated");
-    let put = client.put("k", &3).keep_ttl().await;
-    assert_eq!(put.expect_err("refused").kind(), ErrorKind::Unsupported);
-    let asked = node.asked().await;
-    let copied = format!(r#"{{"value":2,"expires_at":"{DEADLINE}"}}"#);
-    assert!(asked[4].ends_with(&copied), "{asked:?}");
-    assert!(asked[4].contains("if-match: \"c\"\r\n"), "{asked:?}");
 }
 
 #[tokio::test]

@@ -1,15 +1,25 @@
 use fake_node::{FakeNode, Reply, document, ok, refused};
-use ringmaster_client::{Error, ErrorCode, ErrorKind};
+use ringmaster_client::{Error, ErrorCode, ErrorKind, admin::Node};
+use ringmaster_shared::api::{feature::Feature, log::LogResponse};
 use serde_json::{Value, json};
 
 use crate::client;
 
+/// Reads a route as if the previous release lacked it.
+async fn log(node: Node<'_>) -> Result<LogResponse, Error> {
+    let feature = Feature {
+        input: "get /api/v1/log",
+        ability: "show its log",
+    };
+    node.using(feature, node.log(None).await).await
+}
+
 /// The node has to get exactly one request for each reply.
 async fn log_fails(replies: Vec<Reply>) -> Error {
     let node = FakeNode::prepared(replies).await;
-    let log = client(&[&node.address]).node(&node.address).log(None).await;
+    let read = log(client(&[&node.address]).node(&node.address)).await;
     node.asked().await;
-    log.expect_err("refused")
+    read.expect_err("refused")
 }
 
 #[tokio::test]
@@ -44,13 +54,18 @@ async fn only_a_request_that_may_be_unknown_costs_a_second_one() {
         let fake = FakeNode::prepared(vec![first, document(&[])]).await;
         let client = client(&[&fake.address]);
         let node = client.node(&fake.address);
-        assert!(
-            !node
-                .log(None)
-                .await
-                .is_err_and(|error| error.is_unsupported())
-        );
+        assert!(!log(node).await.is_err_and(|error| error.is_unsupported()));
         let unused = node.get::<Value>("k").await;
         assert!(unused.is_ok(), "{unused:?}");
     }
+}
+
+#[tokio::test]
+async fn a_read_continues_at_a_node_that_has_the_feature() {
+    let lacks = vec![refused(ErrorCode::NotFound, "no"), document(&[])];
+    let older = FakeNode::prepared(lacks).await;
+    let lines = ok(&json!({"node_id": "a", "generation": 1, "lines": []}));
+    let newer = FakeNode::prepared(vec![lines]).await;
+    let client = client(&[&older.address, &newer.address]);
+    client.read(log).await.expect("read");
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{client, patient, read, written};
 
 fn absent() -> Reply {
-    refused(ErrorCode::KeyNotFound, "key not found")
+    Reply::refusal(404, "KEY_NOT_FOUND", &json!({"context": "none"}))
 }
 
 #[tokio::test]

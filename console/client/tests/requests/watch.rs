@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use fake_node::{FakeNode, Reply, document, nobody, ok, refused, stream};
+use fake_node::{FakeNode, Reply, nobody, ok, refused, stream};
 use futures_util::FutureExt;
 use ringmaster_client::{Context, Error, ErrorCode, ErrorKind, Event, LiveMap, Watch};
 use ringmaster_shared::api::watch::{HEARTBEAT, SILENCE_MAX};
@@ -78,7 +78,6 @@ async fn a_watch_resumes_only_with_an_id_that_no_change_has_followed() {
         ends(&[synced("3"), reset()]),
         ends(&[synced("4"), delete]),
         refused(ErrorCode::BadRequest, "no"),
-        document(&["/api/v1/watch"]),
     ])
     .await;
     let request = client(&[&node.address]).watch_prefix("").resume("0");
@@ -150,8 +149,6 @@ async fn ending(replies: Vec<Reply>) -> Error {
 
 #[tokio::test]
 async fn an_error_that_cannot_pass_ends_a_watch() {
-    let old = ending(vec![refused(ErrorCode::NotFound, "no"), document(&[])]).await;
-    assert_eq!(old.kind(), ErrorKind::Unsupported);
     let large = ending(vec![ends(&[reset(), error("TOO_LARGE")])]).await;
     assert!(large.is(ErrorCode::TooLarge), "{large:?}");
     let revoked = ending(vec![
@@ -165,25 +162,6 @@ async fn an_error_that_cannot_pass_ends_a_watch() {
     let (endless, feed) = stream(&[]);
     feed.text(&"x".repeat((64 << 20) + 1));
     assert_eq!(ending(vec![endless]).await.why(), "an event is too large");
-}
-
-#[tokio::test]
-async fn an_older_node_does_not_end_a_watch_that_a_newer_one_may_serve() {
-    let busy = refused(ErrorCode::TooBusy, "no");
-    let (serves, _open) = stream(&[synced("1")]);
-    let newer = FakeNode::prepared(vec![busy, serves]).await;
-    let older = FakeNode::start(|request, _| match request {
-        "GET /api/v1/watch?prefix=a%20b&values=false&initial=false&once=true" => {
-            refused(ErrorCode::NotFound, "no")
-        }
-        _ => document(&[]),
-    })
-    .await;
-    let request = patient(&[&newer.address, &older.address]).watch_prefix("a b");
-    let request = request.values(false).initial(false).once();
-    let mut watch = request.await.expect("connected");
-    gets(&mut watch, "synced").await;
-    assert_eq!(watch.next().await, None);
 }
 
 fn content(map: &LiveMap<u64>) -> String {

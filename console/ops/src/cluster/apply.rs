@@ -15,7 +15,6 @@ use ringmaster_shared::{
 use super::{
     Cluster, Known, NodeError, NodeRecord, NodeReport, ROUND_INTERVAL_MS, Report,
     SIZES_INTERVAL_MS, TOP_INTERVAL_MS, messages,
-    state_age::date_own_stop,
     target::same_address,
     trouble::{median, push},
 };
@@ -161,8 +160,7 @@ impl Cluster {
         known.refresh(&mut self.ring);
     }
 
-    fn set_members(&mut self, mut members: MembersResponse, known: Stamp) {
-        date_own_stop(&mut members);
+    fn set_members(&mut self, members: MembersResponse, known: Stamp) {
         for (id, info) in &members.cluster_members {
             let node = self.nodes.entry(id.clone());
             let node = node.or_insert_with(|| NodeRecord::at(&info.address));

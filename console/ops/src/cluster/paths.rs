@@ -26,7 +26,7 @@ pub struct CutPath {
     pub udp: bool,
     pub since: Timestamp,
     pub error: String,
-    /// `None` if only gossip misses `to`, or `from` is of an earlier release.
+    /// `None` if only gossip misses `to`, or in older bundles.
     pub cause: Option<PathFault>,
     /// Only new connections fail.
     pub connected: bool,

@@ -9,7 +9,7 @@ use ringmaster_shared::{
 };
 use serde::Serialize;
 
-use super::{Cluster, messages};
+use super::Cluster;
 
 /// A member that continues only after `refill`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -25,11 +25,6 @@ fn problem(own: &StatusResponse, code: ProblemCode) -> Option<&Problem> {
     problems.find(|problem| problem.known_code() == Some(code))
 }
 
-fn fallback(own: &StatusResponse) -> Option<FallbackStatus> {
-    let in_text = problem(own, ProblemCode::RefillBlocked).is_some_and(messages::names_fallback);
-    (own.storage.fallback.clone()).or(in_text.then(FallbackStatus::default))
-}
-
 impl Cluster {
     fn member_statuses(&self) -> impl Iterator<Item = &StatusResponse> {
         self.ring_members().filter_map(|id| self.own_status(id))
@@ -37,7 +32,8 @@ impl Cluster {
 
     /// Whether a recovering member has set a store aside with which it could continue.
     pub fn has_fallback(&self) -> bool {
-        self.member_statuses().any(|own| fallback(own).is_some())
+        self.member_statuses()
+            .any(|own| own.storage.fallback.clone().is_some())
     }
 
     /// The members that report this problem, in the order in which to accept their loss.
@@ -48,7 +44,7 @@ impl Cluster {
             Some(Blocked {
                 node_id: own.node.id.clone(),
                 waits: problem(own, code)?.message.clone(),
-                fallback: fallback(own),
+                fallback: own.storage.fallback.clone(),
             })
         });
         let mut blocked: Vec<Blocked> = blocked.collect();

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
 };
 
-use super::{Cluster, NodeError, members::is_unseen, messages};
+use super::{Cluster, NodeError, members::is_unseen};
 use crate::format;
 
 /// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
@@ -30,7 +30,7 @@ pub enum DrainCause {
 impl DrainCause {
     /// `None` unless the node drains.
     pub fn of(status: &StatusResponse) -> Option<Self> {
-        let cause = match messages::waiting_cause(&status.node) {
+        let cause = match status.node.waiting_cause {
             Some(WaitingCause::Stopping) => Self::Stopping,
             _ => Self::Operator,
         };

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use ringmaster_shared::{
-    api::membership::{MemberInfo, MembersResponse},
+    api::membership::MemberInfo,
     member::{Lifecycle, MemberStatus},
 };
 
@@ -14,13 +14,4 @@ pub fn state_since(member: &MemberInfo) -> Option<Timestamp> {
     let is_dated =
         (member.status != MemberStatus::Alive || is_first) && !super::members::is_unseen(member);
     is_dated.then_some(member.status_since)
-}
-
-/// A node of 0.2.0 or earlier dates its own status from its start, also in the last report before it ends. That
-/// report is the time of the stop.
-pub(super) fn date_own_stop(members: &mut MembersResponse) {
-    let own = members.cluster_members.get_mut(&members.current_node);
-    if let Some(own) = own.filter(|own| !own.status.is_reachable()) {
-        own.status_since = own.last_seen;
-    }
 }

@@ -19,7 +19,7 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub struct Work<'a> {
-    /// The members that respond. Those of an older release report their backlogs, but no jobs.
+    /// The members that respond.
     pub statuses: Vec<(&'a NodeId, &'a StatusResponse)>,
     /// The members whose jobs are unknown.
     pub missing: BTreeMap<NodeId, Absence>,
@@ -47,9 +47,6 @@ impl<'a> Work<'a> {
                 work.missing.insert(id.clone(), Absence::Unreachable);
                 continue;
             };
-            if status.background.is_none() {
-                work.missing.insert(id.clone(), Absence::TooOld);
-            }
             work.statuses.push((id, status));
         }
         work.statuses.sort_by(|a, b| natural(a.0, b.0));
@@ -140,7 +137,6 @@ mod tests {
         compacts(&mut cluster, "node-1", Some(30));
         compacts(&mut cluster, "node-2", Some(50));
         let work = Work::of(&cluster, NOW_MS);
-        assert_eq!(work.missing, [(id("node-3"), Absence::TooOld)].into());
         let compaction = &work.activities()[0];
         assert_eq!(compaction.progress, Some((20, 100)));
         assert_eq!(compaction.left, Some(Duration::from_secs(50)));

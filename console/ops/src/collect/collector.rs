@@ -47,23 +47,12 @@ const CONNECT_TIME: Duration = Duration::from_secs(3);
 pub enum Probes {
     None,
     All,
-    /// Those that any token may ask. Earlier releases require the permission to operate; while access is
-    /// introduced, they would report the token as insufficient.
-    OpenToAnyToken,
 }
 
 impl Probes {
     /// The paths of a node that fail their probes; none if it is not asked.
     async fn run(self, node: Node<'_>, status: &StatusResponse) -> Vec<UnreachedMember> {
-        let is_asked = match self {
-            Self::None => false,
-            Self::All => true,
-            Self::OpenToAnyToken => status
-                .access
-                .as_ref()
-                .is_none_or(|access| access.enforced || !access.login),
-        };
-        if !is_asked || !takes_part(status.node.lifecycle) {
+        if self == Self::None || !takes_part(status.node.lifecycle) {
             return Vec::new();
         }
         let probed = node.try_paths().await;

@@ -61,7 +61,7 @@ impl Diagnosis {
     /// endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
         let collector = Collector::new(client).with_timeout(ANSWER_TIMEOUT);
-        let survey = Box::pin(collector.survey(Probes::OpenToAnyToken)).await?;
+        let survey = Box::pin(collector.survey(Probes::All)).await?;
         let mut diagnosis = Self {
             cluster: Cluster::default(),
             findings: Vec::new(),

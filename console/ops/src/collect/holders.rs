@@ -91,10 +91,9 @@ pub async fn list(
             None => return scan(client, prefix, Some(cursor.clone()), limit).await,
         }
     }
-    match held_from(client, prefix, &first, limit).await {
-        Ok((found, false)) => Ok(found),
-        Err(error) if !error.is_unsupported() => Err(error),
-        _ => scan(client, prefix, cursor, limit).await,
+    match held_from(client, prefix, &first, limit).await? {
+        (found, false) => Ok(found),
+        (_, true) => scan(client, prefix, cursor, limit).await,
     }
 }
 
@@ -157,8 +156,7 @@ fn shared_start<'a>(one: &'a str, other: &'a str) -> &'a str {
 mod tests {
     use std::sync::{Arc, Mutex};
 
-    use fake_node::{FakeNode, Reply, document, ok, refused};
-    use ringmaster_shared::error::ErrorCode;
+    use fake_node::{FakeNode, Reply, ok};
     use serde_json::json;
 
     use super::*;
@@ -175,8 +173,6 @@ mod tests {
         let node = FakeNode::start(move |request, _| {
             if request.contains("/locks?") {
                 route(request)
-            } else if request.contains("openapi") {
-                document(&[])
             } else if request.contains("limit=1&") {
                 ok(&json!({"keys": ["l/bb"], "cursor": "c2"}))
             } else {
@@ -213,9 +209,7 @@ mod tests {
 
     #[tokio::test]
     async fn values_are_read_if_the_nodes_cannot_list_all_locks() {
-        let old = |_: &str| refused(ErrorCode::NotFound, "no such path");
         let partial = |_: &str| ok(&json!({"locks": [lock("l/a")], "partial": true}));
-        assert_eq!(listed(old, None, 9).await, (vec![], true));
         assert_eq!(listed(partial, None, 9).await, (vec![], true));
     }
 }

@@ -1,7 +1,7 @@
 //! The deadline of a value that the operator writes again, and changes of its time to live.
 //!
-//! A renewal changes no context, so no condition notices one. The node therefore keeps the deadline. Where it
-//! cannot, the key is read just before the write.
+//! A renewal changes no context, so no condition notices one. The node therefore keeps the deadline. For an older
+//! sibling it cannot, so the key is read just before the write.
 
 use std::time::{Duration, SystemTime};
 
@@ -33,11 +33,7 @@ impl Lifetime {
         let replaces_newest = matches!(self, Self::Keep { sibling: 0, .. })
             && matches!(put.condition, Some(Condition::Match(_)));
         if replaces_newest {
-            match node.write(key, &put.clone().keeping_ttl()).await {
-                // 0.3.0
-                Err(error) if error.is_unsupported() => {}
-                written => return written,
-            }
+            return node.write(key, &put.keeping_ttl()).await;
         }
         let expiry = self.expiry(node, key).await?;
         node.write(key, &put.with_expiry(expiry)).await
@@ -100,7 +96,7 @@ pub async fn set_ttl(
 
 #[cfg(test)]
 mod tests {
-    use fake_node::{FakeNode, Reply, document, ok, refused};
+    use fake_node::{FakeNode, Reply, ok, refused};
     use ringmaster_shared::json_text::JsonText;
     use serde_json::json;
 
@@ -136,14 +132,8 @@ mod tests {
             "responsible_node": "a", "replication_nodes": [],
             "read_result": {"nodes_responded": [], "quorum_achieved": true, "repaired": []},
         }));
-        let unknown = refused(ErrorCode::BadBody, "unknown field");
-        for (sibling, replies) in [
-            (0, vec![unknown, document(&[]), read.clone()]),
-            (1, vec![read]),
-        ] {
-            let copied = last_request(sibling, replies).await;
-            let body = format!(r#"{{"value":"new","expires_at":"{DEADLINE}"}}"#);
-            assert!(copied.ends_with(&body), "{copied}");
-        }
+        let copied = last_request(1, vec![read]).await;
+        let body = format!(r#"{{"value":"new","expires_at":"{DEADLINE}"}}"#);
+        assert!(copied.ends_with(&body), "{copied}");
     }
 }

@@ -29,18 +29,18 @@ pub use self::{
     change::{Action, Change},
     source::Source,
 };
-use crate::data::{
-    archive::Backup,
-    backup::{
-        Observer,
-        restore::{
-            DeadlinesRefused, Difference, Mismatch, MismatchKind, Obstacle, Plan, Restore,
-            Selection,
+use crate::{
+    cluster::release::Unsupported,
+    data::{
+        archive::Backup,
+        backup::{
+            Observer,
+            restore::{Difference, Mismatch, MismatchKind, Obstacle, Plan, Restore, Selection},
+            undo::Undo,
         },
-        undo::Undo,
+        bulk::{Cluster, hash},
+        exclusions::Exclusions,
     },
-    bulk::{Cluster, hash},
-    exclusions::Exclusions,
 };
 
 /// A prefix that ends with a delimiter, so that `prod` does not select `production/db`.
@@ -65,7 +65,7 @@ struct Refused(String);
 
 /// Whether the error is a precondition that does not hold, so nothing was written.
 pub fn is_refusal(error: &anyhow::Error) -> bool {
-    error.is::<Refused>() || error.is::<Obstacle>() || error.is::<DeadlinesRefused>()
+    error.is::<Refused>() || error.is::<Obstacle>() || error.is::<Unsupported>()
 }
 
 #[derive(Debug, Clone)]

@@ -7,7 +7,7 @@ use std::{
 };
 
 use ringmaster_shared::{
-    api::health::{BacklogKind, Problem, StalledBacklog, StorageStatus},
+    api::health::{BacklogKind, Problem, ProblemCode, StalledBacklog, StorageStatus},
     event::{Event, EventCode, Severity},
     id::NodeId,
     member::MemberStatus,
@@ -19,11 +19,11 @@ use super::{
     finding::Finding,
     fix::{Fix, Operation},
 };
-use crate::{cluster::messages, format};
+use crate::format;
 
 /// Pending hints of all nodes together that are worth a finding.
 const HINTS_MANY: u64 = 1_000;
-/// Fewer hints reach a member that runs within this time. It is all that nodes of earlier releases show of a trend.
+/// Fewer hints reach a member that runs within this time.
 const HINTS_DELIVERED_MS: u64 = 60_000;
 
 pub(super) fn check(case: &Case) -> Vec<Finding> {
@@ -84,7 +84,9 @@ fn earlier(backlog: &StalledBacklog) -> String {
 /// Set if the node with these problems has long had hints for `target`, which ran all the time.
 fn overdue(case: &Case, problems: &[Problem], target: &NodeId) -> Option<String> {
     let member = case.cluster.member(target)?;
-    let is_for_target = |p: &&Problem| messages::hint_target(p).as_ref() == Some(target);
+    let is_for_target = |p: &&Problem| {
+        p.known_code() == Some(ProblemCode::HintsOwed) && p.subject.as_ref() == Some(target)
+    };
     let problem = problems.iter().find(is_for_target)?;
     let since = problem.since.max(member.status_since);
     let runs = member.status == MemberStatus::Alive && member.lifecycle.replicates();
@@ -245,18 +247,6 @@ fn dirty_partitions(case: &Case, mut dirty: Vec<Backlog>) -> Option<Finding> {
     )
 }
 
-/// Whether only nodes of 0.6.0 or earlier report blocked tombstones, beside newer ones that postpone their collection.
-fn may_follow_a_merge(case: &Case, reports: &[&Event]) -> bool {
-    let is_older = |id: &NodeId| {
-        let version = case
-            .answer_of(id)
-            .map_or("", |own| own.node.version.as_str());
-        (0..=6).any(|minor| version.starts_with(&format!("0.{minor}.")))
-    };
-    reports.iter().all(|event| is_older(&event.reporter))
-        && case.answering().any(|(id, _)| !is_older(id))
-}
-
 /// Tombstones that a member has not confirmed for a long time.
 fn blocked_tombstones(case: &Case) -> Option<Finding> {
     // waiting for a member is normal; the node reports when it takes too long
@@ -286,10 +276,6 @@ fn blocked_tombstones(case: &Case) -> Option<Finding> {
     let mut fix = case.start_advice(how, away.iter().copied());
     if fix.is_empty() && members.iter().any(|id| case.is_in_cut(id)) {
         fix.push(Fix::advice("Open the cut path; its finding has the steps."));
-    } else if fix.is_empty() && may_follow_a_merge(case, &events) {
-        fix.push(Fix::advice(
-            "Finish the upgrade. After a merge, newer nodes keep their tombstones for a while, and older ones report that.",
-        ));
     } else if fix.is_empty() {
         let advice = "It is running; comparing the replicas usually resolves this:";
         fix.extend([Fix::advice(advice), case.run(Operation::Repair)]);

@@ -28,6 +28,7 @@ const REPLACEMENTS: &[Row] = &[
     (&[NodeStandby, NodeUnstable], MEMBER_DOWN, is_about_their_nodes),
     (&[NodeUnstable], &[NodeUnreachable], is_about_their_nodes),
     (&[RefillBlocked], &[NodeRecovering, VotesForgotten], is_about_their_nodes),
+    (&[ReleaseUnsupported], &[UpgradeUnfinished, VersionsMixed], always),
     (&[DiskSlow], &[NodeSlow], is_about_their_nodes),
     (&[ConnectionsFull], &[ConsoleFallback], always),
     (&[SplitBrain], &[InconsistentViews, ViewsConverging], always),

@@ -5,10 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use ringmaster_shared::{event::EventCode, id::NodeId};
 
 use super::{case::Case, code::Code, commands::SET_THE_CLOCK, finding::Finding};
-use crate::{
-    cluster::{LinkState, messages},
-    format,
-};
+use crate::{cluster::LinkState, format};
 
 /// Largest difference between the clocks of the console and its node without a finding.
 const SKEW_MAX_MS: i64 = 500;
@@ -55,8 +52,7 @@ fn timestamps_ahead(case: &Case) -> Option<Finding> {
 /// Nodes whose clocks differ from those of the others, whichever this console is connected to.
 fn clocks(case: &Case) -> Option<Finding> {
     let off = case.cluster.clocks_off(case.now_ms, case.utc);
-    let mut events = case.recent_events(EventCode::ClockSkew);
-    events.retain(|event| !messages::follows_quick_restarts(event));
+    let events = case.recent_events(EventCode::ClockSkew);
     let wrong: Vec<&NodeId> = off.keys().collect();
     let title = match wrong[..] {
         [] if events.is_empty() => return None,

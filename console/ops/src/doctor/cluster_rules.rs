@@ -8,6 +8,7 @@ use ringmaster_shared::{
     event::{Details, Event, EventCode, ForeignSender, Severity},
     id::NodeId,
     member::Lifecycle,
+    release,
 };
 
 use super::{
@@ -21,8 +22,8 @@ use crate::{
     cluster::{
         duplicates,
         members::RETURNS_S,
-        messages,
         paths::uptime_s,
+        release::Unsupported,
         restart::awaits_restart,
         same_address,
         split::{Sides, by_cluster},
@@ -54,6 +55,7 @@ pub(super) fn check(case: &Case) -> Vec<Finding> {
     );
     found.extend(inconsistent_views(case));
     found.extend(epochs(case));
+    found.extend(unsupported_release(case));
     found.extend(builds(case));
     found
 }
@@ -149,7 +151,7 @@ fn several_clusters(case: &Case, count: usize, Sides { losing, into }: Sides) ->
 }
 
 fn foreign_sender(event: &Event) -> Option<ForeignSender> {
-    match messages::details(event)? {
+    match Details::of(event)? {
         Details::ForeignMessages { sender } => Some(sender),
         _ => None,
     }
@@ -373,19 +375,34 @@ fn epochs_differ(case: &Case) -> Finding {
         )
 }
 
+fn unsupported_release(case: &Case) -> Option<Finding> {
+    let unsupported = case.cluster.unsupported()?;
+    let title = match unsupported {
+        // it begins with the ID of a node
+        Unsupported::Members(_) => unsupported.reason(),
+        Unsupported::RollbackWindow => format::capitalised(&unsupported.reason()),
+    };
+    let finding = Finding::warning(Code::ReleaseUnsupported, title).explain(
+        "This console refuses restarts, ring changes, merges and restores in this cluster. Use the console of the \
+         cluster's own release for them.",
+    );
+    Some(finding.advise(format!("{}.", format::capitalised(&unsupported.advice()))))
+}
+
 /// An upgrade that is prepared or was interrupted, and nodes with different programs.
 fn builds(case: &Case) -> Option<Finding> {
     let build = |own: &StatusResponse| format!("{} ({})", own.node.version, own.node.commit);
-    let mut builds: BTreeMap<String, Vec<&NodeId>> = BTreeMap::new();
+    let mut builds: BTreeMap<_, Vec<&NodeId>> = BTreeMap::new();
     // a node that the cluster refuses has a finding of its own
     for (id, status) in case
         .answering()
-        .filter(|(_, s)| messages::join_refusal(&s.node).is_none())
+        .filter(|(_, s)| s.node.join_refusal.is_none())
     {
-        builds.entry(build(status)).or_default().push(id);
+        let in_order = (release::sort_key(&status.node.version), build(status));
+        builds.entry(in_order).or_default().push(id);
     }
     let evidence = builds.iter();
-    let evidence = evidence.map(|(build, ids)| format!("{build}: {}", format::names(ids)));
+    let evidence = evidence.map(|((_, build), ids)| format!("{build}: {}", format::names(ids)));
     // no restart reaches a node before it is in the ring
     let members = || case.answering().filter(|(id, _)| case.is_in_ring(id));
     let all = members().count();

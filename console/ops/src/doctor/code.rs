@@ -62,6 +62,7 @@ pub enum Code {
     RedisUnsupported,
     RefillBlocked,
     /// A node reports a problem that no rule knows.
+    ReleaseUnsupported,
     Reported,
     RequestsRefused,
     RestartUnderWay,
@@ -161,6 +162,7 @@ impl Code {
             | Self::DataSetAside
             | Self::DiskNearlyFull
             | Self::NextStartFails
+            | Self::ReleaseUnsupported
             | Self::SiblingsMany => Check::NoOtherProblem,
             Self::AccessNotEnforced
             | Self::CandidateWaiting

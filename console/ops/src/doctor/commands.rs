@@ -394,10 +394,7 @@ impl Case<'_> {
     fn likely_data_dir(&self, id: &NodeId) -> Option<String> {
         let others = self.cluster.nodes.keys().filter_map(|other| {
             let node = &self.cluster.last_status(other)?.node;
-            let dir = node
-                .data_dir
-                .as_deref()
-                .or_else(|| data_dir_in(&node.start_flags))?;
+            let dir = node.data_dir.as_deref()?;
             Some(match dir.rsplit_once(other.as_str()) {
                 Some((before, after)) => Some(format!("{before}{id}{after}")),
                 // on one machine, no two nodes share a directory
@@ -433,7 +430,7 @@ impl Case<'_> {
             .cluster
             .last_status(id)
             .and_then(|status| status.node.data_dir.as_deref());
-        match reported.or_else(|| data_dir_in(&process.start_flags)) {
+        match reported {
             Some(dir) if process.container.is_none() => {
                 Fix::Shell(format!("df -h {}", shell_word(dir)))
             }
@@ -453,13 +450,6 @@ fn address_flags(address: &str) -> Vec<String> {
             shell_word(&format!("--advertise={address}")),
         ],
     }
-}
-
-/// For nodes of 0.6.0 and earlier, whose status has no `data_dir`.
-fn data_dir_in(flags: &[String]) -> Option<&str> {
-    flags
-        .iter()
-        .find_map(|flag| flag.strip_prefix("--data-dir="))
 }
 
 fn is_local(address: &str) -> bool {

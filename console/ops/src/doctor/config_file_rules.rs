@@ -17,7 +17,7 @@ use super::{
     finding::Finding,
     fix::Operation,
 };
-use crate::{cluster::messages, format::names};
+use crate::format::names;
 
 /// A smaller ring has no quorum without a member, so it has no rolling restart.
 const ROLLING_MEMBERS_MIN: usize = 3;
@@ -44,7 +44,7 @@ pub(super) fn check(case: &Case) -> Vec<Finding> {
     let mut groups: Vec<(State, Files)> = Vec::new();
     let mut overrides = Files::new();
     for (id, status) in case.answering() {
-        let Some(mut file) = messages::config_file(&status.node) else {
+        let Some(mut file) = status.node.config_file.as_deref().cloned() else {
             continue;
         };
         // only a start needs seeds, and every start reads them
@@ -162,8 +162,7 @@ fn how_to_apply(case: &Case, finding: Finding, files: &Files) -> Finding {
         && any_needs(TakesEffect::Founding)
     {
         return finding.advise(
-            "No restart changes the replication factor of a cluster. Set it back, or upgrade all nodes and use \
-             `ringmaster replicas`.",
+            "No restart changes the replication factor of a cluster. Set it back, or use `ringmaster replicas`.",
         );
     }
     if !files.iter().any(|(id, _)| case.is_in_ring(id)) {

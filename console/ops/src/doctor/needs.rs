@@ -46,6 +46,8 @@ pub enum OperationKind {
 /// A condition on the cluster, or on the nodes that an operation depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, EnumIter)]
 pub enum Need {
+    /// The members that run have this release or the one before it, and the cluster has left its rollback window.
+    SupportedRelease,
     NoOtherRestart,
     OneCluster,
     OpenPaths,
@@ -105,6 +107,7 @@ impl OperationKind {
             Self::Resume | Self::Order => &[Endpoint, Answers],
             Self::Start => &[Endpoint, Answers, NoOtherRestart, NextStart, SameEndpoint],
             Self::Standby | Self::Restart => &[
+                SupportedRelease,
                 Endpoint,
                 Answers,
                 KeepsQuorum,
@@ -113,6 +116,7 @@ impl OperationKind {
                 SameEndpoint,
             ],
             Self::RollingRestart => &[
+                SupportedRelease,
                 NoOtherRestart,
                 OneCluster,
                 OpenPaths,
@@ -130,6 +134,7 @@ impl OperationKind {
                 SameAddress,
             ],
             Self::CleanRestart => &[
+                SupportedRelease,
                 NoOtherRestart,
                 OneCluster,
                 OpenPaths,
@@ -145,9 +150,10 @@ impl OperationKind {
                 SameAddress,
             ],
             // a node that is between two processes does not answer, and the takeover waits for it
-            Self::Finish => &[EveryEndpoint, NextStart],
+            Self::Finish => &[SupportedRelease, EveryEndpoint, NextStart],
             // its nodes are between serving and standby, and the paths between them fail
             Self::TakeOver => &[
+                SupportedRelease,
                 NoOtherRestart,
                 OneCluster,
                 Answers,
@@ -156,6 +162,7 @@ impl OperationKind {
                 NoOutsiders,
             ],
             Self::Merge => &[
+                SupportedRelease,
                 NoOtherRestart,
                 NoNamesake,
                 NotInStandby,
@@ -164,8 +171,15 @@ impl OperationKind {
                 Quorum,
             ],
             Self::Refill => &[Ring, EveryEndpoint, Answers, NotInStandby, SeenAlive],
-            Self::Join | Self::Leave => &[OpenPaths, ReceiversRun, NoRingChange, Quorum],
+            Self::Join | Self::Leave => &[
+                SupportedRelease,
+                OpenPaths,
+                ReceiversRun,
+                NoRingChange,
+                Quorum,
+            ],
             Self::Remove => &[
+                SupportedRelease,
                 NotCutOff,
                 NotConsideredAlive,
                 OpenPaths,
@@ -173,8 +187,16 @@ impl OperationKind {
                 NoRingChange,
                 Quorum,
             ],
-            Self::Rebalance => &[OpenPaths, ReceiversRun, NoRingChange, Answers, NotInStandby],
+            Self::Rebalance => &[
+                SupportedRelease,
+                OpenPaths,
+                ReceiversRun,
+                NoRingChange,
+                Answers,
+                NotInStandby,
+            ],
             Self::Replicas => &[
+                SupportedRelease,
                 OpenPaths,
                 ReceiversRun,
                 NoRingChange,

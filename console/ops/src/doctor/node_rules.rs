@@ -23,7 +23,6 @@ use crate::{
     cluster::{
         FailureCause, LinkState, NodeRecord,
         members::{RETURNS_S, is_unseen, reason_for_status},
-        messages,
         paths::uptime_s,
         restart::is_progressing,
         state_since,
@@ -85,7 +84,7 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         Severity::Info
     };
     let of = |title| Finding::new(severity, Code::NodeWontJoin, title).about([id]);
-    if let Some(code) = messages::join_refusal(&status.node) {
+    if let Some(code) = status.node.join_refusal.as_deref() {
         let finding = of(format!("{id} is refused by its seed: {code}"))
             .explain("It keeps asking, and serves no requests until the cause is removed.")
             .evidence([format!("waiting for: {waiting}")])
@@ -95,7 +94,7 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
             });
         return Some(finding.since(status.node.start_time));
     }
-    if messages::waiting_cause(&status.node) == Some(WaitingCause::Merging) {
+    if status.node.waiting_cause == Some(WaitingCause::Merging) {
         let finding = of(format!("{id} is merging into another cluster"))
             .explain("It pushes its data there, and then joins. Until then it serves no requests.")
             .evidence([format!("waiting for: {waiting}")])
@@ -435,7 +434,7 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
 
 /// A node that an operator has drained.
 fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
-    let reason = messages::waiting_cause(&status.node);
+    let reason = status.node.waiting_cause;
     let has_departed = matches!(reason, Some(WaitingCause::Left | WaitingCause::NoMember));
     let is_ordered = !is_progressing(status) && !has_departed;
     if status.node.lifecycle != Lifecycle::Draining || !is_ordered {
@@ -481,7 +480,7 @@ fn recovering(case: &Case) -> impl Iterator<Item = Finding> {
 
 fn with_recovery_steps(case: &Case, id: &NodeId, finding: Finding) -> Finding {
     let status = case.answer_of(id);
-    if status.and_then(|s| messages::waiting_cause(&s.node)) == Some(WaitingCause::WrongClock) {
+    if status.and_then(|s| s.node.waiting_cause) == Some(WaitingCause::WrongClock) {
         let finding = finding.step(case.on_machine(id, ":"));
         return finding.shell("timedatectl status").advise(SET_THE_CLOCK);
     }

@@ -102,11 +102,11 @@ fn shared_databases(case: &Case, refusals: &[RedisRefusal]) -> Option<Finding> {
     Some(
         finding
             .explain(
-                "This cluster was founded before 0.5.0, so it refuses SELECT, and most clients continue in database \
-                 0. That works for one application. Two applications can read each other's sessions.",
+                "This cluster has only database 0, so it refuses SELECT, and most clients continue in that \
+                 database. That works for one application. Two applications can read each other's sessions.",
             )
             .evidence_up_to(NAMED_MAX, evidence(case, refusals))
-            .advise("Set the application that must keep its keys to database 0. Then, after the rollback window, separate the others:")
+            .advise("Set the application that must keep its keys to database 0. Then separate the others:")
             .step(case.run(Operation::EnableDatabases)),
     )
 }

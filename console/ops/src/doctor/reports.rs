@@ -7,8 +7,6 @@ use ringmaster_shared::{
     id::{Epoch, NodeId},
 };
 
-use crate::cluster::messages;
-
 /// Reports of one event from several nodes are merged within this time of the first.
 const FOLD_MS: i64 = 15_000;
 
@@ -68,10 +66,7 @@ impl<'e> Identity<'e> {
             MemberAddressChanged, MemberDead, MemberJoined, MemberLeft, MemberRestarted,
             MemberReturned, MemberStopped, MemberSuspected,
         };
-        if let Some(update) = messages::details(event)
-            .as_ref()
-            .and_then(Details::ring_update)
-        {
+        if let Some(update) = Details::of(event).as_ref().and_then(Details::ring_update) {
             return Self::Epoch(update.epoch);
         }
         match event.code {

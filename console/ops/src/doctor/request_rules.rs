@@ -21,7 +21,7 @@ use super::{
     finding::Finding,
     fix::Operation,
 };
-use crate::{cluster::messages, format};
+use crate::format;
 
 /// The nodes learn at different moments that a cause has ended.
 const NOTICED_WITHIN: SignedDuration = SignedDuration::from_secs(2);
@@ -115,7 +115,7 @@ fn overload_lasts(case: &Case, event: &Event) -> bool {
 
 /// The failed requests of one node.
 struct Failures {
-    /// `None`: a code of a later release, or a node of an earlier release, which reports no codes.
+    /// `None`: a code of a later release, or an older bundle, which has no codes.
     codes: Vec<Option<ErrorCode>>,
     /// The latest failure was not before this time.
     last: Timestamp,
@@ -266,8 +266,7 @@ fn is_recovery(case: &Case, event: &Event, id: &NodeId) -> bool {
         }
         EventCode::LifecycleChanged => {
             let lifecycle = Lifecycle::Serving;
-            is_of_replica
-                && messages::details(event) == Some(Details::LifecycleChanged { lifecycle })
+            is_of_replica && Details::of(event) == Some(Details::LifecycleChanged { lifecycle })
         }
         _ => false,
     }

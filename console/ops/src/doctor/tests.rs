@@ -7,12 +7,12 @@ mod commands;
 mod containers;
 mod culprits;
 mod foreign;
-mod older_nodes;
 mod prerequisites;
 mod progress;
 mod proposals;
 mod quorum;
 mod redis;
+mod releases;
 mod report;
 mod split_brain;
 mod transitions;
@@ -24,7 +24,7 @@ use std::ops::Deref;
 
 use ringmaster_client::admin::NO_ANSWER;
 use ringmaster_shared::{
-    api::health::{Problem, ProcessInfo, StatusResponse},
+    api::health::{Problem, ProcessInfo, StatusResponse, WaitingCause},
     event::{EventCode, Severity},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
@@ -599,7 +599,7 @@ fn a_ring_with_fewer_members_than_replicas_is_reported() {
         "node-2",
         "",
     );
-    event.details = serde_json::json!({ "source": "node-9" });
+    event.details = serde_json::json!({"sender": {"node_id": "node-9"}});
     scene.cluster.events.push_back(event);
     assert_eq!(codes(&scene), [Code::OtherCluster]);
 }

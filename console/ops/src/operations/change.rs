@@ -3,5 +3,5 @@
 mod plan;
 mod run;
 
-pub use plan::plan;
+pub use plan::{plan, unsupported};
 pub use run::{End, Note, apply, follow};

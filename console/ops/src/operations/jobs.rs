@@ -16,7 +16,7 @@ use crate::{
     format::{age, bytes, count},
 };
 
-pub(crate) const TOO_OLD: &str = "its version does not report background jobs; upgrade the node";
+pub(crate) const NO_JOBS: &str = "the node reports no background jobs";
 
 #[derive(Serialize)]
 pub struct NodeJobs {
@@ -37,7 +37,7 @@ pub async fn of_members(client: &Client, share: Option<u8>) -> Result<Vec<NodeJo
             None => node.status().await.map(|status| status.background),
         };
         let answer = answer.map_err(|error| error.to_string());
-        let answer = answer.and_then(|found| found.ok_or_else(|| TOO_OLD.to_owned()));
+        let answer = answer.and_then(|found| found.ok_or_else(|| NO_JOBS.to_owned()));
         NodeJobs {
             node_id: target.id,
             error: answer.as_ref().err().cloned(),

@@ -12,7 +12,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::{cluster::Target, collect::Collector, operations::jobs::TOO_OLD};
+use crate::{cluster::Target, collect::Collector, operations::jobs::NO_JOBS};
 
 const POLL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -116,7 +116,7 @@ impl Round<'_> {
             let job = status
                 .background
                 .and_then(|mut all| all.jobs.remove(ANTI_ENTROPY));
-            let job = job.context(TOO_OLD)?;
+            let job = job.context(NO_JOBS)?;
             if job.state == JobState::Failed {
                 bail!("anti-entropy has panicked; restart the node");
             }

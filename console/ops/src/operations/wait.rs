@@ -85,7 +85,7 @@ async fn with_paths(
     deadline: Instant,
 ) -> Readiness {
     let deadline = deadline.max(Instant::now() + ANSWER_TIMEOUT_LAST);
-    let paths = collector.probe_paths(snapshot, Probes::OpenToAnyToken);
+    let paths = collector.probe_paths(snapshot, Probes::All);
     let probed = timeout_at(deadline, paths).await;
     let mut found = readiness(snapshot, goal);
     if probed.is_err() {

@@ -26,7 +26,7 @@ use tokio::time::sleep;
 use self::step::{Nodes, StatefulSet, Step};
 pub use self::{api::Api, step::Wish};
 use crate::{
-    cluster::{messages::waiting_cause, target::set_and_ordinal},
+    cluster::{release::Unsupported, target::set_and_ordinal},
     collect::{Collector, Probes, Snapshot, connect},
     operations::{
         change,
@@ -59,6 +59,9 @@ impl Names {
     }
 }
 
+/// The last line of a job, or its refusal.
+type End = Result<&'static str, Unsupported>;
+
 pub struct Job<'a> {
     pub api: &'a Api,
     pub names: &'a Names,
@@ -69,14 +72,14 @@ pub struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Returns when all pods are up to date and serve, or a later release takes over.
+    /// Returns when all pods are up to date and serve, or a later release takes over. Fails if the cluster is too old.
     /// `report` gets each step, and each new reason to wait.
-    pub async fn run(&self, report: impl Fn(&str)) {
+    pub async fn run(&self, report: impl Fn(&str)) -> Result<(), Unsupported> {
         let mut last = String::new();
         loop {
             let line = match self.take_step().await {
                 Ok(Continue(done)) => done,
-                Ok(Break(result)) => return report(result),
+                Ok(Break(result)) => return result.map(report),
                 Err(why) => format!("waiting: {why:#}"),
             };
             if line != last {
@@ -88,7 +91,7 @@ impl Job<'_> {
     }
 
     /// What it did, or why the job ends.
-    async fn take_step(&self) -> anyhow::Result<ControlFlow<&'static str, String>> {
+    async fn take_step(&self) -> anyhow::Result<ControlFlow<End, String>> {
         let Self { api, names, .. } = self;
         let set = api.stateful_set(&names.set).await?;
         let access = secret::save_access(api, self.secret, self.dir).await?;
@@ -110,8 +113,9 @@ impl Job<'_> {
             secret::record_cluster(api, names).await?;
         }
         Ok(Continue(match step::next(&set, &nodes, &self.wish) {
-            Step::Done => return Ok(Break("all pods are up to date, and all members serve")),
-            Step::Superseded => return Ok(Break("the job of a later release has taken over")),
+            Step::Done => return Ok(Break(Ok("all pods are up to date, and all members serve"))),
+            Step::Superseded => return Ok(Break(Ok("the job of a later release has taken over"))),
+            Step::Refuse(why) => return Ok(Break(Err(why))),
             Step::Wait(why) => bail!(why),
             Step::Grow(replicas) => {
                 api.scale(&names.set, replicas).await?;
@@ -176,8 +180,9 @@ impl Job<'_> {
                 .filter_map(|m| ordinal(&m.id))
                 .collect(),
             working: those(|status| !status.storage.read_only),
-            left: those(|status| waiting_cause(&status.node) == Some(WaitingCause::Left)),
+            left: those(|status| status.node.waiting_cause == Some(WaitingCause::Left)),
             is_changing: views.any(|(_, view)| view.ring.transition.is_some()),
+            unsupported: snapshot.cluster().unsupported(),
             why_not_all: obstacle(&snapshot, Goal::AllMembers),
             why_not_without: outdated
                 .filter_map(|pod| Some((pod.ordinal, obstacle_without(&snapshot, &pod.name)?)))

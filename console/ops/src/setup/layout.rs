@@ -59,6 +59,6 @@ pub struct Manifest {
     pub node_id: Option<NodeId>,
     /// Grows with each run of `init` that changes a file.
     pub serial: i64,
-    /// Of the files of all nodes: two copies of the directory can reach the same serial. Absent from 0.7.0 and earlier.
+    /// Of the files of all nodes: two copies of the directory can reach the same serial. Absent in older directories.
     pub checksum: Option<String>,
 }

@@ -2,7 +2,7 @@
 //!
 //! A Git merge or an older copy of the directory can bring back the entry of a token, but no command installs it again.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use anyhow::Context;
 
@@ -13,13 +13,14 @@ use super::{
 };
 use crate::staged::cannot;
 
-/// A line is `sha256:HASH NAME`, or only `NAME`, which is all that 0.8.0 reads and writes.
-const LIST: &str = ".revoked";
+/// A line is `sha256:HASH NAME`. Older lists have lines with only `NAME`.
+pub(super) const LIST: &str = ".revoked";
 const HASH: &str = "sha256:";
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Revoked {
-    lines: Vec<String>,
+    /// Sorted, so that equal lists are equal files.
+    lines: BTreeSet<String>,
 }
 
 impl Revoked {
@@ -46,22 +47,13 @@ impl Revoked {
     }
 
     pub fn merge(&mut self, other: &Self) {
-        for line in &other.lines {
-            self.add_line(line);
-        }
+        self.lines.extend(other.lines.iter().cloned());
     }
 
     /// Adds the token that has this name in a tokens file, if there is one.
     pub fn add(&mut self, name: &str, tokens_file: &[u8]) {
         if let Some(hash) = tokens::hashes(tokens_file).get(name) {
-            self.add_line(name);
-            self.add_line(&format!("{HASH}{hash} {name}"));
-        }
-    }
-
-    fn add_line(&mut self, line: &str) {
-        if !self.lines.iter().any(|known| known == line) {
-            self.lines.push(line.to_owned());
+            self.lines.insert(format!("{HASH}{hash} {name}"));
         }
     }
 
@@ -85,7 +77,7 @@ impl Revoked {
 
     /// Distinguishes a repeated revocation from a misspelt name.
     pub fn has_name(&self, name: &str) -> bool {
-        self.lines.iter().any(|line| line == name) || self.has_hash_of(name)
+        self.lines.contains(name) || self.has_hash_of(name)
     }
 
     /// Whether a token of this name was revoked, and its hash is unknown.

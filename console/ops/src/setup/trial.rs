@@ -17,10 +17,7 @@ use super::{
     refuse,
     settings::Settings,
 };
-use crate::{
-    cluster::messages,
-    staged::{self, cannot},
-};
+use crate::staged::{self, cannot};
 
 const ETC: &str = "/etc/ringd";
 /// The exit code of `ringd` for what no restart can cure.
@@ -62,7 +59,7 @@ impl Trial<'_> {
             return Ok(());
         };
         let why = String::from_utf8_lossy(&ended.stderr);
-        if ended.status.code() != Some(MISUSE) || messages::lacks_check_flag(&why) {
+        if ended.status.code() != Some(MISUSE) {
             return Ok(());
         }
         let why = why.trim().trim_start_matches("ringd: ");

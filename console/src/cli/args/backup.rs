@@ -70,7 +70,7 @@ pub struct RestoreArgs {
     /// Where to put undo-TIME [default: beside the backup; if that is read-only, ~/.local/state/ringmaster]
     #[arg(long, value_name = "DIR", value_parser = super::paths::destination())]
     pub undo_dir: Option<PathBuf>,
-    /// Leave out all values that expire, for a cluster that accepts no deadlines
+    /// Leave out all values that expire
     #[arg(long)]
     pub skip_expiring: bool,
     /// Name each key that is missing, differs or is new, instead of counting them
@@ -106,7 +106,7 @@ pub struct ImportArgs {
     /// Where to put undo-TIME [default: the current directory; if that is read-only, ~/.local/state/ringmaster]
     #[arg(long, value_name = "DIR", value_parser = super::paths::destination())]
     pub undo_dir: Option<PathBuf>,
-    /// Leave out all values that expire, for a cluster that accepts no deadlines
+    /// Leave out all values that expire
     #[arg(long)]
     pub skip_expiring: bool,
     /// Store all values of etcd and Consul as raw bytes

@@ -203,10 +203,6 @@ pub struct WatchArgs {
 /// An attempt that got no answer could take the lock later, so this program cancels it before it exits. Without `--ttl`
 /// and while the cluster has no quorum, that outlasts `--timeout` and the first signal. A further signal ends it at once.
 /// A value with `released_locks` is a step of this program, and locks nothing.
-///
-/// Until an hour after an upgrade from 0.1.0, competing attempts may be stored as siblings. Still only one command
-/// runs, and the processes remove their siblings; all of them need a console of 0.3.0 or later. In that hour, a node
-/// that stalls or fails in the middle of an attempt may leave the key locked.
 #[derive(Debug, Clone, Args)]
 pub struct LockArgs {
     /// The key

@@ -305,7 +305,6 @@ mod tests {
             "logs --tail 5",
             "events --tail=5",
             "status --endpoints a:1",
-            "keys list",
             "-o json token list",
         ] {
             assert!(outcome(line).is_ok(), "{line}");

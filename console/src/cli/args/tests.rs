@@ -101,7 +101,7 @@ fn lines_are_parsed_or_refused() {
         "ringmaster watch k -o json",
         "ringmaster watch --prefix config/ -- nginx -s reload",
         "ringmaster set k v",
-        "ringmaster keys list",
+        "ringmaster keyring list",
         "ringmaster events -f",
         "ringmaster bundle -o json",
         "ringmaster open incident.json.gz",

@@ -65,15 +65,18 @@ pub async fn plan(
     Ok(verdict(&plan))
 }
 
-/// A node that does not know the change is an obstacle like any member of its release.
+/// A node that is too old may not even know the change.
 async fn planned(client: &Client, change: &Change) -> Result<(PlanResponse, Client)> {
-    change::plan(client, change).await.map_err(|error| {
-        if error.is_unsupported() {
-            CliError::refused(error)
-        } else {
-            error.into()
-        }
-    })
+    let planned = change::plan(client, change).await;
+    if planned.as_ref().is_err_and(|error| error.code().is_some()) {
+        ensure_supported(client).await?;
+    }
+    Ok(planned?)
+}
+
+async fn ensure_supported(client: &Client) -> Result<()> {
+    let unsupported = change::unsupported(client).await;
+    unsupported.map_or(Ok(()), |why| Err(CliError::refused(why)))
 }
 
 fn verdict(plan: &PlanResponse) -> Exit {
@@ -94,6 +97,7 @@ pub async fn apply(
     args: &ApplyArgs,
     output: Output,
 ) -> Result<Exit> {
+    ensure_supported(client).await?;
     let applied = change::apply(client, &args.plan_id, args.force)
         .await
         .map_err(CliError::Order)?;
@@ -119,9 +123,7 @@ pub async fn run(
     let mut attempt = 1;
     let (plan, planner, applied) = loop {
         let (mut plan, planner) = planned(client, &change).await?;
-        // nodes that report no such obstacle may not know the field
-        let force = flags.force && !plan.overridable.is_empty();
-        if force {
+        if flags.force {
             plan.obstacles.retain(|why| !plan.overridable.contains(why));
             plan.risks.splice(..0, plan.overridable.clone());
         }
@@ -138,7 +140,7 @@ pub async fn run(
             }
             return Ok(exit);
         }
-        match change::apply(&planner, &plan.plan_id, force).await {
+        match change::apply(&planner, &plan.plan_id, flags.force).await {
             Ok(applied) => break (plan, planner, applied),
             Err(error) if error.is(ErrorCode::Conflict) && attempt < ATTEMPTS => {
                 report!("{}; planning again", error.why());

@@ -59,14 +59,9 @@ pub async fn run(client: &Client, args: &EnableDatabasesArgs) -> Result<Exit> {
             .map(|refusal| format!("  {}", redis_refusals::describe(refusal))),
     );
     lines.push("An application keeps its keys if you set it to database 0 first.".to_owned());
-    let when = if ring.accepts_format_6 {
-        ""
-    } else {
-        "after the rollback window, "
-    };
-    lines.push(format!(
-        "Nothing was changed; {when}--yes enables the databases, which cannot be undone."
-    ));
+    lines.push(
+        "Nothing was changed; --yes enables the databases, which cannot be undone.".to_owned(),
+    );
     output.print(&json!({"changed": false, "clients": asking}), lines)?;
     Ok(exit::OK)
 }

@@ -29,7 +29,7 @@ pub async fn run(verb: &KubernetesVerb) -> Result<Exit> {
     Ok(exit::OK)
 }
 
-async fn update(api: &Api, args: &UpdateArgs) -> anyhow::Result<()> {
+async fn update(api: &Api, args: &UpdateArgs) -> Result<()> {
     let names = Names {
         set: args.name.clone(),
         namespace: api.namespace.clone(),
@@ -49,6 +49,6 @@ async fn update(api: &Api, args: &UpdateArgs) -> anyhow::Result<()> {
         secret: args.secret.as_ref().unwrap_or(&args.name),
         dir: dir.path(),
     };
-    job.run(|line| print_lines([line.to_owned()])).await;
-    Ok(())
+    let ended = job.run(|line| print_lines([line.to_owned()])).await;
+    ended.map_err(CliError::refused)
 }

@@ -32,12 +32,6 @@ use crate::{
 };
 
 pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
-    if args.ttl.is_some() && expiring::refuses_deadlines(client).await {
-        return Err(CliError::refused(
-            "this cluster accepts --ttl only after all its nodes have run 0.3.0 or later for an hour; \
-             the command was not run",
-        ));
-    }
     let clock = guard::since_boot;
     let expiring = args.ttl.map(|ttl| Expiring { ttl, clock });
     let mut relay = Relay::new()?;

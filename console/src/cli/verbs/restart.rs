@@ -23,10 +23,7 @@ use ringmaster_ops::{
         progress::{CleanOptions, Job, Preview, ProcedureKind, Progress, StepState, StepView},
     },
 };
-use ringmaster_shared::{
-    api::{health::NodeStatus, procedure::CANCELLED},
-    id::NodeId,
-};
+use ringmaster_shared::{api::procedure::CANCELLED, id::NodeId};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
@@ -37,9 +34,6 @@ use crate::{
     signals,
 };
 
-/// Nodes of 0.5.0 and earlier notice a replaced binary within this time.
-const BINARY_CHECK_INTERVAL: Duration = Duration::from_secs(6);
-
 pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     if let Some(node) = &args.node {
         return super::orders::restart(client, node, args).await;
@@ -48,16 +42,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         return super::orders::dismiss(client, args).await;
     }
     let output = args.output.output;
-    let mut snapshot = Collector::new(client).snapshot(Probes::All).await?;
-    let may_not_know = |node: &NodeStatus| node.clean_restart.is_none() && !node.program_replaced;
-    if args.outdated
-        && snapshot
-            .answering()
-            .any(|(_, view)| may_not_know(&view.status.node))
-    {
-        tokio::time::sleep(BINARY_CHECK_INTERVAL).await;
-        snapshot = Collector::new(client).snapshot(Probes::All).await?;
-    }
+    let snapshot = Collector::new(client).snapshot(Probes::All).await?;
     let mut cluster = snapshot.cluster();
     if args.clean {
         Collector::new(client)

@@ -8,10 +8,11 @@ use std::{
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
+    cluster::release::Unsupported,
     data::{
         archive::{Backup, Choice, Input, is_in_future},
         backup::{
-            restore::{DeadlinesRefused, Mismatch, MismatchKind, Plan, Restore, Selection},
+            restore::{Mismatch, MismatchKind, Plan, Restore, Selection},
             undo, verify,
         },
         bulk::{Cluster, Connected, Tally},
@@ -83,7 +84,7 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
 
 pub(super) async fn begin(cluster: Connected, input: Input, plan: Plan) -> Result<Restore> {
     match Restore::new(cluster, input, plan, OBSERVER).await {
-        Err(error) if error.is::<DeadlinesRefused>() => Err(CliError::refused(error)),
+        Err(error) if error.is::<Unsupported>() => Err(CliError::refused(error)),
         restore => Ok(restore?),
     }
 }

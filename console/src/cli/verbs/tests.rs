@@ -59,7 +59,7 @@ fn read_only_refuses_changes_and_allows_plans() {
         "ringmaster restart --rolling --yes",
         "ringmaster restart node-1 --yes",
         "ringmaster leave node-1 --yes",
-        "ringmaster keys use aabbccddeeff",
+        "ringmaster keyring use aabbccddeeff",
         "ringmaster put k v",
         "ringmaster del k",
         "ringmaster repair",

@@ -205,11 +205,8 @@ fn logged_requests(top: &TopResponse, now: Timestamp, times: &TimeFormat) -> Vec
 #[cfg(test)]
 mod tests {
     use crate::ops_fixture::{usage, utc};
-    use fake_node::{FakeNode, document, refused};
-    use ringmaster_shared::error::ErrorCode;
 
     use super::*;
-    use crate::cli::verbs::tests::exit_code;
 
     #[test]
     fn a_report_has_the_lists_with_rows_and_shows_names_as_text() {
@@ -227,19 +224,5 @@ mod tests {
             assert!(words.contains(part), "{part}\n{text}");
         }
         assert!(!text.contains("LOCK") && !text.contains('\x1b'), "{text}");
-    }
-
-    #[tokio::test]
-    async fn an_old_node_fails_both_reports() {
-        let node = FakeNode::start(|request, _| match request {
-            "GET /healthz" => fake_node::ok(&serde_json::json!({})),
-            _ if request.contains("openapi") => document(&[]),
-            _ => refused(ErrorCode::NotFound, "no such path"),
-        })
-        .await;
-        for line in ["top --once", "du"] {
-            let exit = exit_code(std::slice::from_ref(&node.address), line).await;
-            assert_ne!(exit, exit::OK, "{line}");
-        }
     }
 }

@@ -13,6 +13,7 @@ use ringmaster_shared::{
     api::health::CopyProgress,
     id::NodeId,
     member::{Lifecycle, Load, MemberStatus},
+    release,
 };
 
 use crate::tui::filter::Filter;
@@ -338,7 +339,7 @@ fn compare(a: &MemberRow, b: &MemberRow, column: MemberColumn) -> Ordering {
         }
         MemberColumn::Keys => last(|l| l.keys),
         MemberColumn::Address => a.address.cmp(&b.address),
-        MemberColumn::Version => a.version.cmp(&b.version),
+        MemberColumn::Version => release::sort_key(&a.version).cmp(&release::sort_key(&b.version)),
         MemberColumn::Requests => a.requests().cmp(&b.requests()),
         MemberColumn::Cpu => figure(|f| f.cpu_share.map(|share| format::whole(share * 1000.0))),
         MemberColumn::Memory => figure(|f| f.memory_bytes),

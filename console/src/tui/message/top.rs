@@ -20,41 +20,21 @@ pub enum Request {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
-    Load(Result<TopResponse, Failure>),
-    Sizes(Result<SizesResponse, Failure>),
-    Locks(Result<Locks, Failure>),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Failure {
-    /// The release of the node lacks the route.
-    Unsupported,
-    Other(String),
+    Load(Result<TopResponse, String>),
+    Sizes(Result<SizesResponse, String>),
+    Locks(Result<Locks, String>),
 }
 
 impl Request {
     pub async fn send(&self, client: &Client, endpoint: &str) -> Answer {
         let node = client.node(endpoint);
+        let why = |error: ClientError| error.why().to_owned();
         match self {
-            Self::Load(query) => Answer::Load(node.top(query).await.map_err(Into::into)),
-            Self::Sizes(prefix) => {
-                Answer::Sizes(node.sizes(prefix, ROWS).await.map_err(Into::into))
+            Self::Load(query) => Answer::Load(node.top(query).await.map_err(why)),
+            Self::Sizes(prefix) => Answer::Sizes(node.sizes(prefix, ROWS).await.map_err(why)),
+            Self::Locks(prefix) => {
+                Answer::Locks(Locks::read(client, endpoint, prefix).await.map_err(why))
             }
-            Self::Locks(prefix) => Answer::Locks(
-                Locks::read(client, endpoint, prefix)
-                    .await
-                    .map_err(Into::into),
-            ),
-        }
-    }
-}
-
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Self {
-        if error.is_unsupported() {
-            Self::Unsupported
-        } else {
-            Self::Other(error.why().to_owned())
         }
     }
 }

@@ -145,12 +145,12 @@ async fn run(task: Task, op: Op, folder_stop: watch::Receiver<()>) {
             if request.cursor.is_none() {
                 sleep(DEBOUNCE).await;
             }
-            Msg::Keys(id, request.send(client, endpoint.clone()).await)
+            Msg::Keys(id, request.send(client, endpoint).await)
         }
-        Op::Sizes(prefix) => match node.sizes(&prefix, SIZES_MAX).await {
-            Err(error) if error.is_unsupported() => Msg::Sizes(id, None),
-            sizes => Msg::Sizes(id, Some(sizes.unwrap_or_default().prefixes)),
-        },
+        Op::Sizes(prefix) => {
+            let sizes = node.sizes(&prefix, SIZES_MAX).await;
+            Msg::Sizes(id, sizes.unwrap_or_default().prefixes)
+        }
         Op::History(wanted) => {
             let changes = history::changes(&task.pinned_client(), &wanted).await;
             Msg::History(id, changes.map_err(|error| error.why().to_owned()))

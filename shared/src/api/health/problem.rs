@@ -13,7 +13,7 @@ pub struct Problem {
     /// Stable, e.g. `MEMBER_DEAD`.
     pub code: String,
     pub severity: Severity,
-    /// The node that the problem is about, if any. Absent from 0.3.0 and earlier.
+    /// The node that the problem is about, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub subject: Option<NodeId>,

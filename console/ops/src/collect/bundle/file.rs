@@ -115,13 +115,13 @@ mod tests {
     #[test]
     fn other_files_are_refused_with_the_reason() {
         let newer = br#"{"format":2,"written_by":"9.1.0","nodes":{}}"#;
-        let changed = br#"{"format":1,"written_by":"0.2.0","nodes":{}}"#;
+        let changed = br#"{"format":1,"written_by":"0.11.0","nodes":{}}"#;
         for (file, cause) in [
             (vec![], NO_BUNDLE),
             (b"{\"format\":1}".to_vec(), NO_BUNDLE),
             (gzip(b"{\"key\":\"k\",\"value\":1}\n"), NO_BUNDLE),
             (gzip(newer), "open it with ringmaster 9.1.0"),
-            (gzip(changed), "damaged, or needs ringmaster 0.2.0"),
+            (gzip(changed), "damaged, or needs ringmaster 0.11.0"),
         ] {
             let why = Bundle::decode(&*file).expect_err(cause);
             let why = format!("{why:#}");

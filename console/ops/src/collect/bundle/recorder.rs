@@ -174,14 +174,8 @@ async fn add_key_names(client: &Client, answers: &mut NodeAnswers) {
     let client = client.with_timeout(PATIENT_TIMEOUT);
     let (node, all) = (client.node(&answers.address), TopQuery::default());
     let (top, sizes) = join(node.top(&all), node.sizes("", ROWS_DEFAULT)).await;
-    // the operator has asked for them, so a node that is too old counts as missing, too
-    let mut note_failure = |route: &str, error: ClientError| {
-        answers
-            .missing
-            .insert(route.to_owned(), error.why().to_owned());
-    };
-    answers.top = top.map_err(|error| note_failure("top", error)).ok();
-    answers.sizes = sizes.map_err(|error| note_failure("sizes", error)).ok();
+    answers.top = given("top", top, &mut answers.missing);
+    answers.sizes = given("sizes", sizes, &mut answers.missing);
 }
 
 fn given<T>(
@@ -191,7 +185,6 @@ fn given<T>(
 ) -> Option<T> {
     match answer {
         Ok(answer) => Some(answer),
-        Err(error) if error.is_unsupported() => None,
         Err(error) => {
             missing.insert(route.to_owned(), error.why().to_owned());
             None

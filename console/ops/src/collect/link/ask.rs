@@ -4,7 +4,6 @@ use ringmaster_client::{
     Client,
     admin::{EventMark, ObservationScope},
 };
-use ringmaster_shared::id::Generation;
 use tokio::sync::mpsc;
 
 use super::seen::TaskReport;
@@ -19,12 +18,10 @@ pub(super) struct Wanted {
     pub cluster_ids: ClusterIds,
     /// Events after this one.
     pub mark: EventMark,
-    /// The membership views.
+    /// The membership views, and with them the figures of all members.
     pub observe: Option<ObservationScope>,
     /// Its load in the last hour.
     pub history: bool,
-    /// A process that is known to lack the figures of all members. They are requested with the membership views.
-    pub without_figures: Option<Generation>,
 }
 
 /// Requests a node's status and what else is wanted.
@@ -54,33 +51,25 @@ pub(super) async fn ask(
             let _ = seen.send(TaskReport::Observed(report)).await;
         }
     }
-    let generation = own.map(|status| status.node.generation);
+    let is_own = own.is_some();
     let _ = seen.send(TaskReport::Asked { report, events }).await;
     // only now the console knows the node for sure
-    let Some(generation) = generation else {
+    if !is_own {
         return;
-    };
-    if wanted.observe.is_some() && wanted.without_figures != Some(generation) {
-        match node.figures().await {
-            Ok(figures) => {
-                let report = Report::Figures {
-                    figures: Box::new(figures),
-                    interval_ms,
-                };
-                let _ = seen.send(TaskReport::Observed(report)).await;
-            }
-            Err(error) if error.is_unsupported() => {
-                let _ = seen.send(TaskReport::NoFigures(generation)).await;
-            }
-            Err(_) => {}
-        }
     }
-    if wanted.history {
-        let history = match node.history().await {
-            Ok(history) => Some(Box::new(history)),
-            Err(error) if error.is_unsupported() => None,
-            Err(_) => return,
+    if wanted.observe.is_some()
+        && let Ok(figures) = node.figures().await
+    {
+        let report = Report::Figures {
+            figures: Box::new(figures),
+            interval_ms,
         };
+        let _ = seen.send(TaskReport::Observed(report)).await;
+    }
+    if wanted.history
+        && let Ok(history) = node.history().await
+    {
+        let history = Box::new(history);
         let _ = seen.send(TaskReport::History { address, history }).await;
     }
 }

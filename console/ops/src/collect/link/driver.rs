@@ -122,8 +122,6 @@ struct Driver<M> {
     has_met_feed_limit: bool,
     /// Addresses of nodes whose load in the last hour the console has without a gap.
     without_gap: HashSet<String>,
-    /// The process that last refused to report the figures of all members.
-    without_figures: Option<Generation>,
     /// Where to continue with the events of the node at each address.
     event_marks: BTreeMap<String, EventMark>,
     shown: Option<LinkView>,
@@ -158,7 +156,6 @@ impl<M: From<Update>> Driver<M> {
             is_restarting: false,
             has_met_feed_limit: false,
             without_gap: HashSet::new(),
-            without_figures: None,
             event_marks: BTreeMap::new(),
             shown: None,
             table_of: None,
@@ -287,12 +284,9 @@ impl<M: From<Update>> Driver<M> {
             TaskReport::Polled { id, rtt_ms, result } => self.polled(id, rtt_ms, result).await?,
             TaskReport::Asked { report, events } => self.asked(*report, events).await?,
             TaskReport::Observed(report) => self.send(Update::Report(report)).await?,
-            TaskReport::NoFigures(generation) => self.without_figures = Some(generation),
             TaskReport::History { address, history } => {
                 self.without_gap.insert(address);
-                if let Some(history) = history {
-                    self.send(Update::Report(Report::History(history))).await?;
-                }
+                self.send(Update::Report(Report::History(history))).await?;
             }
             TaskReport::Table(ring) => {
                 self.fetching_table = false;

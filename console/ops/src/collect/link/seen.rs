@@ -8,7 +8,6 @@ use ringmaster_shared::{
     },
     event::Event,
     feed::Frame,
-    id::Generation,
 };
 
 use super::TryId;
@@ -42,12 +41,10 @@ pub(super) enum TaskReport {
         events: Option<(Vec<Event>, EventMark)>,
     },
     Observed(Report),
-    /// This process of the connected node is too old to report the figures of all members.
-    NoFigures(Generation),
-    /// The load of a node in the last hour; older nodes have none.
+    /// The load of a node in the last hour.
     History {
         address: String,
-        history: Option<Box<HistoryResponse>>,
+        history: Box<HistoryResponse>,
     },
     /// The ring with its table, if it could be fetched.
     Table(Option<Box<RingResponse>>),

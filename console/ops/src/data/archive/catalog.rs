@@ -57,7 +57,7 @@ impl Backup {
         real.unwrap_or_else(|_| self.path.clone())
     }
 
-    /// Whether it has only the keys that a restore changed. Of an undo backup of 0.2.0, only the name states that.
+    /// Whether it has only the keys that a restore changed. Of an older undo backup, only the name states that.
     pub fn is_undo(&self) -> bool {
         self.manifest.undo || matches!(Kind::parse(&self.name()), Some((Kind::Undo, _)))
     }

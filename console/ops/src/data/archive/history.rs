@@ -4,7 +4,7 @@
 //! backup in the directory. So a wrong clock cannot reorder backups, and those without a sequence fit in by their time.
 //!
 //! A new cluster's backups are suspect while they lack most keys of the former cluster: all disks may have been lost.
-//! `backup` decides that and states it in the name. The counts are compared here again, for backups of 0.2.0 and for
+//! `backup` decides that and states it in the name. The counts are compared here again, for backups without a `sequence` and for
 //! merged directories. After one trusted backup, a cluster may shrink.
 
 use std::{collections::HashSet, io::ErrorKind, path::Path};
@@ -109,7 +109,7 @@ impl History {
         if listed.is_suspect && !manifest.losses.is_empty() {
             return true;
         }
-        // 0.3.0 also named a backup suspect after a mass delete
+        // an older backup may also be named suspect after a mass delete
         if manifest.baseline || largest(&self.all[..at], cluster).is_some() {
             return false;
         }

@@ -31,7 +31,6 @@ pub enum Input {
         file: File,
         keys: u64,
         has_deadlines: bool,
-        has_collections: bool,
     },
 }
 
@@ -65,15 +64,6 @@ impl Input {
         match self {
             Self::Backup(backup) => backup.manifest.has_deadlines(),
             Self::Copy { has_deadlines, .. } => *has_deadlines,
-        }
-    }
-
-    pub fn has_collections(&self) -> bool {
-        match self {
-            Self::Backup(backup) => backup.manifest.has_collections(),
-            Self::Copy {
-                has_collections, ..
-            } => *has_collections,
         }
     }
 
@@ -136,7 +126,6 @@ pub struct Copier {
     known: HashSet<u64>,
     keys: u64,
     has_deadlines: bool,
-    has_collections: bool,
 }
 
 impl Copier {
@@ -148,7 +137,6 @@ impl Copier {
             known: HashSet::new(),
             keys: 0,
             has_deadlines: false,
-            has_collections: false,
         })
     }
 
@@ -167,7 +155,6 @@ impl Copier {
         }
         self.keys += 1;
         self.has_deadlines |= entry.has_deadline();
-        self.has_collections |= entry.has_collection();
         let written = self.out.write_all((entry.to_line()? + "\n").as_bytes());
         written.context("cannot write to the directory for temporary files (TMPDIR)")
     }
@@ -177,7 +164,6 @@ impl Copier {
             file: self.out.finish()?,
             keys: self.keys,
             has_deadlines: self.has_deadlines,
-            has_collections: self.has_collections,
         })
     }
 }

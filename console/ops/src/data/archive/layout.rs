@@ -17,7 +17,7 @@ const LINES: &str = ".jsonl.gz";
 const TIME: &str = "%Y-%m-%dT%H%M%SZ";
 const PARTIAL: &str = ".partial";
 
-/// The prefix of the name states the kind, so that the console of 0.2.0 also takes only a regular backup as the latest.
+/// The prefix of the name states the kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, EnumIter)]
 pub enum Kind {
     Regular,

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use ringmaster_shared::id::ClusterId;
 use serde::{Deserialize, Serialize};
 
-/// Of a backup without deadlines, which 0.2.0 reads too.
+/// Of a backup without deadlines.
 const FORMAT: u32 = 1;
 const FORMAT_WITH_DEADLINES: u32 = 2;
 /// Of a backup with hashes or sorted sets. It may have deadlines.
@@ -39,7 +39,7 @@ pub struct Manifest {
     #[serde(flatten)]
     pub origin: Origin,
     pub ended: Timestamp,
-    /// Its place among the backups of its directory; see `history.rs`. Absent from 0.2.0.
+    /// Its place among the backups of its directory; see `history.rs`. Absent in older backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<i64>,
     pub keys: u64,
@@ -142,10 +142,6 @@ impl Manifest {
 
     pub fn has_deadlines(&self) -> bool {
         self.format >= FORMAT_WITH_DEADLINES
-    }
-
-    pub fn has_collections(&self) -> bool {
-        self.format >= FORMAT_WITH_COLLECTIONS
     }
 
     /// The number of keys without the locks and those that expire, which come and go.

@@ -23,7 +23,6 @@ use tokio::task::spawn_blocking;
 
 pub use self::{
     compare::{Difference, Mismatch, MismatchKind, Obstacle},
-    deadlines::DeadlinesRefused,
     selection::Selection,
 };
 use super::{
@@ -31,10 +30,13 @@ use super::{
     save::verify,
     undo::{Recorder, Undo},
 };
-use crate::data::{
-    archive::{self, Backup, Choice, Entry, Input},
-    bulk::{AT_ONCE, Clock, Cluster, Connected, Saved, Tally},
-    exclusions::Exclusions,
+use crate::{
+    cluster::release::Unsupported,
+    data::{
+        archive::{self, Backup, Choice, Entry, Input},
+        bulk::{AT_ONCE, Clock, Cluster, Connected, Saved, Tally},
+        exclusions::Exclusions,
+    },
 };
 
 /// Bytes of the entries of one request.
@@ -121,7 +123,7 @@ pub struct Prepared {
 }
 
 impl Restore {
-    /// An error if the input lacks the selection of the plan, and [`DeadlinesRefused`].
+    /// An error if the input lacks the selection of the plan, and [`Unsupported`] for a cluster that is too old.
     pub async fn new(
         connected: Connected,
         input: Input,
@@ -139,7 +141,12 @@ impl Restore {
             spawn_blocking(|| selection.ensure_in(entries.flatten())).await??;
         }
         let ring = connected.cluster.ring().await?;
-        connected.cluster.note_ring(&ring);
+        if !plan.only_compares {
+            let members = connected.cluster.members().await?;
+            if let Some(why) = Unsupported::of(Some(&members), [&connected.status], Some(&ring)) {
+                return Err(why.into());
+            }
+        }
         redis_keys::check(&ring, &connected.status, &input, observer).await?;
         Ok(Self {
             clock: deadlines::clock_for(&connected.cluster, &ring, &input, &plan, observer).await?,
@@ -229,7 +236,7 @@ impl Restore {
         let entries = entries.filter(|read| read.as_ref().map_or(true, |e| is_chosen(&e.key)));
         let writes = batches(entries, &self.plan.selection).map_ok(|entries| async move {
             let count = entries.len() as u64;
-            let written = self.cluster.restore(&self.id, entries, saved, self.clock);
+            let written = self.cluster.restore(entries, saved, self.clock);
             anyhow::Ok((count, written.await?))
         });
         let mut writes = pin!(writes.try_buffered(AT_ONCE));

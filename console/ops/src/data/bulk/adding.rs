@@ -5,11 +5,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use ringmaster_client::{Error, Outcome, admin::Content};
-use ringmaster_shared::{
-    api::{data::BatchPutRequest, ring::RingResponse},
-    json_text::JsonText,
-};
+use ringmaster_client::Error;
+use ringmaster_shared::{api::data::BatchPutRequest, json_text::JsonText};
 
 use super::{Cluster, restoring::puts};
 use crate::data::archive::Entry;
@@ -20,10 +17,7 @@ const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Whether the shortcut will pay for the next entries.
 #[derive(Debug, Default)]
 pub(super) struct Forecast {
-    is_unsupported: AtomicBool,
     most_keys_exist: AtomicBool,
-    /// Nodes before 0.4.0 take none in a batch.
-    takes_bytes: AtomicBool,
 }
 
 impl Forecast {
@@ -33,23 +27,13 @@ impl Forecast {
             .store(2 * absent < keys as u64, Relaxed);
     }
 
-    pub fn is_batched(&self, entry: &Entry) -> bool {
-        let has_bytes = || {
-            entry
-                .values
-                .iter()
-                .any(|value| matches!(value.content, Content::Raw(_)))
-        };
-        entry.bytes() <= BATCHED_BYTES_MAX && (self.takes_bytes.load(Relaxed) || !has_bytes())
-    }
-
-    pub fn is_supported(&self) -> bool {
-        !self.is_unsupported.load(Relaxed)
-    }
-
     fn is_good(&self) -> bool {
-        self.is_supported() && !self.most_keys_exist.load(Relaxed)
+        !self.most_keys_exist.load(Relaxed)
     }
+}
+
+pub(super) fn fits_a_batch(entry: &Entry) -> bool {
+    entry.bytes() <= BATCHED_BYTES_MAX
 }
 
 #[derive(Default)]
@@ -57,36 +41,24 @@ pub(super) struct Added {
     pub count: u64,
     /// The entries that need a read.
     pub rest: Vec<Entry>,
-    /// Their keys that were stored at the same moment as a client's write, by a node of 0.4.0 or earlier.
-    pub concurrent: Vec<String>,
 }
 
 impl Cluster {
-    /// Lets raw bytes share a request if the cluster takes them so.
-    pub fn note_ring(&self, ring: &RingResponse) {
-        self.forecast
-            .takes_bytes
-            .store(ring.accepts_anchors, Relaxed);
-    }
-
     pub(super) async fn put_if_absent(
         &self,
         request: &BatchPutRequest,
     ) -> Result<Vec<Result<JsonText, Error>>, Error> {
-        let writing = self.client.write(|node| node.put_batch_if_absent(request));
-        writing.await.inspect_err(|error| {
-            self.forecast
-                .is_unsupported
-                .fetch_or(error.is_unsupported(), Relaxed);
-        })
+        self.client
+            .write(|node| node.put_batch_if_absent(request))
+            .await
     }
 
     pub(super) async fn add_absent(&self, entries: Vec<Entry>) -> Added {
         let mut added = Added::default();
         let is_worthwhile = self.forecast.is_good();
-        let (sent, rest): (Vec<_>, _) = entries.into_iter().partition(|entry| {
-            is_worthwhile && entry.values.len() == 1 && self.forecast.is_batched(entry)
-        });
+        let (sent, rest): (Vec<_>, _) = entries
+            .into_iter()
+            .partition(|entry| is_worthwhile && entry.values.len() == 1 && fits_a_batch(entry));
         added.rest = rest;
         if sent.is_empty() {
             return added;
@@ -95,16 +67,12 @@ impl Cluster {
         let results = self.put_if_absent(&BatchPutRequest { entries }).await;
         let results = results.unwrap_or_else(|error| vec![Err(error); sent.len()]);
         for (entry, result) in sent.into_iter().zip(results) {
-            let Err(error) = result else {
-                added.count += 1;
-                continue;
-            };
             // After an unknown outcome, a value that equals the entry's may have been there before. So the key
             // counts as not written, as it does in the next run after an interruption.
-            if error.outcome() == Outcome::Stored {
-                added.concurrent.push(entry.key.clone());
+            match result {
+                Ok(_) => added.count += 1,
+                Err(_) => added.rest.push(entry),
             }
-            added.rest.push(entry);
         }
         added
     }

@@ -18,20 +18,17 @@ use std::{
 use anyhow::{anyhow, bail};
 use jiff::Timestamp;
 use ringmaster_client::{
-    Error as ClientError, Outcome,
-    admin::{Condition, Mutation, blank_context},
+    Error as ClientError,
+    admin::{Condition, Mutation},
 };
 use ringmaster_shared::{
-    api::data::{BATCH_MAX, BatchPut, BatchPutRequest},
+    api::data::{BatchPut, BatchPutRequest},
     error::ErrorCode,
-    id::ClusterId,
-    json_text::JsonText,
     key::Key,
-    version::ValueType,
 };
 use serde::de::IgnoredAny;
 
-use super::{Clock, Cluster, reading::Found};
+use super::{Clock, Cluster, adding::fits_a_batch, reading::Found};
 use crate::{
     collect::{Collector, Probes, snapshot::clusters},
     data::{
@@ -163,7 +160,6 @@ impl Cluster {
     /// Writes the entries whose keys are absent, and those that replace a saved version.
     pub async fn restore(
         &self,
-        id: &ClusterId,
         mut entries: Vec<Entry>,
         saved: &Saved,
         clock: Clock,
@@ -173,13 +169,8 @@ impl Cluster {
         let keys = entries.len();
         let added = self.add_absent(entries).await;
         tally.added = added.count;
-        let stored = Tried {
-            is_stored: true,
-            ..Tried::default()
-        };
-        let tried = added.concurrent.into_iter().map(|key| (key, stored));
         tally += self
-            .read_and_write(id, added.rest, tried.collect(), saved, clock)
+            .read_and_write(added.rest, HashMap::new(), saved, clock)
             .await?;
         self.forecast.note(tally.added, keys);
         Ok(tally)
@@ -188,7 +179,6 @@ impl Cluster {
     /// `tried` has the keys whose write may have been stored.
     async fn read_and_write(
         &self,
-        id: &ClusterId,
         mut entries: Vec<Entry>,
         mut tried: HashMap<String, Tried>,
         saved: &Saved,
@@ -202,9 +192,7 @@ impl Cluster {
             for (mut entry, found) in entries.into_iter().zip(found) {
                 let before = tried.get(&entry.key);
                 let is_ours = |value: &Value| entry.has(value);
-                let creates = matches!(found, Found::Nothing(_))
-                    && entry.values.len() == 1
-                    && self.forecast.is_supported();
+                let creates = matches!(found, Found::Nothing(_)) && entry.values.len() == 1;
                 let mut now = before.copied().unwrap_or_default();
                 let context = match (found, before) {
                     (Found::Unreadable(why), _) => bail!("cannot read {:?}: {why}", entry.key),
@@ -251,9 +239,7 @@ impl Cluster {
                         tally.kept += 1;
                         continue;
                     }
-                    (Found::Nothing(context), _) => {
-                        context.unwrap_or_else(|| blank_context(id, &entry.key))
-                    }
+                    (Found::Nothing(context), _) => context,
                 };
                 now.is_stored = false;
                 tried.insert(entry.key.clone(), now);
@@ -289,33 +275,11 @@ impl Cluster {
         Ok(tally)
     }
 
-    /// Why the token must not write one of `keys`, if so. Stores nothing.
+    /// Why the token must not write one of `keys`, if so.
     pub async fn denied_write(&self, keys: &[String]) -> Option<String> {
-        self.client.access().token_file.as_ref()?;
-        if let Some((name, rights)) = crate::collect::connect::token(&self.client).await {
-            let key = keys.iter().find(|key| !rights.may_write(key))?;
-            return Some(format!("the token of {name} lacks write access to {key:?}"));
-        }
-        // a node of an earlier release checks the token, and then refuses the context
-        let probe = |key: &String| BatchPut {
-            key: key.clone(),
-            value: JsonText::string(""),
-            raw: ValueType::Json,
-            context: Some("invalid".to_owned()),
-            ttl: None,
-            expires_at: None,
-        };
-        for keys in keys.chunks(BATCH_MAX) {
-            let entries = keys.iter().map(probe).collect();
-            let request = BatchPutRequest { entries };
-            let results = self.client.write(|node| node.put_batch(&request)).await;
-            let results = results.unwrap_or_else(|error| vec![Err(error)]);
-            let mut errors = results.into_iter().filter_map(Result::err);
-            if let Some(denied) = errors.find(|error| error.is(ErrorCode::NotAllowed)) {
-                return Some(denied.why().to_owned());
-            }
-        }
-        None
+        let (name, rights) = crate::collect::connect::token(&self.client).await?;
+        let key = keys.iter().find(|key| !rights.may_write(key))?;
+        Some(format!("the token of {name} lacks write access to {key:?}"))
     }
 
     /// The doctor's finding, if full or failed disks make the cluster refuse writes.
@@ -352,7 +316,7 @@ impl Cluster {
 
     /// Most in one request, and the others one by one.
     async fn write(&self, writes: Vec<Write>) -> anyhow::Result<Vec<(Write, Written)>> {
-        let is_batched = |write: &Write| self.forecast.is_batched(&write.entry);
+        let is_batched = |write: &Write| fits_a_batch(&write.entry);
         let (batched, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_batched);
         let (creates, batched) = batched
             .into_iter()
@@ -389,8 +353,7 @@ impl Cluster {
             Ok(results) => results.into_iter(),
             Err(error) => {
                 let why = error.to_string();
-                let can_do_without = if_absent && error.is_unsupported();
-                if !can_do_without && let Written::Refused(why) = outcome(&error)? {
+                if let Written::Refused(why) = outcome(&error)? {
                     bail!(why);
                 }
                 let unsure = |write| (write, Written::Unsure(why.clone()));
@@ -454,16 +417,13 @@ pub(super) fn puts(entry: &Entry, context: Option<&String>) -> impl Iterator<Ite
 fn outcome(error: &ClientError) -> anyhow::Result<Written> {
     let why = error.why().to_owned();
     match error.code() {
-        None if error.is_unsupported() => Err(error.clone().into()),
         None => Ok(Written::Unsure(error.to_string())),
         Some(ErrorCode::ReadOnly | ErrorCode::NotAuthenticated | ErrorCode::NotAllowed) => {
             Err(anyhow!(why))
         }
         // a client has created the key
         Some(ErrorCode::PreconditionFailed) => Ok(Written::Unsure(why)),
-        Some(_) if error.is_temporary() || error.outcome() == Outcome::Stored => {
-            Ok(Written::Unsure(why))
-        }
+        Some(_) if error.is_temporary() => Ok(Written::Unsure(why)),
         Some(_) => Ok(Written::Refused(why)),
     }
 }

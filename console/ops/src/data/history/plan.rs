@@ -32,7 +32,7 @@ pub(super) enum Line {
 pub struct Head {
     pub cluster_id: String,
     pub to: Timestamp,
-    /// Of the steps' keys, which are in byte order. A plan for one key has none, and neither has one of 0.7.0.
+    /// Of the steps' keys, which are in byte order. A plan for one key has none, and neither has an older plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
 }

@@ -1,10 +1,10 @@
-//! A lock with a time to live: whether the cluster accepts one, when its command has to stop, and its release.
+//! A lock with a time to live: when its command has to stop, and its release.
 //!
 //! The client's [`Lock`] renews it, and decides when it is lost.
 
 use std::time::Duration;
 
-use ringmaster_client::{Client, Lock, Lost, admin::Node};
+use ringmaster_client::{Lock, Lost};
 use tokio::time::timeout;
 
 use super::report_taken;
@@ -41,12 +41,6 @@ impl Expiring {
             kill: (now + self.ttl / 10).min(self.unless_renewed(last_sent).kill),
         }
     }
-}
-
-/// Asked before the wait for a lock, which may be long. If the ring cannot be read, the write decides.
-pub async fn refuses_deadlines(client: &Client) -> bool {
-    let ring = client.read(Node::ring).await;
-    ring.is_ok_and(|ring| !ring.accepts_deadlines)
 }
 
 /// `false`: another client has taken the lock. One that cannot be released is no failure, because it expires.

@@ -26,8 +26,6 @@ pub enum Liveness {
     Busy,
     /// The token may not watch these keys.
     Denied,
-    /// The node's version has no watches.
-    Unsupported,
 }
 
 /// The events since the last batch.
@@ -70,7 +68,6 @@ pub async fn run<M>(
     loop {
         let (liveness, may_pass) = match follow(client, scope, sender, &message).await {
             Ok(()) => (Liveness::Busy, false),
-            Err(error) if error.is_unsupported() => (Liveness::Unsupported, false),
             Err(error) if error.status() == Some(403) => (Liveness::Denied, false),
             Err(error) => (Liveness::Stale(error.to_string()), error.is_temporary()),
         };

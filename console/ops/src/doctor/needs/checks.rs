@@ -15,7 +15,6 @@ use crate::{
     cluster::{
         Cluster,
         change::transition,
-        messages,
         paths::takes_part,
         restart::{DrainCause, is_progressing},
         same_address,
@@ -48,6 +47,7 @@ pub(super) fn unmet(need: Need, request: &Request, cluster: &Cluster) -> Option<
         cluster,
     };
     match need {
+        Need::SupportedRelease => asked.unsupported(),
         Need::NoOtherRestart => asked.other_restart(),
         Need::OneCluster => Some(asked.fails(cluster.several_clusters_message()?)),
         Need::OpenPaths => Some(asked.fails(cluster.cut_path_message(asked.joining())?)),
@@ -170,6 +170,12 @@ impl<'a> Question<'a> {
                 .filter_map(|id| self.cluster.own_status(id))
                 .collect(),
         }
+    }
+
+    fn unsupported(&self) -> Option<Unmet> {
+        let sides = self.request.sides.as_ref();
+        let merging = sides.map_or_else(Vec::new, |sides| self.statuses_at(&sides.losing));
+        Some(self.fails(self.cluster.unsupported_with(merging)?.to_string()))
     }
 
     fn other_restart(&self) -> Option<Unmet> {
@@ -605,10 +611,7 @@ fn has_new_port(status: &StatusResponse) -> bool {
 /// Whether the config file of a node differs from its running settings, or cannot be read.
 pub fn has_changed_settings(status: &StatusResponse) -> bool {
     let file = status.node.config_file.as_ref();
-    match file {
-        Some(file) => file.error.is_some() || !file.changed.is_empty(),
-        None => messages::restarts_for_settings(&status.node),
-    }
+    file.is_some_and(|file| file.error.is_some() || !file.changed.is_empty())
 }
 
 /// The node that has hints, the node that they are for, and their number.

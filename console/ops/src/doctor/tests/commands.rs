@@ -216,12 +216,13 @@ fn the_start_command_repeats_the_flags_of_the_node() {
     );
     // a pattern of the other nodes is named, but the operator has to check it
     change_status(&mut scene, "node-2", |s| {
-        s.node.start_flags = vec!["--data-dir=/srv/node-2/data".into()];
+        s.node.data_dir = Some("/srv/node-2/data".into());
     });
     assert!(start(&scene).contains(" --data-dir=<probably /srv/node-3/data> "));
     // with a config file, there are hardly any other flags
     change_status(&mut scene, "node-2", |s| {
         s.node.start_flags = vec!["--config=/etc/ringd/two.toml".into()];
+        s.node.data_dir = None;
     });
     let config = "--config=<its config file>";
     assert_eq!(
@@ -341,7 +342,7 @@ fn hints_for_a_dead_node_are_part_of_its_finding() {
     status.cluster.problems.push(Problem {
         code: "HINTS_OWED".to_owned(),
         severity: Severity::Info,
-        subject: None,
+        subject: Some(id("node-3")),
         message: "493 hints pending for node-3".to_owned(),
         since: before(14),
     });
@@ -492,6 +493,7 @@ fn waiting_does_not_correct_a_clock() {
     member.expect("a member").lifecycle = Lifecycle::Recovering;
     change_status(&mut scene, "node-3", |s| {
         s.node.waiting_for = Some("its clock to be corrected: 2 years".to_owned());
+        s.node.waiting_cause = Some(WaitingCause::WrongClock);
     });
     let found = &findings(&scene)[0];
     assert_eq!(found.code, Code::NodeRecovering);

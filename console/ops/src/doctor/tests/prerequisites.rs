@@ -1,13 +1,10 @@
 //! The steps that a remedy needs come first, and no command is proposed that would be refused.
 
-use ringmaster_shared::api::{
-    health::{ConfigFileStatus, PathFault},
-    procedure::CleanRestartStatus,
-};
+use ringmaster_shared::api::health::{ConfigFileStatus, PathFault};
 use strum::IntoEnumIterator;
 
 use super::*;
-use crate::doctor::needs::{Need, OperationKind, Request, checks::has_changed_settings};
+use crate::doctor::needs::{Need, OperationKind, Request};
 
 const UPGRADE: &str = "ringmaster restart --rolling --outdated";
 
@@ -219,22 +216,6 @@ fn a_restart_is_not_continued_through_a_tunnel_that_leads_to_one_of_its_nodes() 
         }
         let commands = commands_of(&scene, Code::RestartUnderWay);
         assert!(commands[0].starts_with(first), "{commands:?}");
-    }
-}
-
-#[test]
-fn an_older_node_reports_changed_settings_only_as_the_reason_for_a_new_process() {
-    for (why, has_changed) in [
-        ("the settings have changed", true),
-        ("the binary has changed", false),
-    ] {
-        let mut own = fixture::healthy().cluster.status.expect("a status").value;
-        own.node.config_file = None;
-        own.node.clean_restart = Some(CleanRestartStatus {
-            replaces_process: Some(why.to_owned()),
-            ..CleanRestartStatus::default()
-        });
-        assert_eq!(has_changed_settings(&own), has_changed, "{why}");
     }
 }
 

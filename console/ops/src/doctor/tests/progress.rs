@@ -40,6 +40,7 @@ fn returned(scene: &mut Scene, node: &str, seconds_ago: i64) {
 fn log(scene: &mut Scene, seconds_ago: i64, code: EventCode, (by, about): (&str, &str)) {
     let mut event = fixture::event(seconds_ago, code, Severity::Info, by, "it is serving");
     event.subject = Some(id(about));
+    event.details = serde_json::json!({"lifecycle": "serving"});
     scene.cluster.events.push_back(event);
 }
 
@@ -225,22 +226,19 @@ fn stalled_hints_are_a_warning_whose_advice_follows_the_cause() {
 
 #[test]
 fn hints_without_a_trend_are_stalled_after_a_minute() {
-    for (message, seconds, returned_ago, want) in [
-        ("12 hints pending for node-3", 90, 900, Verdict::Degraded),
-        (
-            "12 writes are kept here for node-3 until it answers",
-            90,
-            900,
-            Verdict::Degraded,
-        ),
-        ("12 hints pending for node-3", 30, 900, Verdict::Settling),
-        ("12 hints pending for node-3", 90, 30, Verdict::Settling),
-        ("12 hints pending for node-30", 90, 900, Verdict::Settling),
+    for (target, seconds, returned_ago, want) in [
+        ("node-3", 90, 900, Verdict::Degraded),
+        ("node-3", 30, 900, Verdict::Settling),
+        ("node-3", 90, 30, Verdict::Settling),
+        ("node-30", 90, 900, Verdict::Settling),
     ] {
         let mut scene = pending_hints();
-        report(&mut scene, "HINTS_OWED", message, seconds);
+        report(&mut scene, "HINTS_OWED", "12 hints pending", seconds);
+        change_status(&mut scene, "node-2", |s| {
+            s.cluster.problems[0].subject = Some(id(target));
+        });
         returned(&mut scene, "node-3", returned_ago);
-        assert_eq!(verdict(&scene), want, "{message} {seconds} {returned_ago}");
+        assert_eq!(verdict(&scene), want, "{target} {seconds} {returned_ago}");
     }
 }
 
@@ -333,10 +331,12 @@ fn restarts_before_this_process_do_not_keep_its_first_failures_alive() {
     change_status(&mut scene, "node-2", |s| s.node.start_time = before(3));
     for node in ["node-1", "node-2", "node-3"] {
         for seconds_ago in [20, 10, 2] {
-            let (code, message) = (EventCode::LifecycleChanged, format!("{node} is serving"));
-            let mut event = fixture::event(seconds_ago, code, Severity::Info, node, &message);
-            event.subject = Some(id(node));
-            scene.cluster.events.push_back(event);
+            log(
+                &mut scene,
+                seconds_ago,
+                EventCode::LifecycleChanged,
+                (node, node),
+            );
         }
     }
     assert_eq!(verdict(&scene), Verdict::Healthy);

@@ -1,9 +1,6 @@
 //! No proposal may reduce what the cluster serves.
 
-use ringmaster_shared::{
-    api::health::PathFault,
-    member::{HAS_LEFT, IS_NO_MEMBER},
-};
+use ringmaster_shared::api::health::PathFault;
 
 use super::*;
 
@@ -166,21 +163,22 @@ fn an_interrupted_upgrade_names_what_is_left() {
 #[test]
 fn only_a_node_that_an_operator_drained_is_resumed() {
     for (why, is_resumed) in [
-        ("drained by an operator", true),
-        (IS_NO_MEMBER, false),
-        (HAS_LEFT[0], false),
+        (WaitingCause::Other, true),
+        (WaitingCause::NoMember, false),
+        (WaitingCause::Left, false),
     ] {
         let mut scene = fixture::healthy();
         change_status(&mut scene, "node-2", |s| {
             s.node.lifecycle = Lifecycle::Draining;
-            s.node.waiting_for = Some(why.to_owned());
+            s.node.waiting_for = Some("something".to_owned());
+            s.node.waiting_cause = Some(why);
         });
         let found = findings(&scene);
         let mut all = found.iter().flat_map(|f| f.operations());
         assert_eq!(
             all.any(|operation| matches!(operation, Operation::Resume(_))),
             is_resumed,
-            "{why}"
+            "{why:?}"
         );
     }
 }
@@ -241,16 +239,14 @@ fn a_member_is_not_removed_while_the_others_consider_it_alive() {
 
 #[test]
 fn only_a_node_that_does_not_merge_is_given_a_seed() {
-    for (waiting_for, gets_seed) in [
-        ("a seed to answer: a:1", true),
-        ("pushing: 0 of about 15 records", false),
-    ] {
+    for (cause, gets_seed) in [(WaitingCause::Seed, true), (WaitingCause::Merging, false)] {
         let mut scene = fixture::one_dead();
         let mut own = scene.cluster.status.clone().expect("a status");
         own.value.node.id = id("node-3");
         own.value.node.address = "moved:1".to_owned();
         own.value.node.lifecycle = Lifecycle::Joining;
-        own.value.node.waiting_for = Some(waiting_for.to_owned());
+        own.value.node.waiting_for = Some("something".to_owned());
+        own.value.node.waiting_cause = Some(cause);
         own.value.replication.total_nodes = 1;
         own.value.cluster.cluster_id.clear();
         let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");

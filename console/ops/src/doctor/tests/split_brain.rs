@@ -85,7 +85,7 @@ fn the_seed_of_a_node_is_in_its_own_cluster() {
     // only the others have met it as a node of another cluster
     let code = EventCode::ForeignMessages;
     let mut met = fixture::event(1, code, Severity::Warning, "node-2", "refused");
-    met.details = serde_json::json!({ "source": "node-3" });
+    met.details = serde_json::json!({"sender": {"node_id": "node-3"}});
     scene.cluster.events.push_back(met);
     assert!(!start(&scene).contains("--seed-node"));
     scene.cluster.events.pop_back();
@@ -106,7 +106,7 @@ fn another_cluster_is_only_a_note_once_its_messages_have_ended() {
     for (age_s, severity) in [(65, Severity::Warning), (75, Severity::Info)] {
         let (mut scene, code) = (fixture::healthy(), EventCode::ForeignMessages);
         let mut met = fixture::event(age_s, code, Severity::Warning, "node-2", "refused");
-        met.details = serde_json::json!({ "source": "node-9" });
+        met.details = serde_json::json!({"sender": {"node_id": "node-9"}});
         scene.cluster.events.push_back(met);
         let found = &findings(&scene)[0];
         assert_eq!((found.code, found.severity), (Code::OtherCluster, severity));
@@ -119,7 +119,12 @@ fn another_cluster_is_reported_through_one_of_the_two() {
     let event = |source: &str| {
         let code = EventCode::ForeignMessages;
         let mut event = fixture::event(20, code, Severity::Warning, "node-2", "refused");
-        event.details = serde_json::json!({ "source": source });
+        let (node, address) = match source.split_once(" at ") {
+            Some((node, address)) => (Some(node), Some(address)),
+            None if source.contains(':') => (None, Some(source)),
+            None => (Some(source), None),
+        };
+        event.details = serde_json::json!({"sender": {"node_id": node, "address": address}});
         event
     };
     // it has merged into this cluster since

@@ -11,7 +11,6 @@ use ringmaster_shared::{
 };
 
 use super::Present;
-use crate::cluster::messages;
 
 pub(super) const SAME_WITHIN: SignedDuration = SignedDuration::from_secs(10);
 /// The members may report a new process before it reports its own start.
@@ -106,7 +105,7 @@ impl Occurrence {
         self.details.as_ref()?.ring_update()
     }
 
-    /// `0.3.0` of the start of a node.
+    /// The version at the start of a node.
     pub(super) fn version(&self) -> Option<&str> {
         match &self.details {
             Some(Details::NodeStarted { version }) => Some(version),
@@ -117,7 +116,7 @@ impl Occurrence {
 
 /// The sum of the hints that these reports have replayed.
 pub(super) fn replayed_hints<'a>(reports: impl Iterator<Item = &'a Event>) -> u64 {
-    let hints = reports.map(|report| match messages::details(report) {
+    let hints = reports.map(|report| match Details::of(report) {
         Some(Details::HintsReplayed { hints }) => hints,
         _ => 0,
     });
@@ -289,7 +288,7 @@ pub(super) fn merge<'a>(
     let mut all: Vec<Occurrence> = Vec::new();
     let mut latest = HashMap::new();
     for (time, report) in timed {
-        let details = messages::details(report);
+        let details = Details::of(report);
         let mut kind = Kind::of(report, details.as_ref());
         let is_contact = report.code == EventCode::MemberJoined && kind == Kind::Plain;
         if is_contact && starts.is_reporter_new(report, time) {

@@ -3,14 +3,8 @@
 use super::*;
 use crate::{
     cluster::{Cluster, LinkState},
-    fixture::{
-        self, NOW_MS, id,
-        recorded::{self, CURRENT, RELEASED},
-        utc,
-    },
+    fixture::{self, NOW_MS, id, recorded, utc},
 };
-
-const RECORDINGS: [&str; 2] = [RELEASED, CURRENT];
 
 fn entries_in(cluster: &Cluster, events: &[Event]) -> Vec<Entry> {
     fold(events, [], &Present::of(cluster, NOW_MS, utc(), None))
@@ -22,7 +16,7 @@ fn entries(events: &[Event]) -> Vec<Entry> {
 }
 
 fn scene(name: &str) -> Vec<Event> {
-    recorded::events(RELEASED, &[name])
+    recorded::events(&[name])
 }
 
 fn lines(text: &str) -> Vec<Event> {
@@ -43,75 +37,59 @@ fn steps(entry: &Entry) -> Vec<&str> {
 }
 
 #[test]
-fn each_incident_of_released_nodes_is_one_line() {
-    let all = entries(&recorded::events(RELEASED, &[]));
+fn each_incident_is_one_line() {
+    let all = entries(&recorded::events(&[]));
     let expected = [
         "Done: node-1 founded the cluster",
         "Done: node-2 and node-3 joined, 256 partitions copied",
         "Well: node-3 is back after 11 s, has caught up",
-        "Well: node-2 is back after 4.6 s, has caught up",
-        "Well: node-3 was suspected for 0.7 s",
+        "Well: node-2 is back after 4.3 s, has caught up",
+        "Well: node-3 was suspected for 0.6 s",
         "Well: node-2 is back after 17 s",
         "Well: Quorum was lost for 10 s",
         "Well: node-3 is back after 13 s",
-        "Done: Rolling restart of 3 nodes, 1.6 s",
-        "Done: Clean restart of 3 nodes, 2.8 s",
+        "Done: Rolling restart of 3 nodes, 6.9 s",
+        "Done: Clean restart of 3 nodes, 0.3 s",
         "Done: node-4 joined, 192 partitions copied",
         "Done: node-4 left, 192 partitions handed over",
+        "Well: node-2 was drained for 3.0 s",
     ];
     assert_eq!(said(&all), expected);
-    let rolling = &all[3];
+    let rolling = &all[4];
     assert_eq!(rolling.count(), scene("rolling").len());
     assert_eq!(rolling.by.as_deref(), Some("ada@ops"));
 }
 
 #[test]
-fn each_procedure_of_current_nodes_is_one_line() {
-    let all = said(&entries(&recorded::events(CURRENT, &[])));
-    let expected = [
-        "Done: Rolling restart of 3 nodes, 2.2 s",
-        "Done: Clean restart of 3 nodes, 1.2 s",
-        "Done: node-4 joined, 192 partitions copied",
-        "Done: node-4 left, 192 partitions handed over",
-        "Well: node-2 was drained for 3.1 s",
-    ];
-    assert_eq!(all, expected);
-}
-
-#[test]
 fn a_named_procedure_takes_only_what_it_caused_however_late() {
-    let with = |recording, more| {
-        let mut events = recorded::events(recording, &["clean"]);
+    let with = |more| {
+        let mut events = recorded::events(&["clean"]);
         events.extend(lines(more));
         entries(&events).len()
     };
-    let unrelated = "136000 node-1 info CERTIFICATE_LOADED - - loaded";
-    assert_eq!(with(RELEASED, unrelated), 1, "by time");
-    assert_eq!(with(CURRENT, unrelated), 2);
-    let late = "200000 node-1 info HINTS_REPLAYED node-2 ba8ac467 replayed 1 hint to node-2";
-    assert_eq!(with(CURRENT, late), 1);
+    let unrelated = "134500 node-1 info CERTIFICATE_LOADED - - loaded";
+    assert_eq!(with(unrelated), 2);
+    let late = "200000 node-1 info HINTS_REPLAYED node-2 dbeb8b3a38e8b518871ab4752e3772ee replayed 1 hint to node-2";
+    assert_eq!(with(late), 1);
 }
 
 /// The console joins at any time, and drops the oldest reports.
 #[test]
 fn every_report_is_in_one_entry_wherever_the_list_begins_or_ends() {
-    for recording in RECORDINGS {
-        let events = recorded::events(recording, &[]);
-        for cut in 0..events.len() {
-            for part in [&events[..cut], &events[cut..]] {
-                let all = entries(part);
-                let mut found: Vec<u64> =
-                    all.iter().flat_map(Entry::reports).map(|r| r.seq).collect();
-                found.sort_unstable();
-                assert!(found.iter().eq(part.iter().map(|r| &r.seq)), "cut at {cut}");
-            }
+    let events = recorded::events(&[]);
+    for cut in 0..events.len() {
+        for part in [&events[..cut], &events[cut..]] {
+            let all = entries(part);
+            let mut found: Vec<u64> = all.iter().flat_map(Entry::reports).map(|r| r.seq).collect();
+            found.sort_unstable();
+            assert!(found.iter().eq(part.iter().map(|r| &r.seq)), "cut at {cut}");
         }
     }
 }
 
 #[test]
 fn the_order_of_arrival_does_not_matter() {
-    let mut events = recorded::events(RELEASED, &[]);
+    let mut events = recorded::events(&[]);
     let in_order = entries(&events);
     events.reverse();
     assert_eq!(entries(&events), in_order);
@@ -122,7 +100,7 @@ fn a_death_is_trouble_only_while_it_lasts() {
     let until_hints = &scene("kill")[..3];
     let dead = entries_in(&fixture::one_dead().cluster, until_hints);
     assert_eq!(said(&dead), ["Error: node-3 died"]);
-    let expected = ["node-1 keeps hints for it", "no answer to node-2 for 3.3 s"];
+    let expected = ["node-1 keeps hints for it", "no answer to node-1 for 1.1 s"];
     assert_eq!(steps(&dead[0]), expected);
     assert_eq!(
         said(&entries(until_hints)),
@@ -147,14 +125,14 @@ fn two_deaths_and_the_lost_quorum_are_three_lines() {
 /// The processes that saw the loss have ended, so none of them reports its end.
 #[test]
 fn a_loss_of_quorum_in_a_clean_restart_is_not_taken_for_a_later_one() {
-    let mut events = recorded::events(CURRENT, &["clean"]);
+    let mut events = recorded::events(&["clean"]);
     events.extend(lines(
-        "135380 node-3 error QUORUM_LOST - ba8ac467 no quorum for 256 of 256 partitions
+        "134425 node-3 error QUORUM_LOST - dbeb8b3a38e8b518871ab4752e3772ee no quorum for 256 of 256 partitions
          150000 node-1 error QUORUM_LOST - - no quorum for 256 of 256 partitions",
     ));
     let expected = [
-        "Well: Quorum was lost for 0.7 s during a restart",
-        "Done: Clean restart of 3 nodes, 1.2 s",
+        "Well: Quorum was lost for 0.1 s during a restart",
+        "Done: Clean restart of 3 nodes, 0.3 s",
         "Error: Quorum is lost",
     ];
     assert_eq!(
@@ -173,12 +151,12 @@ fn outages(cluster: &Cluster, text: &str) -> Vec<String> {
 fn an_outage_is_one_line_with_its_length_although_its_reporters_restart() {
     let lost = "error QUORUM_LOST - - no quorum for 256 of 256 partitions";
     let (healthy, dead) = (fixture::healthy().cluster, fixture::two_dead().cluster);
-    let start = "95900 node-1 info LIFECYCLE_CHANGED node-1 - node-1 is joining
-                 96000 node-1 info NODE_STARTED node-1 - runs";
+    let start = r#"95900 node-1 info LIFECYCLE_CHANGED node-1 - joins | {"lifecycle":"joining"}
+                 96000 node-1 info NODE_STARTED node-1 - runs"#;
     let restarted = format!("0 node-1 {lost}\n{start}");
     assert_eq!(outages(&dead, &restarted), ["Error: Quorum is lost"]);
-    let at_once =
-        format!("{restarted}\n97000 node-1 info LIFECYCLE_CHANGED node-1 - node-1 is serving");
+    let serves = r#"97000 node-1 info LIFECYCLE_CHANGED node-1 - serves | {"lifecycle":"serving"}"#;
+    let at_once = format!("{restarted}\n{serves}");
     assert_eq!(
         outages(&healthy, &at_once),
         ["Well: Quorum was lost for 1m 37s"]
@@ -198,30 +176,24 @@ fn an_outage_is_one_line_with_its_length_although_its_reporters_restart() {
 }
 
 #[test]
-fn a_restart_of_nodes_that_name_no_last_step_is_done() {
-    let mut events = scene("clean");
+fn events_with_fields_need_no_message() {
+    let mut events = recorded::events(&[]);
+    let expected = said(&entries(&events));
     for event in &mut events {
-        event.message = event.message.replace(", after: verify", "");
+        event.message.clear();
     }
-    assert_eq!(
-        said(&entries(&events)),
-        ["Done: Clean restart of 3 nodes, 2.8 s"]
-    );
+    assert_eq!(said(&entries(&events)), expected);
 }
 
 #[test]
-fn events_with_fields_need_no_message() {
-    for recording in RECORDINGS {
-        let mut events = recorded::events(recording, &[]);
-        let expected = said(&entries(&events));
-        for event in &mut events {
-            if let Some(details) = crate::cluster::messages::details(event) {
-                event.details = details.to_fields().1;
-            }
-            event.message.clear();
-        }
-        assert_eq!(said(&entries(&events)), expected);
+fn a_stored_event_without_its_fields_shows_its_message() {
+    let mut events = scene("leave");
+    events.retain(|event| event.code == ringmaster_shared::event::EventCode::RingChanged);
+    for event in &mut events {
+        event.details = serde_json::Value::Null;
     }
+    let all = said(&entries(&events));
+    assert!(all.concat().contains("epoch 10: node-4 left"), "{all:?}");
 }
 
 #[test]
@@ -249,7 +221,7 @@ fn a_node_that_starts_for_the_first_time_is_no_part_of_a_restart() {
     let all = said(&entries(&events));
     assert!(
         all.iter()
-            .any(|line| line == "Done: Rolling restart of 3 nodes, 1.6 s"),
+            .any(|line| line == "Done: Rolling restart of 3 nodes, 6.9 s"),
         "{all:?}"
     );
 }
@@ -262,7 +234,7 @@ fn an_error_is_not_hidden_in_a_restart() {
     ));
     let expected = [
         "Error: node-3 found damaged records",
-        "Done: Rolling restart of 3 nodes, 1.6 s",
+        "Done: Rolling restart of 3 nodes, 6.9 s",
     ];
     assert_eq!(said(&entries(&events)), expected);
 }
@@ -278,7 +250,10 @@ fn a_restart_without_its_end_is_not_called_done() {
 
 #[test]
 fn many_nodes_that_join_together_are_counted() {
-    let changed = "0 node-1 info RING_CHANGED - - epoch 4: node-1, node-2 and node-3 joined, 256 partitions moved";
+    let changed = concat!(
+        "0 node-1 info RING_CHANGED - - any text | ",
+        r#"{"epoch":4,"kind":"join","summary":"","joining":["node-1","node-2","node-3"],"partitions":256}"#
+    );
     assert_eq!(
         said(&entries(&lines(changed))),
         ["Done: 3 nodes joined, 256 partitions copied"]
@@ -287,13 +262,10 @@ fn many_nodes_that_join_together_are_counted() {
 
 #[test]
 fn a_node_sees_its_own_part() {
-    let all = entries(&recorded::events(
-        RELEASED,
-        &["kill", "stop", "rolling", "join"],
-    ));
+    let all = entries(&recorded::events(&["kill", "stop", "rolling", "join"]));
     let expected = [
         "Well: node-3 is back after 11 s, has caught up",
-        "Done: Restarted in 0.4 s",
+        "Done: Restarted in 0.2 s",
     ];
     assert_eq!(said(&of_node(&all, &id("node-3"), 9)), expected);
 }

@@ -431,9 +431,8 @@ impl Threads {
             let belongs = t.id.is_none() || is_named || next.is(EventCode::PartitionsFilled);
             t.end.is_none() && belongs || is_named && follows && t.ended_within(MINUTE, next)
         };
-        // during an upgrade, the nodes that are still old name no cause
-        let belongs = |at: &usize| self.all[*at].id.is_none() || phase.is_some();
-        let restart = self.restart_under_way(next).filter(belongs);
+        // a process that has not got the lease yet names no cause
+        let restart = self.restart_under_way(next).filter(|_| phase.is_some());
         let change = || self.find(&Topic::RingChange, in_change);
         restart
             .or_else(change)

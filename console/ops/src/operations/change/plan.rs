@@ -9,7 +9,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, release::Unsupported},
     collect::{Collector, Probes, Snapshot, snapshot::visibility::rank_endpoints},
     doctor::needs::{Need, OperationKind, Request},
 };
@@ -40,10 +40,6 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
                 "this console reaches only {node}, so it may not see the end of the change"
             ));
         }
-        if let Some((_, view)) = snapshot.answering().next() {
-            let members = view.members.cluster_members.iter();
-            plan.add_risk_of_earlier_releases(members.map(|(id, member)| (id, &*member.version)));
-        }
         // its own obstacles name the receivers that it knows to be down
         let receivers = plan
             .copies
@@ -58,6 +54,13 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
         }
     }
     Ok((plan, one_by_one))
+}
+
+/// Why no change may be applied to this cluster, for a caller that has no plan with its obstacles.
+pub async fn unsupported(client: &Client) -> Option<Unsupported> {
+    let collector = Collector::new(&client.with_timeout(ANSWER_TIME));
+    let snapshot = collector.snapshot(Probes::None).await.ok()?;
+    snapshot.cluster().unsupported()
 }
 
 /// The planner and the other endpoints of its cluster. Behind forwarded ports, members answer only there.
@@ -92,7 +95,7 @@ fn obstacle(snapshot: &Snapshot, change: &Change, receivers: Vec<NodeId>) -> Opt
     let unmet = request.unmet(&cluster).find(|unmet| {
         matches!(
             unmet.need,
-            Need::NotCutOff | Need::OpenPaths | Need::ReceiversRun
+            Need::SupportedRelease | Need::NotCutOff | Need::OpenPaths | Need::ReceiversRun
         )
     });
     foreign

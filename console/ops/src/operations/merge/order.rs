@@ -18,12 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Step;
 use crate::{
-    cluster::{
-        Target,
-        messages::{waiting_cause, with_restart_command},
-        split::has_records,
-        state::describe_state,
-    },
+    cluster::{Target, messages::with_restart_command, split::has_records, state::describe_state},
     format::with_node_id,
 };
 
@@ -148,7 +143,7 @@ async fn takes_seeds(client: &Client, order: &MergeOrder, step: &Step) -> bool {
     let node = client.node(&step.endpoint);
     // a join would set its keys aside instead of merging them
     let waits = |own: StatusResponse| {
-        waiting_cause(&own.node) == Some(WaitingCause::Seed)
+        own.node.waiting_cause == Some(WaitingCause::Seed)
             && own.cluster.cluster_id.is_empty()
             && !has_records(&own)
     };

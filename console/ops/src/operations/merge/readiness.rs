@@ -116,7 +116,6 @@ fn pending<'a>(survey: &'a Participants, plan: &Plan) -> Vec<&'a Losing> {
     survey.losing.iter().filter(is_pending).collect()
 }
 
-/// A node of 0.6.0 or earlier tries its paths only with its order.
 async fn test_paths(
     clients: &Clients,
     node: &Losing,

@@ -1,4 +1,4 @@
-//! Timeouts of the gates, and the renewal of the nodes' standby. Pure: time is a parameter.
+//! Timeouts of the gates. Pure: time is a parameter.
 //!
 //! A node needs time to finish requests, to send leave messages, to close its store (up to a minute), to
 //! open it, and to recover missed data. While a node reports such progress, the gate keeps waiting.
@@ -45,33 +45,6 @@ impl GateTimeout {
         let waited = now.saturating_sub(since);
         let over = waited >= most;
         over.then(|| format!("timed out after {} s: {why}", waited.as_secs()))
-    }
-}
-
-/// When the hold time of nodes in standby has to be renewed.
-#[derive(Debug, Clone, Copy)]
-pub struct StandbyRenewal {
-    renewed: Duration,
-    /// A fraction of the hold time, so that a missed renewal does no harm.
-    every: Duration,
-}
-
-impl StandbyRenewal {
-    /// All hold times begin at `now`.
-    pub fn new(now: Duration, hold: Duration) -> Self {
-        Self {
-            renewed: now,
-            every: hold / 6,
-        }
-    }
-
-    /// Whether they have to be renewed now; if so, they count as renewed.
-    pub fn due(&mut self, now: Duration) -> bool {
-        let due = now.saturating_sub(self.renewed) >= self.every;
-        if due {
-            self.renewed = now;
-        }
-        due
     }
 }
 
@@ -129,21 +102,5 @@ mod tests {
         assert_eq!(why, "timed out after 600 s: node-2 is draining");
         let in_turns = |n| if n % 50 == 0 { working() } else { waiting() };
         assert_eq!(times_out(in_turns).expect("ended").0, 600);
-    }
-
-    #[test]
-    fn holds_are_renewed_long_before_they_expire() {
-        let hold = s(120);
-        let mut holds = StandbyRenewal::new(s(0), hold);
-        let (mut until, mut renewals) = (hold, 0);
-        for now in 0..600 {
-            let now = s(now);
-            assert!(until > now + hold / 2, "at {now:?} held until {until:?}");
-            if holds.due(now) {
-                until = now + hold;
-                renewals += 1;
-            }
-        }
-        assert_eq!(renewals, 29, "every 20 s and not more often");
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! The procedure's own task renews it, whatever the procedure waits for. If that task hangs or this console dies, the
 //! lease expires, and the nodes serve again automatically. `daemon/node/src/lifecycle/lease.rs` has the rules by which a node
-//! grants and refuses it. A node of an older release does not know leases; it is asked again each time,
-//! because the restart may have given it a newer binary.
+//! grants and refuses it.
 
 use std::{
     collections::BTreeMap,
@@ -39,8 +38,6 @@ pub enum Lost {
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Granted,
-    /// The node does not know leases.
-    Unknown,
     Lost(Lost),
     /// No answer, or a temporary failure.
     Silent(String),
@@ -54,7 +51,6 @@ pub fn is_taken_over(error: &ClientError) -> bool {
 fn verdict_of(answer: Result<LeaseResponse, ClientError>) -> Verdict {
     match answer {
         Ok(_) => Verdict::Granted,
-        Err(e) if e.is_unsupported() => Verdict::Unknown,
         Err(e) if is_taken_over(&e) => Verdict::Lost(Lost::TakenOver(e.why().to_owned())),
         Err(e) if e.is(ErrorCode::Conflict) => Verdict::Lost(Lost::Expired(e.why().to_owned())),
         Err(e) => Verdict::Silent(e.to_string()),
@@ -121,7 +117,7 @@ impl Lease {
         });
         for node in &holder.nodes {
             let refused = match holder.ask(node).await {
-                Verdict::Granted | Verdict::Unknown => continue,
+                Verdict::Granted => continue,
                 // in a takeover the other console is gone, and nodes may be down as well
                 Verdict::Silent(_) if holder.replaces.is_some() => continue,
                 Verdict::Lost(Lost::TakenOver(why) | Lost::Expired(why)) | Verdict::Silent(why) => {
@@ -158,10 +154,10 @@ impl Lease {
     /// The routes of a member for the orders of this procedure. Only the node that has granted the lease accepts them,
     /// so they need no other check of its identity, which would double their round trips.
     pub fn node<'a>(&self, target: &'a Target, orders: &'a Client) -> Node<'a> {
-        if self.is_unknown_to(&target.id) {
-            target.node(orders)
-        } else {
+        if self.holder.lock().granted.get(&target.id) == Some(&true) {
             orders.node(&target.address)
+        } else {
+            target.node(orders)
         }
     }
 
@@ -204,11 +200,6 @@ impl Lease {
     /// The order to restart failed.
     pub fn stays(&self) {
         self.holder.lock().restarting = None;
-    }
-
-    /// Whether `node` has not confirmed that it knows the lease.
-    pub fn is_unknown_to(&self, node: &NodeId) -> bool {
-        self.holder.lock().granted.get(node) != Some(&true)
     }
 
     /// With the end of the lease, the nodes learn that the operator has cancelled the procedure.
@@ -267,9 +258,8 @@ impl Holder {
             Verdict::Lost(lost) => {
                 state.lost.get_or_insert(lost.clone());
             }
-            Verdict::Granted | Verdict::Unknown => {
-                let is_granted = verdict == Verdict::Granted;
-                state.granted.insert(node.id.clone(), is_granted);
+            Verdict::Granted => {
+                state.granted.insert(node.id.clone(), true);
             }
             // the gates decide how long a silent node is tolerated
             Verdict::Silent(_) => {}

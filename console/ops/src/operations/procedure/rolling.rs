@@ -222,6 +222,8 @@ pub(super) fn restart_failure<'a>(
 
 #[cfg(test)]
 mod tests {
+    use ringmaster_shared::api::health::WaitingCause;
+
     use super::*;
     use crate::fixture::procedure::{CLUSTER, cut, heard, id, no_answer, snapshot};
 
@@ -423,6 +425,8 @@ mod tests {
                 v.status.node.generation = generation;
                 v.status.node.lifecycle = lifecycle;
                 v.status.node.waiting_for = waits.map(str::to_owned);
+                v.status.node.waiting_cause =
+                    (lifecycle == Lifecycle::Draining).then_some(WaitingCause::Stopping);
             }
             // the others only see that it is down
             for view in s.answers.iter_mut().flat_map(|a| &mut a.view) {

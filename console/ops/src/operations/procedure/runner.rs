@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     Gate, Refusal,
-    gate_timeout::{GateTimeout, StandbyRenewal},
+    gate_timeout::GateTimeout,
     lease::{Lease, Lost, Renewals},
     rolling::PAUSE,
 };
@@ -45,9 +45,6 @@ use canary::Canary;
 /// Limits of the pause between two checks of a gate.
 const POLL_MIN: Duration = Duration::from_millis(5);
 const POLL_MAX: Duration = Duration::from_millis(100);
-/// How long nodes that do not know leases stay in standby without contact.
-const HOLD_SECONDS: u64 = 120;
-const HOLD: Duration = Duration::from_secs(HOLD_SECONDS);
 
 /// A node cannot notify the console while its process is replaced, so gates are polled. The pause is a tenth of
 /// the time since `began`: short steps lose little, and long ones cause few requests.
@@ -91,16 +88,6 @@ impl From<Refusal> for Stop {
     }
 }
 
-/// What the runner does before each check of a gate.
-#[derive(Clone, Copy)]
-enum Meanwhile<'a> {
-    Nothing,
-    /// Keeps these nodes in standby.
-    Hold(&'a [Target]),
-    /// Tries a write through these nodes, to measure the outage.
-    WatchWrites(&'a [Target]),
-}
-
 /// One run of a procedure.
 pub struct Runner {
     client: Client,
@@ -116,9 +103,8 @@ pub struct Runner {
     /// Becomes true to cancel.
     cancel: watch::Receiver<bool>,
     record: Record,
-    /// Start of the clock for `GateTimeout` and `holds`.
+    /// Start of the clock for `GateTimeout`.
     began: Instant,
-    holds: StandbyRenewal,
     /// Nodes that got, or may have got, the order to enter standby.
     sent: BTreeSet<NodeId>,
     /// When they got it.
@@ -150,7 +136,6 @@ impl Runner {
             renewals: None,
             pause: PAUSE,
             began: Instant::now(),
-            holds: StandbyRenewal::new(Duration::ZERO, HOLD),
             sent: BTreeSet::new(),
             stopped: None,
             quiesced: Vec::new(),
@@ -283,16 +268,13 @@ impl Runner {
         F: Fn() -> Fut,
         Fut: Future<Output = Gate>,
     {
-        self.gate_with_moves(Meanwhile::Nothing, || async { (ask().await, None) })
+        self.gate_with_moves(&[], || async { (ask().await, None) })
             .await
     }
 
-    /// [`Self::gate`], where each answer may move some nodes in their lanes.
-    async fn gate_with_moves<F, Fut>(
-        &mut self,
-        meanwhile: Meanwhile<'_>,
-        ask: F,
-    ) -> Result<String, Stop>
+    /// [`Self::gate`], where each answer may move some nodes in their lanes. Before each check it tries a write
+    /// through `writers`, to measure the outage.
+    async fn gate_with_moves<F, Fut>(&mut self, writers: &[Target], ask: F) -> Result<String, Stop>
     where
         F: Fn() -> Fut,
         Fut: Future<Output = (Gate, Option<(Vec<NodeId>, Move)>)>,
@@ -301,12 +283,8 @@ impl Runner {
         let mut timeout = GateTimeout::new(self.began.elapsed());
         loop {
             self.check()?;
-            match meanwhile {
-                Meanwhile::Hold(nodes) => self.renew_holds(nodes).await,
-                Meanwhile::WatchWrites(nodes) if self.record.are_writes_refused() => {
-                    self.watch_writes(nodes).await;
-                }
-                Meanwhile::WatchWrites(_) | Meanwhile::Nothing => {}
+            if !writers.is_empty() && self.record.are_writes_refused() {
+                self.watch_writes(writers).await;
             }
             let (gate, moved) = ask().await;
             if let Some((nodes, to)) = moved {

@@ -1,6 +1,6 @@
 //! The two scripts that `deploy` runs on a machine: one inspects it, and one installs the files of its node.
 //!
-//! They need only a POSIX shell, `base64`, `flock` and the console of any release that has `install`.
+//! They need only a POSIX shell, `base64`, `flock` and the console of this release or the one before it.
 //! Apart from constants, a script has only base64, so no name or content can become a command.
 
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::setup::{
     layout::{MANIFEST, Manifest, RINGD, TOKENS, files_of_node},
     read,
     revisions::Revisions,
-    revoked::Revoked,
+    revoked::{self, Revoked},
     tokens,
 };
 
@@ -30,7 +30,6 @@ const PRELUDE: &str = r#"
 umask 077
 PATH=$PATH:/usr/local/bin
 manifest=/etc/ringmaster/.machine.toml
-revoked=/etc/ringmaster/.revoked
 encoded() { [ ! -e "$1" ] || base64 <"$1" | tr -d '\n'; }
 fail() { echo "$1" >&2; exit 1; }
 "#;
@@ -40,7 +39,7 @@ command -v ringmaster >/dev/null || fail "ringmaster is not installed; install t
 report manifest "$(encoded $manifest)"
 report ca "$(encoded /etc/ringd/tls/ca.crt)"
 report tokens "$(encoded /etc/ringd/tokens.toml)"
-report revoked "$(encoded $revoked)"
+report revoked "$(encoded /etc/ringmaster/.revoked)"
 report sudo "${SUDO_UID:+yes}"
 "#;
 
@@ -68,16 +67,8 @@ for name in group ringd ringmaster; do
 done
 "#;
 
-/// The script extends the list of revoked tokens itself, because `install` of an earlier release does not know it.
 /// Without the reload, a node still loads its files within 20 s.
 const AFTER_FILES: &str = r#"
-if [ -s $copy/revoked ]; then
-  list=$root$revoked
-  [ -d $root/etc/ringmaster ] || mkdir -m 755 $root/etc/ringmaster
-  touch $list
-  LC_ALL=C sort -u $list $copy/revoked >$list.new
-  mv $list.new $list
-fi
 ringmaster install $copy --output json $flags >$copy/report
 report installed "$(encoded $copy/report)"
 service=$(systemctl is-active ringd 2>/dev/null || :)
@@ -227,7 +218,7 @@ fn install_script(
         let content = read(&path)?.with_context(|| format!("{} is missing", path.display()))?;
         script += &write(&name, &content);
     }
-    Ok(script + &write("revoked", revoked.text().as_bytes()) + AFTER_FILES)
+    Ok(script + &write(revoked::LIST, revoked.text().as_bytes()) + AFTER_FILES)
 }
 
 /// A file that a script has reported; empty if the machine lacks it.

@@ -190,7 +190,7 @@ impl Case<'_> {
         format!("it does not respond to this console{cause}")
     }
 
-    /// A node of 0.6.0 or earlier does not report them, so those of this run count too. The seeds need no restart.
+    /// In a preview the node cannot report them, so those of this run count too. The seeds need no restart.
     fn pending_settings(&self, id: &NodeId, machine: &Updated) -> Vec<String> {
         let files = self
             .statuses(id)

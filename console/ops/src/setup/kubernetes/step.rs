@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::SIZE_MIN;
+use crate::cluster::release::Unsupported;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StatefulSet {
@@ -38,6 +39,7 @@ pub struct Nodes {
     /// Those whose node has handed over all its data.
     pub left: BTreeSet<u16>,
     pub is_changing: bool,
+    pub unsupported: Option<Unsupported>,
     /// `None` if all members serve, take writes and reach each other.
     pub why_not_all: Option<String>,
     /// The same without an outdated pod, for each that is needed.
@@ -64,6 +66,7 @@ pub enum Step<'a> {
     Wait(String),
     Done,
     Superseded,
+    Refuse(Unsupported),
 }
 
 /// What one release asks for.
@@ -77,6 +80,9 @@ pub struct Wish {
 pub fn next<'a>(set: &'a StatefulSet, nodes: &Result<Nodes, String>, wish: &Wish) -> Step<'a> {
     if set.job != wish.job {
         return Step::Superseded;
+    }
+    if let Some(why) = nodes.iter().find_map(|nodes| nodes.unsupported.clone()) {
+        return Step::Refuse(why);
     }
     let last_member = nodes.iter().find_map(|nodes| nodes.members.last());
     let size = wish.size.unwrap_or(set.replicas).max(SIZE_MIN);
@@ -214,6 +220,7 @@ mod tests {
             working: (0..members).filter(|n| !silent.contains(n)).collect(),
             left: [members].into(),
             is_changing: false,
+            unsupported: None,
             why_not_all: (!silent.is_empty()).then(String::new),
             why_not_without: (0..9)
                 .filter(|n| silent.iter().any(|other| other != n))
@@ -228,6 +235,17 @@ mod tests {
             Step::Restart(pod) => format!("Restart({})", pod.ordinal),
             Step::Wait(_) => "Wait".to_owned(),
             other => format!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn no_pod_of_an_unsupported_cluster_is_stopped_or_added() {
+        let nodes = Ok(Nodes {
+            unsupported: Some(Unsupported::RollbackWindow),
+            ..nodes(3, &[])
+        });
+        for (pods, size) in [("ooo", None), ("coo", None), ("uuu", Some(5))] {
+            assert_eq!(step(pods, &nodes, size), "Refuse(RollbackWindow)", "{pods}");
         }
     }
 

@@ -48,7 +48,7 @@ fn every_node_follows_the_shared_value_unless_it_has_its_own() {
             .needs_restart
     );
     assert!(site.read("root/etc/ringd/ringd.toml").contains("5MiB"));
-    // 0.7.0 deletes what its source has and its template lacks
+    // the shared values are remembered apart from the source
     assert!(
         !site
             .read("ring/nodes/node-1/ringd/.ringd.toml.source")

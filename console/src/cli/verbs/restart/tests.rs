@@ -3,14 +3,13 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use crate::ops_fixture::procedure::{id, snapshot, status};
+use crate::ops_fixture::{
+    fakes::accepted,
+    procedure::{id, snapshot, status},
+};
 use fake_node::{FakeNode, ok};
 use futures_util::stream;
-use ringmaster_shared::{
-    api::{admin::OrderResponse, ring::ClusterResponse},
-    error::ErrorCode,
-    member::Lifecycle,
-};
+use ringmaster_shared::{api::ring::ClusterResponse, error::ErrorCode, member::Lifecycle};
 
 use super::*;
 
@@ -22,13 +21,7 @@ async fn never_down(interrupt: mpsc::Sender<()>) -> FakeNode {
     let node = FakeNode::start(move |request, _| match request {
         "POST /api/v1/admin/standby" => {
             told.store(true, Ordering::SeqCst);
-            ok(&OrderResponse {
-                moves_to: None,
-                node_id: id("a"),
-                accepted: true,
-                lifecycle: Lifecycle::Draining,
-                message: "holds".to_owned(),
-            })
+            accepted("a", "holds")
         }
         "GET /api/v1/status" if told.load(Ordering::SeqCst) => {
             // further interrupts than the channel holds are not needed
@@ -38,7 +31,8 @@ async fn never_down(interrupt: mpsc::Sender<()>) -> FakeNode {
         "GET /api/v1/status" => ok(&own.wait().status),
         "GET /api/v1/cluster" => ok(own.wait()),
         "GET /gossip/members" => ok(&own.wait().members),
-        "GET /api/v1/openapi.json" => fake_node::document(&[]),
+        "POST /api/v1/admin/procedure" => ok(&json!({"node_id": "a"})),
+        "POST /api/v1/admin/restart" => accepted("a", "it can restart"),
         _ => fake_node::refused(ErrorCode::NotFound, "unknown"),
     })
     .await;

@@ -47,8 +47,6 @@ pub struct Browser {
     awaited: Option<(u64, KeysRequest)>,
     /// The keys that have changed since that request, and whether they have a value.
     overtaking: BTreeMap<String, bool>,
-    /// The endpoint, if its version lists no folders.
-    older_node: Option<String>,
 }
 
 /// The rows of the list: subfolders, then keys.
@@ -162,7 +160,7 @@ impl Browser {
         }
     }
 
-    /// The order in effect. Search results and the keys of an older node have no sizes or deadlines.
+    /// The order in effect. Search results have no sizes or deadlines.
     pub fn sorted_by(&self) -> Sort {
         if self.has_sizes() {
             self.sort
@@ -189,7 +187,7 @@ impl Browser {
     }
 
     pub fn has_sizes(&self) -> bool {
-        self.search.is_none() && self.older_node.is_none()
+        self.search.is_none()
     }
 
     pub fn countdown(&self, key: &str) -> Option<Countdown> {
@@ -314,7 +312,7 @@ impl Browser {
 
     /// Reads everything again. The rows stay until their pages arrive.
     pub fn reload(&mut self) {
-        (self.awaited, self.older_node) = (None, None);
+        self.awaited = None;
         self.listings.values_mut().for_each(Listing::reload);
         if let Some(search) = &mut self.search {
             *search = Search::new(&search.text, &self.folder, Vec::new());
@@ -392,7 +390,6 @@ impl Browser {
         if let Some(search) = &mut self.search {
             search.learn(key, size.is_some());
         }
-        let is_older = self.older_node.is_some();
         for prefix in path(key) {
             let Some(listing) = self.listings.get_mut(prefix) else {
                 continue;
@@ -403,8 +400,7 @@ impl Browser {
             if size.is_some() {
                 listing.learn_folder(below);
             }
-            // with an older node, counting again would read all names again
-            if is_written && !is_older {
+            if is_written {
                 listing.recount();
                 self.awaited
                     .take_if(|(_, request)| request.kind == Listed::Counts);
@@ -420,9 +416,6 @@ impl Browser {
         row: usize,
         subfolder: Option<&str>,
     ) {
-        if matches!(&self.older_node, Some(older) if *older != endpoint) {
-            self.reload();
-        }
         if self.visited != self.folder {
             self.visited.clone_from(&self.folder);
             let listing = self.listings.get_mut(&self.folder);
@@ -471,18 +464,14 @@ impl Browser {
             return Some(KeysRequest::new(Listed::Search, prefix, cursor));
         }
         let unread = Listing::default();
-        let kinds: &[Listed] = match self.older_node {
-            Some(_) => &[Listed::Flat],
-            None => &[Listed::Names, Listed::Counts],
-        };
         let shown = [self.folder.as_str()]
             .into_iter()
             .chain(subfolder)
             .chain([""]);
         let shown = shown.chain(self.open.iter().map(String::as_str));
-        let mut pages = kinds
-            .iter()
-            .flat_map(|&kind| shown.clone().map(move |p| (kind, p)));
+        let mut pages = [Listed::Names, Listed::Counts]
+            .into_iter()
+            .flat_map(|kind| shown.clone().map(move |p| (kind, p)));
         pages.find_map(|(kind, prefix)| {
             let listing = self.listing(prefix).unwrap_or(&unread);
             let interest = Interest {
@@ -516,15 +505,10 @@ impl Browser {
         let readable = readable_folders(ctx, &request.prefix);
         let page = match page {
             Ok(page) => Ok(page),
-            Err(KeysFailure::NoFolders { endpoint }) => {
-                self.listings.values_mut().for_each(Listing::reload);
-                self.older_node = Some(endpoint);
-                return;
-            }
-            Err(KeysFailure::Other {
+            Err(KeysFailure {
                 is_denied: true, ..
             }) if request.kind != Listed::Search && !readable.folders.is_empty() => Ok(readable),
-            Err(KeysFailure::Other { why, is_denied }) => Err(Failure {
+            Err(KeysFailure { why, is_denied }) => Err(Failure {
                 why,
                 is_denied,
                 at_ms: ctx.now_ms,
@@ -548,7 +532,7 @@ impl Browser {
                 let listing = self.listings.entry(request.prefix.clone()).or_default();
                 listing.read_ms = ctx.now_ms;
                 match page {
-                    Ok(page) => listing.add(&request.prefix, kind, page),
+                    Ok(page) => listing.add(kind, page),
                     Err(failure) => listing.failure = Some(failure),
                 }
             }

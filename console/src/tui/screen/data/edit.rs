@@ -173,7 +173,7 @@ pub fn write_value(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(),
     let value = edit.form.content(text)?;
     let lifetime = match data.ttl.input.value().trim() {
         "" => edit.lifetime,
-        typed => Lifetime::Chosen(ttl::parse(ctx, typed)?),
+        typed => Lifetime::Chosen(ttl::parse(typed)?),
     };
     let op = DataOp::Put {
         key: edit.key,

@@ -8,10 +8,7 @@ mod window;
 
 use std::collections::BTreeMap;
 
-use ringmaster_shared::{
-    api::data::{Folder, ListResponse},
-    folder::{DELIMITERS, folder_of},
-};
+use ringmaster_shared::api::data::{Folder, ListResponse};
 
 use self::deadlines::Deadlines;
 use super::countdown::Countdown;
@@ -129,8 +126,6 @@ pub struct Listing {
     start: String,
     /// The window has moved, and its pages have not reached the selected key yet.
     is_seeking: bool,
-    /// An older node lists it. Its subfolders are found among its keys, so the window cannot move.
-    is_flat: bool,
     names: Pass,
     counts: Pass,
     /// A subfolder has changed since it was counted.
@@ -187,11 +182,7 @@ impl Listing {
 
     /// Whether it has more rows than the console loads.
     pub fn is_cut(&self) -> bool {
-        self.has_overflowed || (!self.names.is_complete() && !self.may_load_names())
-    }
-
-    fn may_load_names(&self) -> bool {
-        self.names.may_continue() && !(self.is_flat && self.keys.len() >= KEYS_MAX)
+        self.has_overflowed || (!self.names.is_complete() && !self.names.may_continue())
     }
 
     pub fn folder(&self, prefix: &str) -> Result<usize, usize> {
@@ -222,9 +213,7 @@ impl Listing {
         let reached = &self.names.reached;
         let read = self.folders.len() + self.keys.partition_point(|row| row.key <= *reached);
         let is_near_end = interest.row.is_some_and(|row| row + AHEAD >= read);
-        // an older node reveals its folders only through their keys
-        let is_scanned = kind == Listed::Flat && interest.is_open;
-        self.names.pages == 0 || (self.may_load_names() && (is_near_end || is_scanned))
+        self.names.pages == 0 || (self.names.may_continue() && is_near_end)
     }
 
     pub fn cursor(&self, kind: Listed) -> Option<String> {
@@ -234,7 +223,7 @@ impl Listing {
         }
     }
 
-    pub fn add(&mut self, prefix: &str, kind: Listed, mut page: ListResponse) {
+    pub fn add(&mut self, kind: Listed, mut page: ListResponse) {
         if page.partial && self.is_loaded && !self.is_partial {
             // its rows are more complete than this page
             self.failure = Some(Failure {
@@ -250,11 +239,6 @@ impl Listing {
         if kind == Listed::Counts {
             let covered = self.counts.advance(&page);
             return covered.replace(&mut self.folders, |f| &f.prefix, page.folders);
-        }
-        self.is_flat = kind == Listed::Flat;
-        if self.is_flat {
-            page = grouped(prefix, page);
-            self.continue_count(&mut page);
         }
         for folder in page.folders.iter_mut().filter(|f| f.count.is_none()) {
             if let Ok(at) = self.folder(&folder.prefix) {
@@ -275,24 +259,6 @@ impl Listing {
         covered.replace(&mut self.keys, |row| &row.key, keys);
         covered.replace(&mut self.folders, |f| &f.prefix, page.folders);
         self.slide();
-    }
-
-    /// A page of an older node may begin in the folder in which the last one ended.
-    fn continue_count(&mut self, page: &mut ListResponse) {
-        let Ok(at) = self.folder(&self.names.reached) else {
-            return;
-        };
-        let known = &mut self.folders[at];
-        known.at_least = false;
-        if page
-            .folders
-            .first()
-            .is_some_and(|f| f.prefix == known.prefix)
-        {
-            let rest = page.folders.remove(0);
-            known.count = known.count.zip(rest.count).map(|(a, b)| a + b);
-            known.at_least = rest.at_least;
-        }
     }
 
     /// Follows what the console has read or written of a key directly in this folder; `size` is `None` without a value.
@@ -381,33 +347,5 @@ pub fn uncounted(prefix: &str) -> Folder {
         prefix: prefix.to_owned(),
         count: None,
         at_least: false,
-    }
-}
-
-/// Groups a page of plain keys, as a newer node would.
-fn grouped(prefix: &str, page: ListResponse) -> ListResponse {
-    let (mut keys, mut folders) = (Vec::new(), Vec::<Folder>::new());
-    let mut ends_in_folder = false;
-    for key in page.keys {
-        let folder = folder_of(&key, prefix, &DELIMITERS);
-        ends_in_folder = folder.is_some();
-        let Some(folder) = folder else {
-            keys.push(key);
-            continue;
-        };
-        if folders.last().is_none_or(|last| last.prefix != folder) {
-            folders.push(uncounted(folder));
-        }
-        if let Some(last) = folders.last_mut() {
-            *last.count.get_or_insert(0) += 1;
-        }
-    }
-    if let Some(last) = folders.last_mut() {
-        last.at_least = ends_in_folder && page.cursor.is_some();
-    }
-    ListResponse {
-        keys,
-        folders,
-        ..page
     }
 }

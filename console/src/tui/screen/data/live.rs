@@ -28,8 +28,6 @@ pub enum Mark {
 pub struct Live {
     folder: Option<FolderWatch>,
     key: Option<KeyWatch>,
-    /// The endpoint, if its version has no watches.
-    older_node: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -89,8 +87,7 @@ pub fn poll(data: &mut Data, ctx: &mut Context) {
     let (live, browser, now_ms) = (&mut data.live, &mut data.browser, ctx.now_ms);
     let is_shown = ctx.screen == ScreenId::Data && ctx.frozen.is_none();
     let endpoint = ctx.connected_endpoint().ok();
-    let Some(endpoint) = endpoint.filter(|e| is_shown && live.older_node.as_ref() != Some(e))
-    else {
+    let Some(endpoint) = endpoint.filter(|_| is_shown) else {
         (live.folder, live.key) = (None, None);
         return;
     };
@@ -147,18 +144,13 @@ pub fn watched(data: &mut Data, ctx: &Context, id: u64, mut batch: Batch) {
         .displayed()
         .is_some_and(|shown| shown.answer.condition().is_none());
     let live = &mut data.live;
-    let Some(request) = live.requests().into_iter().flatten().find(|r| r.id == id) else {
-        return;
-    };
-    if batch.liveness == Some(Liveness::Unsupported) {
-        live.older_node = Some(request.endpoint.clone());
-    } else if let Some(watch) = live.key.as_mut().filter(|watch| watch.request.id == id) {
+    if let Some(watch) = live.key.as_mut().filter(|watch| watch.request.id == id) {
         if let Some((_, context)) = batch.keys.pop_first() {
             watch.version = Some(context.map_or(Condition::Absent, Condition::Match));
             watch.is_unread = true;
         }
         watch.is_unread |= has_failed && batch.liveness == Some(Liveness::Live);
-    } else if let Some(watch) = &mut live.folder {
+    } else if let Some(watch) = live.folder.as_mut().filter(|watch| watch.request.id == id) {
         watch.take(batch, &mut data.browser, ctx.now_ms);
     }
 }

@@ -15,10 +15,8 @@ const EVERY_MS: u64 = 30_000;
 pub struct Sizes {
     /// By the parent of the folders.
     below: BTreeMap<String, Subfolders>,
-    /// The ID, the endpoint and the folder of the request on its way.
-    awaited: Option<(u64, String, String)>,
-    /// The endpoint, if its version reports no sizes.
-    older_node: Option<String>,
+    /// The ID and the folder of the request on its way.
+    awaited: Option<(u64, String)>,
 }
 
 #[derive(Debug, Clone)]
@@ -35,7 +33,7 @@ impl Sizes {
 
     /// The sizes stay until the new ones arrive.
     pub fn reload(&mut self) {
-        (self.awaited, self.older_node) = (None, None);
+        self.awaited = None;
         for subfolders in self.below.values_mut() {
             subfolders.due_ms = 0;
         }
@@ -44,7 +42,7 @@ impl Sizes {
     /// `shown` are the folders whose subfolders are on the screen, the most urgent first.
     pub fn poll(&mut self, ctx: &mut Context, endpoint: &str, shown: &[&str]) {
         let now_ms = ctx.now_ms;
-        if ctx.frozen.is_some() || self.older_node.as_deref() == Some(endpoint) {
+        if ctx.frozen.is_some() {
             return;
         }
         self.below
@@ -52,18 +50,12 @@ impl Sizes {
         let is_due = |prefix: &&&str| self.below.get(**prefix).is_none_or(|k| now_ms >= k.due_ms);
         if let (None, Some(&prefix)) = (&self.awaited, shown.iter().find(is_due)) {
             let id = ctx.request(endpoint, Op::Sizes(prefix.to_owned()));
-            self.awaited = Some((id, endpoint.to_owned(), prefix.to_owned()));
+            self.awaited = Some((id, prefix.to_owned()));
         }
     }
 
-    /// `None` from a node that reports no sizes.
-    pub fn answered(&mut self, now_ms: u64, id: u64, sizes: Option<Vec<PrefixSize>>) {
-        let Some((_, endpoint, prefix)) = self.awaited.take_if(|(own, ..)| *own == id) else {
-            return;
-        };
-        let Some(sizes) = sizes else {
-            self.below.clear();
-            self.older_node = Some(endpoint);
+    pub fn answered(&mut self, now_ms: u64, id: u64, sizes: Vec<PrefixSize>) {
+        let Some((_, prefix)) = self.awaited.take_if(|(own, _)| *own == id) else {
             return;
         };
         let subfolders = Subfolders {

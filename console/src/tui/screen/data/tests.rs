@@ -17,7 +17,7 @@ use crate::tui::{
         store::{Store, shop},
     },
     frame,
-    message::{Effect, Listed, Msg},
+    message::{Effect, Msg},
     target::Target,
 };
 
@@ -252,31 +252,6 @@ fn the_tree_has_folders_behind_the_loaded_keys() {
         WIDE,
     );
     assert_eq!(console.tree(), [" 200+", "z/ 2"]);
-}
-
-#[test]
-fn the_keys_of_an_older_node_are_grouped_here() {
-    let keys = numbered("a:", 2_000)
-        .chain(numbered("b/c/", 1_500))
-        .chain(["top".to_owned()]);
-    let store = Store {
-        is_older: true,
-        ..Store::of(keys)
-    };
-    let mut console = Console::open(store, WIDE);
-    let tree = [" 1", "a: 2000", "b/ 1500"];
-    assert_eq!(console.tree(), tree);
-    let grouping = console
-        .store
-        .asked
-        .iter()
-        .filter(|page| page.kind != Listed::Flat);
-    assert_eq!(grouping.count(), 1);
-    console.press("r");
-    assert_eq!(console.tree(), tree);
-    console.press("←G→j");
-    assert_eq!(console.place(), ("b/c/", "b/c/00000"));
-    assert!(!console.text().contains("SIZE"));
 }
 
 #[test]

@@ -91,9 +91,9 @@ fn is_document(text: &str) -> bool {
     text.starts_with(['{', '[']) && matches!(JsonText::parse(text), Ok(Some(_)))
 }
 
-/// Of a value in a response. `raw` is the node's flag, which older nodes lack.
+/// Of a value in a response.
 fn content(value: &JsonText, raw: Option<ValueType>) -> Content {
-    Content::of(value.clone(), raw.unwrap_or(ValueType::Bytes))
+    Content::of(value.clone(), raw.unwrap_or_default())
 }
 
 /// For the clipboard; binary data in Base64.

@@ -26,23 +26,12 @@ pub struct Field {
 }
 
 /// `None` for a value that never expires.
-pub fn parse(ctx: &Context, text: &str) -> Result<Option<Duration>, String> {
+pub fn parse(text: &str) -> Result<Option<Duration>, String> {
     let text = text.trim();
     if text.eq_ignore_ascii_case("never") {
         return Ok(None);
     }
-    let ttl = args::ttl(text)?;
-    check_accepted(ctx)?;
-    Ok(Some(ttl))
-}
-
-fn check_accepted(ctx: &Context) -> Result<(), String> {
-    match &ctx.cluster.ring {
-        Some(ring) if !ring.value.accepts_deadlines => {
-            Err("no time to live until all nodes have run 0.3.0 or later for an hour".to_owned())
-        }
-        _ => Ok(()),
-    }
+    args::ttl(text).map(Some)
 }
 
 impl Data {
@@ -89,14 +78,13 @@ impl Data {
 
 /// Opens the prompt. The displayed version stays while it is open.
 pub fn ask(data: &Data, ctx: &mut Context) -> Result<(), String> {
-    check_accepted(ctx)?;
     data.only_version()?;
     ctx.ask(PromptKind::Ttl, "");
     Ok(())
 }
 
 pub fn set(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(), String> {
-    let (ttl, context) = (parse(ctx, text)?, data.only_version()?);
+    let (ttl, context) = (parse(text)?, data.only_version()?);
     ctx.may_write()?;
     let key = data.key.clone();
     guard::submit(data, ctx, DataOp::SetTtl { key, ttl, context })

@@ -4,16 +4,12 @@ use crossterm::event::{KeyCode, MouseEventKind};
 
 use crate::tui::{
     action::ScreenId,
-    fixture::{
-        self,
-        operator::Operator,
-        recorded::{self, RELEASED},
-    },
+    fixture::{self, operator::Operator, recorded},
 };
 
 fn operator(size: (u16, u16)) -> Operator {
     let mut app = fixture::healthy();
-    app.cluster.events = recorded::events(RELEASED, &[]).into();
+    app.cluster.events = recorded::events(&[]).into();
     Operator::new(app, size)
 }
 
@@ -27,7 +23,7 @@ fn selected(operator: &Operator) -> String {
 fn a_day_in_three_sizes() {
     let screens = [(80, 24), (120, 36), (200, 48)].map(|size| {
         let mut operator = operator(size);
-        operator.types("6jjj\n");
+        operator.types("6jjjj\n");
         operator.screen()
     });
     insta::assert_snapshot!(screens.join("\n\n"));
@@ -73,18 +69,18 @@ fn the_selection_follows_new_events_only_from_the_top() {
         &mut operator,
         "400000 node-2 info CERTIFICATE_LOADED - - loaded",
     );
-    assert!(selected(&operator).contains("node-4 left"));
+    assert!(selected(&operator).contains("node-2 was drained"));
 }
 
 #[test]
 fn filters_reach_the_reports_inside_a_line() {
     let mut operator = operator((120, 36));
     operator.types("6/code:member_suspected node:node-3 !dead\n");
-    operator.sees(&["0 of 12 events", "No event matches."]);
+    operator.sees(&["0 of 13 events", "No event matches."]);
     operator.types("\x1b/code:self_refuted\n");
-    operator.sees(&["1 of 12 events", "node-3 was suspected"]);
+    operator.sees(&["1 of 13 events", "node-3 was suspected"]);
     operator.types("\x1bss");
-    operator.sees(&["4 of 12 events · errors only", "Quorum was lost"]);
+    operator.sees(&["4 of 13 events · errors only", "Quorum was lost"]);
     operator.sees_no("Rolling restart");
 }
 
@@ -94,9 +90,9 @@ fn a_click_on_the_overview_opens_the_event_whatever_the_filter() {
     operator.types("6ss1");
     operator.clicks("Rolling restart");
     assert!(selected(&operator).contains("Rolling restart of 3 nodes"));
-    operator.clicks("node-2 restarted in 0.4 s");
-    assert!(selected(&operator).contains("node-2 restarted in 0.4 s"));
-    operator.clicks("▾ 50");
+    operator.clicks("node-2 restarted in 0.2 s");
+    assert!(selected(&operator).contains("node-2 restarted in 0.2 s"));
+    operator.clicks("▾ 48");
     operator.sees_no("node-2 restarted in");
     operator.types("\x1b");
     assert_eq!(operator.app.screen, ScreenId::Overview);
@@ -108,6 +104,6 @@ fn the_wheel_scrolls_the_panel_under_the_pointer() {
     operator.types("6");
     operator.points("node-4 joined", MouseEventKind::ScrollDown);
     operator.points("Code  ", MouseEventKind::ScrollDown);
-    assert!(selected(&operator).contains("node-4 joined"));
+    assert!(selected(&operator).contains("node-4 left"));
     operator.sees_no("Code  ");
 }

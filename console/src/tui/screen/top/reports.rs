@@ -10,7 +10,7 @@ use crate::tui::{
     context::{Context, moment::time_of},
     message::{
         Op,
-        top::{Answer, Failure, Locks, ROWS, Request},
+        top::{Answer, Locks, ROWS, Request},
     },
 };
 
@@ -19,8 +19,6 @@ const LOAD_EVERY_MS: u64 = 900;
 const LOCKS_EVERY_MS: u64 = 1_900;
 /// The nodes read a sample of their data for it.
 const SIZES_EVERY_MS: u64 = 30_000;
-/// Each refusal of an older node makes the client read its `OpenAPI` document.
-const UNSUPPORTED_EVERY_MS: u64 = 30_000;
 /// A report is outdated if the next one is so late.
 const LATE_MS: u64 = 4_000;
 
@@ -48,7 +46,7 @@ pub struct Polled<T, const EVERY_MS: u64> {
     /// Console clock.
     pub received_ms: u64,
     /// Of the last request.
-    pub failure: Option<Failure>,
+    pub failure: Option<String>,
     /// The endpoint and the console clock of the last request.
     asked: Option<(String, u64)>,
     awaited: Option<u64>,
@@ -78,13 +76,7 @@ impl<T, const EVERY_MS: u64> Polled<T, EVERY_MS> {
             {
                 true
             }
-            Some((_, asked_ms)) => {
-                let every_ms = match self.failure {
-                    Some(Failure::Unsupported) => UNSUPPORTED_EVERY_MS,
-                    _ => EVERY_MS,
-                };
-                self.awaited.is_none() && ctx.now_ms >= asked_ms + every_ms
-            }
+            Some((_, asked_ms)) => self.awaited.is_none() && ctx.now_ms >= asked_ms + EVERY_MS,
         }
     }
 
@@ -95,7 +87,7 @@ impl<T, const EVERY_MS: u64> Polled<T, EVERY_MS> {
         }
     }
 
-    fn answered(&mut self, ctx: &Context, id: u64, result: Result<T, Failure>) {
+    fn answered(&mut self, ctx: &Context, id: u64, result: Result<T, String>) {
         let is_awaited = self.awaited.take_if(|awaited| *awaited == id).is_some();
         if !is_awaited || (ctx.frozen.is_some() && self.is_answered()) {
             return;
@@ -103,9 +95,6 @@ impl<T, const EVERY_MS: u64> Polled<T, EVERY_MS> {
         match result {
             Ok(value) => {
                 (self.value, self.failure, self.received_ms) = (Some(value), None, ctx.now_ms);
-            }
-            Err(Failure::Unsupported) => {
-                (self.value, self.failure) = (None, Some(Failure::Unsupported));
             }
             Err(failure) => self.failure = Some(failure),
         }

@@ -13,10 +13,7 @@ use crate::tui::{
         store::{LOCK, Store},
         top::{Reporter, load, working},
     },
-    message::{
-        Effect, Msg,
-        top::{Failure, Request},
-    },
+    message::{Effect, Msg, top::Request},
 };
 
 struct Session {
@@ -149,7 +146,7 @@ fn reports_are_requested_only_while_they_are_shown() {
 #[test]
 fn figures_that_cannot_be_renewed_show_their_age() {
     let mut session = Session::new();
-    session.node.failure = Some(Failure::Other("timed out".to_owned()));
+    session.node.failure = Some("timed out".to_owned());
     session.waits(3);
     session
         .operator

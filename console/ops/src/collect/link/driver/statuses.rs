@@ -99,7 +99,6 @@ impl<M: From<Update>> Driver<M> {
                 mark,
                 observe,
                 history: !self.without_gap.contains(&address),
-                without_figures: self.without_figures,
             };
             let (client, seen) = (self.client.clone(), self.seen.clone());
             self.tasks.spawn(async move {

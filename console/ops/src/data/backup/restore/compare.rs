@@ -111,7 +111,7 @@ impl Restore {
         Ok(comparison.difference)
     }
 
-    /// Why the cluster would refuse the values. Nodes of 0.2.0 do not report their limit.
+    /// Why the cluster would refuse the values.
     fn refusal(&self, entry: &Entry) -> Option<String> {
         let mut deadlines = entry.values.iter().filter_map(|value| value.expires_at);
         let ahead = |deadline| format::between(self.clock.now(), deadline);

@@ -1,4 +1,4 @@
-//! Whether the cluster has the Redis types and databases of a restore's input.
+//! Whether the cluster has the Redis databases of a restore's input.
 
 use ringmaster_shared::{
     api::{health::StatusResponse, ring::RingResponse},
@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 
 use crate::data::{archive::Input, backup::observer::Observer};
 
-/// Only warns of databases, because earlier releases took any key with their prefix.
+/// Only warns, because a cluster without databases takes any key with their prefix.
 pub(super) async fn check(
     ring: &RingResponse,
     status: &StatusResponse,

@@ -73,7 +73,7 @@ impl Dir {
         created.suspicion.is_none()
     }
 
-    /// As 0.2.0 writes it: without a sequence, and always under a regular name.
+    /// An older backup: without a sequence, and always under a regular name.
     fn released(&self, id: u8, on: i64, keys: Range<u32>) -> Backup {
         let mut writer = Writer::create(self.path(), day(on)).expect("begun");
         keys.for_each(|key| writer.add(&entry(key)).expect("written"));
@@ -118,7 +118,7 @@ fn a_cluster_that_shrinks_restores_its_latest_backup_and_keeps_the_large_one() {
         assert!(matches!(suspicion, Some(Suspicion::Shrunk(_))));
         assert_eq!(backup.name(), Kind::Regular.name(day(on)));
         if on == 3 {
-            // as 0.3.0 names it
+            // an older backup may have this name
             let name = Kind::Suspect.name(day(on));
             fs::rename(backup.path, dir.path().join(name)).expect("renamed");
         }

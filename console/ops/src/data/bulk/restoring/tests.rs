@@ -24,9 +24,9 @@ async fn restore_values(
 ) -> (Tally, Vec<Value>) {
     let siblings: Vec<Value> = values.iter().map(|value| json!({"value": value})).collect();
     let entry = entry(&json!({"key": "k", "siblings": siblings}));
-    run(put, get, async |cluster, id| {
+    run(put, get, async |cluster| {
         let clock = Clock::at(Timestamp::MIN);
-        cluster.restore(id, vec![entry], saved, clock).await
+        cluster.restore(vec![entry], saved, clock).await
     })
     .await
 }
@@ -38,7 +38,7 @@ fn entry(line: &Value) -> Entry {
 async fn run(
     put: impl Fn(usize) -> Value + Send + 'static,
     get: impl Fn(usize) -> Value + Send + 'static,
-    restore: impl AsyncFnOnce(&Cluster, &ClusterId) -> anyhow::Result<Tally>,
+    restore: impl AsyncFnOnce(&Cluster) -> anyhow::Result<Tally>,
 ) -> (Tally, Vec<Value>) {
     let written = Arc::new(Mutex::new(Vec::new()));
     let log = written.clone();
@@ -55,8 +55,7 @@ async fn run(
     .await;
     let client = crate::fixture::client(std::slice::from_ref(&node.address));
     let cluster = Cluster::new(&client, |_| {});
-    let id = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
-    let tally = restore(&cluster, &id).await;
+    let tally = restore(&cluster).await;
     let writes = written.lock().expect("no panic").clone();
     (tally.expect("written"), writes)
 }
@@ -86,7 +85,8 @@ fn found(values: &[&str]) -> Value {
 }
 
 fn absent() -> Value {
-    let answer = json!({"error": "key not found", "code": "KEY_NOT_FOUND"});
+    let answer =
+        json!({"error": "key not found", "code": "KEY_NOT_FOUND", "details": {"context": "none"}});
     json!({"key": "k", "status": 404, "answer": answer})
 }
 
@@ -156,24 +156,6 @@ async fn an_absent_key_with_one_value_needs_no_read() {
     assert_eq!((tally.added, writes.len()), (1, 1), "{tally:?}");
 }
 
-#[tokio::test]
-async fn the_shortcut_yields_to_a_client_that_writes_at_the_same_moment() {
-    let answer =
-        json!({"error": "concurrent", "code": "CONFLICT", "details": {"outcome": "stored"}});
-    let put = move |write| match write {
-        1 => json!([{"key": "k", "status": 409, "answer": answer}]),
-        _ => json!([stored()]),
-    };
-    let get = |writes| match writes {
-        1 => found(&["new", "client"]),
-        _ => found(&["client"]),
-    };
-    let (tally, writes) = restore_values(&["new"], &Saved::default(), put, get).await;
-    assert_eq!((tally.added, tally.changed), (0, 1), "{tally:?}");
-    let client = json!([{"key": "k", "value": "client", "context": "c"}]);
-    assert_eq!(writes[1..], [client]);
-}
-
 /// The key may have had both siblings before.
 #[tokio::test]
 async fn after_an_unknown_outcome_of_the_shortcut_siblings_are_left_alone() {
@@ -192,8 +174,8 @@ async fn restore_due(tried: Option<Tried>, present: Value) -> (Tally, Vec<Value>
     let tried = tried.map(|tried| ("k".to_owned(), tried)).into_iter();
     let clock = Clock::at(DEADLINE.parse().expect("a time"));
     let (put, get) = (|_| json!([stored()]), move |_| present.clone());
-    run(put, get, async |cluster, id| {
-        let restore = cluster.read_and_write(id, vec![entry], tried.collect(), &saved, clock);
+    run(put, get, async |cluster| {
+        let restore = cluster.read_and_write(vec![entry], tried.collect(), &saved, clock);
         restore.await
     })
     .await

@@ -240,6 +240,8 @@ pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>
 
 #[cfg(test)]
 mod tests {
+    use ringmaster_shared::api::health::WaitingCause;
+
     use super::*;
     use crate::operations::progress::CleanOptions;
     use crate::{
@@ -260,6 +262,7 @@ mod tests {
         assert!(matches!(barrier(&[stands("a"), gone]), Gate::Waiting(_)));
         let mut down = status("b", Lifecycle::Draining, 5);
         down.node.waiting_for = Some("it is about to stop".into());
+        down.node.waiting_cause = Some(WaitingCause::Stopping);
         assert_eq!(
             barrier(&[stands("a"), (id("b"), Ok(down))]),
             Gate::Working("b is draining before it stops".into())

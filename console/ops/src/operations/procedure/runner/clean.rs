@@ -23,7 +23,7 @@ use ringmaster_shared::{
 };
 
 use super::{
-    HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop,
+    Runner, Stop,
     watchdog::{Processes, guarding},
 };
 use crate::{
@@ -31,10 +31,10 @@ use crate::{
     collect::{Probes, Snapshot, collector::ask_each},
     format::with_node_id,
     operations::{
+        order::HOLD_SECONDS,
         procedure::{
             Gate,
             clean::{self, gates},
-            gate_timeout::StandbyRenewal,
             lease::{Lease, is_taken_over},
             rolling::restart_failure,
         },
@@ -155,7 +155,7 @@ impl Runner {
         self.stop_all(plan).await?;
         let standing = OnceLock::new();
         let detail = self
-            .gate_with_moves(Meanwhile::Hold(&plan.order), || async {
+            .gate_with_moves(&[], || async {
                 let statuses = ask_each(&client, &plan.order, Node::status).await;
                 let moved = (gates::in_standby(&statuses), Move::Ends(Stage::Standby));
                 let gate = gates::barrier(&statuses);
@@ -188,16 +188,15 @@ impl Runner {
 
         self.open(plan.order.len() + 3).await?;
         self.record.advance(&all, Move::Begins(Stage::Verify));
-        let watch = Meanwhile::WatchWrites(&plan.order);
         let agreed = self
-            .gate_with_moves(watch, || async {
+            .gate_with_moves(&plan.order, || async {
                 let views = ask_each(&client, &plan.order, Node::members).await;
                 (gates::agreed(&all, &plan.without, &views), None)
             })
             .await?;
         let final_statuses = OnceLock::new();
         let verified = self
-            .gate_with_moves(watch, || async {
+            .gate_with_moves(&plan.order, || async {
                 let statuses = ask_each(&client, &plan.order, Node::status).await;
                 let gate = gates::verified(plan, &statuses);
                 if matches!(gate, Gate::Met(_)) {
@@ -254,7 +253,6 @@ impl Runner {
         .await;
         self.log_answers(&plan.holding, answers)?;
 
-        self.holds = StandbyRenewal::new(self.began.elapsed(), HOLD);
         self.stopped = Some(Instant::now());
         if plan.replacement.is_some() {
             self.record.writes_are_refused(Instant::now());
@@ -307,7 +305,7 @@ impl Runner {
             // not reported to the nodes: that takes n² requests, while clients wait
             self.record.open(n + 3);
             let detail = self
-                .gate_with_moves(Meanwhile::WatchWrites(&plan.order), || async {
+                .gate_with_moves(&plan.order, || async {
                     let status = target
                         .node(&client)
                         .status()
@@ -345,28 +343,6 @@ impl Runner {
     fn leased<'a>(&self, target: &'a Target, orders: &'a Client) -> Node<'a> {
         let lease = self.lease.as_ref();
         lease.map_or_else(|| target.node(orders), |lease| lease.node(target, orders))
-    }
-
-    /// Renews the hold time of nodes in standby that do not know leases, if it is due. Nodes that are still
-    /// stopping are left alone.
-    pub(super) async fn renew_holds(&mut self, waiting: &[Target]) {
-        let Some(lease) = &self.lease else { return };
-        let waiting = waiting.iter().filter(|t| lease.is_unknown_to(&t.id));
-        let mut waiting: Vec<Target> = waiting.cloned().collect();
-        if waiting.is_empty() || !self.holds.due(self.began.elapsed()) {
-            return;
-        }
-        let order = standby();
-        let statuses = ask_each(&self.client, &waiting, Node::status).await;
-        let held = gates::in_standby(&statuses);
-        waiting.retain(|target| held.contains(&target.id));
-        let answers = ask_each(&self.client, &waiting, |node| node.order(&order)).await;
-        for (id, answer) in answers {
-            if let Err(why) = answer {
-                self.record
-                    .log(&format!("{id}: its standby was not extended: {why}"));
-            }
-        }
     }
 }
 

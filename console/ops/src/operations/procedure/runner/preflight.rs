@@ -26,9 +26,7 @@ impl Runner {
         let answers = join_all(targets.iter().map(|t| t.node(orders).order(&test))).await;
         for (target, answer) in targets.iter().zip(answers) {
             match answer {
-                // if such a node does not return, its gate fails
-                Err(error) if error.is_unsupported() => {}
-                // without a lease, and up to 0.7.0, a node assumes that the others keep their certificates
+                // without a lease, a node assumes that the others keep their certificates
                 Err(error) if is_clean && refuses_for_new_ca(error.why()) => {}
                 answer => drop(answer.map_err(|error| (target, error))?),
             }

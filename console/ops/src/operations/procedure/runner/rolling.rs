@@ -6,7 +6,7 @@ use std::time::Instant;
 use ringmaster_client::{Client, admin::Order};
 use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
 
-use super::{Meanwhile, POLL_MAX, Runner, Stop};
+use super::{POLL_MAX, Runner, Stop};
 use crate::{
     cluster::Target,
     collect::{Collector, Probes},
@@ -119,7 +119,7 @@ impl Runner {
         let old = before.node.generation;
         let collector = Collector::new(everyone).expecting(members);
         let detail = self
-            .gate_with_moves(Meanwhile::Nothing, || async {
+            .gate_with_moves(&[], || async {
                 match collector.snapshot(Probes::None).await {
                     Ok(now) => {
                         let to = Move::Begins(rolling::stage(&now, &target.id, old));

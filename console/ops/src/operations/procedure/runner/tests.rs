@@ -246,7 +246,6 @@ async fn no_other_request_delays_the_start() {
         let verb = request.rsplit('/').next()?;
         let reply = match (last.as_str(), verb) {
             ("clear-gossip", "status" | "procedure") => return Some(Reply::text(503, "")),
-            (_, "procedure") => return Some(ok(&serde_json::json!({"node_id": name}))),
             ("standby", "status") => return Some(ok(&status(name, Lifecycle::Standby, 5))),
             (_, "clear-gossip") => ok(&serde_json::json!({"node_id": name, "forgotten": 0})),
             (_, "standby") => accepted(name, "holds"),
@@ -315,7 +314,6 @@ async fn losing_the_lease(holder: Option<&'static str>) -> (Progress, usize) {
                 let details = serde_json::json!({ "procedure": details });
                 Some(Reply::refusal(409, "CONFLICT", &details))
             }
-            "POST /api/v1/admin/procedure" => Some(ok(&serde_json::json!({"node_id": name}))),
             "POST /api/v1/admin/standby" => {
                 *told = true;
                 Some(accepted(name, "holds"))
@@ -352,11 +350,7 @@ async fn an_expired_lease_ends_the_run_and_the_nodes_are_started() {
 
 #[tokio::test]
 async fn a_lease_is_renewed_only_while_its_runner_is_polled() {
-    let nodes = Fakes::start(&["a"], |name, request, _| {
-        let is_lease = request == "POST /api/v1/admin/procedure";
-        is_lease.then(|| ok(&serde_json::json!({"node_id": name})))
-    })
-    .await;
+    let nodes = Fakes::start(&["a"], |_, _, _| None).await;
     let (mut runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart, nodes.client());
     let (sender, renewals) = oneshot::channel();
     runner.renewals = Some(sender);

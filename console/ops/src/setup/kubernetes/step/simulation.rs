@@ -138,6 +138,7 @@ impl World {
             working: self.those(Slot::works),
             left: self.those(|slot| slot.answers() && slot.claim == Claim::Left),
             is_changing: has_ring && self.slots.iter().any(|slot| slot.claim == Claim::Leaving),
+            unsupported: None,
             why_not_all: failing.first().map(u16::to_string),
             why_not_without: (0..PODS_MAX)
                 .filter(|n| failing.iter().any(|other| other != n))
@@ -238,6 +239,7 @@ impl World {
                 self.replicas = ordinal;
             }
             Step::ReleaseClaim(_) | Step::Wait(_) | Step::Done | Step::Superseded => {}
+            Step::Refuse(why) => panic!("{why}"),
         }
         step == Step::Done
     }

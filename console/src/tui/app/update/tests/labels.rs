@@ -9,19 +9,6 @@ fn assert_shows(app: &App, text: &str) {
 }
 
 #[test]
-fn the_connected_node_is_stopped_since_its_stop() {
-    let mut app = app();
-    let stop = polled(&app, |members| {
-        let own = members.cluster_members.get_mut(&id("node-1"));
-        let own = own.expect("a member");
-        (own.status, own.lifecycle) = (MemberStatus::Stopped, Lifecycle::Stopped);
-        (own.status_since, own.last_seen) = (fixture::before(200), fixture::before(6));
-    });
-    update(&mut app, stop);
-    assert_shows(&app, "stopped 6s");
-}
-
-#[test]
 fn the_time_that_a_member_is_alive_is_not_that_of_its_lifecycle() {
     let mut app = app();
     let drain = polled(&app, |members| {

@@ -94,7 +94,6 @@ impl World {
             trace: vec![format!("seed {seed}")],
             checked: BTreeSet::new(),
         };
-        fixture::accept_deadlines(&mut world.app, true);
         world.app.size = if seed.is_multiple_of(2) {
             (120, 36)
         } else {
@@ -194,7 +193,6 @@ impl World {
         (view.state, view.endpoint) = (LinkState::Connected, Some(address.to_owned()));
         update(&mut self.app, Msg::Link(Box::new(view)));
         self.app.cluster = app().ctx.cluster;
-        fixture::accept_deadlines(&mut self.app, true);
     }
 
     fn input(&mut self, msg: Msg) {

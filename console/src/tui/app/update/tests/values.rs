@@ -2,6 +2,7 @@
 
 use ringmaster_client::admin::Content;
 use ringmaster_ops::data::lifetime::Lifetime;
+use ringmaster_shared::version::ValueType;
 
 use super::*;
 use crate::tui::{fixture::operation, message::Request};
@@ -89,8 +90,8 @@ fn answer(app: &mut App, result: Result<DataOutcome, DataFailure>) -> Vec<Effect
 fn read(value: serde_json::Value, context: &str) -> DataOutcome {
     DataOutcome::Read(ReadResponse {
         key: "k".into(),
+        raw: value.get("base64").map(|_| ValueType::Bytes),
         value: value.into(),
-        raw: None,
         siblings: None,
         context: context.into(),
         responsible_node: id("node-1"),

@@ -223,7 +223,7 @@ fn liveness(view: &View, liveness: Option<&Liveness>) -> Option<Line<'static>> {
         Liveness::Live => (Tone::Good, Span::raw("live")),
         Liveness::Stale(_) => (Tone::Warn, Span::styled("stale", theme.style(Tone::Warn))),
         Liveness::Busy => (Tone::Busy, Span::raw("busy")),
-        Liveness::Denied | Liveness::Unsupported => return None,
+        Liveness::Denied => return None,
     };
     let glyph = theme.bullet(theme.glyph(tone), tone);
     Some(Line::from(vec![glyph, word]))

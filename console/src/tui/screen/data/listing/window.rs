@@ -14,7 +14,7 @@ const ABOVE: usize = AHEAD / 2;
 impl Listing {
     /// Lets the names be read again from the start of the window.
     pub(super) fn restart_names(&mut self) {
-        // the cursor that a node of every release returns for a page that ends with this name
+        // the cursor that a node returns for a page that ends with this name
         let cursor = (!self.start.is_empty()).then(|| URL_SAFE_NO_PAD.encode(&self.start));
         let known = cursor.clone().map(|cursor| (self.start.clone(), cursor));
         self.deadlines.cursors.extend(known);
@@ -29,7 +29,7 @@ impl Listing {
     pub(super) fn slide(&mut self) {
         let reached = &self.names.reached;
         let read = self.keys.partition_point(|row| row.key <= *reached);
-        if read >= KEYS_MAX && !self.is_flat && !self.names.is_complete() {
+        if read >= KEYS_MAX && !self.names.is_complete() {
             let last = self.keys.drain(..read - KEYS_MAX / 2).next_back();
             self.start = last.map(|row| row.key).unwrap_or_default();
             self.names.pages = 1;
@@ -58,8 +58,7 @@ impl Listing {
             let below = below.map_or("", |row| &row.key).chars();
             let shared = self.start.chars().zip(below).take_while(|(a, b)| a == b);
             earlier(self.start.chars().take(shared.count() + 1).collect())
-        } else if key <= self.start.as_str()
-            || (self.names.pages >= NEAR_PAGES && !self.is_seeking && !self.is_flat)
+        } else if key <= self.start.as_str() || (self.names.pages >= NEAR_PAGES && !self.is_seeking)
         {
             let last = key.char_indices().next_back();
             key[..last.map_or(0, |(at, _)| at)].to_owned()

@@ -6,7 +6,7 @@ use ringmaster_shared::api::data::SiblingInfo;
 use super::{Console, WIDE, key};
 use crate::tui::{
     fixture::{
-        self, NOW_MS, accept_deadlines, operation,
+        self, NOW_MS, operation,
         store::{LOCK, Store},
     },
     message::{DataFailure, DataOutcome, Effect, Msg, Op},
@@ -18,9 +18,7 @@ fn open(value: &str, seconds: Option<u64>) -> Console {
     store.values.insert("k".into(), value.into());
     let deadline = seconds.map(|seconds| ("k".to_owned(), NOW_MS + seconds * 1_000));
     store.deadlines_ms.extend(deadline);
-    let mut console = Console::open(store, WIDE);
-    accept_deadlines(&mut console.app, true);
-    console
+    Console::open(store, WIDE)
 }
 
 impl Console {

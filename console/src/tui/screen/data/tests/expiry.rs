@@ -8,7 +8,7 @@ use ringmaster_shared::error::ErrorCode;
 
 use super::{COMPACT, Console, WIDE, numbered};
 use crate::tui::{
-    fixture::{NOW_MS, accept_deadlines, before, operation, store::Store},
+    fixture::{NOW_MS, before, operation, store::Store},
     message::{DataAnswer, DataFailure, DataOp, Listed, Msg},
 };
 
@@ -20,9 +20,7 @@ fn open<K: Into<String>>(keys: impl IntoIterator<Item = (K, u64)>, size: (u16, u
         store.values.insert(key.clone(), "1".into());
         store.deadlines_ms.insert(key, NOW_MS + seconds * 1_000);
     }
-    let mut console = Console::open(store, size);
-    accept_deadlines(&mut console.app, true);
-    console
+    Console::open(store, size)
 }
 
 impl Console {
@@ -197,15 +195,12 @@ fn a_time_to_live_is_set_for_the_displayed_version_only() {
 
 #[test]
 fn a_time_to_live_that_a_node_would_refuse_is_not_sent() {
-    for (keys, accepts, why) in [
-        ("tsoon\n", true, "a number with a unit"),
-        ("t500ms\n", true, "between 1s and 3653d"),
-        ("e\t4000d\n", true, "between 1s and 3653d"),
-        ("t", false, "for an hour"),
-        ("e\t1h\n", false, "for an hour"),
+    for (keys, why) in [
+        ("tsoon\n", "a number with a unit"),
+        ("t500ms\n", "between 1s and 3653d"),
+        ("e\t4000d\n", "between 1s and 3653d"),
     ] {
         let mut console = open::<&str>([], WIDE);
-        accept_deadlines(&mut console.app, accepts);
         assert_eq!(console.press(keys), [], "{keys:?}");
         let toast = console.app.toast.as_ref().expect("a notification");
         assert!(toast.text.contains(why), "{keys:?}: {}", toast.text);

@@ -67,19 +67,6 @@ fn sizes_are_read_every_half_minute_while_they_are_shown_and_on_reload() {
 }
 
 #[test]
-fn a_node_without_sizes_is_asked_once() {
-    let store = Store {
-        has_no_sizes: true,
-        ..shop()
-    };
-    let mut console = Console::open(store, WIDE);
-    console.press("←j→");
-    console.wait(60_000);
-    assert_eq!(console.store.sized, [""]);
-    console.sees(&["cart: 39 │"]);
-}
-
-#[test]
 fn a_folder_is_deleted_after_its_name_is_typed() {
     for (size, keys) in [(WIDE, "←jx"), (COMPACT, "x")] {
         let mut console = Console::open(Store::of(["a:1", "a:b/2", "ab", "b:1"]), size);

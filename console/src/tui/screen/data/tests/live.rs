@@ -211,8 +211,4 @@ fn the_list_says_when_it_is_not_live() {
     console.sees(&["◐ busy", "Too many changes", "b 1 B"]);
     console.wait(300_000);
     assert!(!console.shows("busy"));
-
-    console.report(Batch::of(Liveness::Unsupported));
-    console.press("j");
-    assert!(console.watched().is_empty() && !console.shows("● live"));
 }

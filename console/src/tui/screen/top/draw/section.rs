@@ -16,7 +16,6 @@ use ringmaster_shared::{api::top::Absence, id::NodeId};
 
 use super::{figures, list::List};
 use crate::tui::{
-    message::top::Failure,
     panel::{KeyHint, Panel, sheet::paragraph},
     screen::{
         interface::{Action, Target, View},
@@ -71,7 +70,7 @@ impl<'a> Section<'a> {
         self.is_outdated = report.is_outdated(self.view.now_ms);
         self.absence = match (&report.value, &report.failure) {
             (Some(_), _) => None,
-            (None, Some(failure)) => Some(format::capitalised(&self.why(failure, what))),
+            (None, Some(failure)) => Some(format::capitalised(&cannot_read(what, failure))),
             _ if link.is_file => Some(format!("A bundle has no {what}.")),
             _ if link.state == LinkState::Disconnected => Some("No node responds.".to_owned()),
             _ => Some("Loading…".to_owned()),
@@ -100,19 +99,10 @@ impl<'a> Section<'a> {
     /// Takes the state of a report that fills only some columns.
     pub fn also_shows<T, const EVERY_MS: u64>(&mut self, report: &Polled<T, EVERY_MS>, what: &str) {
         match (&report.value, &report.failure) {
-            (None, Some(failure)) if self.absence.is_none() => self.warn(self.why(failure, what)),
-            _ => self.warn_of_age(report, what),
-        }
-    }
-
-    fn why(&self, failure: &Failure, what: &str) -> String {
-        let status = self.view.status();
-        let node = status.map_or("the node", |s| s.replication.current_node.as_str());
-        match failure {
-            Failure::Unsupported => {
-                format!("the release on {node} does not report {what}; upgrade the node")
+            (None, Some(failure)) if self.absence.is_none() => {
+                self.warn(cannot_read(what, failure));
             }
-            Failure::Other(why) => format!("cannot read the {what}: {why}"),
+            _ => self.warn_of_age(report, what),
         }
     }
 
@@ -122,7 +112,7 @@ impl<'a> Section<'a> {
             let age = Duration::from_millis(self.view.now_ms.saturating_sub(report.received_ms));
             let text = format!("{what} of {} ago", format::age_short(age));
             self.warn(match &report.failure {
-                Some(Failure::Other(why)) => format!("{text}: {why}"),
+                Some(why) => format!("{text}: {why}"),
                 _ => text,
             });
         }
@@ -218,4 +208,8 @@ impl<'a> Section<'a> {
         });
         lines.collect()
     }
+}
+
+fn cannot_read(what: &str, why: &str) -> String {
+    format!("cannot read the {what}: {why}")
 }
