@@ -235,38 +235,23 @@ tests:
               summary: 2000 hints pending at idle, for nodes that do not take them
               runbook: runbook.md#node-is-down
 
-  - name: certificates, and UDP
+  - name: UDP
     interval: 1m
     input_series:
-      - series: 'ringd_certificate_expiry_seconds{job="ringd", instance="without TLS"}'
-        values: '0x10'
-      - series: 'ringd_certificate_expiry_seconds{job="ringd", instance="soon"}'
-        values: '864000x10'
-      - series: 'ringd_certificate_expiry_seconds{job="ringd", instance="later"}'
-        values: '8640000x10'
-      - series: 'ringd_gossip_own_udp_blocked{job="ringd", instance="soon"}'
+      - series: 'ringd_gossip_own_udp_blocked{job="ringd", instance="a"}'
         values: '1x10'
     alert_rule_test:
       - eval_time: 6m
-        alertname: RingdCertificateExpires
-        exp_alerts:
-          - exp_labels: {severity: warning, job: ringd, instance: soon}
-            exp_annotations:
-              summary: the certificate of soon expires at 1970-01-11 00:00:00 +0000 UTC
-              runbook: access.md#replace-certificates-and-tokens
-      - eval_time: 6m
         alertname: RingdUdpBlocked
         exp_alerts:
-          - exp_labels: {severity: warning, job: ringd, instance: soon}
+          - exp_labels: {severity: warning, job: ringd, instance: a}
             exp_annotations:
-              summary: UDP between soon and other members is blocked
+              summary: UDP between a and other members is blocked
               runbook: runbook.md#udp-blocked
 
   - name: a certificate for 24 hours is renewed after 20, below a CA that ends in 31 days
     interval: 5m
     input_series:
-      - series: 'ringd_certificate_expiry_seconds{job="ringd", instance="a"}'
-        values: '86400x239 158400x70'
       - series: 'ringd_chain_expiry_seconds{job="ringd", instance="a", file="tls.crt", subject="CN=node"}'
         values: '86400x239 158400x70'
       - series: 'ringd_chain_warning_seconds{job="ringd", instance="a", file="tls.crt", subject="CN=node"}'

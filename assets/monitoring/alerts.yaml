@@ -153,15 +153,13 @@ groups:
           summary: "one of 100 reads and writes at {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}"
           runbook: runbook.md#slow-disk
 
-      # The node derives the warning from the lifetime of each certificate. Nodes of 0.2.0 report only their own end.
+      # The node derives the warning from the lifetime of each certificate.
       - alert: RingdCertificateExpires
-        expr: |
-          (ringd_chain_expiry_seconds and ringd_chain_warning_seconds <= time())
-          or (0 < ringd_certificate_expiry_seconds < time() + 14 * 86400 unless on (job, instance) ringd_chain_expiry_seconds)
+        expr: ringd_chain_expiry_seconds and ringd_chain_warning_seconds <= time()
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the certificate{{ with $labels.subject }} {{ . }} in {{ $labels.file }}{{ end }} of {{ $labels.instance }} expires at {{ $value | humanizeTimestamp }}"
+          summary: "the certificate {{ $labels.subject }} in {{ $labels.file }} of {{ $labels.instance }} expires at {{ $value | humanizeTimestamp }}"
           runbook: access.md#replace-certificates-and-tokens
 
       # A node exports a token only in its last week, and afterwards while clients send it.
