@@ -101,7 +101,7 @@ fn each_guarantee_names_tests_that_run_in_ci() {
 }
 
 fn is_outside_ci(text: &str) -> bool {
-    ["long_run", "manual_run", "earlier_release"]
+    ["long_run", "manual_run"]
         .iter()
         .any(|mark| text.contains(mark))
 }

@@ -72,7 +72,7 @@ struct Scene {
     key: &'static str,
 }
 
-/// The clients of 0.8.0 pass these too.
+/// These also run with the clients and with the nodes of the latest release.
 pub const OF_CLUSTER: &[&[Case]] = &[failures::CASES, keys::CASES, locks::CASES, watches::CASES];
 pub const OF_APPLICATION: &[&[Case]] =
     &[batches::CASES, blocks::CASES, closing::CASES, linger::CASES];
@@ -80,12 +80,6 @@ pub const OF_APPLICATION: &[&[Case]] =
 pub const OF_BURSTS: &[&[Case]] = &[bursts::CASES];
 
 pub async fn run(driver: &Handle, cluster: &Cluster, groups: &[&[Case]]) {
-    let failed = failures(driver, cluster, groups).await;
-    assert!(failed.is_empty(), "{} failed in {failed:#?}", driver.name());
-}
-
-/// The names of the cases that fail.
-pub async fn failures(driver: &Handle, cluster: &Cluster, groups: &[&[Case]]) -> Vec<&'static str> {
     let language = driver.language;
     let cases = groups.iter().copied().flatten();
     let cases = cases.filter(|case| !case.except.contains(&language));
@@ -104,7 +98,8 @@ pub async fn failures(driver: &Handle, cluster: &Cluster, groups: &[&[Case]]) ->
     }));
     let results = results.await;
     eprintln!("{}: {} cases", driver.name(), results.len());
-    results.into_iter().flatten().collect()
+    let failed: Vec<_> = results.into_iter().flatten().collect();
+    assert!(failed.is_empty(), "{} failed in {failed:#?}", driver.name());
 }
 
 /// A client that by default retries long enough for a busy machine.

@@ -111,7 +111,7 @@ pub fn start(language: Language) -> Handle {
     start_from(language, None)
 }
 
-/// Like [`start`], with the Python or Node.js client of 0.8.0.
+/// Like [`start`], with the Python or Node.js client of the latest release.
 pub fn start_released(language: Language) -> Handle {
     start_from(language, Some(released_clients()))
 }
@@ -119,7 +119,7 @@ pub fn start_released(language: Language) -> Handle {
 /// A directory like `console/sdk`.
 pub fn released_clients() -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let archive = workspace().join("tests/process/contract/released_data/clients-0.8.0.tar.xz");
+    let archive = workspace().join("tests/process/contract/released_data/clients-0.9.0.tar.xz");
     let mut tar = process::command("tar");
     let status = tar.arg("-xJf").arg(archive).current_dir(&dir).status();
     assert!(status.expect("tar runs").success());
@@ -205,13 +205,13 @@ async fn converse(
 }
 
 impl Handle {
-    pub fn is_released(&self) -> bool {
-        self.driver.released.is_some()
-    }
-
     /// Of its driver.
     pub fn name(&self) -> String {
-        let version = if self.is_released() { " 0.8.0" } else { "" };
+        let version = if self.driver.released.is_some() {
+            " released"
+        } else {
+            ""
+        };
         format!("{:?}{version}", self.language)
     }
 

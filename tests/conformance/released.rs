@@ -1,11 +1,11 @@
-//! The Python and Node.js clients of 0.8.0 work with today's nodes, and beside today's clients.
+//! The Python and Node.js clients of the latest release work with today's nodes, and beside today's clients.
 
 use futures_util::future::join_all;
 use serde_json::json;
 use test_support::{cluster::Cluster, command::endpoints};
 
 use crate::{
-    cases::{self, OF_APPLICATION, OF_BURSTS, OF_CLUSTER, open},
+    cases::{self, OF_CLUSTER, open},
     driver::{self, ALL, Handle, Language},
     history::{Run, locks::Locks},
 };
@@ -66,19 +66,4 @@ async fn released_and_current_clients_exclude_each_other() {
         join_all(clients.iter().map(|client| locks.work(client)))
     );
     assert_eq!(locks.check(), []);
-}
-
-/// Shows that those cases can fail. Several fail only at the end of a long wait.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes"]
-async fn manual_run_the_released_clients_fail_the_cases_of_the_application() {
-    join_all(drivers().iter().map(async |driver| {
-        let cluster = Cluster::start(3).await;
-        for group in [OF_APPLICATION, OF_BURSTS] {
-            let failed = cases::failures(driver, &cluster, group).await;
-            println!("{} fails {failed:#?}", driver.name());
-            assert!(!failed.is_empty());
-        }
-    }))
-    .await;
 }

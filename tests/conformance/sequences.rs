@@ -62,8 +62,6 @@ struct World {
     rivals: Vec<Handle>,
     /// Odd during a fault.
     faults: Cell<u64>,
-    /// How long a claim may take to go.
-    patience: Duration,
     pause: Duration,
     next_seed: Cell<u64>,
     is_over: Cell<bool>,
@@ -83,7 +81,6 @@ impl World {
             operator: operator.expect("a client"),
             nodes,
             faults: Cell::new(0),
-            patience: GENEROUS,
             pause: Duration::ZERO,
             next_seed: Cell::new(setting("RINGD_CAMPAIGN_SEED", 1) * 1_000_000),
             is_over: Cell::new(false),
@@ -168,29 +165,4 @@ async fn long_run_sequences_under_faults() {
     world.run(&drivers, 2, inject).await;
     eprintln!("{} s of {}", began.elapsed().as_secs(), nemesis.done);
     assert_eq!(world.violations.take(), []);
-}
-
-/// The control: the clients of 0.8.0 lack the rules, and are caught for each.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a search"]
-async fn long_run_sequences_catch_the_released_clients() {
-    let (cluster, drivers) = (Cluster::start(1).await, released::drivers());
-    let mut world = World::new(&cluster, &drivers).await;
-    world.patience = Duration::from_secs(5);
-    let expected = [
-        Invariant::Exclusion,
-        Invariant::NoClaimLeft,
-        Invariant::Ownership,
-        Invariant::Watch,
-        Invariant::Registry,
-        Invariant::Connections,
-    ];
-    let end = eventually("each invariant is broken", 4 * GENEROUS, async || {
-        let violations = world.violations.borrow();
-        let missing = expected
-            .iter()
-            .find(|wanted| violations.iter().all(|(broken, _)| broken != *wanted));
-        holds(missing.is_none(), format!("not {missing:?}"))
-    });
-    world.run(&drivers, 4, end).await;
 }

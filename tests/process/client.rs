@@ -10,13 +10,12 @@ use ringmaster_client::{Client, Entry, ErrorCode, Outcome};
 use serde_json::{Value, json};
 use test_support::{
     access::AccessFiles,
-    binaries::{Binaries, binaries, workspace},
+    binaries::{binaries, workspace},
     cluster::Cluster,
     command::endpoints,
     process,
-    released::Release,
+    released::LATEST,
     wait::GENEROUS,
-    with_each_release,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
@@ -148,11 +147,11 @@ async fn the_tour_of_the_first_page_runs_and_leaves_no_key() {
     run_tour(&Cluster::start(3).await).await;
 }
 
-with_each_release!(the_tour_runs_with_a_node_of);
-
-async fn the_tour_runs_with_a_node_of(_: Release, programs: &Binaries) {
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn the_tour_runs_with_a_node_of_the_latest_release() {
     let mut cluster = Cluster::empty();
-    cluster.set_program(&programs.ringd);
+    cluster.set_program(&LATEST.programs().ringd);
     cluster.add(&[]).await;
     run_tour(&cluster).await;
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, env, fs};
 use test_support::{binaries::workspace, process};
 
 /// The marks of tests that only other steps of the checklist run.
-const OUTSIDE_CI: [&str; 3] = ["long_run", "manual_run", "earlier_release"];
+const OUTSIDE_CI: [&str; 2] = ["long_run", "manual_run"];
 
 fn read(file: &str) -> String {
     fs::read_to_string(workspace().join(file)).expect("readable")
@@ -38,10 +38,9 @@ fn each_entry_is_a_test() {
 #[test]
 fn no_test_of_a_guarantee_is_deferred() {
     let (page, mut named) = (read("docs/guarantees.md"), deferred());
-    // a test with releases is a module
     named.retain(|test| {
-        test.split("::")
-            .any(|part| page.contains(&format!("[`{part}`]")))
+        let name = test.rsplit("::").next().expect("a name");
+        page.contains(&format!("[`{name}`]"))
     });
     assert!(named.is_empty(), "docs/guarantees.md names {named:#?}");
 }

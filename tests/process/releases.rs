@@ -1,19 +1,9 @@
-//! Today's programs with the real programs of each release.
+//! Today's binaries with the real binaries of the latest release.
 
-mod backups;
-mod batches;
-mod compaction;
 mod consoles;
 mod features;
-mod figures;
-mod folders;
-mod formats;
 mod history;
-mod lock;
-mod redis;
-mod replicas;
+mod protocol;
+mod reports;
 mod scripts;
-mod shrinking;
 mod upgrade;
-mod usage;
-mod watch;

@@ -1,4 +1,4 @@
-// Compares the CPU time of a read with that of `node:http` and `JSON.parse` on a kept connection, and of 0.8.0.
+// Compares the CPU time of a read with that of `node:http` and `JSON.parse` on a kept connection, and of the release.
 
 import assert from "node:assert/strict";
 import http from "node:http";
@@ -38,4 +38,4 @@ async function compare(name, baseline) {
 
 const old = new released.Client();
 assert.ok((await compare("node:http", bareRead)) <= LIMIT);
-assert.ok((await compare("0.8.0", () => old.get("cost"))) <= LIMIT_TO_RELEASE);
+assert.ok((await compare("released", () => old.get("cost"))) <= LIMIT_TO_RELEASE);

@@ -1,4 +1,4 @@
-"""Compares the CPU time of a read with that of `http.client` and `json` on a kept connection, and of 0.8.0."""
+"""Compares the CPU time of a read with that of `http.client` and `json` on a kept connection, and of the release."""
 
 import asyncio
 import http.client
@@ -49,8 +49,8 @@ async def main():
     assert await compare("AsyncClient, to_thread", read_async, lambda: asyncio.to_thread(bare_read)) <= LIMIT
     await compare("AsyncClient, http.client blocking the loop", read_async, bare_read)
     old, old_async = released.Client(), released.AsyncClient()
-    assert await compare("Client, 0.8.0", lambda: ring.get("cost"), lambda: old.get("cost")) <= LIMIT_TO_RELEASE
-    assert await compare("AsyncClient, 0.8.0", read_async, lambda: old_async.get("cost")) <= LIMIT_TO_RELEASE
+    assert await compare("Client, released", lambda: ring.get("cost"), lambda: old.get("cost")) <= LIMIT_TO_RELEASE
+    assert await compare("AsyncClient, released", read_async, lambda: old_async.get("cost")) <= LIMIT_TO_RELEASE
 
 
 asyncio.run(main())

@@ -8,6 +8,7 @@ use std::{
 use rand::{Rng, seq::IndexedRandom};
 use ringmaster_client::Claim;
 use serde_json::{Value, json};
+use test_support::wait::GENEROUS;
 use tokio::time::{sleep, timeout};
 
 use super::{Invariant, sequence::Sequence};
@@ -236,7 +237,7 @@ impl<'s, 'w> LockSequence<'s, 'w> {
         let (sequence, began) = (&*self.sequence, Instant::now());
         while sequence.is_calm() && self.ttl == LONG {
             let is_free = sequence.world.operator.get::<Claim>(&sequence.key).await == Ok(None);
-            if is_free || began.elapsed() > sequence.world.patience {
+            if is_free || began.elapsed() > GENEROUS {
                 return sequence.check(Invariant::NoClaimLeft, is_free);
             }
             sleep(Duration::from_millis(100)).await;

@@ -37,10 +37,9 @@ impl<'a> Registry<'a> {
                 .await;
         }
         for client in &clients {
-            let linger = (!client.is_released()).then_some(TTL);
             maps.push(
                 client
-                    .create("live_map", json!({"key": PREFIX, "linger": linger}))
+                    .create("live_map", json!({"key": PREFIX, "linger": TTL}))
                     .await,
             );
         }

@@ -13,7 +13,6 @@ use test_support::process;
 
 use crate::{
     commands::Line,
-    judge::has_older_node_that_moves,
     operator::Operator,
     report,
     site::{Machine, PORT, Site, Views},
@@ -226,11 +225,6 @@ impl Operator {
         }
         if self.opens_path_of_merge(line, &ended) {
             return Ok(true);
-        }
-        if has_older_node_that_moves(&ended, &self.site.views().await)
-            && let Some(line) = ended.proposed()
-        {
-            return Box::pin(self.run_advised(finding, &line)).await;
         }
         // the cluster may have changed since the doctor saw it
         let what = format!(

@@ -182,19 +182,8 @@ impl Operator {
                     ended.code
                 ),
             )?;
-            // only the order makes a node of 0.6.0 try its paths to another cluster
-            let has_tried_paths = (name == "adopt" || line.has("--merge"))
-                && before
-                    .views
-                    .all()
-                    .any(|(_, view)| view.status.node.version == "0.6.0")
-                && ["no seed said", "open that path"]
-                    .iter()
-                    .any(|words| why.contains(words));
             let was_accepted = was_at_rest
                 && unasked.is_empty()
-                && !has_tried_paths
-                && !has_older_node_that_moves(&ended, &before.views)
                 && plan
                     .as_ref()
                     .is_some_and(|plan| plan.code == 0 && !announces_refusal(plan));
@@ -435,18 +424,6 @@ impl Operator {
         }
         Ok(())
     }
-}
-
-/// A node of 0.6.0 reports its new port only in this refusal, so neither a plan nor the doctor can know it.
-pub fn has_older_node_that_moves(refusal: &Ended, views: &Views) -> bool {
-    let nodes = views.all().map(|(_, view)| &view.status.node);
-    let older = nodes.filter(|node| node.version == "0.6.0");
-    let mut ids = older.map(|node| node.id.to_string());
-    ids.any(|id| {
-        refusal
-            .err
-            .contains(&format!("{id} keeps running: its address would change"))
-    })
 }
 
 /// The machine and the view of the one node that `start` or `restart` names.

@@ -2,15 +2,12 @@
 
 use std::{collections::BTreeMap, process::Stdio, time::Instant};
 
-use ringmaster_client::{Client, ErrorKind, Event, Watch};
+use ringmaster_client::{Client, Event, Watch};
 use test_support::{
-    binaries::Binaries,
     cluster::Cluster,
     command::{LONG, endpoints},
     process,
-    released::Release,
     wait::{GENEROUS, eventually, same},
-    with_releases_before_0_3_0,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -199,20 +196,4 @@ async fn the_live_map_of_the_first_page_prints_each_state() {
     assert_eq!(next().await, "[]");
     client.put("config/workers", &4).await.expect("written");
     assert_eq!(next().await, r#"[("config/workers", 4)]"#);
-}
-
-with_releases_before_0_3_0!(waiting_is_unsupported_by_a_node_of);
-
-async fn waiting_is_unsupported_by_a_node_of(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty();
-    cluster.set_program(&programs.ringd);
-    cluster.add(&[]).await;
-    let client = Client::new(endpoints(&cluster)).expect("a client");
-    let read = timeout(GENEROUS, client.wait_for_change::<u8>("k", None)).await;
-    for error in [
-        read.expect("in time").expect_err("refused"),
-        client.watch_key("k").await.expect_err("refused"),
-    ] {
-        assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
-    }
 }

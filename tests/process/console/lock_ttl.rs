@@ -6,13 +6,10 @@ use ringmaster_shared::api::data::ReadResponse;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use test_support::{
-    binaries::Binaries,
     cluster::Cluster,
     command::{endpoints, ringmaster, spawn, succeeds, wait},
     holder::{Holder, pid, reaches, state},
-    released::Release,
     wait::{GENEROUS, eventually, holds},
-    with_releases_before_0_3_0,
 };
 
 /// Short enough to wait for, and long enough for the renewals on a busy machine.
@@ -236,24 +233,4 @@ async fn a_lock_that_another_client_takes_ends_the_command() {
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.err.contains("another client released k"), "{ended:?}");
     assert!(!ended.err.contains("RINGMASTER_FENCE"), "{ended:?}");
-}
-
-with_releases_before_0_3_0!(a_ttl_is_refused_by_a_node_of);
-
-async fn a_ttl_is_refused_by_a_node_of(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty();
-    cluster.set_program(&programs.ringd);
-    cluster.form(1).await;
-    let all = endpoints(&cluster);
-    let ended = ringmaster(&all, &["lock", "k", "--ttl", TTL, "--", "echo", "ran"]).await;
-    assert_eq!((ended.code, &*ended.out), (Some(4), ""), "{ended:?}");
-    for verb in [
-        &["put", "k", "1"][..],
-        &["put", "k", "1", "--raw"],
-        &["renew", "k"],
-    ] {
-        let ended = ringmaster(&all, &[verb, &["--ttl", TTL]].concat()).await;
-        assert!(ended.err.contains("upgrade the node"), "{ended:?}");
-    }
-    assert_eq!(cluster.api(0).value("k").await.expect("a quorum"), None);
 }

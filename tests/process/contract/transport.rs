@@ -73,7 +73,6 @@ async fn a_request_has_one_host_header() {
     let cluster = Cluster::start(1).await;
     let host = "host: localhost\r\n";
     let (none, two) = (String::new(), host.repeat(2));
-    // nodes of released versions send none
     let cases = [
         ("/readyz HTTP/1.1", host, 200),
         ("/readyz HTTP/1.1", &none, 400),

@@ -147,15 +147,17 @@ async fn neither_a_merge_nor_an_older_clone_revives_a_token() {
     site.ok("ringmaster token revoke web; ringmaster token create web > web-2.token")
         .await;
     assert_eq!(site.accepting("web-2").await, [1, 2, 3]);
-    // the earlier console repeats a revocation, and keeps the list
+    // the released console repeats a revocation, and keeps the list
     site.ok(&format!("{old} token revoke shop; {old} token revoke billing; {old} deploy; grep ' web$' ring/.revoked"))
         .await;
-    let again = "ringmaster token create billing --file ring/tokens.toml > billing.token; ringmaster deploy";
-    site.expect(again, 0, &["names of revoked ones"]).await;
+    let again = "ringmaster token create billing --file ring/tokens.toml > billing-2.token; ringmaster deploy";
+    site.expect(again, 0, &["new tokens: billing"]).await;
+    assert_eq!(site.accepting("billing").await, NONE);
+    assert_eq!(site.accepting("billing-2").await, [1, 2, 3]);
 
     site.expect("ringmaster deploy --dir older", 4, &["another copy"])
         .await;
-    // one machine with the list is enough, and it has the earlier release
+    // one machine with the list is enough, and it runs the latest release
     let overwrite =
         "rm 127.0.0.[12]/etc/ringmaster/.revoked; ringmaster deploy --dir older --overwrite";
     site.expect(

@@ -13,11 +13,7 @@ mod write_back;
 
 use std::path::Path;
 
-use test_support::{
-    binaries::binaries,
-    node::Node,
-    released::{V0_5_0, V0_6_0, V0_7_0},
-};
+use test_support::{binaries::binaries, node::Node, released::LATEST};
 
 use files::{Accident, Files};
 use site::{Outcome, Scope, Site};
@@ -132,17 +128,16 @@ async fn check_whole_table(scope: Scope) {
     let mut lossy = check(scope, Cell::all()).await;
     // every version rewrites this file periodically, so the outcome depends on the moment of the kill
     lossy.retain(|(cell, _)| (cell.0, cell.2) != (Files::Identity, Moment::RunningThenKilled));
-    let mut releases = Vec::new();
-    for release in [V0_5_0, V0_6_0, V0_7_0] {
-        releases.push(losses_with(&release.programs().ringd, scope, &lossy).await);
-    }
+    let released = losses_with(&LATEST.programs().ringd, scope, &lossy).await;
     let mut worse = Vec::new();
-    for (at, (cell, lost)) in lossy.into_iter().enumerate() {
-        let [v5, v6, v7] = [0, 1, 2].map(|release| releases[release][at]);
-        println!("{scope:?} {cell:?} loses {lost} keys; 0.5.0 {v5}, 0.6.0 {v6}, 0.7.0 {v7}");
-        worse.extend(((lost > 0 && v5 == 0) || lost > v6.max(v7)).then_some(cell));
+    for ((cell, lost), before) in lossy.into_iter().zip(released) {
+        println!("{scope:?} {cell:?} loses {lost} keys; the latest release {before}");
+        worse.extend((lost > before).then_some(cell));
     }
-    assert!(worse.is_empty(), "releases lose less in {worse:?}");
+    assert!(
+        worse.is_empty(),
+        "the latest release loses less in {worse:?}"
+    );
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 use std::{
     collections::BTreeMap,
     fmt::Debug,
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -12,6 +13,7 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use reqwest::Method;
 use test_support::{
+    binaries::binaries,
     checks::{Check, ended::FinalState, expiry, key_history, mixed, record::Seen},
     cluster::Cluster,
     crowd::{
@@ -23,6 +25,7 @@ use test_support::{
     history::Recorder,
     nemesis::{ALL, Casualty, Fault, KILLS, Nemesis, Way},
     observer::wait_for_convergence,
+    released::LATEST,
 };
 
 const CAMPAIGN_SECONDS: u64 = 40;
@@ -397,6 +400,37 @@ async fn a_campaign_of_replication_factors_without_repair() {
             campaign.mixed_round(false, enough).await;
         })
         .await;
+}
+
+/// Plain, conditional and failed writes on two nodes of one binary and one of the other.
+async fn campaign_of_two_versions(majority: &Path, minority: &Path) {
+    let faults = enabled_faults(vec![
+        Fault::Kill,
+        Fault::Cut,
+        Fault::Strand(Way::Isolated),
+        Fault::Strand(Way::OneReplica),
+    ]);
+    let mut cluster = Cluster::empty_in_namespaces();
+    cluster.set_program(majority);
+    cluster.set_alternate_program(minority);
+    let mut campaign = Campaign::new("versions", cluster, &faults).await;
+    campaign
+        .run(0, faults.len(), async |campaign, enough| {
+            campaign.mixed_round(false, enough).await;
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs root and the released binaries"]
+async fn a_campaign_with_one_node_of_the_latest_release() {
+    campaign_of_two_versions(&binaries().ringd, &LATEST.programs().ringd).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs root and the released binaries"]
+async fn a_campaign_with_two_nodes_of_the_latest_release() {
+    campaign_of_two_versions(&LATEST.programs().ringd, &binaries().ringd).await;
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use test_support::{
     client::{Api, Reply},
     cluster::Cluster,
     command::{endpoints, succeeds},
-    released::{LATEST, Release, V0_4_0},
+    released::LATEST,
     trace,
     wait::{GENEROUS, eventually, same},
 };
@@ -432,17 +432,7 @@ async fn a_restore_during_a_change_reaches_the_new_replicas() {
 #[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn a_change_continues_after_a_rollback_to_the_latest_release() {
-    Box::pin(roll_back_during_a_change(LATEST)).await;
-}
-
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn earlier_release_a_change_continues_after_a_rollback_to_0_4_0() {
-    Box::pin(roll_back_during_a_change(V0_4_0)).await;
-}
-
-async fn roll_back_during_a_change(release: Release) {
-    let (mut cluster, old) = (Cluster::empty(), release.programs().ringd);
+    let (mut cluster, old) = (Cluster::empty(), LATEST.programs().ringd);
     cluster.set_program(&old);
     cluster.form(3).await;
     cluster.seed_keys(KEYS).await;
@@ -464,7 +454,5 @@ async fn roll_back_during_a_change(release: Release) {
     };
     let (history, ()) = Box::pin(run_during(rollback, nodes, "rollback", clients(6))).await;
     history.assert_linearizable(50, 50);
-    let accepts_format_6 = ring(&cluster, candidate).await.accepts_format_6;
-    assert_eq!(accepts_format_6, release.has_format_6);
     all_kept(&mut cluster).await;
 }

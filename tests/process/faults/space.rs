@@ -5,9 +5,9 @@ use std::ops::Range;
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{
-    binaries::{Binaries, binaries},
+    binaries::binaries,
     cluster::Cluster,
-    released::Release,
+    released::LATEST,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -59,15 +59,10 @@ async fn after_partitions_have_moved_away() {
     reads(&cluster, 0..40).await;
 }
 
-test_support::with_releases!(after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again:
-    earlier_release_e74669e V0_2_0, earlier_release_e7772f5 V0_4_0, earlier_release_03f41c4 V0_5_0,
-    earlier_release_1fbf5f6 V0_6_0, earlier_release_8763d0d V0_7_0, latest_release LATEST);
-
-async fn after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again(
-    _: Release,
-    release: &Binaries,
-) {
-    let mut cluster = Cluster::empty();
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again() {
+    let (mut cluster, release) = (Cluster::empty(), LATEST.programs());
     cluster.set_program(&release.ringd);
     cluster.form(1).await;
     write_all(&cluster).await;

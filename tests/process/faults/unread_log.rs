@@ -69,7 +69,7 @@ async fn overflow_log_buffer(api: &Api) {
         let metrics = api.send(Method::GET, "/metrics", None).await;
         let metrics = metrics.expect("response").text();
         let mut lines = metrics.lines();
-        let dropped = lines.find_map(|line| line.strip_prefix("ringd_log_lines_dropped "));
+        let dropped = lines.find_map(|line| line.strip_prefix("ringd_log_dropped_lines_total "));
         if dropped.expect("the metric") != "0" {
             return;
         }

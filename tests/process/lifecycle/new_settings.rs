@@ -274,7 +274,7 @@ async fn a_directory_that_changes_after_the_check_is_not_used() {
     assert!(cluster.statuses().await[0].node.restart_failure.is_some());
 }
 
-/// As after an unmount, or when nodes of 0.5.0 restart with a new binary and a wrong `data_dir`.
+/// As after an unmount.
 #[tokio::test]
 async fn nodes_that_return_without_data_found_no_cluster() {
     let mut cluster = start(3).await;

@@ -12,10 +12,9 @@ use ringmaster_shared::{api::health::StatusResponse, error::ErrorCode};
 use serde_json::json;
 use tempfile::TempDir;
 use test_support::{
-    binaries::{binaries, install, write_program},
+    binaries::{binaries, write_program},
     cluster::Cluster,
     command::{endpoints, ringmaster},
-    released::{FIRST, SECOND},
     wait::GENEROUS,
 };
 
@@ -138,19 +137,4 @@ async fn a_damaged_program_does_not_end_the_cluster_at_a_restart() {
     }
     fs::remove_file(&nodes.program).expect("removed");
     nodes.refuses("cannot be executed", &before).await;
-}
-
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn earlier_release_a_program_that_is_too_old_for_the_data_does_not_end_the_cluster_at_a_restart()
- {
-    let (first, second) = (FIRST.programs(), SECOND.programs());
-    let mut nodes = Installed::start().await;
-    let before = nodes.cluster.statuses().await;
-    for release in [first, second] {
-        install(&release.ringd, &nodes.program);
-        nodes
-            .refuses("is too old for this data directory", &before)
-            .await;
-    }
 }

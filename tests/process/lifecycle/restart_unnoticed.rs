@@ -9,7 +9,7 @@ use test_support::{
     cluster::Cluster,
     command::{endpoints, succeeds},
     redis::Resp,
-    released::{LATEST, Release, V0_5_0},
+    released::LATEST,
     restarts::{KEYS, restarted_with_data},
     wait::{GENEROUS, eventually, same},
 };
@@ -163,30 +163,22 @@ async fn a_new_process_refuses_no_connection() {
 #[tokio::test]
 #[ignore = "needs the latest release"]
 async fn a_clean_restart_upgrades_from_the_latest_release_and_rolls_back() {
-    upgrade_and_roll_back(LATEST, "the binary has changed").await;
-}
-
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn earlier_release_a_clean_restart_upgrades_from_0_5_0_and_rolls_back() {
-    upgrade_and_roll_back(V0_5_0, "the version cannot hold requests").await;
-}
-
-/// `reason` is why the console says that the upgrade replaces the process.
-async fn upgrade_and_roll_back(release: Release, reason: &str) {
-    let (old, new) = (release.programs().ringd, &binaries().ringd);
+    let (old, new) = (LATEST.programs().ringd, &binaries().ringd);
     let mut cluster = Cluster::empty();
     cluster.form(2).await;
     let program = cluster.install(&old);
     cluster.add(&cluster.first_seed()).await;
     cluster.agree().await;
     cluster.seed_keys(KEYS).await;
-    for (next, why) in [(new, reason), (&old, "the binary has changed")] {
+    for next in [new, &old] {
         install(next, &program);
         let before = cluster.statuses().await;
         during(&cluster, &[Caller::Curl], async {
             let done = succeeds(&endpoints(&cluster), &CLEAN[..3]).await;
-            assert!(done.out.contains(&format!("{why} on node-3")), "{done:?}");
+            assert!(
+                done.out.contains("the binary has changed on node-3"),
+                "{done:?}"
+            );
         })
         .await;
         restarted_with_data(&mut cluster, &before).await;

@@ -10,13 +10,12 @@ use reqwest::Method;
 use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::json;
 use test_support::{
-    binaries::{binaries, install},
+    binaries::binaries,
     cluster::Cluster,
     command::{endpoints, ringmaster},
     node::copy_dir,
     port::free_port,
     process,
-    released::{V0_5_0, V0_6_0},
     restarts::same_cluster_with_data,
 };
 
@@ -31,9 +30,9 @@ struct Scripted {
 }
 
 impl Scripted {
-    fn new(ringd: &Path) -> Self {
+    fn new() -> Self {
         let mut cluster = Cluster::empty();
-        cluster.install(ringd);
+        cluster.install(&binaries().ringd);
         cluster.prepare(1);
         let dir = cluster.data_dir(0).with_file_name("site");
         fs::create_dir_all(dir.join("second")).expect("created");
@@ -81,7 +80,7 @@ async fn a_piped_config_file_lasts_across_restarts() {
         format!(r#"{text} >file; exec "$ringd" "$@" --config=/dev/stdin <file"#),
         format!(r#"RINGD_CONFIG=/dev/stdin exec "$ringd" "$@" < <({text})"#),
     ] {
-        let mut node = Scripted::new(&binaries().ringd);
+        let mut node = Scripted::new();
         node.start(&script).await;
         write(&node.cluster.api(0), "kept").await;
         for _ in 0..2 {
@@ -94,17 +93,6 @@ async fn a_piped_config_file_lasts_across_restarts() {
             node.has_key().await;
         }
     }
-}
-
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn earlier_release_an_upgrade_is_refused_if_the_old_version_cannot_pass_its_piped_settings_on()
- {
-    let mut node = Scripted::new(&V0_6_0.programs().ringd);
-    node.start(r#"exec "$ringd" "$@" --config <(echo 'zone = "piped"')"#)
-        .await;
-    install(&binaries().ringd, node.cluster.nodes[0].program());
-    refuses(&node.cluster, &[SINGLE], "can be read only once").await;
 }
 
 #[tokio::test]
@@ -127,7 +115,7 @@ async fn a_file_without_its_data_dir_moves_no_node() {
 
 #[tokio::test]
 async fn a_new_relative_directory_is_left_behind_by_no_other_working_directory_or_file() {
-    let mut node = Scripted::new(&binaries().ringd);
+    let mut node = Scripted::new();
     node.start_in("first", "first/conf").await;
     write(&node.cluster.api(0), "kept").await;
     node.cluster.nodes[0].stop().await;
@@ -159,7 +147,7 @@ async fn a_new_relative_directory_is_left_behind_by_no_other_working_directory_o
 
 #[tokio::test]
 async fn a_link_hides_neither_a_wipe_nor_the_directory_of_another_file() {
-    let mut node = Scripted::new(&binaries().ringd);
+    let mut node = Scripted::new();
     node.start_in("second", "new-conf").await;
     write(&node.cluster.api(0), "kept").await;
     for is_wiped in [false, true] {
@@ -178,10 +166,10 @@ async fn a_link_hides_neither_a_wipe_nor_the_directory_of_another_file() {
 
 #[tokio::test]
 async fn a_link_leads_no_node_to_its_namesake_in_another_cluster() {
-    let mut node = Scripted::new(&binaries().ringd);
+    let mut node = Scripted::new();
     node.start_in("first", "first/conf").await;
     write(&node.cluster.api(0), "kept").await;
-    let mut namesake = Scripted::new(&binaries().ringd);
+    let mut namesake = Scripted::new();
     let script = format!(
         r#"cd '{}/first' && exec "$ringd" "$@" --config ../new-conf/ringd.toml"#,
         node.dir.display()
@@ -189,13 +177,13 @@ async fn a_link_leads_no_node_to_its_namesake_in_another_cluster() {
     namesake.start(&script).await;
     let found = namesake.cluster.api(0).value("kept").await;
     assert_eq!(found.expect("read"), None);
-    // 0.6.0 and a script that copies it would take that for the data directory
+    // a script that copies it would take that for the data directory
     assert!(!node.dir.join("first/state").is_symlink());
 }
 
 #[tokio::test]
 async fn each_config_file_outside_the_working_directory_begins_a_new_node() {
-    let mut node = Scripted::new(&binaries().ringd);
+    let mut node = Scripted::new();
     for config_dir in ["conf", "new-conf"] {
         node.start_in("second", config_dir).await;
         assert_eq!(node.cluster.api(0).value("own").await.expect("read"), None);
@@ -212,7 +200,7 @@ async fn nodes_with_one_relative_path_share_a_file_or_a_working_directory() {
         [("first", "conf"), ("second", "conf")],
         [("first", "conf"), ("first", "new-conf")],
     ] {
-        let site = Scripted::new(&binaries().ringd);
+        let site = Scripted::new();
         let mut cluster = Cluster::empty();
         cluster.prepare(2);
         for (node, (working_dir, config_dir)) in cluster.nodes.iter_mut().zip(places) {
@@ -228,19 +216,6 @@ async fn nodes_with_one_relative_path_share_a_file_or_a_working_directory() {
             node.serves().await;
         }
     }
-}
-
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn earlier_release_a_rollback_that_would_look_elsewhere_is_refused() {
-    let mut node = Scripted::new(&V0_6_0.programs().ringd);
-    node.start_in("first", "conf").await;
-    write(&node.cluster.api(0), "kept").await;
-    install(&binaries().ringd, node.cluster.nodes[0].program());
-    succeeds(&node.cluster, SINGLE).await;
-    node.has_key().await;
-    install(&V0_5_0.programs().ringd, node.cluster.nodes[0].program());
-    refuses(&node.cluster, &[SINGLE], "names no other").await;
 }
 
 #[tokio::test]

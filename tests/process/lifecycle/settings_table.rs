@@ -390,16 +390,11 @@ impl Cell {
             node.start(&[]);
         }
         self.has_all_keys(later).await;
-        // the status of earlier releases lacks the data directory and key history
-        let is_one_release = !matches!(self.column, Column::Upgrade | Column::Rollback);
-        let lasting = |mut s: StatusResponse| {
-            s.node
-                .uniform
-                .retain(|key, _| is_one_release || !key.starts_with("history."));
+        let lasting = |s: StatusResponse| {
             (
                 s.cluster.cluster_id,
                 s.node.address,
-                s.node.data_dir.filter(|_| is_one_release),
+                s.node.data_dir,
                 s.node.zone,
                 s.node.redis_port,
                 s.node.uniform,

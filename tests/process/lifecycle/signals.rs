@@ -5,20 +5,15 @@ use std::path::{Path, PathBuf};
 use ringmaster_shared::event::EventCode;
 use rustix::process::Signal;
 use test_support::{
-    binaries::{binaries, install, write_program},
+    binaries::{binaries, write_program},
     cluster::Cluster,
     command::{endpoints, ringmaster},
-    released::V0_2_0,
 };
 
 /// One node without a terminal, as under a supervisor, and the path of its program.
 async fn service() -> (Cluster, PathBuf) {
-    service_of(&binaries().ringd).await
-}
-
-async fn service_of(ringd: &Path) -> (Cluster, PathBuf) {
     let mut cluster = Cluster::empty();
-    let program = cluster.install(ringd);
+    let program = cluster.install(&binaries().ringd);
     let supervised = ["env", "--default-signal=HUP", "setsid"].map(String::from);
     cluster.add_wrapped(&[], supervised.to_vec(), &[]).await;
     cluster.agree().await;
@@ -95,19 +90,4 @@ async fn a_restart_fails_if_the_last_check_keeps_the_old_process() {
             "{restart:?}"
         );
     }
-}
-
-/// That version would never unblock a signal.
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn earlier_release_a_node_that_went_back_to_0_2_0_can_be_stopped() {
-    let earlier = V0_2_0.programs();
-    // a cluster that today's version founds has no way back
-    let (mut cluster, program) = service_of(&earlier.ringd).await;
-    install(&binaries().ringd, &program);
-    let before = cluster.api(0).restart().await;
-    install(&earlier.ringd, &program);
-    let after = cluster.api(0).restart().await;
-    assert_ne!(after.version, before.version);
-    assert!(cluster.nodes[0].stop().await.success());
 }

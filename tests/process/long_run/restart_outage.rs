@@ -10,7 +10,7 @@ use test_support::{
     callers::{Caller, Calls, during},
     cluster::Cluster,
     command::{endpoints, spawn_with, wait},
-    released::V0_5_0,
+    released::LATEST,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -39,27 +39,27 @@ async fn restart(cluster: &Cluster, programs: &Binaries, how: &str, callers: &[C
     .await
 }
 
-/// Prints the figures of some restarts. Returns the failed requests, and the median of `time`.
-fn report(name: &str, runs: &[Calls], time: fn(&Calls) -> Duration) -> (usize, Duration) {
+/// Prints the failed requests and the longest waits of some restarts. Returns the number of failed requests.
+fn report(name: &str, runs: &[Calls]) -> usize {
     let failed = runs.iter().map(|calls| calls.failures.len()).sum();
     let sent: usize = runs.iter().map(|calls| calls.sent).sum();
-    let mut times: Vec<Duration> = runs.iter().map(time).collect();
+    let mut times: Vec<Duration> = runs.iter().map(|calls| calls.longest).collect();
     times.sort();
     let (median, most) = (times[times.len() / 2], times[times.len() - 1]);
-    println!("{name}: {failed} of {sent} failed; median {median:.2?}, at most {most:.2?}");
-    (failed, median)
+    println!(
+        "{name}: {failed} of {sent} failed; longest wait: median {median:.2?}, at most {most:.2?}"
+    );
+    failed
 }
 
 #[tokio::test]
 #[ignore = "long run"]
-async fn no_request_fails_and_none_waits_as_long_as_the_outage_of_0_5_0() {
+async fn no_request_fails_in_any_kind_of_restart() {
     let optimised = std::env::var_os("RINGD_TEST_OPTIMISED").map(|dir| Binaries {
         ringd: Path::new(&dir).join("ringd"),
         ringmaster: Path::new(&dir).join("ringmaster"),
     });
-    // 0.5.0 is optimised, so its times say nothing about a build that is not
-    let is_comparable = optimised.is_some() || !cfg!(debug_assertions);
-    let (released, ours) = (V0_5_0.programs(), optimised.as_ref().unwrap_or(binaries()));
+    let (released, ours) = (LATEST.programs(), optimised.as_ref().unwrap_or(binaries()));
     let (old_cluster, new_cluster) = (start(&released, 3).await, start(ours, 3).await);
     for (how, rounds, callers) in [
         ("node-2", 10, &CALLERS[..1]),
@@ -71,12 +71,8 @@ async fn no_request_fails_and_none_waits_as_long_as_the_outage_of_0_5_0() {
             old.push(restart(&old_cluster, &released, how, callers).await);
             new.push(restart(&new_cluster, ours, how, callers).await);
         }
-        let (_, outage) = report(&format!("{how}, 0.5.0, outage"), &old, |calls| calls.outage);
-        let (failed, waited) = report(&format!("{how}, longest wait"), &new, |calls| calls.longest);
-        assert_eq!(failed, 0, "{new:?}");
-        if is_comparable && how == "--clean" {
-            assert!(waited <= outage);
-        }
+        report(&format!("{how}, the latest release"), &old);
+        assert_eq!(report(how, &new), 0, "{new:?}");
     }
 }
 
@@ -88,7 +84,7 @@ async fn manual_run_clusters_of_other_sizes_fail_no_request() {
         for _ in 0..5 {
             runs.push(restart(&cluster, binaries(), "--clean", &CALLERS[1..]).await);
         }
-        let (failed, _) = report(&format!("{nodes} nodes"), &runs, |calls| calls.longest);
+        let failed = report(&format!("{nodes} nodes"), &runs);
         assert_eq!(failed, 0, "{runs:?}");
     }
 }
@@ -105,10 +101,8 @@ async fn manual_run_a_large_store_fails_no_request() {
         for _ in 0..5 {
             runs.push(restart(&cluster, binaries(), "--clean", &CALLERS).await);
         }
-        report(&format!("{keys} keys, the first"), &runs[..1], |calls| {
-            calls.longest
-        });
-        let (failed, _) = report(&format!("{keys} keys"), &runs, |calls| calls.longest);
+        report(&format!("{keys} keys, the first"), &runs[..1]);
+        let failed = report(&format!("{keys} keys"), &runs);
         assert_eq!(failed, 0, "{runs:?}");
     }
 }

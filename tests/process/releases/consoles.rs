@@ -1,32 +1,30 @@
-//! Today's console drives the nodes of each release, and each released console drives today's nodes.
+//! Today's console drives the nodes of the latest release, and its console drives today's nodes.
 
 use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::{
-    binaries::{Binaries, binaries},
+    binaries::binaries,
     cluster::Cluster,
     command::{Ended, bundle_text, endpoints, flags, spawn_with, succeeds, wait},
     dashboard::{COLUMNS, ROWS},
     pty::Terminal,
-    released::Release,
+    released::LATEST,
     restarts::{KEYS, restarted_with_data},
     wait::{GENEROUS, eventually, holds},
-    with_each_release,
 };
 
-with_each_release!(
-    todays_console_drives_its_nodes,
-    its_console_drives_todays_nodes
-);
-
-async fn todays_console_drives_its_nodes(_: Release, programs: &Binaries) {
-    drive(&binaries().ringmaster, &programs.ringd).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binaries"]
+async fn todays_console_drives_its_nodes() {
+    drive(&binaries().ringmaster, &LATEST.programs().ringd).await;
 }
 
-async fn its_console_drives_todays_nodes(_: Release, programs: &Binaries) {
-    drive(&programs.ringmaster, &binaries().ringd).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binaries"]
+async fn its_console_drives_todays_nodes() {
+    drive(&LATEST.programs().ringmaster, &binaries().ringd).await;
 }
 
 async fn drive(ringmaster: &Path, ringd: &Path) {
@@ -34,7 +32,7 @@ async fn drive(ringmaster: &Path, ringd: &Path) {
     cluster.set_program(ringd);
     cluster.form(3).await;
     cluster.seed_keys(KEYS).await;
-    let console = Console::new(ringmaster, &cluster).await;
+    let console = Console::new(ringmaster, &cluster);
     console.uses_keys().await;
     console.saves_and_restores().await;
     console.restarts(&mut cluster).await;
@@ -48,27 +46,16 @@ async fn drive(ringmaster: &Path, ringd: &Path) {
 struct Console<'a> {
     program: &'a Path,
     endpoints: Vec<String>,
-    help: String,
     files: TempDir,
 }
 
 impl<'a> Console<'a> {
-    async fn new(program: &'a Path, cluster: &Cluster) -> Self {
-        let help = wait(spawn_with(program, &[], &["--help"], &[])).await.out;
-        let console = Self {
+    fn new(program: &'a Path, cluster: &Cluster) -> Self {
+        Self {
             program,
             endpoints: endpoints(cluster),
-            help,
             files: tempfile::tempdir().expect("a temporary directory"),
-        };
-        assert!(console.has("status"), "{}", console.help);
-        console
-    }
-
-    fn has(&self, verb: &str) -> bool {
-        let has = self.help.contains(&format!("\n  {verb}  "));
-        assert!(has || self.program != binaries().ringmaster, "no {verb}");
-        has
+        }
     }
 
     fn file(&self, name: &str) -> String {
@@ -108,31 +95,24 @@ impl<'a> Console<'a> {
         let context = read["context"].as_str().expect("a context");
         self.ok(&["put", "k", "second", "--context", context]).await;
         self.prints(&["get", "k", "kept-1"], "second").await;
-        if self.has("list") {
-            self.prints(&["list", "kept-"], "kept-29").await;
-            let late = self.run(&["put", "k", "x", "--if-match", context]).await;
-            assert_eq!(late.code, Some(4), "{late:?}");
-        }
+        self.prints(&["list", "kept-"], "kept-29").await;
+        let late = self.run(&["put", "k", "x", "--if-match", context]).await;
+        assert_eq!(late.code, Some(4), "{late:?}");
         self.ok(&["del", "k"]).await;
         assert_eq!(self.run(&["get", "k"]).await.code, Some(1));
         let batch = self.file("batch.json");
         fs::write(&batch, json!({"a": "one", "b": "two"}).to_string()).expect("written");
         self.ok(&["put", "--batch", &batch]).await;
         self.prints(&["get", "b"], "two").await;
-        if self.has("lock") {
-            // a key that was never written, then one that was deleted
-            for _ in 0..2 {
-                self.prints(&["lock", "job", "--", "echo", "ran"], "ran")
-                    .await;
-                assert_eq!(self.run(&["get", "job"]).await.code, Some(1));
-            }
+        // a key that was never written, then one that was deleted
+        for _ in 0..2 {
+            self.prints(&["lock", "job", "--", "echo", "ran"], "ran")
+                .await;
+            assert_eq!(self.run(&["get", "job"]).await.code, Some(1));
         }
     }
 
     async fn saves_and_restores(&self) {
-        if !self.has("backup") {
-            return;
-        }
         let (backups, export) = (self.file("backups"), self.file("export.jsonl"));
         self.ok(&["put", "bytes", "raw-value", "--raw"]).await;
         self.ok(&["backup", &backups]).await;
@@ -160,11 +140,9 @@ impl<'a> Console<'a> {
 
     async fn gives_orders(&self) {
         self.ok(&["repair"]).await;
-        if self.has("drain") {
-            self.ok(&["drain", "node-2"]).await;
-            self.ok(&["resume", "node-2"]).await;
-            self.ok(&["wait"]).await;
-        }
+        self.ok(&["drain", "node-2"]).await;
+        self.ok(&["resume", "node-2"]).await;
+        self.ok(&["wait"]).await;
     }
 
     async fn changes_the_ring(&self, cluster: &mut Cluster) {
@@ -185,22 +163,17 @@ impl<'a> Console<'a> {
         self.prints(&["members"], "node-4").await;
         self.prints(&["ring"], "node-4").await;
         self.prints(&["quorum"], "256").await;
-        if self.has("doctor") {
-            self.prints(&["events"], "node-4").await;
-            let report = self.run(&["doctor", "--output", "json"]).await;
-            assert!(report.json()["findings"].is_array(), "{report:?}");
-        }
-        if self.has("bundle") {
-            let file = self.file("bundle");
-            self.ok(&["bundle", &file]).await;
-            let bundle: Value = serde_json::from_str(&bundle_text(file.as_ref())).expect("JSON");
-            let nodes = bundle["nodes"].as_array().expect("nodes");
-            assert_eq!(nodes.len(), 4);
-            for node in nodes {
-                // a route that a release lacks is no failure
-                assert_eq!(node["missing"], json!({}), "{}", node["address"]);
-                assert!(node["cluster"].is_object(), "{}", node["address"]);
-            }
+        self.prints(&["events"], "node-4").await;
+        let report = self.run(&["doctor", "--output", "json"]).await;
+        assert!(report.json()["findings"].is_array(), "{report:?}");
+        let file = self.file("bundle");
+        self.ok(&["bundle", &file]).await;
+        let bundle: Value = serde_json::from_str(&bundle_text(file.as_ref())).expect("JSON");
+        let nodes = bundle["nodes"].as_array().expect("nodes");
+        assert_eq!(nodes.len(), 4);
+        for node in nodes {
+            assert_eq!(node["missing"], json!({}), "{}", node["address"]);
+            assert!(node["cluster"].is_object(), "{}", node["address"]);
         }
     }
 

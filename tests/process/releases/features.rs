@@ -1,20 +1,10 @@
-//! Today's nodes accept every request of a release, and `Feature` names everything that they accept beyond it.
+//! Today's nodes accept every request of the latest release, and `Feature` names everything that they accept beyond it.
 
 use std::{collections::BTreeSet, path::Path};
 
 use ringmaster_shared::api::feature::{DOCUMENT_PATH, Feature, inputs};
 use serde_json::Value;
-use test_support::{
-    binaries::{Binaries, binaries},
-    cluster::Cluster,
-    released::Release,
-    with_each_release,
-};
-
-/// The first release serves these, but its document leaves them out.
-const UNDOCUMENTED: [&str; 2] = ["get /api/v1/openapi.json", "get /ws"];
-
-with_each_release!(every_difference_is_a_feature);
+use test_support::{binaries::binaries, cluster::Cluster, released::LATEST};
 
 async fn inputs_of(ringd: &Path) -> BTreeSet<String> {
     let mut cluster = Cluster::empty();
@@ -24,8 +14,10 @@ async fn inputs_of(ringd: &Path) -> BTreeSet<String> {
     inputs(&document)
 }
 
-async fn every_difference_is_a_feature(_: Release, programs: &Binaries) {
-    let released = inputs_of(&programs.ringd).await;
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn every_difference_is_a_feature() {
+    let released = inputs_of(&LATEST.programs().ringd).await;
     let today = inputs_of(&binaries().ringd).await;
     let dropped: Vec<_> = released.difference(&today).collect();
     assert!(dropped.is_empty(), "released, but refused: {dropped:#?}");
@@ -36,7 +28,6 @@ async fn every_difference_is_a_feature(_: Release, programs: &Binaries) {
     let lacked = Feature::ALL.iter().filter(|f| !released.contains(f.input));
     let unnamed: Vec<_> = today
         .difference(&released)
-        .filter(|input| !UNDOCUMENTED.contains(&input.as_str()))
         .filter(|input| !lacked.clone().any(|feature| feature.includes(input)))
         .collect();
     assert!(

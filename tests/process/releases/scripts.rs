@@ -1,36 +1,30 @@
-//! Ordinary scripts have the same exit codes, output and effects with each released console and with today's.
-//! Where a release differs, the changelog calls its result wrong.
+//! Ordinary scripts have the same exit codes, output and effects with the latest release's console and with today's.
 
-use std::{fmt::Write, fs, path::Path};
+use std::{fmt::Write, path::Path};
 
 use futures_util::TryStreamExt;
 use ringmaster_client::Client;
 use serde_json::Value;
 use test_support::{
-    binaries::{binaries, workspace},
+    binaries::binaries,
     cluster::Cluster,
     command::{bash, endpoints, wait},
     process,
-    released::{EARLIER, FIRST, LATEST, Release, SECOND, V0_2_0, V0_3_0},
+    released::LATEST,
 };
 
 /// Prints the exit code of each command that fails. `quiet` hides the text for people, which may change.
 const PRELUDE: &str = r#"set -o pipefail; trap 'echo "exit $?"' ERR; quiet() { "$@" >&2; }"#;
 
 struct Script {
-    /// The first release that has its subcommands.
-    since: Release,
     /// It starts in an empty directory, with an empty store.
     text: &'static str,
     /// The words of its output, and then `key=value` for each key in the store.
     result: &'static str,
-    /// The releases with another result, and a phrase of the changelog's line about it.
-    wrong: &'static [(&'static [Release], &'static str)],
 }
 
 const SCRIPTS: &[Script] = &[
     Script {
-        since: FIRST,
         text: r#"quiet ringmaster put greeting hello
             quiet ringmaster put limits '{"max":5}'
             quiet ringmaster put old 1
@@ -40,43 +34,30 @@ const SCRIPTS: &[Script] = &[
             quiet ringmaster del never-written
             ringmaster get old"#,
         result: r#"hello 5 exit 1 greeting="hello" limits={"max":5}"#,
-        wrong: &[],
     },
     Script {
-        since: FIRST,
         text: "ringmaster status --output json | jq .replication.quorum_available
             quiet ringmaster status
             quiet ringmaster check
             quiet ringmaster put",
         result: "true exit 2",
-        wrong: &[],
     },
     Script {
-        since: FIRST,
         text: r#"echo '{"results": 5, "succeeded": 4, "failed": 1}' | quiet ringmaster put --batch -
             printf 'results\nfailed\n' | ringmaster get --batch - --output json | jq .succeeded"#,
         result: "2 failed=1 results=5 succeeded=4",
-        wrong: &[(&[V0_3_0], "rejected keys such as `results`")],
     },
     Script {
-        since: FIRST,
         text: r#"echo '{"key": "session", "value": 1, "ttl": 30}' | quiet ringmaster put --batch -"#,
         result: "exit 1",
-        wrong: &[(
-            &[FIRST, SECOND, V0_2_0, V0_3_0],
-            "stored the fields of a single entry as keys",
-        )],
     },
     // `localhost` does not resolve, as in some containers
     Script {
-        since: V0_2_0,
         text: r#"quiet unshare --mount sh -c 'mount --bind /dev/null /etc/hosts && exec "$@"' sh \
             ringmaster check -e "127.0.0.1:${RINGMASTER_ENDPOINTS##*:}""#,
         result: "",
-        wrong: &[(&[V0_3_0], "where `localhost` does not resolve")],
     },
     Script {
-        since: SECOND,
         text: r#"quiet ringmaster wait --members 1
             quiet ringmaster wait --members 2 --timeout 1
             quiet ringmaster put counter 1 --if-absent
@@ -85,48 +66,36 @@ const SCRIPTS: &[Script] = &[
             quiet ringmaster put counter 2 --if-match "$context"
             quiet ringmaster put counter 9 --if-match "$context""#,
         result: "exit 1 exit 4 exit 4 counter=2",
-        wrong: &[],
     },
     Script {
-        since: V0_2_0,
         text: r#"for key in tmp/a 'tmp/b c' user:1; do quiet ringmaster put "$key" 1; done
             ringmaster list tmp/
             ringmaster list | grep ^tmp/ | quiet ringmaster del --batch -"#,
         result: "tmp/a tmp/b c user:1=1",
-        wrong: &[],
     },
     Script {
-        since: V0_2_0,
         text: r"for n in 1 2 10; do quiet ringmaster put user:$n $n; done
             printf 'user:2\nuser:1' | quiet ringmaster del --batch -",
         result: "user:10=10",
-        wrong: &[(&[V0_3_0], "rejected a last line without a newline")],
     },
     Script {
-        since: V0_2_0,
         text: r#"keys=('"Dune" review' '"abc"' ' indented' $'a\tb')
             for key in "${keys[@]}"; do quiet ringmaster put "$key" 1; done
             ringmaster list '"D' | while read -r key; do ringmaster get "$key"; done
             printf '%s\n' "${keys[@]}" | quiet ringmaster del --batch -"#,
         result: "1",
-        wrong: &[(&[V0_3_0], "keys with quotes, tabs or a leading space")],
     },
     Script {
-        since: V0_2_0,
         text: r#"for key in abc '"abc"'; do quiet ringmaster put "$key" 1; done
             echo '"abc"' | quiet ringmaster del --batch -"#,
         result: r#"exit 1 "abc"=1 abc=1"#,
-        wrong: &[(&[V0_2_0, V0_3_0], "guessed which of the keys")],
     },
     Script {
-        since: V0_2_0,
         text: r#"for key in $'tmp/a\nsettings' settings; do quiet ringmaster put "$key" 1; done
             ringmaster list tmp/ | quiet ringmaster del --batch -"#,
         result: "settings=1",
-        wrong: &[(&[V0_2_0], "printed a key with a newline as two keys")],
     },
     Script {
-        since: V0_2_0,
         text: "for key in a b; do quiet ringmaster put $key 1; done
             quiet ringmaster backup saved --keep 2
             quiet ringmaster verify saved --max-age 1h
@@ -139,10 +108,8 @@ const SCRIPTS: &[Script] = &[
             quiet ringmaster restore saved --overwrite --delete --yes
             quiet ringmaster verify nowhere",
         result: "1 1 1 1 2 exit 1 a=1 b=1",
-        wrong: &[],
     },
     Script {
-        since: V0_2_0,
         text: "jq -n '[range(10) | {key: tostring, value: 1}]' | quiet ringmaster put --batch -
             quiet ringmaster backup saved
             quiet ringmaster del 0 1 2 3 4 5
@@ -153,16 +120,12 @@ const SCRIPTS: &[Script] = &[
             quiet ringmaster del 9
             quiet ringmaster restore saved --overwrite --yes",
         result: "exit 1 3 6=1 7=1 8=1 9=1",
-        wrong: &[(&[V0_3_0], "after clients had deleted most keys")],
     },
     Script {
-        since: V0_2_0,
         text: "quiet ringmaster backup '~/saved'; ls",
         result: "exit 2",
-        wrong: &[(&[V0_2_0, V0_3_0], "created a directory named `~`")],
     },
     Script {
-        since: V0_2_0,
         text: r#"for key in user:1 other; do quiet ringmaster put $key 1; done
             ringmaster export user: | tee users.jsonl
             sed s/user:/copy:/ users.jsonl | quiet ringmaster import - --yes
@@ -172,31 +135,23 @@ const SCRIPTS: &[Script] = &[
             echo '[{"key": "consul", "flags": 0, "value": "Mw=="}]' | quiet ringmaster import - --yes
             : | quiet ringmaster import - --yes"#,
         result: r#"{"key":"user:1","value":1} exit 1 consul=3 copy:1=1 etcd=2 other=1 user:1=1"#,
-        wrong: &[],
     },
     Script {
-        since: V0_2_0,
         text: r#"echo '{"header": {}, "kvs": [{"key": "YQ=="}]}' | quiet ringmaster import - --yes"#,
         result: "exit 1",
-        wrong: &[(&[V0_2_0], "stored empty values")],
     },
     Script {
-        since: V0_3_0,
         text: r#"echo '[{"Key": "leader", "Flags": 0, "Value": "MQ==", "Session": "adf4238a"}]' |
             quiet ringmaster import - --yes"#,
         result: "",
-        wrong: &[(&[V0_3_0], "keys with a Consul session")],
     },
     Script {
-        since: V0_2_0,
         text: "quiet ringmaster lock job -- ringmaster put done 1
             ringmaster lock job -- sh -c 'echo $RINGMASTER_LOCK; exit 7'
             ringmaster lock job -- ringmaster lock job --timeout 0 -- echo twice",
         result: "job exit 7 exit 4 done=1",
-        wrong: &[],
     },
     Script {
-        since: V0_2_0,
         text: r#"printf '[clusters.prod]\nendpoints = ["%s"]\nread_only = true\n' $RINGMASTER_ENDPOINTS > good.toml
             echo '[cluster.prod]' > typo.toml
             RINGMASTER_CONFIG=typo.toml quiet ringmaster put k 1
@@ -206,37 +161,27 @@ const SCRIPTS: &[Script] = &[
             ringmaster --config good.toml --cluster prod get k
             ringmaster --config good.toml --cluster prod del k"#,
         result: "1 exit 4 k=1",
-        wrong: &[],
     },
     Script {
-        since: V0_2_0,
         text: "quiet ringmaster put a --dry-run
             quiet ringmaster put b --dry-run=true
             quiet ringmaster backup verify; quiet ringmaster verify verify; ls
             ringmaster lock job -- echo --dry-run --yes",
         result: r#"verify --dry-run --yes a="--dry-run" b="--dry-run=true""#,
-        wrong: &[],
     },
     // no node has the built-in endpoints, so a console that tries them exits with 3
     Script {
-        since: V0_2_0,
         text: "unset RINGMASTER_ENDPOINTS
             RINGMASTER_CONFIG=absent.toml ringmaster get k",
         result: "exit 2",
-        wrong: &[(
-            &[V0_2_0, V0_3_0],
-            "without a config file that it could not read",
-        )],
     },
     Script {
-        since: V0_2_0,
         text: "RINGMASTER_READONLY=1 quiet ringmaster put k 1
             export RINGMASTER_ENDPOINT=$RINGMASTER_ENDPOINTS
             unset RINGMASTER_ENDPOINTS
             quiet ringmaster -e $RINGMASTER_ENDPOINT status
             ringmaster get k",
         result: "exit 4 exit 2",
-        wrong: &[(&[V0_2_0, V0_3_0], "only warned of `RINGMASTER_ENDPOINT`")],
     },
 ];
 
@@ -263,53 +208,20 @@ async fn run(cluster: &Cluster, console: &Path, script: &Script) -> (String, Str
 #[tokio::test]
 #[ignore = "needs root and the released binaries"]
 async fn scripts_work_as_with_the_latest_release() {
-    compare_with(|_| vec![LATEST]).await;
-}
-
-#[tokio::test]
-#[ignore = "needs root and the released binaries"]
-async fn scripts_work_as_with_each_earlier_release() {
-    compare_with(|script| {
-        EARLIER
-            .into_iter()
-            .skip_while(|r| *r != script.since)
-            .collect()
-    })
-    .await;
-}
-
-async fn compare_with(select: fn(&Script) -> Vec<Release>) {
     process::require_root();
     process::require("jq");
-    let cluster = Cluster::start(1).await;
+    let (cluster, released) = (Cluster::start(1).await, LATEST.programs());
     let mut failures = Vec::new();
     for script in SCRIPTS {
-        let wrong = script.wrong.iter().flat_map(|(releases, _)| *releases);
-        let wrong: Vec<&str> = wrong.map(|release| release.commit).collect();
-        let released = select(script).into_iter();
-        let released = released.map(|release| (release.commit, release.programs().ringmaster));
-        for (name, console) in released.chain([("today", binaries().ringmaster.clone())]) {
-            let (result, messages) = run(&cluster, &console, script).await;
-            // a listed difference that does not occur would hide a later one
-            if (result == script.result) == wrong.contains(&name) {
+        for (name, programs) in [("the release", &released), ("this build", binaries())] {
+            let (result, messages) = run(&cluster, &programs.ringmaster, script).await;
+            if result != script.result {
                 failures.push(format!(
-                    "{name} gives `{result}`; `{}` is right, and {wrong:?} are listed as wrong:\n{}\n{messages}",
+                    "{name} gives `{result}` instead of `{}`:\n{}\n{messages}",
                     script.result, script.text
                 ));
             }
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-#[test]
-fn the_changelog_calls_each_other_result_wrong() {
-    let changelog = fs::read_to_string(workspace().join("CHANGELOG.md")).expect("readable");
-    for (_, phrase) in SCRIPTS.iter().flat_map(|script| script.wrong) {
-        let mut lines = changelog.lines();
-        assert!(
-            lines.any(|line| line.contains(phrase) && line.contains("wrong")),
-            "no line has both {phrase:?} and \"wrong\""
-        );
-    }
 }

@@ -1,4 +1,4 @@
-//! Each release upgrades to today's build while clients go on, and serves beside it during the upgrade.
+//! The latest release upgrades to today's build and rolls back under load, and serves beside it in between.
 
 use std::{
     fs,
@@ -7,47 +7,42 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use anyhow::Context;
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::{
+    access::AccessFiles,
     binaries::{Binaries, binaries, install},
     client::Api,
     cluster::Cluster,
-    command::{endpoints, ringmaster, wait},
-    contention::{check, check_acknowledged, increments, locks, union},
+    command::{endpoints, ringmaster_with, wait},
+    contention::{Ledger, check, check_acknowledged, increments, locks, union},
     load::{Load, STRICT},
     markdown::{blocks_in, commands},
     process,
-    released::{FIRST, Release, refuses_deadlines},
+    released::LATEST,
     restarts::{KEYS, restarted_with_data},
     wait::{GENEROUS, eventually, holds},
-    with_each_release,
 };
 
 const CHANGELOG: &str = include_str!("../../../CHANGELOG.md");
 /// Where the changelog installs the programs, below the root of a [`Machine`].
 const BIN: &str = "usr/local/bin";
 
-with_each_release!(
-    by_the_changelog_under_load,
-    nodes_of_both_versions_serve_together,
-    a_rollback_keeps_the_data
-);
-
 /// A temporary directory that stands for `/`, with installed programs.
 struct Machine {
     root: TempDir,
+    /// With these, the nodes require TLS and tokens.
+    access: Option<AccessFiles>,
 }
 
 impl Machine {
-    fn with(programs: &Binaries) -> Self {
+    fn with(programs: &Binaries, access: Option<AccessFiles>) -> Self {
         let root = tempfile::tempdir().expect("a temporary directory");
         let bin = root.path().join(BIN);
         fs::create_dir_all(&bin).expect("it is created");
         install(&programs.ringd, &bin);
         install(&programs.ringmaster, &bin);
-        Self { root }
+        Self { root, access }
     }
 
     fn ringd(&self) -> PathBuf {
@@ -58,9 +53,33 @@ impl Machine {
     async fn start(&self) -> Cluster {
         let mut cluster = Cluster::empty();
         cluster.set_program(&self.ringd());
-        cluster.form(3).await;
-        cluster.seed_keys(KEYS).await;
+        match &self.access {
+            Some(files) => cluster.form_secure(3, files).await,
+            None => cluster.form(3).await,
+        }
+        cluster.seed_keys_by_api(KEYS).await;
         cluster
+    }
+
+    /// The variables with which the console authenticates.
+    fn credentials(&self) -> Vec<(&'static str, String)> {
+        let variables = [
+            ("RINGMASTER_CA_FILE", "certs/ca.crt"),
+            ("RINGMASTER_TOKEN_FILE", "admin.token"),
+        ];
+        let with = |files: &AccessFiles| {
+            variables.map(|(name, file)| (name, files.path(file).display().to_string()))
+        };
+        self.access.iter().flat_map(with).collect()
+    }
+
+    async fn roll_back(&self, cluster: &Cluster, to: &Binaries) {
+        install(&to.ringd, &self.ringd());
+        let credentials = self.credentials();
+        let env: Vec<_> = credentials.iter().map(|(k, v)| (*k, v.as_str())).collect();
+        let restart = ["restart", "--rolling", "--yes"];
+        let ended = ringmaster_with(&endpoints(cluster), &restart, &env).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
     }
 
     /// Runs the commands of the latest version in the changelog, in the directory of today's programs.
@@ -74,6 +93,7 @@ impl Machine {
                 .current_dir(downloads)
                 .env("PATH", format!("{root}/{BIN}:{path}"))
                 .env("RINGMASTER_ENDPOINTS", endpoints(cluster).join(","))
+                .envs(self.credentials())
                 .stdin(Stdio::null())
                 .stdout(Stdio::piped())
                 .stderr(Stdio::piped())
@@ -99,130 +119,96 @@ async fn all_run(cluster: &Cluster, ringd: &Path) {
     }
 }
 
-/// Clients compete for a counter and for a lock, both named after `round`. Returns how often one got the lock.
-async fn contend(apis: &[Api], round: usize, has_elections: bool) -> usize {
-    let (counter, lock) = (format!("counter-{round}"), format!("lock-{round}"));
-    // without elections, all competitors may lose many times in a row
-    let held = eventually("a client gets the lock", GENEROUS, async || {
-        let held = locks(apis, &lock).await;
-        (held > 0).then_some(held).context("none did")
-    });
-    let ((ledger, end), held) = tokio::join!(increments(apis, &counter), held);
-    if has_elections {
+/// The counters of a test, with the increments that were acknowledged.
+#[derive(Default)]
+struct Counters(Vec<(String, Ledger)>);
+
+impl Counters {
+    /// Clients compete for a new counter and for a new lock.
+    async fn contend(&mut self, apis: &[Api]) {
+        let round = self.0.len();
+        let (counter, lock) = (format!("counter-{round}"), format!("lock-{round}"));
+        let held = eventually("a client gets the lock", GENEROUS, async || {
+            holds(locks(apis, &lock).await > 0, "none did")
+        });
+        let ((ledger, end), ()) = tokio::join!(increments(apis, &counter), held);
         check(&ledger, &end);
-    } else {
-        check_acknowledged(&ledger, &end);
+        self.0.push((counter, ledger));
     }
-    held
-}
 
-/// Runs [`contend`] again and again, until `work` has ended.
-async fn contend_during(apis: &[Api], has_elections: bool, work: impl Future<Output = ()>) {
-    let is_over = AtomicBool::new(false);
-    let clients = async {
-        let (mut rounds, mut held) = (0, 0);
-        while !is_over.load(Relaxed) {
-            held += contend(apis, rounds, has_elections).await;
-            rounds += 1;
+    /// Runs `restart` under plain and conditional writes. No plain request may fail, and no increment may be lost.
+    async fn survive(&mut self, cluster: &Cluster, restart: impl Future<Output = ()>) {
+        let (apis, is_over) = (cluster.apis(), AtomicBool::new(false));
+        let load = Load::start(&apis, STRICT);
+        let clients = async {
+            while !is_over.load(Relaxed) {
+                self.contend(&apis).await;
+            }
+        };
+        tokio::join!(clients, async {
+            restart.await;
+            is_over.store(true, Relaxed);
+        });
+        load.end_without_loss().await;
+        for (counter, ledger) in &self.0 {
+            let kept = apis[0].get(&format!("/api/v1/data/{counter}")).await;
+            check_acknowledged(ledger, &union(&kept.expect("a quorum")));
         }
-        eprintln!("{rounds} counters, {held} locks");
-    };
-    tokio::join!(clients, async {
-        work.await;
-        is_over.store(true, Relaxed);
-    });
+    }
 }
 
-async fn by_the_changelog_under_load(release: Release, programs: &Binaries) {
-    let machine = Machine::with(programs);
-    let mut cluster = machine.start().await;
-    all_run(&cluster, &programs.ringd).await;
+async fn upgrade_and_roll_back(access: Option<AccessFiles>) {
+    let released = LATEST.programs();
+    let machine = Machine::with(&released, access);
+    let (mut cluster, mut counters) = (machine.start().await, Counters::default());
+    all_run(&cluster, &released.ringd).await;
+
     let before = cluster.statuses().await;
-    let load = Load::start(&cluster.apis(), STRICT);
-    let upgrade = machine.upgrade(&cluster);
-    contend_during(&cluster.apis(), release.holds_elections, upgrade).await;
-    let tally = load.stop().await;
-    eprintln!("{tally:?}");
-    if release.keeps_port_open {
-        // the clients may not notice the restarts at all
-        tally.assert_none_failed();
-    } else {
-        tally.assert_retried_without_loss();
-    }
+    Box::pin(counters.survive(&cluster, machine.upgrade(&cluster))).await;
     restarted_with_data(&mut cluster, &before).await;
     all_run(&cluster, &binaries().ringd).await;
+    let reply = cluster.api(0).put_expiring("session", 3600).await;
+    assert_eq!(reply.expect("a response").status, 200);
+
+    let before = cluster.statuses().await;
+    Box::pin(counters.survive(&cluster, machine.roll_back(&cluster, &released))).await;
+    restarted_with_data(&mut cluster, &before).await;
+    all_run(&cluster, &released.ringd).await;
+    let api = cluster.api(0);
+    let session: Value = api.get("/api/v1/data/session").await.expect("kept");
+    assert!(session["ttl"].is_number(), "{session}");
+    // the release holds elections and takes TTLs with the files that today's build has written
+    let reply = api.put_expiring("later", 3600).await;
+    assert_eq!(reply.expect("a response").status, 200);
+    counters.contend(&cluster.apis()).await;
 }
 
-/// A whole counter with one and with two new nodes. Clients also go on while the cluster begins to hold elections.
-async fn nodes_of_both_versions_serve_together(release: Release, programs: &Binaries) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binaries"]
+async fn by_the_changelog_under_load() {
+    upgrade_and_roll_back(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binaries"]
+async fn by_the_changelog_under_load_with_tls() {
+    let access = AccessFiles::create_with(&LATEST.programs().ringmaster, 3);
+    upgrade_and_roll_back(Some(access)).await;
+}
+
+/// A whole counter with one and with two new nodes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binaries"]
+async fn nodes_of_both_versions_serve_together() {
     let mut cluster = Cluster::empty();
-    // elections begin with the last new node, not an hour later
-    cluster.set_env("RINGD_BREAK", "way-back");
-    cluster.set_program(&programs.ringd);
+    cluster.set_program(&LATEST.programs().ringd);
     cluster.form(3).await;
-    let (apis, seed) = (cluster.apis(), cluster.seed(0));
-    let epoch = apis[0].ring().await.expect("a ring").epoch;
-    let mut upgrade = async |i: usize| {
+    let (seed, mut counters) = (cluster.seed(0), Counters::default());
+    for i in 0..2 {
         assert!(cluster.nodes[i].stop().await.success());
         cluster.nodes[i].set_program(binaries().ringd.clone());
         cluster.nodes[i].start(&seed);
         cluster.agree().await;
-    };
-    for i in 0..2 {
-        upgrade(i).await;
-        contend(&apis, 1000 + i, release.holds_elections).await;
+        counters.contend(&cluster.apis()).await;
     }
-    contend_during(&apis, release.holds_elections, async {
-        upgrade(2).await;
-        for api in apis.iter().filter(|_| !release.holds_elections) {
-            eventually("data directories are listed", GENEROUS, async || {
-                let ring = api.ring().await?;
-                let is_later = ring.epoch > epoch;
-                holds(is_later, format!("epoch {epoch}"))
-            })
-            .await;
-        }
-    })
-    .await;
-    let (ledger, end) = increments(&apis, "afterwards").await;
-    check(&ledger, &end);
-}
-
-async fn a_rollback_keeps_the_data(release: Release, programs: &Binaries) {
-    let machine = Machine::with(programs);
-    let mut cluster = machine.start().await;
-    machine.upgrade(&cluster).await;
-    let (ledger, _) = increments(&cluster.apis(), "counter").await;
-    for api in cluster.apis() {
-        if release.has_deadlines {
-            let reply = api.put_expiring("session", 3600).await.expect("response");
-            assert_eq!(reply.status, 200, "{}", reply.text());
-        } else {
-            refuses_deadlines(&api).await;
-        }
-    }
-    let before = cluster.statuses().await;
-    install(&programs.ringd, &machine.ringd());
-    let back = ringmaster(&endpoints(&cluster), &["restart", "--rolling", "--yes"]).await;
-    if release.commit == FIRST.commit {
-        assert_ne!(back.code, Some(0), "{back:?}");
-        assert!(back.err.contains("is too old for this data"), "{back:?}");
-        cluster.agree().await;
-        all_run(&cluster, &binaries().ringd).await;
-        return;
-    }
-    assert_eq!(back.code, Some(0), "{back:?}");
-    restarted_with_data(&mut cluster, &before).await;
-    all_run(&cluster, &programs.ringd).await;
-    let kept = cluster.api(0).get("/api/v1/data/counter").await;
-    check_acknowledged(&ledger, &union(&kept.expect("a quorum")));
-    if release.has_deadlines {
-        let session: Value = cluster
-            .api(0)
-            .get("/api/v1/data/session")
-            .await
-            .expect("kept");
-        assert!(session["ttl"].is_number(), "{session}");
-    }
-    contend(&cluster.apis(), 0, release.holds_elections).await;
 }

@@ -54,7 +54,7 @@ pub fn spawn_with(
     let end = args.iter().position(|arg| *arg == "--");
     let (own, rest) = args.split_at(end.unwrap_or(args.len()));
     let is_rolling = own.contains(&"--rolling") || own.contains(&"--finish");
-    let skips_pause = is_rolling && !own.contains(&"--pause") && program == binaries().ringmaster;
+    let skips_pause = is_rolling && !own.contains(&"--pause");
     command
         .args(own)
         .args(skips_pause.then_some("--pause=0"))

@@ -33,8 +33,6 @@ pub struct Ledger {
     /// Unknown outcomes.
     unknown: usize,
     rejected: usize,
-    /// Stored beside another write, as the first two releases do.
-    pub conflicts: usize,
 }
 
 /// All increments in any sibling.
@@ -89,7 +87,6 @@ async fn client(n: usize, api: Api, path: String, ledger: Arc<Mutex<Ledger>>) {
                         .push(mark.clone());
                 });
             }
-            409 => note(&mut |l| l.conflicts += 1),
             412 | 429 | 503 => note(&mut |l| l.rejected += 1),
             0 | 504 => note(&mut |l| l.unknown += 1),
             other => panic!("a conditional write got {other}"),
@@ -144,7 +141,6 @@ pub fn check(ledger: &Ledger, end: &[String]) {
         ledger.rejected,
         ledger.unknown
     );
-    assert_eq!(ledger.conflicts, 0);
     check_acknowledged(ledger, end);
     assert_eq!(ledger.acknowledged.len(), CLIENTS * ROUNDS);
     // other increments come from writes with unknown outcome
@@ -175,7 +171,6 @@ pub async fn locks(apis: &[Api], key: &str) -> usize {
         let won: Vec<_> = clients.join_all().await.into_iter().flatten().collect();
         assert!(won.len() <= 1, "{} clients hold {key}", won.len());
         held += won.len();
-        // also the siblings that earlier versions left
         eventually("the lock is released", GENEROUS, async || {
             let status = apis[0].send(Method::DELETE, &path, None).await?.status;
             same("status", &status, &200)

@@ -67,12 +67,6 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Panics if a request failed, or if the clients noticed no restart.
-    pub fn assert_retried_without_loss(&self) {
-        self.assert_none_failed();
-        assert!(self.retried > 0, "no request was retried: {self:?}");
-    }
-
     pub fn assert_none_failed(&self) {
         let (failed, done) = (&self.failed, self.done);
         assert!(failed.is_empty(), "{} of {done}: {failed:#?}", failed.len());

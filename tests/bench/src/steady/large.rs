@@ -212,15 +212,9 @@ impl<'a> Large<'a> {
     pub async fn memory(&mut self) -> anyhow::Result<()> {
         self.note_peak();
         let api = self.rig.cluster.api(0);
-        // fails if the node is gone, which the missing metric of an older release would hide
-        api.status().await?;
-        let limit = api.metric_sum("ringd_storage_cache_limit_bytes").await;
-        let limit = limit.map_or_else(
-            |_| "not reported".to_owned(),
-            |bytes| format!("{:.0} MiB", bytes / f64::from(1 << 20)),
-        );
+        let limit = api.metric_sum("ringd_storage_cache_limit_bytes").await? / f64::from(1 << 20);
         println!(
-            "peak resident memory of a node: {:.0} MiB; cache limit: {limit}",
+            "peak resident memory of a node: {:.0} MiB; cache limit: {limit:.0} MiB",
             self.peak_mb
         );
         Ok(())

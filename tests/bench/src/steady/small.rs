@@ -105,7 +105,7 @@ pub async fn compaction(setup: Setup<'_>, count: u64) -> anyhow::Result<()> {
     job.follow(&rig, has_started, has_ended).await
 }
 
-/// How many have started and ended, on all nodes. Older releases report them only in the log.
+/// How many have started and ended, on all nodes.
 fn compactions(rig: &Rig<'_>) -> (usize, usize) {
     let logs: String = rig
         .cluster

@@ -18,7 +18,7 @@ use test_support::{
     command::{endpoints, ringmaster, succeeds},
     node::{Node, copy_dir},
     process,
-    released::{V0_6_0, V0_7_0},
+    released::LATEST,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -312,17 +312,14 @@ async fn long_run_every_copy_on_every_route_of_a_lone_node() {
     let mut cells = Cell::all();
     cells.retain(|cell| cell.1 != Route::Rolling);
     let today = check(Scope::Lone, &cells).await;
-    for release in [V0_6_0, V0_7_0] {
-        let earlier = run_all(&release.programs().ringd, Scope::Lone, &cells).await;
-        for (cell, (new, old)) in cells.iter().zip(today.iter().zip(earlier)) {
-            let is_as_good =
-                new.wrong_keys.len() <= old.wrong_keys.len() && new.is_named() >= old.is_named();
-            assert!(
-                is_as_good,
-                "{cell:?}: {new:?}, but {old:?} with {}",
-                release.commit
-            );
-        }
+    let released = run_all(&LATEST.programs().ringd, Scope::Lone, &cells).await;
+    for (cell, (new, old)) in cells.iter().zip(today.iter().zip(released)) {
+        let is_as_good =
+            new.wrong_keys.len() <= old.wrong_keys.len() && new.is_named() >= old.is_named();
+        assert!(
+            is_as_good,
+            "{cell:?}: {new:?}, but {old:?} with the latest release"
+        );
     }
 }
 

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use test_support::{
     binaries::binaries,
-    released::{Release, V0_7_0, V0_8_0},
+    released::LATEST,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -164,25 +164,23 @@ async fn check(replicas: usize, history: History, cells: &[Cell]) -> Site {
     site
 }
 
-/// Prints each cell with this version and with the releases, and marks those in which deleted keys are the price of others.
+/// Prints each cell with this version and with the latest release, and marks those in which deleted keys are the price of others.
 async fn check_all_and_compare(replicas: usize, history: History) {
-    let releases = [V0_7_0, V0_8_0].map(Release::programs);
-    let programs = [binaries(), &releases[0], &releases[1]];
+    let released = LATEST.programs();
+    let programs = [binaries(), &released];
     let mut sites = join_all(programs.map(|own| Site::new(own, replicas, history))).await;
     let mut failed = Vec::new();
     for cell in Cell::all(history) {
         let all = join_all(sites.iter_mut().map(|site| site.run(cell))).await;
-        let (new, old) = (&all[0], &all[1..]);
+        let (new, old) = (&all[0], &all[1]);
         let is_good = cell.ends_as_promised(replicas, history, new)
-            && old
-                .iter()
-                .all(|old| cell.is_as_good(replicas, history, new, old));
-        let mark = match (is_good, old.iter().any(|old| old.revived < new.revived)) {
+            && cell.is_as_good(replicas, history, new, old);
+        let mark = match (is_good, old.revived < new.revived) {
             (false, _) => "FAILED",
             (true, true) => "conflict",
             (true, false) => "ok",
         };
-        println!("{mark} {cell:?}: {new}; 0.7.0 {}; 0.8.0 {}", old[0], old[1]);
+        println!("{mark} {cell:?}: {new}; the latest release {old}");
         failed.extend((!is_good).then_some(cell));
     }
     assert!(failed.is_empty(), "{failed:?}");

@@ -4,11 +4,13 @@ use test_support::{
     cluster::{Cluster, FAST_PROBES},
     command::{endpoints, ringmaster},
     network::Traffic,
-    released::V0_2_0,
 };
 
 /// node-3 is what keeps a quorum for each of the others.
-async fn standby_of_the_last_link_is_refused(mut cluster: Cluster) {
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_standby_is_refused_right_after_a_cut() {
+    let mut cluster = Cluster::in_namespaces(3, &[]).await;
     cluster.network().cut(0, 1, Traffic::Tcp);
     let all = endpoints(&cluster);
     let refused = ringmaster(&all, &["standby", "node-3", "--yes"]).await;
@@ -17,22 +19,6 @@ async fn standby_of_the_last_link_is_refused(mut cluster: Cluster) {
         refused.err.contains("would lose their quorum"),
         "{refused:?}"
     );
-}
-
-#[tokio::test]
-#[ignore = "needs root"]
-async fn a_standby_is_refused_right_after_a_cut() {
-    let cluster = Cluster::in_namespaces(3, &[]).await;
-    standby_of_the_last_link_is_refused(cluster).await;
-}
-
-#[tokio::test]
-#[ignore = "needs root and the released binaries"]
-async fn earlier_release_a_standby_is_refused_among_nodes_of_0_2_0() {
-    let (mut cluster, old) = (Cluster::empty_in_namespaces(), V0_2_0.programs());
-    cluster.set_program(&old.ringd);
-    cluster.form(3).await;
-    standby_of_the_last_link_is_refused(cluster).await;
 }
 
 #[tokio::test]

@@ -91,6 +91,14 @@ impl Cluster {
         }
     }
 
+    /// Like [`Self::seed_keys`] through [`Self::api`], which also works with nodes that enforce access.
+    pub async fn seed_keys_by_api(&mut self, count: usize) {
+        self.seeded = count;
+        for (n, (key, value)) in self.seeded_keys().iter().enumerate() {
+            self.write(n % self.nodes.len(), key, value, GENEROUS).await;
+        }
+    }
+
     /// The keys and values that [`Self::seed_keys`] wrote.
     pub fn seeded_keys(&self) -> Vec<(String, Value)> {
         assert!(self.seeded > 0, "no keys were seeded");

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use test_support::{
     binaries::{Binaries, binaries},
     node::copy_dir,
-    released::V0_8_0,
+    released::LATEST,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -127,12 +127,11 @@ async fn the_command_has_a_plan_needs_every_member_and_dismisses_nothing() {
     .await;
 }
 
-/// They have no field for their fallback.
 #[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn the_command_begins_with_the_only_copy_on_nodes_of_the_latest_release() {
     let programs = Binaries {
-        ringd: V0_8_0.programs().ringd,
+        ringd: LATEST.programs().ringd,
         ringmaster: binaries().ringmaster.clone(),
     };
     let mut site = Site::empty(&programs, 3, History::Deletes).await;
