@@ -6,12 +6,13 @@
 
 use std::path::Path;
 
+use anyhow::Context;
 use reqwest::Method;
 use ringmaster_shared::{
     api::data::{ReadResponse, ReplicasResponse},
     json_text::JsonText,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::{
     binaries::binaries,
@@ -72,7 +73,7 @@ async fn check_values(api: &Api) {
 }
 
 /// `counter` was written by conditional writes, and the next one must succeed.
-async fn check_counter(api: &Api) {
+pub async fn check_counter(api: &Api) {
     let path = "/api/v1/data/counter";
     let read: ReadResponse = api.get(path).await.expect("a quorum");
     assert_eq!((read.value.to_value(), read.siblings), (json!(5), None));
@@ -90,12 +91,12 @@ async fn check_counter(api: &Api) {
 
 /// `session:long` was renewed for nine years when its archive was made, and the deadline of `session:short` has passed.
 async fn check_sessions(api: &Api) {
-    let long: serde_json::Value = api
+    let long: Value = api
         .get("/api/v1/data/session:long")
         .await
         .expect("a quorum");
     let deadline = long["expires_at"].as_str().unwrap_or_default();
-    assert!(("2035-12-01".."2036-01-03").contains(&deadline), "{long}");
+    assert!(("2035-12-01".."2036-01-07").contains(&deadline), "{long}");
     assert_eq!(api.value("session:short").await.expect("a quorum"), None);
 }
 
@@ -130,30 +131,104 @@ async fn missed_writes_arrive(api: &Api) {
     }
 }
 
+/// Takes a lock with a TTL, and returns its fencing token.
+pub async fn take_lock(api: &Api, key: &str) -> anyhow::Result<u64> {
+    let (path, body) = (
+        format!("/api/v1/data/{key}"),
+        json!({"value": 1, "ttl": 3600}),
+    );
+    let headers = [("if-none-match", "*")];
+    let reply = api.send_with(Method::PUT, &path, &headers, Some(&body));
+    let reply: Value = reply.await?.json()?;
+    reply["fence"]
+        .as_u64()
+        .with_context(|| format!("no fencing token: {reply}"))
+}
+
+/// Each node gives a fencing token, and takes a plain write with a TTL.
+async fn check_tokens_and_ttls(cluster: &Cluster) {
+    for (id, api) in cluster.named_apis() {
+        let ring: Value = api.get("/api/v1/ring").await.expect("a ring");
+        // a console of 0.9.0 refuses TTLs and restores without these
+        for flag in ["accepts_deadlines", "accepts_anchors", "accepts_format_6"] {
+            assert_eq!(ring[flag], true, "{flag} on {id}");
+        }
+        let lock = take_lock(&api, &format!("lock:{id}")).await;
+        lock.expect("a conditional write");
+        let key = format!("expiring:{id}");
+        let reply = api.put_expiring(&key, 3600).await.expect("a response");
+        assert_eq!(reply.status, 200, "{}", reply.text());
+        let read: Value = api
+            .get(&format!("/api/v1/data/{key}"))
+            .await
+            .expect("a quorum");
+        assert!(read["ttl"].is_number(), "{read}");
+    }
+}
+
+/// The content of a node's `identity.json`.
+pub fn identity_file(node: &Node) -> anyhow::Result<Value> {
+    let text = std::fs::read(node.data_dir().join("identity.json"))?;
+    Ok(serde_json::from_slice(&text)?)
+}
+
+/// No route shows this list.
+async fn all_directories_are_listed(cluster: &Cluster) {
+    eventually("the ring lists all directories", GENEROUS, async || {
+        let (mut directories, mut lists) = (json!({}), Vec::new());
+        for node in &cluster.nodes {
+            let identity = identity_file(node)?["identity"].take();
+            directories[&node.id] = identity["directory"].clone();
+            lists.push(identity["topology"]["directories"].clone());
+        }
+        lists
+            .iter()
+            .try_for_each(|list| same("directories", list, &directories))
+    })
+    .await;
+}
+
+/// Nodes with the directories of an archive, which are not started.
+pub fn unpack_nodes(archive: &str) -> Cluster {
+    let mut cluster = Cluster::empty().with_redis();
+    let archive = unpack(archive);
+    cluster.prepare(archive.path().read_dir().expect("unpacked").count());
+    for node in &cluster.nodes {
+        let data = node.data_dir();
+        std::fs::create_dir_all(data.parent().expect("below the root")).expect("it is created");
+        std::fs::rename(archive.path().join(&node.id), data).expect("on one file system");
+    }
+    cluster
+}
+
+/// Starts a node of [`unpack_nodes`].
+pub fn start(cluster: &mut Cluster, node: usize, flags: &[&str]) {
+    let own = SMALL.iter().chain(flags).map(|&flag| flag.to_owned());
+    // the ports are new, so the stored addresses are invalid
+    let flags: Vec<_> = own.chain(cluster.seeds(&cluster.members())).collect();
+    cluster.nodes[node].start(&flags);
+}
+
+/// The nodes form one ring, have all keys of the archive, and give all guarantees.
+pub async fn check_cluster(cluster: &mut Cluster) {
+    cluster.agree().await;
+    missed_writes_arrive(&cluster.api(2)).await;
+    for api in cluster.apis() {
+        check_values(&api).await;
+    }
+    check_tokens_and_ttls(cluster).await;
+    all_directories_are_listed(cluster).await;
+}
+
 /// Starts three nodes on the directories of an archive, and checks their data.
 async fn open(archive: &str) -> Cluster {
     open_with(archive, &[]).await
 }
 
 async fn open_with(archive: &str, flags: &[&str]) -> Cluster {
-    let mut cluster = Cluster::empty().with_redis();
-    cluster.prepare(3);
-    let archive = unpack(archive);
-    let addresses: Vec<_> = cluster.nodes.iter().map(Node::address).collect();
-    let mut flags: Vec<_> = SMALL.iter().chain(flags).map(|&f| f.to_owned()).collect();
-    // the ports are new, so the stored addresses are invalid
-    flags.push(format!("--seed-nodes={}", addresses.join(",")));
-    for node in &mut cluster.nodes {
-        let data = node.data_dir();
-        std::fs::create_dir_all(data.parent().expect("below the root")).expect("it is created");
-        std::fs::rename(archive.path().join(&node.id), data).expect("on one file system");
-        node.start(&flags);
-    }
-    cluster.agree().await;
-    missed_writes_arrive(&cluster.api(2)).await;
-    for node in 0..3 {
-        check_values(&cluster.api(node)).await;
-    }
+    let mut cluster = unpack_nodes(archive);
+    (0..3).for_each(|node| start(&mut cluster, node, flags));
+    check_cluster(&mut cluster).await;
     cluster
 }
 
@@ -206,6 +281,11 @@ async fn data_directories_of_0_7_0_are_complete_with_their_key_history() {
 #[tokio::test]
 async fn data_directories_of_0_8_0_are_complete_with_their_key_history() {
     open_with_history("format-6-by-0.8.0.tar.xz").await;
+}
+
+#[tokio::test]
+async fn data_directories_of_0_9_0_are_complete_with_their_key_history() {
+    open_with_history("format-6-by-0.9.0.tar.xz").await;
 }
 
 async fn open_with_history(archive: &str) {
@@ -270,6 +350,13 @@ async fn the_backup_of_0_8_0_restores() {
     check_redis_keys(&cluster).await;
 }
 
+#[tokio::test]
+async fn the_backup_of_0_9_0_restores() {
+    let cluster = restore("files-0.9.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+    check_redis_keys(&cluster).await;
+}
+
 async fn restore(archive: &str) -> Cluster {
     let files = unpack(archive);
     let backups = files.path().join("backups").display().to_string();
@@ -292,6 +379,7 @@ fn the_released_bundles_open() {
     open_bundle("files-0.6.0.tar.xz");
     open_bundle("files-0.7.0.tar.xz");
     open_bundle("files-0.8.0.tar.xz");
+    open_bundle("files-0.9.0.tar.xz");
 }
 
 fn open_bundle(archive: &str) {
