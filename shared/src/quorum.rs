@@ -235,9 +235,7 @@ mod tests {
             table: vec![vec![0, 1, 2], vec![1, 2, 3]],
             transition: None,
             directories: Directories::new(),
-            accepts_deadlines: false,
-            accepts_anchors: false,
-            accepts_format_6: false,
+            accepts_format_6: true,
             has_redis_databases: false,
         }
     }

@@ -1,7 +1,10 @@
 //! Which releases work in one cluster: this one, and the one before it.
 
+use std::fmt::Display;
+
 use semver::Version;
 
+pub const CURRENT: &str = env!("CARGO_PKG_VERSION");
 /// The oldest release whose nodes work beside those of this one.
 pub const PREVIOUS: Version = Version::new(0, 9, 0);
 
@@ -15,11 +18,24 @@ pub fn is_too_old(version: &str) -> bool {
     sort_key(version).is_some_and(|version| version < PREVIOUS)
 }
 
+/// Why this release does not work with a node of this version.
+pub fn refusal(older: impl Display, version: &str) -> String {
+    let advice = upgrade_advice();
+    format!("{older} runs {version}, which is too old for {CURRENT}: {advice}")
+}
+
 /// What the operator can do about nodes that are too old. Every refusal of such a node ends with it.
 pub fn upgrade_advice() -> String {
     format!(
-        "upgrade all nodes to {PREVIOUS} first, or stop all nodes and then start them all with {}",
-        env!("CARGO_PKG_VERSION")
+        "upgrade all nodes to {PREVIOUS} first, or stop all nodes and then start them all with {CURRENT}"
+    )
+}
+
+/// The same for nodes of [`PREVIOUS`] whose cluster does not use data format 6 yet.
+pub fn rollback_window_advice() -> String {
+    format!(
+        "let all nodes run {PREVIOUS} until GET /api/v1/ring reports accepts_format_6, which takes an hour, \
+         or stop all nodes and then start them all with {CURRENT}"
     )
 }
 
@@ -35,6 +51,6 @@ mod tests {
             sorted.map(is_too_old),
             [false, true, true, false, false, false]
         );
-        assert!(sort_key(env!("CARGO_PKG_VERSION")) > Some(PREVIOUS));
+        assert!(sort_key(CURRENT) > Some(PREVIOUS));
     }
 }

@@ -20,7 +20,6 @@ use crate::{
     id::{ClusterId, DirectoryId, Epoch, NodeId, PartitionId},
     key::Key,
     quorum::{QuorumRequirement, ReplicaGroup},
-    version::RecordFormat,
 };
 
 /// Replicas per partition, if the cluster has enough members.
@@ -65,17 +64,16 @@ pub enum ChangeKind {
     /// Balances the partitions over the same members and their zones.
     Rebalance,
     /// Changes the replication factor. Responses and events show it as `rebalance`, with `replicas`.
-    // Nodes before 0.8.0 cannot decode it, so they never take part: they would not bootstrap a shorter row.
     Replicas,
 }
 
 impl ChangeKind {
-    /// As clients see it. Released ones would refuse a whole response with an unknown kind.
+    /// As the API shows it.
     #[must_use]
     pub fn public(self) -> Self {
         match self {
             Self::Replicas => Self::Rebalance,
-            released => released,
+            other => other,
         }
     }
 }
@@ -130,19 +128,14 @@ pub struct Topology {
     pub table: Table,
     pub transition: Option<Transition>,
     /// Only another epoch puts another directory in a member's place. Any directory counts for a
-    /// member without an entry; clusters founded by released versions begin without entries.
+    /// member without an entry; data formats 1 and 2 have no entries.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directories: Directories,
-    /// Values may have deadlines. Versions that do not know them can no longer be members. It is never unset.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub accepts_deadlines: bool,
-    /// The same for anchors, which order conditional writes with plain ones. It implies deadlines.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub accepts_anchors: bool,
-    /// The same for all that [`RecordFormat::Six`] brings. It implies anchors.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// False only as an older release has stored or sent it. A node never uses such a topology: it migrates its own
+    /// at the start, and refuses that of a peer.
+    #[serde(default)]
     pub accepts_format_6: bool,
-    /// `SELECT` on the Redis port keeps [databases](crate::database) apart. It implies format 6, and is never unset.
+    /// `SELECT` on the Redis port keeps [databases](crate::database) apart. It is never unset.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_redis_databases: bool,
 }
@@ -169,29 +162,8 @@ impl Topology {
             table: vec![vec![0]; usize::from(partition_count)],
             transition: None,
             directories: Directories::new(),
-            accepts_deadlines: false,
-            accepts_anchors: false,
-            accepts_format_6: false,
+            accepts_format_6: true,
             has_redis_databases: false,
-        }
-    }
-
-    /// What the records of this cluster may contain, and every member must be able to decode.
-    pub fn record_format(&self) -> RecordFormat {
-        RecordFormat::with([
-            self.accepts_deadlines,
-            self.accepts_anchors,
-            self.accepts_format_6,
-        ])
-    }
-
-    #[must_use]
-    pub fn with_format(self, format: RecordFormat) -> Self {
-        Self {
-            accepts_deadlines: format >= RecordFormat::Deadlines,
-            accepts_anchors: format >= RecordFormat::Anchors,
-            accepts_format_6: format >= RecordFormat::Six,
-            ..self
         }
     }
 
@@ -221,12 +193,6 @@ impl Topology {
     pub fn lists(&self, id: &NodeId, directory: DirectoryId) -> bool {
         let listed = self.directories.get(id);
         listed.is_none_or(|listed| *listed == directory)
-    }
-
-    /// Whether the replicas of a key elect its conditional writes. That needs every member, and only versions
-    /// that know it list their data directories.
-    pub fn holds_elections(&self) -> bool {
-        !self.directories.is_empty()
     }
 
     pub fn is_joining(&self, id: &NodeId) -> bool {
@@ -479,9 +445,7 @@ mod tests {
             table,
             transition,
             directories: Directories::new(),
-            accepts_deadlines: false,
-            accepts_anchors: false,
-            accepts_format_6: false,
+            accepts_format_6: true,
             has_redis_databases: false,
         }
     }

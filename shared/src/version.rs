@@ -28,7 +28,6 @@ use crate::{clock::Hlc, id::NodeId};
 
 pub use counters::Counters;
 pub use deadlines::Presence;
-pub use encoding::RecordFormat;
 pub use rank::{Anchor, Revision};
 pub use value::{RawField, Value, ValueType};
 

@@ -21,7 +21,7 @@ mod ownership;
 mod redis;
 mod redis_overlap;
 mod redis_types;
-mod released_data;
+pub mod released_data;
 mod representations;
 mod texts;
 mod threads;

@@ -4,6 +4,7 @@ mod consoles;
 mod features;
 mod history;
 mod protocol;
+mod refusal;
 mod reports;
 mod scripts;
 mod upgrade;

@@ -15,6 +15,7 @@ mod dots;
 mod error;
 mod file;
 mod founding;
+mod migration;
 mod recorded;
 mod spare;
 #[cfg(test)]
@@ -34,8 +35,9 @@ use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::{
     api::health::ProcessInfo,
     id::{ClusterId, Epoch, Generation, NodeId},
+    release,
     topology::{Step, Topology},
-    version::{Actor, RecordFormat},
+    version::Actor,
 };
 use serde::{Deserialize, Serialize};
 
@@ -185,6 +187,7 @@ impl IdentityStore {
             state.actor_epoch = now.max(state.actor_epoch.saturating_add(1));
             state.dots_leased_to = 0;
         }
+        release::CURRENT.clone_into(&mut state.opened_by);
         let generation = now.max(state.leased_generation.saturating_add(1));
         state.leased_generation = generation.saturating_add(GENERATIONS_LEASED);
         // an older copy of the data directory has an older lease, but the clock has moved past the dots used since
@@ -414,16 +417,6 @@ impl IdentityStore {
             return Ok(());
         }
         self.update(|state| state.had_store = true)
-    }
-
-    /// The latest format of a cluster to which the store has belonged.
-    pub fn record_format(&self) -> RecordFormat {
-        let state = self.state();
-        RecordFormat::with([
-            state.may_hold_deadlines,
-            state.may_hold_anchors,
-            state.may_hold_format_6,
-        ])
     }
 
     /// The ID of the store that belongs to this data directory.

@@ -5,8 +5,7 @@
 //! encrypted message the content follows directly, and these six bytes are part of its associated
 //! data. So any two nodes can find out whether they have a version in common.
 //!
-//! A message of version 0 is a hello, which contains only the sender's ID. Version 1 had no
-//! envelope, and nodes that send it support no other version.
+//! A message of version 0 is a hello, which contains only the sender's ID.
 
 use std::{collections::HashMap, fmt};
 
@@ -20,8 +19,6 @@ const CHECKSUM_BYTES: usize = 4;
 pub const ENVELOPE_BYTES: usize = HEADER_BYTES + CHECKSUM_BYTES;
 /// The version of hellos.
 const HELLO: u8 = 0;
-/// The last version without an envelope.
-const WITHOUT_ENVELOPE: u8 = 1;
 const ENCRYPTED: u8 = 1;
 /// Members whose versions are remembered: twice the size of a member list. Others are sent the
 /// lowest version.
@@ -131,14 +128,6 @@ pub fn open(bytes: &[u8]) -> Result<Envelope<'_>, EnvelopeError> {
         header: *header,
         content: rest,
     };
-    if version == WITHOUT_ENVELOPE {
-        envelope.supported = VersionRange {
-            lowest: version,
-            highest: version,
-        };
-        envelope.sealed = false;
-        return Ok(envelope);
-    }
     if !envelope.sealed {
         let Some((sum, content)) = rest.split_first_chunk::<CHECKSUM_BYTES>() else {
             return Err(EnvelopeError::Damaged);
@@ -285,8 +274,6 @@ mod tests {
         let sealed = sealed(header(77, supported(70, 80), true), b"encrypted");
         let envelope = open(&sealed).expect("an envelope");
         assert!(envelope.sealed && envelope.content == b"encrypted");
-        let old = open(b"RG\x01\xff\xff\xff\xff whatever").expect("the first version");
-        assert_eq!(old.supported, supported(1, 1));
     }
 
     #[test]
@@ -329,21 +316,18 @@ mod tests {
             prop_assert!(open(&good[..at]).is_err());
             let mut flipped = good;
             flipped[at] ^= 1 << bit;
-            // the flipped bit can make it look encrypted, which fails later, or like version 1,
-            // which no node reads
+            // the flipped bit can make it look encrypted, which fails later
             if let Ok(envelope) = open(&flipped) {
-                prop_assert!(envelope.sealed || envelope.version == WITHOUT_ENVELOPE);
+                prop_assert!(envelope.sealed);
             }
         }
 
         #[test]
         fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
             prop_assert!(open(&bytes).is_err());
-            // version 1 has no checksum that could be wrong
             let framed = [&b"RG"[..], &bytes].concat();
-            let version_1 = framed.len() >= HEADER_BYTES && framed[2] == WITHOUT_ENVELOPE;
             let sealed = framed.get(5).is_some_and(|flags| flags & ENCRYPTED != 0);
-            prop_assert!(open(&framed).is_err() || version_1 || sealed);
+            prop_assert!(open(&framed).is_err() || sealed);
             if let Some(card) = VersionHello::read(&bytes) {
                 let message = card.message(supported(2, 3));
                 let envelope = open(&message).expect("an envelope");

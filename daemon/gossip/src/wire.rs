@@ -41,8 +41,6 @@ pub fn datagram_bytes_max(packet_bytes_max: usize) -> usize {
 pub struct PacketRefusal {
     pub why: Rejected,
     pub text: String,
-    /// The sender's versions, if they are the reason.
-    pub supported: Option<VersionRange>,
 }
 
 impl PacketRefusal {
@@ -50,7 +48,6 @@ impl PacketRefusal {
         Self {
             why,
             text: text.into(),
-            supported: None,
         }
     }
 }
@@ -178,10 +175,7 @@ impl MessageCodec {
             "in version {} of the gossip protocol; its sender speaks {}, this node {ours}",
             envelope.version, envelope.supported
         );
-        Err(PacketRefusal {
-            supported: Some(envelope.supported),
-            ..PacketRefusal::new(Rejected::Version, text)
-        })
+        Err(PacketRefusal::new(Rejected::Version, text))
     }
 
     // ---- exchanges --------------------------------------------------------------------------

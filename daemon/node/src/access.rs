@@ -80,12 +80,10 @@ impl Access {
             let why = "--tls-dir proves who the nodes are, and clients need tokens: add --tokens-file, or --enforce-access=false while it is introduced (docs/operations/access.md)";
             return Err(Failure::Usage(why.into()));
         }
-        let unusable = |why: String| Failure::Usage(format!("--tls-dir: {why}"));
-        let files = TlsFiles::read(dir).map_err(|e| unusable(e.to_string()))?;
-        let certificates = Certificates::of(&files).map_err(|e| unusable(e.to_string()))?;
+        let (files, tls) = read_tls(dir, enforced)?;
         let login = settings.tokens_file.as_deref().map(Login::open);
         Ok(Self {
-            tls: Some(Tls::new(certificates, enforced)),
+            tls: Some(tls),
             certificates: Some(Watched::new(dir, files)),
             login: login.transpose()?,
         })
@@ -283,6 +281,20 @@ fn parse_tokens(path: &Path, bytes: &[u8]) -> Result<Tokens, String> {
     let now = Timestamp::now();
     // the file may come from a machine whose clock is ahead
     Tokens::parse(text, written.min(now), now).map_err(|e| file_error(path, &e))
+}
+
+/// The certificates alone, for a connection before the node starts.
+pub(crate) fn tls_of(config: &Config) -> Result<Option<Tls>, Failure> {
+    let enforced = config.access.enforce.unwrap_or(true);
+    let dir = config.access.tls_dir.as_deref();
+    dir.map(|dir| Ok(read_tls(dir, enforced)?.1)).transpose()
+}
+
+fn read_tls(dir: &Path, enforced: bool) -> Result<(TlsFiles, Tls), Failure> {
+    let unusable = |why: String| Failure::Usage(format!("--tls-dir: {why}"));
+    let files = TlsFiles::read(dir).map_err(|e| unusable(e.to_string()))?;
+    let certificates = Certificates::of(&files).map_err(|e| unusable(e.to_string()))?;
+    Ok((files, Tls::new(certificates, enforced)))
 }
 
 fn without_tls(config: &Config, was_enforced: bool) -> Option<Failure> {

@@ -16,7 +16,6 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use ringd_base::identity;
 use ringd_node::{
     config::{CONFIG_VARIABLE, Config, STANDBY_VARIABLE},
     control::inspect::NextBinary,
@@ -25,6 +24,7 @@ use ringd_node::{
         ticket::{HANDOVER_VARIABLE, Handover, StandbyTicket},
     },
 };
+use ringmaster_shared::release;
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use crate::{
@@ -37,10 +37,10 @@ use crate::{
 pub const CHECK: &str = "check";
 /// The sentence of a successful check contains it. Nodes look for it, so it must stay.
 pub const CAN_START: &str = "can start";
-/// A check that a node has asked for also prints this line. Earlier versions do not, and never unblock a signal.
+/// A check that a node has asked for also prints this line, without which the previous release unblocks its signals
+/// before the restart.
 pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
-/// It also prints this, and the PID of its parent. Earlier versions fail if they inherit their port, and a wrapper script
-/// that forks would keep the port open for good.
+/// It also prints this, and the PID of its parent. A wrapper script that forks would keep the port open for good.
 pub const ADOPTS_LISTENERS: &str = "adopts the listeners of";
 /// And this, with its [`Start`] as JSON.
 pub const STARTS_AS: &str = "starts as ";
@@ -48,8 +48,6 @@ pub const STARTS_AS: &str = "starts as ";
 pub const OWN_PORTS: &str = "_RINGD_OWN_PORTS";
 /// Reading the settings takes milliseconds, but the machine may be busy.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
-/// This version reads data directories of format 1 only.
-const FIRST_RELEASE: &str = "commit 604e5a4";
 /// A check prints one line; another program may print anything.
 const OUTPUT_MAX: u64 = 64 * 1024;
 
@@ -66,7 +64,6 @@ pub struct Program {
 /// A program that has passed its check.
 #[derive(Debug, Clone)]
 pub struct Checked {
-    unblocks_signals: bool,
     adopts_listeners: bool,
     pub start: Start,
 }
@@ -138,13 +135,7 @@ impl Program {
         if let Some(ticket) = standby {
             command.env(STANDBY_VARIABLE, ticket.to_text());
         }
-        // an earlier version would pass it on unchanged, to some later restart
-        if checked.start.takes_handover {
-            command.env(HANDOVER_VARIABLE, handover.to_text());
-        }
-        if !checked.unblocks_signals {
-            signals::unblock();
-        }
+        command.env(HANDOVER_VARIABLE, handover.to_text());
         let error = if checked.adopts_listeners {
             listeners.exec(&mut command)
         } else {
@@ -156,10 +147,10 @@ impl Program {
 
     /// Fails with the reason why this program, started again as it was, would end at once.
     async fn run_check(&self, config: &Config) -> Result<Checked, String> {
-        let data_dir = &config.data_dir;
         let program = self.path.display();
         is_executable_format(&self.path)
             .map_err(|why| format!("{program} cannot be executed: {why}"))?;
+        self.check_version().await?;
         let mut command = self.command();
         command.arg(format!("--{CHECK}")).args(&self.args);
         command.env(HANDOVER, CHECK);
@@ -169,11 +160,10 @@ impl Program {
             format!("{} {} {redis_port}", config.bind, config.port),
         );
         let (printed, complaint) = self.output(command).await?;
-        match verdict(&printed, &complaint) {
-            Verdict::Passes => {}
-            Verdict::HasNoCheck => self.reads(data_dir).await?,
-            Verdict::Fails("") => return Err(format!("{program} ends without a message")),
-            Verdict::Fails(why) => return Err(why.to_owned()),
+        match refusal(&printed, &complaint) {
+            None => {}
+            Some("") => return Err(format!("{program} ends without a message")),
+            Some(why) => return Err(why.to_owned()),
         }
         let adopts = format!("{ADOPTS_LISTENERS} {}", std::process::id());
         let start = printed
@@ -181,26 +171,21 @@ impl Program {
             .find_map(|line| line.strip_prefix(STARTS_AS));
         let start = start.and_then(|json| serde_json::from_str(json).ok());
         Ok(Checked {
-            unblocks_signals: printed.lines().any(|line| line == UNBLOCKS_SIGNALS),
             adopts_listeners: printed.lines().any(|line| line == adopts),
-            start: Start::of_next(config, start)?,
+            start: start.ok_or_else(|| format!("{program} does not report how it would start"))?,
         })
     }
 
-    /// Both builds of 0.1.0 end at once when the data directory has a later format.
-    async fn reads(&self, data_dir: &Path) -> Result<(), String> {
+    /// An older binary would pass its own check, and then be refused by the other members.
+    async fn check_version(&self) -> Result<(), String> {
         let mut command = self.command();
         command.arg("--version");
-        let (version, _) = self.output(command).await?;
-        let known = if version.contains(FIRST_RELEASE) {
-            1
-        } else {
-            2
-        };
-        match identity::format_of(data_dir) {
-            Some(format) if format > known => Err(format!(
-                "{} is too old for this data directory, which has format {format}",
-                self.path.display()
+        let (printed, _) = self.output(command).await?;
+        match printed.split_whitespace().nth(1) {
+            Some(version) if release::is_too_old(version) => Err(format!(
+                "{} is version {version}, and a restart can go back only to {}",
+                self.path.display(),
+                release::PREVIOUS
             )),
             _ => Ok(()),
         }
@@ -250,25 +235,10 @@ impl NextBinary for Program {
     }
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Verdict<'a> {
-    Passes,
-    /// The reason may be empty.
-    Fails(&'a str),
-    /// A build of 0.1.0.
-    HasNoCheck,
-}
-
-fn verdict<'a>(printed: &str, complaint: &'a str) -> Verdict<'a> {
+/// Why a check has failed, by its output. The reason may be empty.
+fn refusal<'a>(printed: &str, complaint: &'a str) -> Option<&'a str> {
     let why = complaint.lines().last().unwrap_or_default();
-    let why = why.strip_prefix("ringd: ").unwrap_or(why);
-    if printed.contains(CAN_START) {
-        Verdict::Passes
-    } else if why.starts_with(&format!("unknown flag --{CHECK}")) {
-        Verdict::HasNoCheck
-    } else {
-        Verdict::Fails(why)
-    }
+    (!printed.contains(CAN_START)).then(|| why.strip_prefix("ringd: ").unwrap_or(why))
 }
 
 fn without_config_flag(args: Vec<OsString>) -> Vec<OsString> {
@@ -342,12 +312,10 @@ mod tests {
     #[test]
     fn the_output_of_a_check_decides() {
         let passes = format!("node-1 {CAN_START} with these settings\n");
-        assert_eq!(verdict(&passes, ""), Verdict::Passes);
+        assert_eq!(refusal(&passes, ""), None);
         let complaint = "ringd: /etc/ringd.toml: unknown key \"request\"\n";
         let why = "/etc/ringd.toml: unknown key \"request\"";
-        assert_eq!(verdict("", complaint), Verdict::Fails(why));
-        assert_eq!(verdict("", ""), Verdict::Fails(""));
-        let earlier = "ringd: unknown flag --check (see ringd --help)\n";
-        assert_eq!(verdict("", earlier), Verdict::HasNoCheck);
+        assert_eq!(refusal("", complaint), Some(why));
+        assert_eq!(refusal("", ""), Some(""));
     }
 }

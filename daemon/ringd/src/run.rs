@@ -18,6 +18,7 @@ use ringd_node::{
         state::{Order, Restart, State},
         ticket::{Handover, StandbyTicket},
     },
+    membership::older_members,
 };
 use ringd_rpc::accept::limit_connections;
 use ringd_storage::{Closed, KeptTable, Store};
@@ -100,7 +101,11 @@ async fn run_node(
             .flatten()
             .cloned();
         let seeds = known.chain(config.other_seeds()).collect();
-        inspect::first_step(config, seeds, restarted.was_member())?;
+        let (recorded, _) = inspect::first_step(config, seeds, restarted.was_member())?;
+        // the check before a restart has asked the members already
+        if std::env::var_os(HANDOVER).is_none() {
+            older_members::refuse(config, &recorded).await?;
+        }
     }
     let inherited = std::mem::take(&mut left.listeners);
     let sockets = bind::bind(config.bind, config.port, inherited).await?;
@@ -200,10 +205,6 @@ async fn run_node(
 }
 
 fn restarted(config: &Config, left: &mut Leftovers, ticket: Option<&StandbyTicket>) -> Restarted {
-    // an earlier version hands nothing over, but a procedure restarts only members
-    if ticket.is_some_and(|ticket| ticket.lease.is_some()) {
-        left.handover.members.get_or_insert_default();
-    }
     let closed = ticket.and_then(|_| Closed::of(&config.data_dir.join(STORE_DIR)));
     Restarted {
         members: left.handover.members.clone(),

@@ -29,8 +29,7 @@ use super::child_reaper;
 
 pub use mask::{block, unblock};
 
-/// A node sets it for its next program, to [`Signals::handover`]. Earlier versions would report an unknown `RINGD_`
-/// variable.
+/// A node sets it for its next program, to [`Signals::handover`]. Its name keeps it apart from the settings.
 pub const HANDOVER: &str = "_RINGD_HANDOVER";
 const WITH_TERMINAL: &str = "terminal";
 

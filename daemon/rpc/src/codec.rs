@@ -1,6 +1,6 @@
 //! Framing: length-delimited postcard, the same on both ends of a connection.
 //!
-//! Decoded frames are complete, within [`FRAME_BYTES_MAX`], and hold only well-formed topologies.
+//! Decoded frames are complete, within [`FRAME_BYTES_MAX`], and hold only well-formed topologies of data format 6.
 //! Any other input is an error, after which the caller closes the connection.
 
 use ringmaster_shared::topology::Topology;
@@ -25,6 +25,8 @@ pub enum CodecError {
     Trailing(usize),
     #[error("frame contains an inconsistent topology")]
     Topology,
+    #[error("frame contains a topology of an older data format")]
+    OlderFormat,
 }
 
 /// A frame whose topologies are validated after decoding.
@@ -89,11 +91,15 @@ pub fn decode<F: Frame>(body: &[u8]) -> Result<F, CodecError> {
     if !rest.is_empty() {
         return Err(CodecError::Trailing(rest.len()));
     }
-    if frame.topologies().iter().all(|t| t.is_well_formed()) {
-        Ok(frame)
-    } else {
-        Err(CodecError::Topology)
+    for topology in frame.topologies() {
+        if !topology.is_well_formed() {
+            return Err(CodecError::Topology);
+        }
+        if !topology.accepts_format_6 {
+            return Err(CodecError::OlderFormat);
+        }
     }
+    Ok(frame)
 }
 
 /// Yields frame bodies. A length over the limit is an error before the body is read.
@@ -255,6 +261,26 @@ mod tests {
             if let Ok(frame) = decode::<RequestFrame>(&body) {
                 prop_assert!(frame.topologies().iter().all(|t| t.is_well_formed()));
             }
+        }
+    }
+
+    #[test]
+    fn a_topology_of_an_older_data_format_is_refused() {
+        let cluster = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
+        let member = RingMember {
+            id: NodeId::new("a").expect("valid"),
+            address: "h:1".into(),
+            zone: "z".into(),
+        };
+        let topology = Topology::initial(cluster, member, 3, 2);
+        let response = Response::EpochBehind { topology };
+        let mut bytes = postcard::to_stdvec(&ResponseFrame { id: 1, response }).expect("encodes");
+        assert!(decode::<ResponseFrame>(&bytes).is_ok());
+        // the tag of format 6, no change, no directories, no Redis databases
+        assert_eq!(bytes.split_off(bytes.len() - 4), [6, 0, 0, 0]);
+        for older in [&[0][..], &[2, 0], &[4, 0, 0], &[5, 0, 0]] {
+            let decoded = decode::<ResponseFrame>(&[&bytes, older].concat());
+            assert_eq!(decoded.err(), Some(CodecError::OlderFormat), "{older:?}");
         }
     }
 }

@@ -168,15 +168,14 @@ pub enum Request {
     Observe {
         marks: ViewDigest,
     },
-    /// Sent while clusters form or merge, on a connection of its own: the first build of 0.1.0
-    /// closes a connection on an unknown request.
+    /// Sent while clusters form or merge.
     Formation(FormationRequest),
     /// Epoch-checked. Promises to accept no proposal for the key with a lower ballot, and answers what is
     /// stored and proposed.
     Prepare {
         key: Key,
         ballot: WriteBallot,
-        /// Whether the answer needs the values that are stored. Only 0.3.0 and earlier do without.
+        /// Always true: the answer has the values that are stored.
         whole: bool,
     },
     /// Epoch-checked, and only once the epoch is settled. One page of the open proposals of a partition,
@@ -192,24 +191,24 @@ pub enum Request {
         proposal: Proposal,
         issued: Hlc,
     },
-    /// Probes a path with a large message in both directions. Only for nodes whose handshake offers it.
+    /// Probes a path with a large message in both directions.
     Echo {
         padding: String,
     },
-    /// For `/api/v1/figures`. Only for nodes whose handshake offers it.
+    /// For `/api/v1/figures`.
     Figures,
-    /// A `ReadVersion` of each key, or with `whole` a `ReadRecord`. Only for nodes whose handshake offers batches.
+    /// A `ReadVersion` of each key, or with `whole` a `ReadRecord`.
     ReadBatch {
         keys: Vec<Key>,
         whole: bool,
     },
-    /// A `Write` of each entry, with one sync. Only for nodes whose handshake offers batches.
+    /// A `Write` of each entry, with one sync.
     WriteBatch {
         entries: Vec<(Key, Arc<Record>)>,
         issued: Hlc,
     },
     /// Epoch-checked when it is answered. The matching keys that changed after `cursor`. Without any, the receiver
-    /// waits up to `hold_ms`, or until the next request of this `caller`. Only for nodes whose handshake offers watches.
+    /// waits up to `hold_ms`, or until the next request of this `caller`.
     Changes {
         /// Random, for one process.
         caller: u64,
@@ -218,46 +217,45 @@ pub enum Request {
         hold_ms: u32,
     },
     /// Epoch-checked. The first `limit` keys of a prefix with their fingerprints, tombstones included, partition by
-    /// partition. `after` is a key of the first partition. Only for nodes whose handshake offers watches.
+    /// partition. `after` is a key of the first partition.
     ScanVersions {
         partitions: Vec<PartitionId>,
         prefix: String,
         after: Option<Key>,
         limit: u32,
     },
-    /// The receiver's wall clock. Only in a cluster that accepts deadlines.
+    /// The receiver's wall clock.
     Clock,
-    /// Epoch-checked. Promises all rounds up to this one, for all keys. From a node that merges into this cluster, and
-    /// only if that accepts anchors. The node repeats it during its push, which postpones tombstone GC.
+    /// Epoch-checked. Promises all rounds up to this one, for all keys. From a node that merges into this cluster.
+    /// The node repeats it during its push, which postpones tombstone GC.
     PromiseAll {
         round: u64,
     },
-    /// A `Prepare` of each entry, with whole records. Only for nodes whose handshake offers groups.
+    /// A `Prepare` of each entry, with whole records.
     PrepareGroup {
         entries: Vec<(Key, WriteBallot)>,
     },
-    /// A `Propose` of each entry, with one sync. Only for nodes whose handshake offers groups.
+    /// A `Propose` of each entry, with one sync.
     ProposeGroup {
         entries: Vec<(Key, WriteBallot, Arc<Record>)>,
         issued: Hlc,
     },
-    /// As `WriteBatch`, for single requests or for a background job. Only for nodes whose handshake offers groups.
+    /// As `WriteBatch`, for single requests or for a background job.
     WriteGroup {
         entries: Vec<(Key, Arc<Record>)>,
         issued: Hlc,
         is_background: bool,
     },
     /// What applications do on the receiver: a `Question` of `node/usage/members.rs`. In JSON, so that it may gain
-    /// fields. Only for nodes whose handshake offers it.
+    /// fields.
     Usage {
         json: String,
     },
-    /// The source of a script that the receiver's Redis port has loaded. Since data format 6.
+    /// The source of a script that the receiver's Redis port has loaded.
     Script {
         digest: String,
     },
-    /// The sender has the receiver's node ID, and has moved from its address to this one. 0.5.0 and earlier close the
-    /// connection.
+    /// The sender has the receiver's node ID, and has moved from its address to this one.
     Moved {
         address: String,
         epoch: Epoch,
@@ -265,7 +263,7 @@ pub enum Request {
         lsn: Option<u64>,
     },
     /// A `WriteGroup` of the receiver's open proposals with these ballots, which the sender has accepted too. Other keys
-    /// are skipped. Only for nodes whose handshake offers it.
+    /// are skipped.
     Commit {
         entries: Vec<(Key, WriteBallot)>,
         issued: Hlc,
@@ -425,12 +423,12 @@ pub enum Response {
         json: String,
     },
     /// In place of [`Response::Version`] or [`Response::Record`], if a write of the key needs a later timestamp than
-    /// the stored one to stay ahead of this round. Since data format 6.
+    /// the stored one to stay ahead of this round.
     ReadWithRound {
         held: Held,
         promised: u64,
     },
-    /// In place of [`Response::Done`]: the record is stored, but an election may have hidden it. Since data format 6.
+    /// In place of [`Response::Done`]: the record is stored, but an election may have hidden it.
     Overtaken,
     Script {
         source: Option<Vec<u8>>,
@@ -481,7 +479,7 @@ impl Response {
 pub enum Held {
     Version(Option<RecordVersion>),
     Record(Option<Record>),
-    /// In place of no record, in a promise of a cluster that accepts anchors.
+    /// In place of no record, in a promise.
     Nothing {
         gc_watermark: Hlc,
     },

@@ -10,7 +10,7 @@ mod error;
 pub mod handshake;
 mod pool;
 mod probe;
-mod sizes;
+mod release;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +29,7 @@ use ringd_base::time::unix_ms;
 use ringmaster_shared::{
     api::health::{PathFault, ProcessInfo},
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
-    version::RecordFormat,
+    release::rollback_window_advice,
 };
 use rustc_hash::FxHashMap;
 use tokio::{
@@ -90,35 +90,16 @@ pub struct LocalPeer {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "one for each header of the handshake"
-)]
 pub struct RemotePeer {
     pub node_id: NodeId,
     pub cluster_id: Option<ClusterId>,
-    /// `None`: 0.1.0, which knows no directory IDs.
     pub directory: Option<DirectoryId>,
-    /// Its wall clock during the handshake; `None` from 0.1.0.
+    /// Its wall clock during the handshake.
     pub unix_ms: Option<u64>,
     pub written: Option<Written>,
     pub process: Option<Box<ProcessInfo>>,
-    /// Whether it answers [`Request::Echo`].
-    pub echoes: bool,
-    /// Whether it answers [`Request::Figures`].
-    pub has_figures: bool,
-    /// Whether it answers [`Request::ReadBatch`] and [`Request::WriteBatch`].
-    pub takes_batches: bool,
-    /// Whether it answers the requests of [groups](Request::is_group).
-    pub takes_groups: bool,
-    /// Whether it answers [`Request::Commit`].
-    pub takes_commits: bool,
-    /// Whether it answers [`Request::Usage`].
-    pub reports_usage: bool,
-    /// Whether it answers [`Request::Changes`] and [`Request::ScanVersions`].
-    pub serves_watches: bool,
-    /// The latest format of records and topologies that it can decode.
-    pub record_format: RecordFormat,
+    /// False for the previous release, and for older ones.
+    pub names_version: bool,
 }
 
 /// Tells how far this node's log is on disk.
@@ -239,15 +220,9 @@ impl Peers {
         self.inner.cluster.read().clone()
     }
 
-    /// The data directory of a member; `None` if its version has no ID, or before the first
-    /// connection.
+    /// The data directory of a member; `None` before the first connection.
     pub fn directory_of(&self, node: &NodeId) -> Option<DirectoryId> {
         self.inner.greetings.lock().get(node)?.0.directory
-    }
-
-    /// The latest format that the version of a member knows; `None` before the first connection.
-    pub fn record_format(&self, node: &NodeId) -> Option<RecordFormat> {
-        Some(self.inner.greetings.lock().get(node)?.0.record_format)
     }
 
     pub fn set_written(&self, own: OwnWritten) {
@@ -325,8 +300,7 @@ impl Peers {
             .cloned()
     }
 
-    /// How far the wall clocks of the members are ahead of this one, in ms; of those that were connected
-    /// to and report their time.
+    /// How far the wall clocks of the members are ahead of this one, in ms; of those that were connected to.
     pub fn clocks_ahead(&self) -> HashMap<NodeId, i64> {
         let now = unix_ms().cast_signed();
         let greetings = self.inner.greetings.lock();
@@ -394,17 +368,6 @@ impl Peers {
         Err(fault(Fault::Closed, &address, timeout))
     }
 
-    /// The answer of a member to [`Request::Figures`]; `None` if it fails, or its release would not understand.
-    pub async fn figures(&self, node: &NodeId, timeout: Duration) -> Option<Response> {
-        let address = self.address_of(node).ok()?;
-        let deadline = Instant::now() + timeout;
-        let slot = self.slot(node, Class::Control);
-        let connection = timeout_at(deadline, self.connection(&slot, node, &address)).await;
-        let connection = connection.ok()?.ok().filter(|c| c.peer().has_figures)?;
-        let ask = (0, &Request::Figures, timeout);
-        self.exchange(&connection, ask, deadline).await.ok()
-    }
-
     async fn exchange(
         &self,
         connection: &Connection,
@@ -419,7 +382,7 @@ impl Peers {
     }
 
     /// Sends one request to the node at `host:port`, over a connection of its own. For seeds, and
-    /// for members at new addresses.
+    /// for members at new addresses. A node whose cluster is too old does not get it.
     pub async fn call_address(
         &self,
         address: &str,
@@ -428,6 +391,7 @@ impl Peers {
     ) -> Result<(RemotePeer, Response), PeerError> {
         let deadline = Instant::now() + timeout;
         let visit = self.visit(address, timeout).await?;
+        visit.check_release(deadline - Instant::now()).await?;
         let response = visit.call(&request, deadline - Instant::now()).await?;
         Ok((visit.peer().clone(), response))
     }
@@ -555,7 +519,13 @@ pub fn fault(fault: Fault, address: &str, waited: Duration) -> PeerError {
             why: format!("cannot send the request: {error}"),
         },
         Fault::Closed | Fault::Lost => PeerError::Lost { address },
-        Fault::Unsupported => PeerError::Unsupported { address },
+        Fault::OlderFormat => PeerError::TooOld {
+            address,
+            why: format!(
+                "its cluster is still in the rollback window of an earlier upgrade: {}",
+                rollback_window_advice()
+            ),
+        },
         Fault::Full => PeerError::Full { address },
         Fault::Timeout => PeerError::Timeout {
             address,

@@ -45,7 +45,7 @@ impl WrittenMarks {
     /// Remembers the value; `false` if an earlier process had written more to the same store.
     pub fn accept(&self, node: &NodeId, written: Option<Written>) -> bool {
         let Some(written) = written else {
-            return true; // 0.1.0
+            return true; // a connection that carries no records
         };
         let mut marks = self.0.lock();
         let known = marks.entry(node.clone()).or_insert(written);

@@ -15,7 +15,7 @@
 //! directory finds no quorum, by rule 3. At a later one it never serves, by rule 4.
 //!
 //! A member without an entry counts with any directory. Entries are added with the next epoch, from what
-//! each node says when it is connected to. A topology of 0.1.0 has none; see `upgrade`.
+//! each node says when it is connected to. A topology from data format 1 or 2 begins with none.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use ringd_base::list;
+use ringd_base::{failpoints::broken, list};
 use ringd_gossip::{GossipHandle, Members};
 use ringd_rpc::{
     frames::{MemberState, Request, Response},
@@ -26,8 +26,8 @@ use ringmaster_shared::{
     event::{Details, EventCode, Severity},
     id::{DirectoryId, Epoch, NodeId},
     member::{Lifecycle, MemberStatus, RingStamp},
+    release,
     topology::{RingMember, Topology},
-    version::RecordFormat,
 };
 use tokio::{
     sync::watch,
@@ -38,7 +38,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     TopologyHandle, directories, epoch_event,
     transition::{ChangePurpose, Decision, ObservedMember, Progress, Situation, decide},
-    upgrade::{Upgrade, Versions},
 };
 use ballots::{BallotOutcome, Proposing};
 use recovery_task::RecoveryTask;
@@ -72,10 +71,8 @@ pub(super) trait Environment: Clone + Send + Sync + 'static {
     fn publish(&self, ring: RingStamp);
     /// Marks a member that is down as having left.
     fn mark_left(&self, node: &NodeId);
-    /// The data directory of a member, if it was connected to and has an ID.
+    /// The data directory of a member, if it was connected to.
     fn directory_of(&self, node: &NodeId) -> Option<DirectoryId>;
-    /// The latest format that the version of a node knows; `None` before it was connected to.
-    fn record_format(&self, node: &NodeId) -> Option<RecordFormat>;
     /// One request to a member, answered or failed within `timeout`.
     fn call(
         &self,
@@ -131,10 +128,6 @@ impl Environment for LiveCluster {
         self.peers.directory_of(node)
     }
 
-    fn record_format(&self, node: &NodeId) -> Option<RecordFormat> {
-        self.peers.record_format(node)
-    }
-
     fn call(
         &self,
         node: &NodeId,
@@ -165,7 +158,6 @@ pub(super) struct Driver<A> {
     /// Answers about the current epoch.
     progress: BTreeMap<NodeId, Progress>,
     catch_up_after: Instant,
-    upgrade: Upgrade,
     /// Messages already reported for the current epoch.
     reported: BTreeSet<String>,
     stall_reported: bool,
@@ -186,7 +178,6 @@ impl<A: Environment> Driver<A> {
             change_since: None,
             progress: BTreeMap::new(),
             catch_up_after: now,
-            upgrade: Upgrade::default(),
             reported: BTreeSet::new(),
             stall_reported: false,
         }
@@ -364,20 +355,13 @@ impl<A: Environment> Driver<A> {
         let Some(topology) = self.published.clone() else {
             return IDLE;
         };
-        let mut sightings = self.observe();
-        // gossip still carries an older node that was admitted earlier; its join could never finish
-        let is_older = |id: &NodeId| {
-            let known = self.environment.record_format(id);
-            known.is_some_and(|known| known < topology.record_format())
-        };
-        sightings.retain(|s| topology.contains(&s.id) || !is_older(&s.id));
-        let upgraded = self.upgraded(&topology);
+        let sightings = self.observe(&topology);
         let mut decision = self.decide(&topology, &sightings);
         if let Decision::Await(whom) = decision {
             decision = self.poll(&topology, &sightings, whom).await;
         }
         match decision {
-            Decision::Idle => match upgraded {
+            Decision::Idle => match self.after_migration(&topology, &sightings) {
                 Some(next) => self.propose(&topology, &next).await,
                 None => IDLE,
             },
@@ -417,9 +401,7 @@ impl<A: Environment> Driver<A> {
     /// competing proposal may be committed instead.
     async fn propose(&mut self, base: &Topology, next: &Topology) -> Duration {
         let mut next = next.clone();
-        if !next.directories.is_empty() {
-            directories::complete(&mut next, |id| self.directory_of(id));
-        }
+        directories::complete(&mut next, |id| self.directory_of(id));
         let proposing = Proposing {
             handle: self.handle.clone(),
             environment: self.environment.clone(),
@@ -461,12 +443,37 @@ impl<A: Environment> Driver<A> {
             .await
     }
 
-    /// The topology that ends an upgrade, if it is this node's turn to propose one.
-    fn upgraded(&mut self, topology: &Topology) -> Option<Topology> {
-        let mut upgrade = self.upgrade;
-        let next = upgrade.next(topology, &self.me, self, Instant::now());
-        self.upgrade = upgrade;
-        next
+    /// The same ring with the next epoch, if a migration needs one: to list the data directories that formats 1 and 2
+    /// lack, and to fence off a member that starts with the previous release and the unmigrated topology.
+    fn after_migration(&self, ring: &Topology, sightings: &[ObservedMember]) -> Option<Topology> {
+        let is_up = |id: &NodeId| {
+            let mut up = sightings.iter().filter(|s| s.status.is_reachable());
+            up.any(|s| s.id == *id && s.lifecycle.replicates())
+        };
+        let can_list = |m: &RingMember| {
+            let is_unlisted = !ring.directories.contains_key(&m.id);
+            is_unlisted && is_up(&m.id) && self.directory_of(&m.id).is_some()
+        };
+        let is_due = self.handle.inner.identity.is_migrated_epoch(ring.epoch)
+            || ring.members.iter().any(can_list);
+        let can_commit = || {
+            let voters = ring.voters().into_iter().filter(|id| is_up(id));
+            ring.contains(&self.me) && voters.count() >= ring.voter_majority()
+        };
+        (is_due && ring.transition.is_none() && can_commit()).then(|| Topology {
+            epoch: ring.epoch + 1,
+            ..ring.clone()
+        })
+    }
+
+    fn directory_of(&self, node: &NodeId) -> Option<DirectoryId> {
+        if broken("directory-list") {
+            return None;
+        }
+        if *node == self.me {
+            return Some(self.handle.inner.identity.directory());
+        }
+        self.environment.directory_of(node)
     }
 
     fn decide(&self, topology: &Topology, sightings: &[ObservedMember]) -> Decision {
@@ -488,12 +495,14 @@ impl<A: Environment> Driver<A> {
     }
 
     /// The members as gossip sees them, and how long each has been in that state.
-    fn observe(&mut self) -> Vec<ObservedMember> {
+    fn observe(&mut self, ring: &Topology) -> Vec<ObservedMember> {
         let now = Instant::now();
         let members = self.environment.members();
         let mut observed = BTreeMap::new();
         let mut sightings = Vec::with_capacity(members.len());
-        for m in members.iter().map(|m| &m.state) {
+        // a seed of the previous release admits older nodes, whose join could never finish
+        let takes_part = |m: &MemberState| ring.contains(&m.id) || !release::is_too_old(&m.version);
+        for m in members.iter().map(|m| &m.state).filter(|m| takes_part(m)) {
             let latest = (m.address.clone(), m.zone.clone(), m.status, m.lifecycle);
             let since = match self.observed.get(&m.id) {
                 Some((earlier, since)) if *earlier == latest => *since,
@@ -552,28 +561,6 @@ impl<A: Environment> Driver<A> {
             decision = self.decide(topology, sightings);
         }
         decision
-    }
-}
-
-impl<A: Environment> Versions for Driver<A> {
-    fn directory_of(&self, node: &NodeId) -> Option<DirectoryId> {
-        if *node == self.me {
-            return Some(self.handle.inner.identity.directory());
-        }
-        self.environment.directory_of(node)
-    }
-
-    fn record_format(&self, node: &NodeId) -> RecordFormat {
-        if *node == self.me {
-            return RecordFormat::LATEST;
-        }
-        self.environment.record_format(node).unwrap_or_default()
-    }
-
-    fn reachable(&self) -> Vec<NodeId> {
-        let members = self.environment.members();
-        let reachable = members.iter().filter(|m| m.state.status.is_reachable());
-        reachable.map(|m| m.state.id.clone()).collect()
     }
 }
 

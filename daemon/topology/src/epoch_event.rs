@@ -192,15 +192,6 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     .filter(|(ids, ..)| !ids.is_empty())
     .map(|(ids, one, many)| sentence(ids, one, many))
     .collect();
-    if next.accepts_deadlines && !before.accepts_deadlines {
-        changes.push("keys may expire, and nodes of 0.2.0 and earlier are refused".to_owned());
-    }
-    if next.accepts_anchors && !before.accepts_anchors && !next.accepts_format_6 {
-        changes.push("data format 5 is in use, and nodes before 0.4.0 are refused".to_owned());
-    }
-    if next.accepts_format_6 && !before.accepts_format_6 {
-        changes.push("data format 6 is in use, and nodes before 0.5.0 are refused".to_owned());
-    }
     if next.has_redis_databases && !before.has_redis_databases {
         changes.push("the Redis port keeps databases apart".to_owned());
     }

@@ -9,7 +9,6 @@
 //! - `acceptor_recovery`: when a voter that lost its acceptor state may vote again, pure
 //! - `transition`: when to propose which step of a ring change, pure
 //! - `steps`: the topologies of each step
-//! - `upgrade`: when the way back to an earlier version is closed, pure
 //! - `plan`: what an operator's change would do; `change`: committing it
 //! - `epoch_gate`: which epochs still have requests in flight
 //! - `driver`: the task that polls, proposes and catches up
@@ -30,7 +29,6 @@ mod steps;
 #[path = "../tests/cluster/mod.rs"]
 mod tests;
 mod transition;
-mod upgrade;
 
 use std::sync::{
     Arc,
@@ -41,6 +39,7 @@ use anyhow::Context;
 use futures_util::future::BoxFuture;
 use ringd_base::{
     events::Events,
+    failpoints::broken,
     identity::{AcceptorState, Ballot, IdentityStore, Successor},
 };
 use ringd_gossip::GossipHandle;
@@ -246,10 +245,9 @@ impl TopologyHandle {
         if identity.abstains_through() == 0 {
             return true;
         }
-        let lists = ring.is_some_and(|ring| !ring.directories.is_empty());
         let is_settled =
             || !identity.needs_refill() || self.inner.replacement_settled.load(Ordering::Acquire);
-        !identity.acceptor_state_lost() && (!lists || is_settled())
+        !identity.acceptor_state_lost() && (is_settled() || broken("directory-list"))
     }
 
     /// Why this node takes no writes or abstains from ring changes, if it lost its acceptor state.

@@ -19,6 +19,7 @@ use ringmaster_shared::{
     api::ring::{Change, PlanResponse, PlannedShare},
     id::{Epoch, NodeId},
     member::{Lifecycle, MemberStatus},
+    release,
     topology::{ChangeKind, RingMember, Table, Topology},
 };
 use thiserror::Error;
@@ -95,6 +96,13 @@ impl PlanInput<'_> {
         }
     }
 
+    /// An older node can lose writes in a ring change, because it does not know all of its rules.
+    fn older_member(&self) -> Option<String> {
+        let mut running = self.members.iter().filter(|m| m.status.is_reachable());
+        let older = running.find(|m| release::is_too_old(&m.version))?;
+        Some(release::refusal(&older.id, &older.version))
+    }
+
     /// A node that waits to be admitted, as a ring member.
     fn candidate(&self, id: &NodeId) -> Result<RingMember, String> {
         if self.topology.contains(id) {
@@ -129,6 +137,7 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
     // an impossible change is shown as the current ring
     let shown = next.as_ref().unwrap_or(topology);
     obstacles.extend(risks::obstacles(input, shown));
+    obstacles.extend(input.older_member());
     let mut risks = match &next {
         Some(next) => risks::risks(input, change, next),
         None => vec![],
@@ -155,7 +164,7 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
     obstacles.extend(overridable.clone());
     let copies = copies(shown);
     let total: usize = copies.values().sum();
-    let mut response = PlanResponse {
+    let response = PlanResponse {
         plan_id: PlanToken::of(topology, next.as_ref(), change).to_text(),
         base_epoch: topology.epoch,
         change: change.clone(),
@@ -173,7 +182,6 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
         table: shown.table.clone(),
         target: target(shown).clone(),
     };
-    response.add_risk_of_earlier_releases(input.members.iter().map(|m| (&m.id, &*m.version)));
     Plan { response, next }
 }
 

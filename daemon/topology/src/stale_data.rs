@@ -110,9 +110,7 @@ mod tests {
                 target: vec![target.to_vec()],
             }),
             directories: Directories::new(),
-            accepts_deadlines: false,
-            accepts_anchors: false,
-            accepts_format_6: false,
+            accepts_format_6: true,
             has_redis_databases: false,
         }
     }

@@ -19,8 +19,6 @@ pub const HEADER_TTL: &str = "x-ring-ttl";
 /// The deadline of the value, in the same places.
 pub const HEADER_EXPIRES_AT: &str = "x-ring-expires-at";
 
-/// `details.reason` of a 409: a member may still run a version without deadlines.
-pub const REASON_DEADLINES_NOT_ACCEPTED: &str = "deadlines_not_accepted";
 /// `details.reason` of a 409: the value to renew never expires.
 pub const REASON_NO_DEADLINE: &str = "no_deadline";
 

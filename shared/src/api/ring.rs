@@ -154,8 +154,8 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
                 .count(),
             target: t.target.clone(),
         }),
-        accepts_deadlines: topology.accepts_deadlines,
-        accepts_anchors: topology.accepts_anchors,
+        accepts_deadlines: true,
+        accepts_anchors: true,
         accepts_format_6: topology.accepts_format_6,
         has_redis_databases: topology.has_redis_databases,
     }
@@ -182,8 +182,6 @@ pub fn topology_from_response(ring: &RingResponse, cluster_id: &ClusterId) -> Op
             target: t.target.clone(),
         }),
         directories: Directories::new(),
-        accepts_deadlines: ring.accepts_deadlines,
-        accepts_anchors: ring.accepts_anchors,
         accepts_format_6: ring.accepts_format_6,
         has_redis_databases: ring.has_redis_databases,
     };
@@ -268,44 +266,6 @@ pub struct PlanResponse {
     pub members: Vec<NodeId>,
     pub table: Table,
     pub target: Table,
-}
-
-impl PlanResponse {
-    /// Names the risk of fewer replicas while a member runs a release that copies nothing for that. `versions`: those of
-    /// the members. The console calls this too, because such a member may have made the plan.
-    pub fn add_risk_of_earlier_releases<'a>(
-        &mut self,
-        versions: impl IntoIterator<Item = (&'a NodeId, &'a str)>,
-    ) {
-        const RISK: &str = "acknowledged writes can be lost if a remaining replica has missed them";
-        let mut rows = self.table.iter().zip(&self.target);
-        let shrinks = rows.any(|(old, new)| new.len() < old.len());
-        let takes_part = |id: &NodeId| {
-            self.members.contains(id) && self.change != Change::Remove { node: id.clone() }
-        };
-        let earlier: Vec<&str> = versions
-            .into_iter()
-            .filter(|(id, version)| takes_part(id) && is_before_0_8(version))
-            .map(|(id, _)| id.as_str())
-            .collect();
-        if shrinks && !earlier.is_empty() && !self.risks.iter().any(|r| r.starts_with(RISK)) {
-            let risk = format!(
-                "{RISK}, because releases before 0.8.0 copy nothing when a ring shrinks: first upgrade {}, or run \
-                 `ringmaster repair --wait` until it succeeds",
-                earlier.join(", ")
-            );
-            self.risks.insert(0, risk);
-        }
-    }
-}
-
-/// Whether a node of this version neither bootstraps a shorter row, nor knows a change of the replication factor.
-pub fn is_before_0_8(version: &str) -> bool {
-    let mut numbers = version.split('.').map(str::parse::<u32>);
-    matches!(
-        (numbers.next(), numbers.next()),
-        (Some(Ok(0)), Some(Ok(..8)))
-    )
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,9 +1,7 @@
-//! The binary format of a topology: messages between nodes, and the digest.
+//! The formats of a topology: binary for messages between nodes and for the digest, and text for `identity.json`.
 //!
-//! Without data directories it equals that of released versions, where the last field is an
-//! `Option<Transition>` with the tags 0 and 1. Two further tags announce the directories after it.
-//! Released versions refuse these tags, so a topology lists directories only when no member runs such
-//! a version. The last three tags, for data formats 4 to 6, are unknown to versions before 0.3.0, 0.4.0 and 0.5.0.
+//! Both always say data format 6. Both also read the older formats, so that a node can migrate its own topology, and
+//! name the reason why it refuses that of a peer.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -33,33 +31,33 @@ enum Rest<Change, Listed> {
     WithFormat6(Option<Change>, Listed, bool),
 }
 
+/// The previous release reads all three flags, and would refuse TTLs after a rollback without them.
+#[derive(Serialize)]
+struct Text<'a> {
+    #[serde(flatten, serialize_with = "Topology::serialize")] // the derived function
+    topology: &'a Topology,
+    accepts_deadlines: bool,
+    accepts_anchors: bool,
+}
+
 impl Serialize for Topology {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            return Self::serialize(self, serializer); // the derived function
+            let text = Text {
+                topology: self,
+                accepts_deadlines: true,
+                accepts_anchors: true,
+            };
+            return text.serialize(serializer);
         }
-        let listed = Some(&self.directories).filter(|listed| !listed.is_empty());
+        let change = self.transition.as_ref();
         let binary = Binary {
             cluster_id: &self.cluster_id,
             epoch: self.epoch,
             replication_factor: self.replication_factor,
             members: &self.members,
             table: &self.table,
-            rest: match (&self.transition, listed) {
-                (change, _) if self.accepts_format_6 => {
-                    Rest::WithFormat6(change.as_ref(), &self.directories, self.has_redis_databases)
-                }
-                (change, _) if self.accepts_anchors => {
-                    Rest::WithAnchors(change.as_ref(), &self.directories)
-                }
-                (change, _) if self.accepts_deadlines => {
-                    Rest::WithDeadlines(change.as_ref(), &self.directories)
-                }
-                (None, None) => Rest::Settled,
-                (Some(change), None) => Rest::Changing(change),
-                (None, Some(listed)) => Rest::SettledWith(listed),
-                (Some(change), Some(listed)) => Rest::ChangingWith(change, listed),
-            },
+            rest: Rest::WithFormat6(change, &self.directories, self.has_redis_databases),
         };
         binary.serialize(serializer)
     }
@@ -74,8 +72,6 @@ impl<'de> Deserialize<'de> for Topology {
         let binary = Owned::deserialize(deserializer)?;
         let accepts_format_6 = matches!(binary.rest, Rest::WithFormat6(..));
         let has_redis_databases = matches!(binary.rest, Rest::WithFormat6(.., true));
-        let accepts_anchors = accepts_format_6 || matches!(binary.rest, Rest::WithAnchors(..));
-        let accepts_deadlines = accepts_anchors || matches!(binary.rest, Rest::WithDeadlines(..));
         let (transition, directories) = match binary.rest {
             Rest::Settled => (None, Directories::new()),
             Rest::Changing(change) => (Some(change), Directories::new()),
@@ -93,8 +89,6 @@ impl<'de> Deserialize<'de> for Topology {
             table: binary.table,
             transition,
             directories,
-            accepts_deadlines,
-            accepts_anchors,
             accepts_format_6,
             has_redis_databases,
         })
@@ -109,19 +103,8 @@ mod tests {
         topology::{ChangeKind, Step},
     };
 
-    /// The last field as released versions encode it.
-    #[derive(Serialize)]
-    struct Released {
-        cluster_id: ClusterId,
-        epoch: Epoch,
-        replication_factor: u8,
-        members: Vec<RingMember>,
-        table: Table,
-        transition: Option<Transition>,
-    }
-
     #[test]
-    fn only_listed_directories_and_data_formats_change_the_encoding() {
+    fn both_formats_say_data_format_6() {
         let cluster = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
         let id = NodeId::new("a").expect("valid");
         let member = RingMember {
@@ -137,40 +120,20 @@ mod tests {
             target: vec![vec![0], vec![0]],
         };
         for transition in [None, Some(change)] {
-            let mut topology = Topology {
-                transition: transition.clone(),
+            let topology = Topology {
+                has_redis_databases: transition.is_some(),
+                transition,
+                directories: [(id.clone(), DirectoryId::new(7))].into(),
                 ..Topology::initial(cluster.clone(), member.clone(), 3, 2)
             };
-            let released = Released {
-                cluster_id: cluster.clone(),
-                epoch: 1,
-                replication_factor: 3,
-                members: topology.members.clone(),
-                table: topology.table.clone(),
-                transition,
-            };
-            let plain = postcard::to_stdvec(&topology).expect("encodes");
-            assert_eq!(plain, postcard::to_stdvec(&released).expect("encodes"));
-            for [listed, deadlines, anchors, six] in (0..5).map(|n| [n > 0, n > 1, n > 2, n > 3]) {
-                topology.accepts_format_6 = six;
-                topology.has_redis_databases = six && topology.transition.is_some();
-                (topology.accepts_deadlines, topology.accepts_anchors) = (deadlines, anchors);
-                if listed {
-                    let directory = DirectoryId::new(7);
-                    topology.directories.insert(id.clone(), directory);
-                }
-                let bytes = postcard::to_stdvec(&topology).expect("encodes");
-                assert_eq!(bytes == plain, !listed);
-                let read: Topology = postcard::from_bytes(&bytes).expect("decodes");
-                assert_eq!(read, topology);
-                let text = serde_json::to_string(&topology).expect("encodes");
-                assert_eq!(text.contains("directories"), listed);
-                assert_eq!(text.contains("deadlines"), deadlines);
-                assert_eq!(text.contains("anchors"), anchors);
-                assert_eq!(text.contains("format_6"), six);
-                let read: Topology = serde_json::from_str(&text).expect("decodes");
-                assert_eq!(read, topology);
+            let bytes = postcard::to_stdvec(&topology).expect("encodes");
+            assert_eq!(postcard::from_bytes(&bytes), Ok(topology.clone()));
+            let text = serde_json::to_string(&topology).expect("encodes");
+            for flag in ["accepts_deadlines", "accepts_anchors", "accepts_format_6"] {
+                assert!(text.contains(&format!("\"{flag}\":true")), "{text}");
             }
+            let read: Topology = serde_json::from_str(&text).expect("decodes");
+            assert_eq!(read, topology);
         }
     }
 }

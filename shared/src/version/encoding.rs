@@ -1,50 +1,12 @@
-//! The binary form of a sibling, and the data format that it needs.
+//! The binary form of a sibling.
 //!
 //! Up to data format 4, its last field is an `Option<Value>` with the tags 0 and 1. A third tag introduces the fields
 //! of format 5, so a sibling without them keeps its bytes.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Anchor, Dot, Record, Sibling, Value};
+use super::{Anchor, Dot, Sibling, Value};
 use crate::clock::Hlc;
-
-/// What records may contain. Each includes the earlier ones, and versions that lack it cannot decode it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RecordFormat {
-    #[default]
-    Basic,
-    /// Data format 4, since 0.3.0.
-    Deadlines,
-    /// Data format 5, since 0.4.0: anchors, and the deadlines of expired siblings.
-    Anchors,
-    /// Data format 6, since 0.5.0: hashes and sorted sets, and elections hide the failed writes before their cutoff.
-    Six,
-}
-
-impl RecordFormat {
-    pub const LATEST: Self = Self::Six;
-    /// The formats that an upgrade can move to, in their order.
-    pub const STEPS: [Self; 3] = [Self::Deadlines, Self::Anchors, Self::Six];
-
-    /// The latest of the [`Self::STEPS`] whose flag is set.
-    pub fn with(flags: [bool; 3]) -> Self {
-        let latest = flags.iter().rposition(|is_set| *is_set);
-        latest.map_or(Self::Basic, |step| Self::STEPS[step])
-    }
-}
-
-impl Record {
-    /// The earliest format that has this record.
-    pub fn format(&self) -> RecordFormat {
-        let is_extended = self.siblings.iter().any(Sibling::is_extended);
-        let mut values = self.siblings.iter().filter_map(|s| s.value.as_ref());
-        RecordFormat::with([
-            self.earliest_deadline().is_some(),
-            is_extended,
-            values.any(Value::is_collection),
-        ])
-    }
-}
 
 impl Sibling {
     fn is_extended(&self) -> bool {
@@ -108,9 +70,8 @@ mod tests {
     #[test]
     fn a_sibling_without_the_new_fields_keeps_its_bytes() {
         for sibling in [put("a", 1), delete("a", 1)] {
-            let released = postcard::to_stdvec(&(&sibling.dot, sibling.hlc, &sibling.value));
-            assert_eq!(postcard::to_stdvec(&sibling), released);
-            assert_eq!(alone(sibling).format(), RecordFormat::Basic);
+            let plain = postcard::to_stdvec(&(&sibling.dot, sibling.hlc, &sibling.value));
+            assert_eq!(postcard::to_stdvec(&sibling), plain);
         }
     }
 
@@ -125,9 +86,6 @@ mod tests {
             postcard::to_stdvec(&value),
             Ok(b"\x03\x01\x01\x05\x01x".to_vec())
         );
-        let mut record = alone(put("a", 3));
-        record.siblings[0].value = Some(value);
-        assert_eq!(record.format(), RecordFormat::Six);
     }
 
     #[test]
@@ -138,6 +96,5 @@ mod tests {
         let sibling = &record.siblings[0];
         assert_eq!(postcard::to_stdvec(sibling), Ok(bytes.to_vec()));
         assert_eq!(postcard::from_bytes(bytes).as_ref(), Ok(sibling));
-        assert_eq!(record.format(), RecordFormat::Anchors);
     }
 }

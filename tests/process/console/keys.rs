@@ -28,7 +28,7 @@ async fn new_key(dir: &Path, name: &str) -> (PathBuf, String) {
 
 /// Runs a `keys` command with JSON output and checks its exit code.
 async fn keys(all: &[String], args: &[&str], code: i32) -> Value {
-    let args: Vec<&str> = ["keys"]
+    let args: Vec<&str> = ["keyring"]
         .into_iter()
         .chain(args.iter().copied())
         .chain(["--output", "json"])

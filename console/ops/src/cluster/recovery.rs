@@ -33,7 +33,7 @@ impl Cluster {
     /// Whether a recovering member has set a store aside with which it could continue.
     pub fn has_fallback(&self) -> bool {
         self.member_statuses()
-            .any(|own| own.storage.fallback.clone().is_some())
+            .any(|own| own.storage.fallback.is_some())
     }
 
     /// The members that report this problem, in the order in which to accept their loss.

@@ -6,7 +6,7 @@ use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse, ring::RingResponse},
     id::NodeId,
     member::MemberStatus,
-    release::{self, PREVIOUS},
+    release,
 };
 
 use super::{Cluster, natural};
@@ -74,11 +74,7 @@ impl Unsupported {
     pub fn advice(&self) -> String {
         match self {
             Self::Members(_) => release::upgrade_advice(),
-            Self::RollbackWindow => format!(
-                "keep all members running on {PREVIOUS} until GET /api/v1/ring reports accepts_format_6 as true, or \
-                 stop all nodes and then start them all with {}",
-                env!("CARGO_PKG_VERSION")
-            ),
+            Self::RollbackWindow => release::rollback_window_advice(),
         }
     }
 }

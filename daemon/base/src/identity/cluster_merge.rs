@@ -135,8 +135,6 @@ impl IdentityStore {
             if let Some(ClusterMerge::Emptying(route)) = state.adopting.clone() {
                 state.remembered = remembered;
                 state.had_store = false;
-                (state.may_hold_deadlines, state.may_hold_anchors) = (false, false);
-                state.may_hold_format_6 = false;
                 state.needs_refill = false;
                 state.adopting = Some(ClusterMerge::Joining(route));
             }

@@ -39,15 +39,12 @@ impl Persisted {
     }
 
     pub(super) fn become_copy(&mut self, name: &str, cluster: &ClusterId) {
-        let detach = |ring: &mut Topology| {
+        for ring in self.topologies_mut() {
             ring.cluster_id = cluster.clone();
             for member in &mut ring.members {
                 member.address.clear();
             }
-        };
-        self.topology.iter_mut().for_each(detach);
-        let accepted = self.acceptor.iter_mut().flat_map(|a| &mut a.accepted);
-        accepted.for_each(|(_, ring)| detach(ring));
+        }
         self.remembered.clear();
         self.previous_cluster = None;
         self.adopting = None;

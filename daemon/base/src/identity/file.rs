@@ -27,16 +27,8 @@ use crate::permissions;
 pub(super) const FILE_NAME: &str = "identity.json";
 /// The [`spare`]. Every release tolerates and overwrites a file of this name.
 pub(super) const TEMP_NAME: &str = "identity.json.tmp";
-/// Format 2: the commit log has entries that versions with format 1 cannot read.
-const FORMAT: u32 = 2;
-/// The topology lists data directories, which versions with format 2 would drop.
-const FORMAT_WITH_DIRECTORIES: u32 = 3;
-/// The store may hold values with deadlines, which versions with format 3 cannot read.
-const FORMAT_WITH_DEADLINES: u32 = 4;
-/// The store may hold siblings with anchors, which versions with format 4 cannot read.
-const FORMAT_WITH_ANCHORS: u32 = 5;
-/// Elections have cutoffs, which versions with format 5 would not keep.
-const FORMAT_LATEST: u32 = 6;
+/// The data format. See `migration` for the older ones.
+const FORMAT: u32 = 6;
 /// Larger files are refused; two topologies of 32768 partitions stay below.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
@@ -44,7 +36,13 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Persisted {
     pub node_id: NodeId,
-    /// Files of 0.1.0 have none.
+    /// The version that opened this directory last. Older ones drop the field.
+    #[serde(default)]
+    pub opened_by: String,
+    /// The last epoch that was stored in an older data format, until the node is at a later one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migrated_epoch: Option<Epoch>,
+    /// Data formats 1 and 2 have none.
     #[serde(default = "random_directory")]
     pub directory: DirectoryId,
     /// Another directory has taken the place of this one.
@@ -56,7 +54,7 @@ pub(super) struct Persisted {
     /// Where a later copy of this directory was found running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<String>,
-    /// See `rpc/src/lineage.rs`. 0.6.0 and earlier drop the field.
+    /// See `rpc/src/lineage.rs`.
     #[serde(
         default,
         skip_serializing_if = "Value::is_null",
@@ -70,7 +68,7 @@ pub(super) struct Persisted {
     pub actor_epoch: u64,
     /// No dot of this actor has a higher counter.
     pub dots_leased_to: u64,
-    /// Each dot of this actor is on a write quorum, or on no replica. 0.2.0 and earlier drop the field.
+    /// Each dot of this actor is on a write quorum, or on no replica.
     #[serde(default)]
     pub writes_resolved: bool,
     /// Upper bound of the timestamps that ran ahead of the wall clock, Unix ms.
@@ -86,26 +84,20 @@ pub(super) struct Persisted {
     /// A store was opened in this data directory before.
     #[serde(default)]
     pub had_store: bool,
-    /// Which store; 0.1.0 gave them no ID.
+    /// Which store; those of data formats 1 and 2 have no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<DirectoryId>,
     /// The stores that it had before in this cluster, the oldest first. One returns if its volume is mounted again.
-    /// 0.8.0 and earlier drop the field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_stores: Vec<DirectoryId>,
-    /// 0.6.0 and earlier drop the field, and do not update the store's file `last-entry`.
+    /// Without it, the store's file `last-entry` may be stale: an older release has used the store since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_last_entry: bool,
-    /// What the store lacks although the node serves it, until the operator accepts that. 0.7.0 and earlier drop the field.
+    /// What the store lacks although the node serves it, until the operator accepts that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
-    /// The store has belonged to a cluster that accepts deadlines. A merge drops the topology before the store.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub may_hold_deadlines: bool,
-    /// The same for the later formats.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub may_hold_anchors: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Always set. After a rollback, the previous release fails conditional writes and TTLs without it.
+    #[serde(default)]
     pub may_hold_format_6: bool,
     pub filled_epoch: Epoch,
     /// The lost acceptor state may include votes on top of epochs up to this one; `Epoch::MAX`
@@ -148,6 +140,8 @@ impl Persisted {
     pub(super) fn first(node_id: NodeId, now_ms: u64) -> Self {
         Self {
             node_id,
+            opened_by: String::new(),
+            migrated_epoch: None,
             directory: random_directory(),
             successor: None,
             moves: Vec::new(),
@@ -167,9 +161,7 @@ impl Persisted {
             earlier_stores: Vec::new(),
             keeps_last_entry: false,
             loss: None,
-            may_hold_deadlines: false,
-            may_hold_anchors: false,
-            may_hold_format_6: false,
+            may_hold_format_6: true,
             filled_epoch: 0,
             abstain_through: 0,
             was_member: false,
@@ -189,7 +181,7 @@ impl Persisted {
     /// Moves to a committed topology and records this node's membership in it. Drops acceptor state
     /// for earlier epochs, which cannot decide anything.
     pub(super) fn go_by(&mut self, ring: &Topology) {
-        // the previous one too: files from before 0.1.0 do not record the membership
+        // the previous one too: the oldest files do not record the membership
         if let Some(before) = self.topology.replace(ring.clone()) {
             self.note_membership(&before);
             // partitions that were bootstrapped stay so while the change goes on
@@ -200,9 +192,7 @@ impl Persisted {
             }
         }
         self.note_membership(ring);
-        self.may_hold_deadlines |= ring.accepts_deadlines;
-        self.may_hold_anchors |= ring.accepts_anchors;
-        self.may_hold_format_6 |= ring.accepts_format_6;
+        self.migrated_epoch.take_if(|epoch| *epoch < ring.epoch);
         let outdated = |a: &AcceptorState| a.base_epoch < ring.epoch;
         if self.acceptor.as_ref().is_some_and(outdated) {
             self.acceptor = None;
@@ -214,6 +204,7 @@ impl Persisted {
         if self.cluster_id.as_ref() != Some(&id) {
             self.topology = None;
             self.acceptor = None;
+            self.migrated_epoch = None;
             self.filled_epoch = 0;
             self.was_member = false;
             self.was_leaving = false;
@@ -247,6 +238,11 @@ impl Persisted {
     fn topologies(&self) -> impl Iterator<Item = &Topology> {
         let accepted = self.acceptor.as_ref().and_then(|a| a.accepted.as_ref());
         self.topology.iter().chain(accepted.map(|(_, t)| t))
+    }
+
+    pub(super) fn topologies_mut(&mut self) -> impl Iterator<Item = &mut Topology> {
+        let accepted = self.acceptor.iter_mut().flat_map(|a| &mut a.accepted);
+        self.topology.iter_mut().chain(accepted.map(|(_, t)| t))
     }
 
     /// Why the fields are inconsistent, if they are.
@@ -345,11 +341,11 @@ impl IdentityFile {
     fn decode(&self, bytes: &[u8]) -> Result<Persisted, IdentityError> {
         let not_json = |why: serde_json::Error| self.damaged(why.to_string());
         let FormatOnly { format } = serde_json::from_slice(bytes).map_err(not_json)?;
-        if format > FORMAT_LATEST {
+        if format > FORMAT {
             return Err(IdentityError::NewerFormat {
                 file: self.path.clone(),
                 found: format,
-                known: FORMAT_LATEST,
+                known: FORMAT,
             });
         }
         let envelope: Envelope = serde_json::from_slice(bytes).map_err(not_json)?;
@@ -357,7 +353,8 @@ impl IdentityFile {
         if checksum(body) != envelope.checksum {
             return Err(self.damaged("its checksum does not match (damaged or edited)"));
         }
-        let persisted: Persisted = serde_json::from_str(body).map_err(not_json)?;
+        let mut persisted: Persisted = serde_json::from_str(body).map_err(not_json)?;
+        persisted.migrate();
         match persisted.contradiction() {
             Some(why) => Err(self.damaged(why)),
             None => Ok(persisted),
@@ -387,19 +384,8 @@ impl IdentityFile {
 
 fn encode(persisted: &Persisted) -> Result<String, serde_json::Error> {
     let body = serde_json::to_string_pretty(persisted)?;
-    let topologies = || persisted.topologies();
     let envelope = Envelope {
-        format: if persisted.may_hold_format_6 || topologies().any(|t| t.accepts_format_6) {
-            FORMAT_LATEST
-        } else if persisted.may_hold_anchors || topologies().any(|t| t.accepts_anchors) {
-            FORMAT_WITH_ANCHORS
-        } else if persisted.may_hold_deadlines || topologies().any(|t| t.accepts_deadlines) {
-            FORMAT_WITH_DEADLINES
-        } else if topologies().any(|t| !t.directories.is_empty()) {
-            FORMAT_WITH_DIRECTORIES
-        } else {
-            FORMAT
-        },
+        format: FORMAT,
         checksum: checksum(&body),
         identity: RawValue::from_string(body)?,
     };

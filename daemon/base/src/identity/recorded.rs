@@ -1,8 +1,11 @@
 //! The part of the identity that decides how a node starts. A check reads it from the file, and a start from memory.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
-use ringmaster_shared::id::{ClusterId, Generation, NodeId};
+use ringmaster_shared::{
+    id::{ClusterId, DirectoryId, Generation, NodeId},
+    release,
+};
 
 use super::{
     ClusterMerge, Departure, IdentityError, IdentityStore, Successor, data_dir,
@@ -32,14 +35,36 @@ pub struct Recorded {
     pub leased_generation: Generation,
     /// A store was opened in this data directory before.
     pub had_store: bool,
-    /// The ID of that store; 0.1.0 gave it none.
+    /// The ID of that store; data formats 1 and 2 have none.
     pub store: Option<String>,
     /// The IDs of the stores that it had before, in this cluster.
     pub earlier_stores: Vec<String>,
-    /// The last process has kept the store's file `last-entry` current; 0.6.0 and earlier do not.
+    /// The last process has kept the store's file `last-entry` current.
     pub keeps_last_entry: bool,
     /// The node is in a ring in which other members store its keys too.
     pub is_replicated: bool,
+    /// `None` if this version has opened the directory last.
+    pub upgrade: Option<Upgrade>,
+}
+
+/// What the first start of this version needs to ask the members for theirs.
+#[derive(Debug, Clone)]
+pub struct Upgrade {
+    pub directory: DirectoryId,
+    /// The addresses in its ring, this node's among them, and those of the remembered members.
+    pub members: BTreeSet<String>,
+}
+
+impl Upgrade {
+    fn of(state: &Persisted) -> Self {
+        let listed = state.topology.iter().flat_map(|ring| &ring.members);
+        let remembered = state.remembered.iter().map(|member| &member.address);
+        let addresses = listed.map(|member| &member.address).chain(remembered);
+        Self {
+            directory: state.directory,
+            members: addresses.filter(|at| !at.is_empty()).cloned().collect(),
+        }
+    }
 }
 
 impl Recorded {
@@ -68,6 +93,7 @@ impl Recorded {
             is_replicated: listed
                 .and(ring)
                 .is_some_and(|ring| ring.table.iter().all(|row| row.len() > 1)),
+            upgrade: (state.opened_by != release::CURRENT).then(|| Upgrade::of(state)),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs};
 
-use ringmaster_shared::{id::DirectoryId, topology::RingMember, version::Dot};
+use ringmaster_shared::{topology::RingMember, version::Dot};
 use tempfile::TempDir;
 
 use super::*;
@@ -476,83 +476,60 @@ fn a_damaged_file_is_refused() {
             "{what}: {why}"
         );
     }
-    fs::write(&path, good.replacen("\"format\": 2", "\"format\": 7", 1)).expect("writes");
+    fs::write(&path, good.replacen("\"format\": 6", "\"format\": 7", 1)).expect("writes");
     assert!(matches!(
         refusal(dir.path(), "node-1"),
         IdentityError::NewerFormat { found: 7, .. }
     ));
-    fs::write(&path, good.replacen("\"format\": 2", "\"format\": 1", 1)).expect("writes");
-    assert_eq!(open(&dir).topology(), Some(topology(4)), "the first format");
-    let rewritten = fs::read_to_string(&path).expect("reads");
-    assert!(
-        rewritten.contains("\"format\": 2"),
-        "earlier versions must refuse it"
-    );
-    let mut listing = topology(5);
-    let listed = [(id("node-1"), DirectoryId::new(1))];
-    listing.directories = listed.into();
-    let store = open(&dir);
-    store.save_topology(&listing).expect("writes");
-    drop(store);
-    let rewritten = fs::read_to_string(&path).expect("reads");
-    assert!(
-        rewritten.contains("\"format\": 3"),
-        "they would drop the list"
-    );
-    assert_eq!(open(&dir).topology(), Some(listing));
     fs::write(&path, &good).expect("writes");
     assert_eq!(open(&dir).topology(), Some(topology(4)));
 }
 
 #[test]
-fn a_new_format_lasts_from_the_vote_until_the_store_is_wiped() {
-    lasts_until_the_store_is_wiped(4);
-    lasts_until_the_store_is_wiped(5);
-    lasts_until_the_store_is_wiped(6);
-}
-
-fn lasts_until_the_store_is_wiped(number: u32) {
+fn the_ring_and_the_vote_of_an_older_format_are_migrated_by_the_first_start() {
     let dir = TempDir::new().expect("temp dir");
-    let (store, format) = (open(&dir), || format_of(dir.path()));
-    store.set_cluster(cluster('1')).expect("writes");
-    store.save_topology(&topology(4)).expect("writes");
-    let accepting = Topology {
-        accepts_deadlines: true,
-        accepts_anchors: number >= 5,
-        accepts_format_6: number >= 6,
-        has_redis_databases: false,
-        ..topology(5)
-    };
+    let path = dir.path().join(file::FILE_NAME);
     let ballot = Ballot {
         round: 1,
         node: id("node-1"),
         generation: 1,
     };
     let vote = AcceptorState {
-        accepted: Some((ballot, accepting.clone())),
+        accepted: Some((ballot, topology(5))),
         ..AcceptorState::fresh(4)
     };
-    assert_eq!(format(), Some(2));
+    let store = open(&dir);
+    store.set_cluster(cluster('1')).expect("writes");
+    store.save_topology(&topology(4)).expect("writes");
     store.save_acceptor(&vote).expect("writes");
-    assert_eq!(
-        format(),
-        Some(number),
-        "older versions would change the vote"
-    );
+    assert!(!store.is_migrated_epoch(4) && store.recorded().upgrade.is_none());
+    let mut older = store.state().clone();
+    drop(store);
+    older
+        .topologies_mut()
+        .for_each(|ring| ring.accepts_format_6 = false);
+    (older.may_hold_format_6, older.opened_by) = (false, String::new());
+    let file = IdentityFile::in_dir(dir.path());
+    file.write(&older).expect("writes");
 
-    store.save_topology(&accepting).expect("writes");
-    let route = MergeRoute {
-        from: cluster('1'),
-        into: cluster('2'),
-        through: Vec::new(),
-        resolved: [].into(),
-        partition_count: 256,
-    };
-    store.leave_cluster(route).expect("writes");
-    store.pushed(Vec::new()).expect("writes");
-    assert_eq!((store.topology(), format()), (None, Some(number)));
-    store.mark_wiped(Vec::new()).expect("writes");
-    assert_eq!(format(), Some(2));
+    let before = fs::read(&path).expect("reads");
+    let checked = IdentityStore::check(dir.path(), &id("node-1"), None);
+    assert!(checked.expect("reads").upgrade.is_some());
+    assert_eq!(fs::read(&path).expect("reads"), before);
+
+    for _ in 0..2 {
+        let store = open(&dir);
+        assert_eq!(store.topology(), Some(topology(4)));
+        assert_eq!(store.acceptor().as_ref(), Some(&vote));
+        assert_eq!([5, 6].map(|e| store.is_migrated_epoch(e)), [true, false]);
+        assert!(store.recorded().upgrade.is_none());
+        let text = fs::read_to_string(&path).expect("reads");
+        assert!(text.contains("\"may_hold_format_6\": true"), "{text}");
+        assert!(!text.contains("\"accepts_format_6\":false"), "{text}");
+    }
+    let store = open(&dir);
+    store.save_topology(&topology(6)).expect("writes");
+    assert_eq!(store.state().migrated_epoch, None);
 }
 
 #[test]

@@ -93,17 +93,13 @@ impl<E: Exchange> Driver<E> {
         what: impl FnOnce() -> String,
     ) {
         self.core.count_rejected(refusal.why);
-        match (refusal.why, refusal.supported) {
-            (Rejected::Plaintext | Rejected::Undecryptable, _) => {
+        match refusal.why {
+            Rejected::Plaintext | Rejected::Undecryptable => {
                 let text = format!("gossip from {whom} was refused: it is {}", refusal.text);
                 self.complain_of_keys(state, whom, text);
             }
-            // nodes of version 1 send no hello with their ID
-            (Rejected::Version, Some(theirs)) if theirs.highest < 2 => {
-                self.warn_of_version(state, whom, theirs);
-            }
             // networks duplicate packets; an attack shows in the counter
-            (Rejected::Replayed, _) => tracing::debug!("{}: {}", what(), refusal.text),
+            Rejected::Replayed => tracing::debug!("{}: {}", what(), refusal.text),
             _ => self.log(state, || format!("{}: {}", what(), refusal.text)),
         }
     }

@@ -74,8 +74,7 @@ impl Contacts {
         self.sought = members;
     }
 
-    /// Drops the remembered addresses once the member list replaces them. After a move they lead to the old machines,
-    /// which a handshake cannot recognise if they run 0.6.0 or earlier.
+    /// Drops the remembered addresses once the member list replaces them. After a move they lead to the old machines.
     fn forget_remembered(&mut self, members: &MemberList) {
         let is_found = |id| {
             members

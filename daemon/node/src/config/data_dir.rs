@@ -1,6 +1,6 @@
 //! Where a relative data directory is if the node has a config file.
 //!
-//! It is beside that file, so that the working directory does not matter. 0.5.0 and earlier took it from the working
+//! It is beside that file, so that the working directory does not matter. Older releases created it in the working
 //! directory, so the node looks there first.
 //!
 //! A start script may write its config file to a new place each time, and then means the earlier directory. A test
@@ -29,7 +29,7 @@ const NOT_FOR_DATA: [&str; 3] = ["/etc", "/run", "/dev"];
 /// Where the data directory is.
 #[derive(Debug, Clone, Default)]
 pub struct Location {
-    /// As the settings name it, which is where 0.5.0 and earlier look for it.
+    /// As the settings name it.
     pub as_given: PathBuf,
     /// Whether the config file alone leads to it, from any working directory.
     pub is_in_file: bool,

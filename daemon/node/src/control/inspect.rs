@@ -229,10 +229,6 @@ pub fn check_of_files(
     Check {
         own: own.clone(),
         at_own_path: data_directory_at(&config.data_dir),
-        named: config
-            .reloaded()
-            .ok()
-            .and_then(|next| data_directory_at(&next.data_dir)),
         next,
         verdict: Verdict::Current,
         is_replicated: has_replicas,

@@ -22,7 +22,6 @@ pub fn start() -> Start {
         directory: Some((1, 1)),
         generation: 2,
         has_seeds: false,
-        copy: None,
         bind: [127, 0, 0, 1].into(),
         port: 1,
         advertise: "h:1".into(),
@@ -38,7 +37,6 @@ pub fn check() -> Check {
     Check {
         own: start(),
         at_own_path: start().directory,
-        named: None,
         next: Ok(start()),
         verdict: Verdict::Current,
         is_replicated: false,

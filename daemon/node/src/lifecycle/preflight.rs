@@ -156,8 +156,6 @@ pub struct Check {
     pub own: Start,
     /// The data directory to which the path of `own` leads by now.
     pub at_own_path: Option<Inode>,
-    /// The data directory that the settings on disk name for this binary. An earlier one may resolve them to another.
-    pub named: Option<Inode>,
     /// How the binary on disk would start, or why it would not.
     pub next: Result<Start, String>,
     /// About the data directory of `next`.
@@ -219,7 +217,7 @@ pub fn restart(check: &Check, kind: RestartKind) -> Result<&Start, String> {
 pub fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<Outcome, String> {
     let own = &check.own;
     let leaves = next.directory != own.directory;
-    let is_named = next.has_new_value("data_dir", own) && check.named != own.directory;
+    let is_named = leaves && next.has_new_value("data_dir", own);
     if leaves && !is_named && next.directory != check.at_own_path && !broken("unnamed-directory") {
         return Err(format!(
             "it would leave its data directory for {}, although data_dir names no other; set data_dir to {}",
@@ -233,8 +231,7 @@ pub fn data_directory(check: &Check, next: &Start, kind: RestartKind) -> Result<
         Verdict::Current if leaves && !is_closed => Verdict::Behind,
         verdict => verdict,
     };
-    let finds_members = next.cluster.is_some() || next.has_seeds || next.takes_handover;
-    let can_recover = check.has_replicas && finds_members;
+    let can_recover = check.has_replicas;
     let occasion = match kind {
         // in the other kinds, the other replicas stop too, or belong to another cluster afterwards
         Single | IntoStandby | FromStandby | StartCommand | Rolling if can_recover => {

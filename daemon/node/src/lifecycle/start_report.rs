@@ -12,30 +12,26 @@ use crate::config::{Config, seeds};
 /// Device and inode of a directory, which stay when it is renamed.
 pub type Inode = (u64, u64);
 
-/// Released versions read it, so later ones may only add fields. 0.6.0 lacks those with a default.
+/// The previous release reads it, and the next one, so it may only gain fields with a default.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Start {
     /// `None` if the data directory has no identity.
     pub directory: Option<Inode>,
-    /// The generation in `identity.json`, by which 0.6.0 and 0.7.0 recognise an older copy.
+    /// The generation in `identity.json`. Like `has_seeds` and `takes_handover`, only the previous release needs it.
+    #[serde(default)]
     pub generation: Generation,
+    #[serde(default)]
     pub has_seeds: bool,
-    /// Only for 0.6.0, which does not read `settings`.
-    pub copy: Option<String>,
+    #[serde(default)]
+    pub takes_handover: bool,
     pub bind: IpAddr,
     pub port: u16,
     pub advertise: String,
     /// The absolute path of the data directory.
-    #[serde(default)]
     pub data_dir: String,
-    #[serde(default)]
     pub cluster: Option<ClusterId>,
     /// The settings that are not at their default, as they were given.
-    #[serde(default)]
     pub settings: BTreeMap<String, String>,
-    /// Whether the binary reads a [`Handover`](super::ticket::Handover).
-    #[serde(default)]
-    pub takes_handover: bool,
 }
 
 impl Start {
@@ -46,7 +42,6 @@ impl Start {
             directory: data_directory_at(dir),
             generation: recorded.leased_generation,
             has_seeds: !config.other_seeds().is_empty() || config.discovery.is_some(),
-            copy: config.copy.clone(),
             bind: config.bind,
             port: config.port,
             advertise: config.advertise.clone(),
@@ -55,27 +50,6 @@ impl Start {
             settings: config.layers.given(),
             takes_handover: true,
         }
-    }
-
-    /// The start of the binary on disk, from what it has `reported`. For an earlier release, this process reads the
-    /// settings again, because 0.6.0 reports only a part, and those before it nothing.
-    pub fn of_next(config: &Config, reported: Option<Self>) -> Result<Self, String> {
-        let reported = match reported {
-            Some(start) if start.takes_handover => return Ok(start),
-            partial => partial,
-        };
-        let mut next = config.reloaded().map_err(|failure| failure.to_string())?;
-        if reported.is_none() {
-            next.data_dir.clone_from(&next.location.as_given);
-        }
-        let read = Self::of(&next);
-        Ok(Self {
-            data_dir: read.data_dir.clone(),
-            cluster: read.cluster.clone(),
-            settings: read.settings.clone(),
-            takes_handover: false,
-            ..reported.unwrap_or(read)
-        })
     }
 
     /// Apart from the generation, which changes if the running node writes its identity into a restored copy.

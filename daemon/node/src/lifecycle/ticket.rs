@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::lease::CarriedLease;
 use crate::config::STANDBY_VARIABLE;
 
-/// Carries a [`Handover`] across one `exec`. Earlier versions would report an unknown `RINGD_` variable.
+/// Carries a [`Handover`] across one `exec`. Its name keeps it apart from the settings.
 pub const HANDOVER_VARIABLE: &str = "_RINGD_PREVIOUS";
 
 /// What the next process needs if it finds its data directory empty, or follows an order to start.

@@ -72,7 +72,7 @@ pub fn course(us: Side, them: Side) -> MergeDecision {
 /// Decides which cluster continues. An address that is not a seed counts only if a member of this node's ring
 /// answers there: it has lost its data directory.
 ///
-/// `None` if the other node does not report its state: it is starting or stopping, or is of an earlier version.
+/// `None` if the other node does not report its state: it is starting or stopping, or is too old.
 pub async fn compare_clusters(
     node: &LocalMember,
     running: &Running,

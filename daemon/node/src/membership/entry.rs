@@ -17,7 +17,6 @@ use ringmaster_shared::{
     id::Generation,
     key::PARTITION_COUNT_DEFAULT,
     topology::{RingMember, Topology},
-    version::RecordFormat,
 };
 
 use crate::{
@@ -97,7 +96,6 @@ pub async fn found(
         .directories
         .insert(node.facts.id.clone(), directory);
     topology.has_redis_databases = true;
-    let topology = topology.with_format(RecordFormat::LATEST);
     let id = cluster_id.clone();
     on_disk(&node.identity, move |identity| identity.set_cluster(id)).await?;
     apply_ring(node, topology).await?;

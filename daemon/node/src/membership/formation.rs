@@ -273,7 +273,7 @@ async fn ask(node: &LocalMember, peers: &Peers, address: &str) -> Result<Asked, 
     }
 }
 
-/// The cluster state of the node at `address`. A node of an earlier version closes the connection.
+/// The cluster state of the node at `address`.
 pub async fn standing(peers: &Peers, address: &str) -> Result<Standing, String> {
     match formation(peers, address, FormationRequest::Standing).await? {
         FormationResponse::Standing(standing) => Ok(*standing),

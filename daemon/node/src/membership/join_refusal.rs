@@ -6,8 +6,7 @@
 use std::time::{Duration, Instant};
 
 use ringd_base::{failure::Failure, plural::plural};
-use ringd_rpc::accept::handshake::too_old;
-use ringmaster_shared::{id::NodeId, version::RecordFormat};
+use ringmaster_shared::{id::NodeId, release};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JoinRefusal {
@@ -71,9 +70,8 @@ pub enum JoinRefusal {
         "invalid member state of {id}: the address must be HOST:PORT, and the other texts short [INVALID_STATE]"
     )]
     InvalidState { id: NodeId },
-    /// The cluster has a format that the version of the node cannot decode.
-    #[error("{} [TOO_OLD]", too_old(.id, *.format))]
-    TooOld { id: NodeId, format: RecordFormat },
+    #[error("{} [TOO_OLD]", release::refusal(.id, .version))]
+    TooOld { id: NodeId, version: String },
     /// The reason from gossip encryption.
     #[error("{0} [GOSSIP_KEYS]")]
     Keys(String),
@@ -136,7 +134,7 @@ impl IdConflict {
 }
 
 impl JoinRefusal {
-    /// Parses a reason that a seed sent. The released wire format has the code only at the end of the text.
+    /// Parses a reason that a seed sent. The wire format has the code only at the end of the text.
     pub fn is_id_in_use(reason: &str) -> bool {
         reason.ends_with("[ID_IN_USE]")
     }
@@ -178,7 +176,9 @@ impl JoinRefusal {
                 "[correct the clocks](#a-clock-that-was-more-than-a-year-ahead)"
             }
             Self::InvalidState { .. } => "correct `--advertise` and `--zone` of the new node",
-            Self::TooOld { .. } => "upgrade the new node to the version of the cluster",
+            Self::TooOld { .. } => {
+                "install the version of the cluster on that node, and start it again"
+            }
             Self::Keys(_) => "start it with the `--gossip-keyring-file` of the cluster",
             Self::EarlierProcess { .. } => {
                 "start it with another `--node-id`, or with another seed"
@@ -265,7 +265,7 @@ mod tests {
             }
             JoinRefusal::InvalidState { .. } => Some(JoinRefusal::TooOld {
                 id: id.clone(),
-                format: RecordFormat::LATEST,
+                version: "VERSION".into(),
             }),
             JoinRefusal::TooOld { .. } => None,
         };

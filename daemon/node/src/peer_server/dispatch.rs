@@ -18,8 +18,8 @@ use ringmaster_shared::{
     event::EventCode,
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
     member::{Lifecycle, MemberStatus},
+    release,
     topology::Topology,
-    version::RecordFormat,
 };
 use tokio::sync::Semaphore;
 
@@ -55,20 +55,25 @@ impl Dispatch {
         refusal(lifecycle, ours.as_ref(), caller, request).or_else(|| self.too_old(caller, request))
     }
 
-    /// The handshake lets an older node pass if it has no cluster, or connected before the format changed.
+    /// Only its member state tells an older node from one of the previous release.
     fn too_old(&self, caller: &Caller, request: &Request) -> Option<Response> {
-        let is_current = caller.record_format == RecordFormat::LATEST;
-        if is_current || matches!(request, Request::Ping | Request::Formation(_)) {
+        if caller.names_version {
             return None;
         }
-        let format = self.0.replica.topology.current()?.record_format();
-        (caller.record_format < format).then(|| {
-            let id = caller.node_id.clone();
-            refused(
-                RefusalCode::NotServing,
-                JoinRefusal::TooOld { id, format }.to_string(),
-            )
-        })
+        let refuse = |member: &MemberState| {
+            release::is_too_old(&member.version).then(|| {
+                let (id, version) = (caller.node_id.clone(), member.version.clone());
+                let refusal = JoinRefusal::TooOld { id, version };
+                refused(RefusalCode::NotServing, refusal.to_string())
+            })
+        };
+        if let Request::Join { member, .. } = request {
+            return refuse(member);
+        }
+        let members = self.0.gossip()?.members();
+        let known = members.iter().find(|m| m.state.id == caller.node_id)?;
+        // an earlier process may have run another version
+        (known.state.generation >= caller.generation).then(|| refuse(&known.state))?
     }
 }
 
@@ -120,9 +125,9 @@ impl Handler for Dispatch {
                 let scan = node
                     .replica
                     .serve_paced_scan(epoch, partition, after, max_bytes);
-                for_caller(caller, Box::pin(scan).await)
+                Box::pin(scan).await
             }
-            request => for_caller(caller, self.0.replica.serve(epoch, request).await),
+            request => self.0.replica.serve(epoch, request).await,
         }
     }
 
@@ -149,15 +154,6 @@ impl Handler for Dispatch {
         self.0.replica.jobs.clients().served(READ_COST);
         self.refusal(caller, request)
             .or_else(|| self.0.replica.read_now(epoch, request))
-            .map(|response| for_caller(caller, response))
-    }
-}
-
-fn for_caller(caller: &Caller, response: Response) -> Response {
-    if caller.accepts_read_only {
-        response
-    } else {
-        response.bare()
     }
 }
 
@@ -512,8 +508,7 @@ mod tests {
             cluster: cluster(theirs),
             directory: None,
             written: None,
-            accepts_read_only: true,
-            record_format: RecordFormat::LATEST,
+            names_version: true,
         };
         match refusal(lifecycle, cluster(ours).as_ref(), &caller, request)? {
             Response::Refused { code, reason } => {

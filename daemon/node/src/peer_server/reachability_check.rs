@@ -61,7 +61,7 @@ pub async fn check(local: LocalPeer, member: &MemberState, needs_udp: bool) -> R
         Ok(Response::Formation(FormationResponse::Declined { reason })) => {
             Err(unreachable("UDP", &reason))
         }
-        // a node of an earlier version does not know this request
-        _ => Ok(()),
+        Ok(_) => Ok(()),
+        Err(error) => Err(unreachable("TCP", &error.to_string())),
     }
 }

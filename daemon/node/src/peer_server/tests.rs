@@ -88,8 +88,7 @@ impl TestServer {
             cluster: None,
             directory: None,
             written: None,
-            accepts_read_only: true,
-            record_format: ringmaster_shared::version::RecordFormat::LATEST,
+            names_version: true,
         };
         let request = Request::Join {
             member,
@@ -112,7 +111,7 @@ fn joiner(address: &str) -> MemberState {
         id: id("new"),
         address: address.to_owned(),
         zone: "default".into(),
-        version: "0.1.0".into(),
+        version: ringmaster_shared::release::CURRENT.into(),
         status: MemberStatus::Alive,
         lifecycle: Lifecycle::Joining,
         generation: unix_ms(),
@@ -180,8 +179,7 @@ async fn members_and_strangers_have_separate_limits_for_large_responses() {
         cluster,
         directory: None,
         written: None,
-        accepts_read_only: true,
-        record_format: ringmaster_shared::version::RecordFormat::LATEST,
+        names_version: true,
     };
     let proof = Vec::new();
     let member = joiner("h:1");
@@ -228,8 +226,7 @@ async fn a_process_that_is_not_admitted_answers_no_probe_of_its_cluster() {
         cluster: Some(cluster.clone()),
         directory: None,
         written: None,
-        accepts_read_only: true,
-        record_format: ringmaster_shared::version::RecordFormat::LATEST,
+        names_version: true,
     };
     let member = RingMember {
         id: server.node.replica.node_id.clone(),

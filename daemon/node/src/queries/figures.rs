@@ -10,7 +10,10 @@ use std::{
 };
 
 use ringd_base::time::unix_ms;
-use ringd_rpc::frames::Response;
+use ringd_rpc::{
+    frames::{Request, Response},
+    peers::Class,
+};
 use ringmaster_shared::{
     api::figures::{FiguresResponse, NodeFigures},
     id::NodeId,
@@ -113,7 +116,8 @@ fn own_report(node: &Node) -> Report {
 }
 
 async fn ask(node: &Node, running: &Running, id: NodeId) {
-    if let Some(Response::Figures { json, keys }) = running.peers.figures(&id, ANSWER_TIME).await
+    let asking = (running.peers).call(&id, Class::Control, 0, Request::Figures, ANSWER_TIME);
+    if let Ok(Response::Figures { json, keys }) = asking.await
         && let Ok(figures) = serde_json::from_str(&json)
     {
         let report = (Report { figures, keys }, Instant::now());

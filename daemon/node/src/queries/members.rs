@@ -8,7 +8,7 @@ use std::{
 use jiff::Timestamp;
 use ringd_rpc::{
     frames::{Request, Response},
-    peers::{Class, PeerError},
+    peers::Class,
 };
 use ringmaster_shared::{
     api::top::Absence,
@@ -35,7 +35,6 @@ const TURN_WAIT: Duration = Duration::from_secs(3);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Question {
     Top(top::Selection),
-    /// A question of its own, because earlier releases would ignore its field `at`.
     PastTop(top::Selection),
     Limits(Vec<limits::Entry>),
     LoadScript(Vec<u8>),
@@ -135,20 +134,6 @@ async fn ask_one(
     };
     match running.peers.call(id, class, 0, request, time).await {
         Ok(Response::Usage { json }) => Ok(json),
-        Err(PeerError::Unsupported { .. }) => Err(Absence::TooOld),
-        // how 0.4.0 answers a question that it does not know
-        Ok(Response::NotReady { .. })
-            if matches!(
-                question,
-                Question::PastTop(_)
-                    | Question::Limits(_)
-                    | Question::History(_)
-                    | Question::Authors(_)
-                    | Question::Tokens
-            ) =>
-        {
-            Err(Absence::TooOld)
-        }
         _ => Err(Absence::Unreachable),
     }
 }

@@ -102,11 +102,11 @@ async fn prepare(asking: (&SharedNode, &Running), prefix: &str) -> BTreeMap<Node
         let question = Question::Prepare(prefix.to_owned());
         let reports = ask::<bool>(asking, &silent, question, ANSWER_TIME).await;
         let are_ready = reports.values().all(|report| *report != Ok(false));
-        // 0.7.0 does not know this question, but the next ones
-        let unreachable = reports
-            .into_iter()
-            .filter(|(_, report)| *report == Err(Gap::Unreachable));
-        silent.extend(unreachable.map(|(id, _)| (id, Gap::Unreachable)));
+        silent.extend(
+            reports
+                .into_iter()
+                .filter_map(|(id, report)| Some((id, report.err()?))),
+        );
         if are_ready || began.elapsed() > INDEX_TIME {
             return silent;
         }
@@ -239,16 +239,10 @@ pub async fn purge(
     keeps_current: bool,
 ) -> PurgeResponse {
     let through = Hlc::from_parts(node.cluster_time_ms().await, u16::MAX);
-    let (question, too_old) = if keeps_current {
-        (
-            Question::PurgeReplaced(keys, through),
-            "its release cannot keep the current values; upgrade it",
-        )
+    let question = if keeps_current {
+        Question::PurgeReplaced(keys, through)
     } else {
-        (
-            Question::Purge(keys, through),
-            "its release keeps no history; after a rollback, delete its store/history",
-        )
+        Question::Purge(keys, through)
     };
     let mut response = PurgeResponse::default();
     for (id, report) in
@@ -260,7 +254,6 @@ pub async fn purge(
                 continue;
             }
             Ok(Err(why)) => why,
-            Err(Gap::TooOld) => too_old.to_owned(),
             Err(_) => "it does not answer".to_owned(),
         };
         response.failed.insert(id, why);

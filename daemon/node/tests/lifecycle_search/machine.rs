@@ -13,7 +13,7 @@ use crate::lifecycle::{
 pub type Path = usize;
 const FIRST_PATH: Path = 0;
 const SECOND_PATH: Path = 1;
-/// Where a node looks without `data_dir`, and where an earlier release resolves it to.
+/// Where a node looks without `data_dir`.
 const OTHER_PATH: Path = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -37,7 +37,7 @@ pub struct Settings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Binary {
     Current,
-    Earlier,
+    Replaced,
     Damaged,
 }
 
@@ -49,7 +49,7 @@ pub enum Event {
     EditZone,
     SetCopy,
     Misspell,
-    InstallEarlier,
+    Install,
     DamageBinary,
     Copy,
     BeginCopy,
@@ -70,7 +70,7 @@ impl Event {
         Self::EditZone,
         Self::SetCopy,
         Self::Misspell,
-        Self::InstallEarlier,
+        Self::Install,
         Self::DamageBinary,
         Self::Copy,
         Self::BeginCopy,
@@ -137,7 +137,7 @@ impl Machine {
             Event::EditZone => self.file.zone = 1,
             Event::SetCopy => self.file.is_copy = true,
             Event::Misspell => self.file.is_valid = false,
-            Event::InstallEarlier => self.binary = Binary::Earlier,
+            Event::Install => self.binary = Binary::Replaced,
             Event::DamageBinary => self.binary = Binary::Damaged,
             Event::Copy | Event::BeginCopy => {
                 let (inode, is_partial) = (self.new_inode(), event == Event::BeginCopy);
@@ -173,17 +173,9 @@ impl Machine {
         self.paths[path].map(|dir| dir.inode)
     }
 
-    /// Where the current binary would look for the data directory.
-    pub fn named_path(&self) -> Path {
-        self.file.data_dir.unwrap_or(OTHER_PATH)
-    }
-
-    /// Where the binary on disk would look.
+    /// Where the binary on disk would look for the data directory.
     pub fn next_path(&self) -> Path {
-        match self.binary {
-            Binary::Earlier => OTHER_PATH,
-            _ => self.named_path(),
-        }
+        self.file.data_dir.unwrap_or(OTHER_PATH)
     }
 
     /// What the real judge says about the directory at this path.
@@ -214,11 +206,7 @@ impl Machine {
         if self.binary == Binary::Damaged || !self.file.is_valid {
             return Err(String::new());
         }
-        let takes_handover = self.binary == Binary::Current;
-        Ok(Start {
-            takes_handover,
-            ..self.start(self.file, self.next_path())
-        })
+        Ok(self.start(self.file, self.next_path()))
     }
 
     pub fn start(&self, settings: Settings, path: Path) -> Start {

@@ -15,8 +15,7 @@ use std::{
 use ringd_base::failpoints::while_broken;
 use test_base::bound::Bound;
 
-use machine::Event;
-use world::{Rule, Step, Verb, World};
+use world::{Rule, Step, World};
 
 const BOUND: Bound = Bound::states(5_000_000);
 
@@ -49,25 +48,6 @@ fn no_sequence_breaks_a_rule() {
 #[ignore = "slow"]
 fn long_run_no_sequence_with_more_events_breaks_a_rule() {
     BOUND.report(search(3).expect("no rule is broken"));
-}
-
-/// It has three events, so only the long run would find it.
-#[test]
-fn a_node_that_has_followed_its_directory_does_not_leave_it_in_a_rollback() {
-    let restart = Step::Command((Verb::Restart, false));
-    let mut world = World::all(3).last().expect("a member with seeds");
-    for step in [
-        Step::Event(Event::NameSecondPath),
-        Step::Event(Event::Move),
-        restart,
-        Step::Event(Event::InstallEarlier),
-        Step::EndShutdown { exec_fails: false },
-        restart,
-    ] {
-        world.take(step).expect("no rule is broken");
-    }
-    let stops = |step: &Step| matches!(step, Step::EndShutdown { .. });
-    assert!(!world.steps().iter().any(stops), "the restart is refused");
 }
 
 #[test]

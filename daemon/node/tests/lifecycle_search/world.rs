@@ -79,7 +79,7 @@ struct Generation {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct World {
     machine: Machine,
-    /// `None` when the process has ended, or is an earlier release.
+    /// `None` when the process has ended.
     node: Option<Generation>,
     events_left: u8,
     was_stopped: bool,
@@ -245,9 +245,6 @@ impl World {
         Check {
             own: node.start.clone(),
             at_own_path: machine.inode_at(node.path).map(|inode| (0, inode)),
-            named: machine
-                .inode_at(machine.named_path())
-                .map(|inode| (0, inode)),
             next: machine.check(),
             verdict: verdict.unwrap_or_default(),
             is_replicated: machine.has_replicas,
@@ -384,15 +381,10 @@ impl World {
         self.can_recover |= is_gone && !is_same && self.machine.has_replicas;
         next.inode = self.machine.open_identity(next.path);
         next.start = self.machine.start(next.settings, next.path);
-        let is_earlier =
-            self.machine.binary == Binary::Earlier && !next.has_failed_restart && !next.is_open;
         let is_in_standby = matches!(next.state, State::Standby { .. });
         self.node = Some(next);
-        if !is_in_standby || is_earlier {
+        if !is_in_standby {
             self.open_store()?;
-        }
-        if is_earlier {
-            self.node = None;
         }
         Ok(())
     }

@@ -25,6 +25,7 @@ use ringd_node::{
         next_step::Step,
         start_report::Start,
     },
+    membership::older_members,
 };
 use ringd_storage::free_bytes;
 
@@ -52,7 +53,6 @@ pub fn check(config: &Config) -> Result<String, Failure> {
     };
     if std::env::var_os(HANDOVER).is_some() {
         let parent = std::os::unix::process::parent_id();
-        check_pipe(config, parent)?;
         text.extend([format!("{UNBLOCKS_SIGNALS}\n{ADOPTS_LISTENERS} {parent}\n")]);
         text.extend([format!(
             "{STARTS_AS}{}\n",
@@ -61,23 +61,6 @@ pub fn check(config: &Config) -> Result<String, Failure> {
         check_new_ports(config)?;
     }
     Ok(text)
-}
-
-/// A node of 0.6.0 or earlier passes `--config` on although it has read the pipe to its end.
-fn check_pipe(config: &Config, parent: u32) -> Result<(), Failure> {
-    // such a node gives its check no standard input, but its next process gets it
-    let is_readable = |path: &Path| {
-        path == Path::new("/dev/null")
-            || (path == Path::new("/dev/stdin")
-                && Path::new(&format!("/proc/{parent}/fd/0")).is_file())
-    };
-    match &config.layers.pipe {
-        Some(pipe) if !is_readable(pipe) => Err(Failure::Usage(format!(
-            "the config file {} can be read only once, and 0.6.0 and earlier cannot pass it on; stop the node, and start it again",
-            pipe.display()
-        ))),
-        _ => Ok(()),
-    }
 }
 
 fn check_new_ports(config: &Config) -> Result<(), Failure> {
@@ -112,6 +95,14 @@ fn check_as(owner: Option<Owner>, config: &Config) -> Result<String, Failure> {
         step,
         access,
     } = try_start(config)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|e| Failure::Failed(format!("cannot create a runtime: {e}")))?;
+    let members = runtime.block_on(older_members::refuse(config, &recorded));
+    // a name lookup may still be running
+    runtime.shutdown_background();
+    members?;
     let user = owner.map(|owner| format!(" as {}", permissions::user(owner.uid)));
     let mut text = format!(
         "{} {CAN_START}{} with these settings and the data directory {}\n",

@@ -15,7 +15,6 @@ use ringmaster_shared::{
     error::{ErrorBody, ErrorCode},
     id::{ClusterId, DirectoryId, Generation, NodeId},
     topology::Topology,
-    version::RecordFormat,
 };
 use serde_json::{Value, json};
 
@@ -23,9 +22,9 @@ use crate::{
     frames::PROTOCOL,
     lineage::{ForkGuard, Forked},
     peers::handshake::{
-        HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_READ_ONLY,
-        HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_lineage_header,
-        add_process_header, add_state_headers, lineage_of, record_format,
+        HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_SET_BACK,
+        HEADER_TARGET, HEADER_VERSION, HEADER_WRITTEN, add_identity_headers, add_lineage_header,
+        add_process_header, add_state_headers, lineage_of, older_release,
     },
     written::{Written, WrittenMarks},
 };
@@ -37,13 +36,10 @@ pub struct Caller {
     pub generation: Generation,
     /// `None` while it has no cluster.
     pub cluster: Option<ClusterId>,
-    /// `None`: 0.1.0, which knows no directory IDs.
     pub directory: Option<DirectoryId>,
     pub written: Option<Written>,
-    /// Whether it can decode `Response::ReadOnly`.
-    pub accepts_read_only: bool,
-    /// The latest format of records and topologies that it can decode.
-    pub record_format: RecordFormat,
+    /// False for the previous release, and for older ones.
+    pub names_version: bool,
 }
 
 /// Checks handshakes for this node.
@@ -126,20 +122,7 @@ impl Handshake {
             );
             return Err(self.misdirected(sentence));
         }
-        // versions without directory IDs cannot read such a list
-        let ring = self.ring.as_ref();
-        let lists_directories = ring.is_some_and(|ring| !ring.directories.is_empty());
-        if lists_directories && caller.directory.is_none() {
-            let sentence = format!(
-                "this cluster counts its members by data directory, which the version of {} does not support: upgrade it",
-                caller.node_id
-            );
-            return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
-        }
-        // a caller without a cluster gets in: an older cluster may ask a vacant node to join it
-        let format = ring.map(|ring| ring.record_format()).unwrap_or_default();
-        if caller.record_format < format && caller.cluster.is_some() {
-            let sentence = too_old(&caller.node_id, format);
+        if let Some(sentence) = older_release(&caller.node_id, headers) {
             return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
         }
         if let Some(target) = text(headers, HEADER_TARGET)
@@ -254,18 +237,6 @@ impl Handshake {
     }
 }
 
-/// Why a cluster with this format refuses a node.
-pub fn too_old(node: &NodeId, format: RecordFormat) -> String {
-    let (feature, version) = match format {
-        RecordFormat::Basic | RecordFormat::Deadlines => ("has keys that can expire", "0.3.0"),
-        RecordFormat::Anchors => ("uses data format 5", "0.4.0"),
-        RecordFormat::Six => ("uses data format 6", "0.5.0"),
-    };
-    format!(
-        "this cluster {feature}, which the version of {node} does not support: upgrade it to {version} or later"
-    )
-}
-
 fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
     let bad = |name: &str| {
         let sentence = format!("the header {name} is missing or invalid");
@@ -282,8 +253,7 @@ fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
         ),
     };
     Ok(Caller {
-        accepts_read_only: headers.contains_key(HEADER_READ_ONLY),
-        record_format: record_format(headers),
+        names_version: headers.contains_key(HEADER_VERSION),
         node_id: node_id.ok_or_else(|| bad(HEADER_NODE))?,
         generation: generation.ok_or_else(|| bad(HEADER_GENERATION))?,
         cluster,
@@ -307,13 +277,12 @@ fn has_token(headers: &HeaderMap, name: &str, token: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::topology::RingMember;
-
     use super::*;
 
     const OURS: &str = "0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111";
     const THEIRS: &str = "1b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111";
-    const GOOD: [(&str, &str); 6] = [
+    const GOOD: [(&str, &str); 7] = [
+        (HEADER_VERSION, ringmaster_shared::release::CURRENT),
         ("connection", "keep-alive, Upgrade"),
         ("upgrade", PROTOCOL),
         (HEADER_NODE, "node-2"),
@@ -375,6 +344,7 @@ mod tests {
                 Some("ringmaster-peer/2"),
                 ErrorCode::UpgradeRequired,
             ),
+            (HEADER_VERSION, None, ErrorCode::UpgradeRequired),
             (HEADER_NODE, None, ErrorCode::BadRequest),
             (HEADER_NODE, Some("no good"), ErrorCode::BadRequest),
             (HEADER_GENERATION, None, ErrorCode::BadRequest),
@@ -393,38 +363,6 @@ mod tests {
         for absent in [HEADER_CLUSTER, HEADER_TARGET] {
             assert!(check(&Method::GET, (absent, None)).is_ok(), "{absent}");
         }
-    }
-
-    #[test]
-    fn versions_that_cannot_read_the_topology_are_refused() {
-        let check = |lists_directories, directory| {
-            let member = RingMember {
-                id: NodeId::new("node-1").expect("valid"),
-                address: "node-1:1".into(),
-                zone: "default".into(),
-            };
-            let listed = (member.id.clone(), DirectoryId::new(1));
-            let cluster = ClusterId::new(OURS).expect("valid");
-            let mut ring = Topology::initial(cluster, member, 3, 4);
-            ring.directories
-                .extend(Some(listed).filter(|_| lists_directories));
-            let handshake = Handshake {
-                node_id: NodeId::new("node-1").expect("valid"),
-                cluster: None,
-                directory: DirectoryId::new(1),
-                ring: Some(Arc::new(ring)),
-                written: None,
-                marks: Arc::default(),
-                forks: None,
-                process: None,
-            };
-            let checked = handshake.check(&Method::GET, &headers((HEADER_DIRECTORY, directory)));
-            checked.map(|caller| caller.directory).map_err(|r| r.code)
-        };
-        let known = "00000000000000ff";
-        assert_eq!(check(true, Some(known)), Ok(known.parse().ok()));
-        assert_eq!(check(false, None), Ok(None));
-        assert_eq!(check(true, None), Err(ErrorCode::UpgradeRequired));
     }
 
     #[test]

@@ -381,8 +381,7 @@ mod tests {
             cluster: None,
             directory: None,
             written: None,
-            accepts_read_only: true,
-            record_format: ringmaster_shared::version::RecordFormat::LATEST,
+            names_version: true,
         };
         let session = run(there, caller, Arc::clone(handler), CancellationToken::new());
         tokio::spawn(session);

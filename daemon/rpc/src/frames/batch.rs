@@ -104,16 +104,6 @@ impl Request {
         }
     }
 
-    pub fn is_group(&self) -> bool {
-        matches!(
-            self,
-            Self::PrepareGroup { .. }
-                | Self::ProposeGroup { .. }
-                | Self::WriteGroup { .. }
-                | Self::Commit { .. }
-        )
-    }
-
     /// The single requests that a batch of records or proposals stands for; `None` for other requests.
     pub fn into_single_writes(self) -> Option<Vec<Self>> {
         match self {

@@ -48,9 +48,7 @@ fn topology() -> Topology {
             target: vec![vec![6]],
         }),
         directories: Directories::new(),
-        accepts_deadlines: false,
-        accepts_anchors: false,
-        accepts_format_6: false,
+        accepts_format_6: true,
         has_redis_databases: false,
     }
 }

@@ -22,7 +22,7 @@ pub enum FormationRequest {
     Merge { seeds: Vec<String>, from: Signed },
     /// Asks whether a UDP datagram with this number has arrived.
     Heard { number: u64 },
-    /// Asks whether the receiver reaches the sender's address, as it would test before admitting it. Since 0.7.0.
+    /// Asks whether the receiver reaches the sender's address, as it would test before admitting it.
     Reaches { from: Signed },
 }
 

@@ -3,8 +3,6 @@
 use ringmaster_shared::key::Key;
 use serde::{Deserialize, Serialize};
 
-use super::Request;
-
 /// Matches all watched keys, and a few others.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyFilter {
@@ -48,12 +46,6 @@ impl KeyFilter {
     /// Whether the key itself is watched, or another one with its hash.
     pub fn names(&self, key: &Key) -> bool {
         self.key_hashes.binary_search(&Self::hash(key)).is_ok()
-    }
-}
-
-impl Request {
-    pub fn is_for_watches(&self) -> bool {
-        matches!(self, Self::Changes { .. } | Self::ScanVersions { .. })
     }
 }
 

@@ -9,7 +9,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -52,8 +52,8 @@ pub enum Fault {
     Timeout,
     /// The request cannot be encoded; nothing was sent.
     Frame(CodecError),
-    /// The release of the other node does not know the request; nothing was sent.
-    Unsupported,
+    /// As `Lost`, because the other node has answered with a topology of an older data format.
+    OlderFormat,
 }
 
 /// Cheap to clone; the connection closes when the last clone is dropped.
@@ -73,6 +73,8 @@ struct Shared {
     opened: Instant,
     /// Milliseconds after `opened` at which bytes last arrived.
     active_ms: AtomicU64,
+    /// Why the pending requests fail, if not with [`Fault::Lost`].
+    fault: OnceLock<Fault>,
     /// Notified by the first request after [`Health::Quiet`].
     resume_checks: Notify,
 }
@@ -118,6 +120,7 @@ impl Connection {
             closed: closed.clone(),
             opened: now,
             active_ms: AtomicU64::new(0),
+            fault: OnceLock::new(),
             resume_checks: Notify::new(),
         });
         let (read_half, write_half) = tokio::io::split(stream);
@@ -177,15 +180,6 @@ impl Connection {
         deadline_ms: u32,
         request: &Request,
     ) -> Result<Pending, Fault> {
-        let peer = self.peer();
-        if (request.batch_len().is_some() && !peer.takes_batches)
-            || (request.is_group() && !peer.takes_groups)
-            || (matches!(request, Request::Commit { .. }) && !peer.takes_commits)
-            || (matches!(request, Request::Usage { .. }) && !peer.reports_usage)
-            || (request.is_for_watches() && !peer.serves_watches)
-        {
-            return Err(Fault::Unsupported);
-        }
         let answer = self.shared.wait_for(id)?;
         let pending = Pending {
             connection: self.clone(),
@@ -229,7 +223,8 @@ impl Future for Pending {
         if polled.is_ready() {
             self.id = None;
         }
-        polled.map(|answer| answer.map_err(|_| Fault::Lost))
+        let fault = || self.connection.shared.fault.get().cloned();
+        polled.map(|answer| answer.map_err(|_| fault().unwrap_or(Fault::Lost)))
     }
 }
 
@@ -367,6 +362,10 @@ where
     while let Some(Ok(body)) = frames.next().await {
         match codec::decode::<ResponseFrame>(&body) {
             Ok(frame) => shared.deliver(frame),
+            Err(CodecError::OlderFormat) => {
+                shared.fault.get_or_init(|| Fault::OlderFormat);
+                break;
+            }
             Err(error) => {
                 tracing::warn!(address = %shared.address, %error, "invalid response; closing the peer connection");
                 break;

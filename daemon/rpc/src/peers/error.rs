@@ -38,9 +38,9 @@ pub enum PeerError {
     Protocol { address: String, why: String },
     #[error("{address}: too many pending requests")]
     Full { address: String },
-    /// Nothing was sent.
-    #[error("{address}: runs a release that does not know this request")]
-    Unsupported { address: String },
+    /// The node or its cluster does not work with this release. `why` ends with the ways to upgrade.
+    #[error("{address}: {why}")]
+    TooOld { address: String, why: String },
     /// The other node knows a later state of this node's store.
     #[error("{address}: this node's data was set back to an earlier state")]
     SetBack {
@@ -77,7 +77,7 @@ impl PeerError {
             Self::WrongCluster { .. }
             | Self::WrongNode { .. }
             | Self::Protocol { .. }
-            | Self::Unsupported { .. }
+            | Self::TooOld { .. }
             | Self::SetBack { .. } => PathFault::Rejected,
         }
     }

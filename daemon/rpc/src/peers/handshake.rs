@@ -25,7 +25,7 @@ use ringmaster_shared::{
     },
     error::ErrorBody,
     id::{ClusterId, DirectoryId, NodeId},
-    version::RecordFormat,
+    release,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -52,40 +52,36 @@ pub const HEADER_NODE: &str = "x-ring-node";
 pub const HEADER_GENERATION: &str = "x-ring-generation";
 /// The node that the sender wants to reach.
 pub const HEADER_TARGET: &str = "x-ring-target";
-/// The data directory of the sender or responder; 0.1.0 sends none.
+/// The data directory of the sender or responder.
 pub const HEADER_DIRECTORY: &str = "x-ring-directory";
-/// The wall clock of the responder, Unix ms; 0.1.0 sends none.
+/// The wall clock of the responder, Unix ms.
 pub const HEADER_TIME: &str = "x-ring-time";
 /// How far the log of the sender or responder is on disk; see `written`.
 pub const HEADER_WRITTEN: &str = "x-ring-written";
-/// The [`Lineage`] of the sender or responder, in JSON; 0.6.0 and earlier send none.
+/// The [`Lineage`] of the sender or responder, in JSON.
 pub const HEADER_LINEAGE: &str = "x-ring-lineage";
-/// How the process of the responder was started, in JSON; 0.1.0 sends none.
+/// How the process of the responder was started, in JSON.
 pub const HEADER_PROCESS: &str = "x-ring-process";
-/// The responder answers `Request::Echo`; 0.2.0 and earlier would close the connection.
-pub const HEADER_ECHO: &str = "x-ring-echo";
-/// The responder answers `Request::Figures`; 0.2.0 and earlier would close the connection.
-pub const HEADER_FIGURES: &str = "x-ring-figures";
-/// The responder answers `Request::ReadBatch` and `WriteBatch`; 0.2.0 and earlier would close the connection.
-pub const HEADER_BATCHES: &str = "x-ring-batches";
-/// The responder answers the requests of groups; 0.3.0 and earlier would close the connection.
-const HEADER_GROUPS: &str = "x-ring-groups";
-/// The responder answers `Request::Commit`; 0.5.0 and earlier would close the connection.
-const HEADER_COMMITS: &str = "x-ring-commits";
-/// The responder answers `Request::Usage`; 0.3.0 and earlier would close the connection.
-const HEADER_USAGE: &str = "x-ring-usage";
-/// The responder answers `Request::Changes` and `ScanVersions`; 0.2.0 and earlier would close the connection.
-pub const HEADER_WATCHES: &str = "x-ring-watches";
-/// The sender accepts `Response::ReadOnly`; 0.2.0 and earlier would close the connection.
-pub const HEADER_READ_ONLY: &str = "x-ring-read-only";
-/// The version of the sender or responder knows values with deadlines; 0.2.0 and earlier cannot decode them.
-const HEADER_DEADLINES: &str = "x-ring-deadlines";
-/// The same for siblings with anchors; 0.3.0 and earlier cannot decode them.
-const HEADER_ANCHORS: &str = "x-ring-anchors";
-/// The same for data format 6, which 0.4.0 and earlier lack.
+/// The version of the sender or responder; the previous release sends none.
+pub const HEADER_VERSION: &str = "x-ring-version";
+/// The previous release sends this instead, and refuses a node that does not.
 const HEADER_FORMAT_6: &str = "x-ring-format-6";
+/// Only for the previous release, which takes a caller without them for an older node. Without the second, it reports
+/// a write as done that an election may have hidden.
+const ABILITIES_OF_CALLER: [&str; 2] = [HEADER_FORMAT_6, "x-ring-read-only"];
+/// Only for the previous release, which sends each kind of request only to a node that offers it.
+const ABILITIES_OF_RESPONDER: [&str; 8] = [
+    HEADER_FORMAT_6,
+    "x-ring-echo",
+    "x-ring-figures",
+    "x-ring-batches",
+    "x-ring-groups",
+    "x-ring-commits",
+    "x-ring-usage",
+    "x-ring-watches",
+];
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
-/// member; builds between 0.1.0 and 0.2.0 send `1`.
+/// member, and empty otherwise.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
 
 /// A process with longer flags is not described to others.
@@ -280,11 +276,11 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
         .header(CONNECTION, "Upgrade")
         .header(UPGRADE, PROTOCOL)
         .header(HEADER_NODE, hello.local.node_id.as_str())
-        .header(HEADER_READ_ONLY, "1")
-        .header(HEADER_DEADLINES, "1")
-        .header(HEADER_ANCHORS, "1")
-        .header(HEADER_FORMAT_6, "1")
+        .header(HEADER_VERSION, release::CURRENT)
         .header(HEADER_GENERATION, hello.local.generation);
+    for ability in ABILITIES_OF_CALLER {
+        builder = builder.header(ability, 1);
+    }
     if let Some(cluster) = &hello.cluster {
         builder = builder.header(HEADER_CLUSTER, cluster.as_str());
     }
@@ -349,13 +345,22 @@ fn check_response(
             wanted: wanted.clone(),
         });
     }
+    // an older node may refuse this one first, because it misses the headers of its own formats
+    let is_answer_to_upgrade = matches!(
+        status,
+        StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED
+    );
+    if is_answer_to_upgrade && let Some(why) = older_release(&peer.node_id, headers) {
+        let address = address.to_owned();
+        return Err(PeerError::TooOld { address, why });
+    }
     if let (Some(forks), Some(theirs)) = (hello.fork_guard(), lineage_of(headers)) {
         let accepted = forks.accept(&peer.node_id, &theirs);
         accepted
             .map_err(|why| PeerError::unreachable(address, PathFault::Rejected, why.to_string()))?;
     }
     if let Some(listed_at) = headers.get(HEADER_SET_BACK) {
-        let listed_at = listed_at.to_str().ok().filter(|at| at.contains(':'));
+        let listed_at = listed_at.to_str().ok().filter(|at| !at.is_empty());
         return Err(PeerError::SetBack {
             address: address.to_owned(),
             listed_at: listed_at.map(str::to_owned),
@@ -389,21 +394,14 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         unix_ms: text(HEADER_TIME).and_then(|ms| ms.parse().ok()),
         written: text(HEADER_WRITTEN).and_then(|written| written.parse().ok()),
         process: process_of(headers),
-        echoes: headers.contains_key(HEADER_ECHO),
-        has_figures: headers.contains_key(HEADER_FIGURES),
-        takes_batches: headers.contains_key(HEADER_BATCHES),
-        reports_usage: headers.contains_key(HEADER_USAGE),
-        takes_groups: headers.contains_key(HEADER_GROUPS),
-        takes_commits: headers.contains_key(HEADER_COMMITS),
-        serves_watches: headers.contains_key(HEADER_WATCHES),
-        record_format: record_format(headers),
+        names_version: headers.contains_key(HEADER_VERSION),
     })
 }
 
-/// The latest format that the sender of a request or response can decode.
-pub fn record_format(headers: &HeaderMap) -> RecordFormat {
-    let has = |name| headers.contains_key(name);
-    RecordFormat::with([HEADER_DEADLINES, HEADER_ANCHORS, HEADER_FORMAT_6].map(has))
+/// The refusal of a node whose request or response shows that it lacks data format 6.
+pub(crate) fn older_release(node: &NodeId, headers: &HeaderMap) -> Option<String> {
+    let is_older = !headers.contains_key(HEADER_VERSION) && !headers.contains_key(HEADER_FORMAT_6);
+    is_older.then(|| release::refusal(node, &format!("a release before {}", release::PREVIOUS)))
 }
 
 pub(crate) fn lineage_of(headers: &HeaderMap) -> Option<Lineage> {
@@ -437,12 +435,13 @@ pub(crate) fn add_process_header(headers: &mut HeaderMap, process: &ProcessInfo)
 /// Adds this node's identity to a handshake response.
 pub fn add_identity_headers(headers: &mut HeaderMap, node: &NodeId, cluster: Option<&ClusterId>) {
     insert_id(headers, HEADER_NODE, node.as_str());
+    insert_id(headers, HEADER_VERSION, release::CURRENT);
     if let Some(cluster) = cluster {
         insert_id(headers, HEADER_CLUSTER, cluster.as_str());
     }
 }
 
-/// The headers of an accepted handshake that 0.1.0 does not send.
+/// The headers of an accepted handshake.
 pub(crate) fn add_state_headers(
     headers: &mut HeaderMap,
     directory: DirectoryId,
@@ -453,16 +452,9 @@ pub(crate) fn add_state_headers(
         insert_id(headers, HEADER_WRITTEN, &written.to_string());
     }
     headers.insert(HEADER_TIME, unix_ms().into());
-    headers.insert(HEADER_ECHO, 1.into());
-    headers.insert(HEADER_FIGURES, 1.into());
-    headers.insert(HEADER_BATCHES, 1.into());
-    headers.insert(HEADER_GROUPS, 1.into());
-    headers.insert(HEADER_COMMITS, 1.into());
-    headers.insert(HEADER_USAGE, 1.into());
-    headers.insert(HEADER_WATCHES, 1.into());
-    headers.insert(HEADER_DEADLINES, 1.into());
-    headers.insert(HEADER_ANCHORS, 1.into());
-    headers.insert(HEADER_FORMAT_6, 1.into());
+    for ability in ABILITIES_OF_RESPONDER {
+        headers.insert(ability, 1.into());
+    }
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {
@@ -528,6 +520,7 @@ mod tests {
             forks: None,
         };
         let mut map = HeaderMap::new();
+        insert_id(&mut map, HEADER_VERSION, release::CURRENT);
         for (name, value) in headers {
             map.insert(*name, HeaderValue::from_str(value).expect("valid"));
         }

@@ -5,15 +5,13 @@
 use std::{collections::HashSet, time::Duration};
 
 use ringmaster_shared::{api::health::PathFault, id::NodeId};
-use tokio::time::{sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::timeout;
 
-use super::{
-    Class, Connection, Fault, PeerError, Peers, Pending, fault, millis,
-    sizes::{LARGE_BYTES, only_small_passes},
-};
+use super::{Class, Connection, Fault, PeerError, Peers, Pending, fault, millis};
 use crate::frames::Request;
 
+/// More than a jumbo frame, so that it needs full-sized packets at any MTU.
+const LARGE_BYTES: usize = 10 * 1024;
 /// A connection of the pool whose requests wait this long is a reason for a probe.
 const OVERDUE: Duration = Duration::from_secs(1);
 
@@ -43,18 +41,18 @@ impl From<PeerError> for ProbeFailure {
 }
 
 impl ProbeFailure {
-    fn of_large_messages(address: &str, pooled: Pooled) -> Self {
+    fn of_large_messages(address: &str) -> Self {
         let kib = LARGE_BYTES / 1024;
         Self {
             cause: PathFault::LargeMessages,
             why: format!("{address}: small messages pass, but one of {kib} KiB gets no answer"),
-            pooled,
+            pooled: Pooled::Small,
         }
     }
 }
 
 impl Peers {
-    /// A handshake, and a large message in both directions. Nodes of earlier releases get a small one.
+    /// A handshake, and a large message in both directions.
     pub async fn probe(&self, node: &NodeId) -> Result<(), ProbeFailure> {
         let connection = self.open_for_probe(node).await?;
         let (address, patience) = (connection.address(), self.inner.limits.connect);
@@ -68,34 +66,20 @@ impl Peers {
         let is_late = timeout(patience / 4, echo)
             .await
             .is_ok_and(|echo| echo.is_ok());
-        if is_late || !connection.peer().echoes {
+        if is_late {
             return Err(failure(Fault::Timeout));
         }
-        Err(ProbeFailure::of_large_messages(address, Pooled::Small))
+        Err(ProbeFailure::of_large_messages(address))
     }
 
     async fn open_for_probe(&self, node: &NodeId) -> Result<Connection, ProbeFailure> {
-        let (address, half) = (self.address_of(node)?, self.inner.limits.connect / 2);
-        // in the second half of the handshake's timeout, so that a paused member is noticed no later
-        let loses_large = AbortOnDropHandle::new(tokio::spawn({
-            let address = address.clone();
-            async move {
-                sleep(half).await;
-                only_small_passes(&address, half).await
-            }
-        }));
-        let error = match self.open_unpooled(node).await {
-            Ok(connection) => return Ok(connection),
-            Err(error) => error,
-        };
-        let pooled = self.pooled(node).await;
-        if error.cause() == PathFault::Silent && loses_large.await.unwrap_or(false) {
-            return Err(ProbeFailure::of_large_messages(&address, pooled));
+        match self.open_unpooled(node).await {
+            Ok(connection) => Ok(connection),
+            Err(error) => Err(ProbeFailure {
+                pooled: self.pooled(node).await,
+                ..error.into()
+            }),
         }
-        Err(ProbeFailure {
-            pooled,
-            ..error.into()
-        })
     }
 
     /// The members whose requests have met a problem since the last call, or are overdue.
@@ -128,12 +112,8 @@ impl Peers {
     }
 
     fn send_echo(&self, connection: &Connection) -> Result<Pending, Fault> {
-        let request = if connection.peer().echoes {
-            let padding = " ".repeat(LARGE_BYTES);
-            Request::Echo { padding }
-        } else {
-            Request::Ping
-        };
+        let padding = " ".repeat(LARGE_BYTES);
+        let request = Request::Echo { padding };
         let patience = millis(self.inner.limits.connect);
         connection.send(self.next_id(), 0, patience, &request)
     }

@@ -2,7 +2,6 @@
 
 use ringd_base::{list, plural::plural};
 use ringmaster_shared::{
-    api::ring::is_before_0_8,
     quorum::{quorum_size, spare_replicas},
     topology::{REPLICATION_FACTOR_MAX, Topology},
 };
@@ -26,19 +25,11 @@ pub(super) fn draft(input: &PlanInput<'_>, count: u8) -> Result<Topology, String
             plural(wanted - ring.members.len(), "node"),
         ));
     }
-    let ids = || ring.members.iter().map(|member| &member.id);
-    // one that is down may be rolling back
-    if let Some(id) = ids().find(|id| !input.answers(id)) {
+    let mut ids = ring.members.iter().map(|member| &member.id);
+    if let Some(id) = ids.find(|id| !input.answers(id)) {
         return Err(format!(
             "{id} is {}, and the change needs every member: first start it, or remove it",
             input.state_of(id)
-        ));
-    }
-    let earlier = ids().filter(|id| input.member(id).is_some_and(|m| is_before_0_8(&m.version)));
-    let earlier = list::with_commas(earlier);
-    if !earlier.is_empty() {
-        return Err(format!(
-            "releases before 0.8.0 cannot change the replication factor: first upgrade {earlier}"
         ));
     }
     Ok(steps::with_factor(ring, count))

@@ -447,28 +447,27 @@ fn missing_disk_space_is_an_obstacle_that_can_be_overridden() {
 }
 
 #[test]
-fn a_shrink_copies_or_names_its_risk() {
+fn a_shrink_copies_unless_it_removes_one_of_three() {
     let names = |plan: &Plan, text: &str| plan.response.risks.iter().any(|r| r.contains(text));
-    let mut three = Case::new(&["a", "b", "c"]);
-    for (version, is_earlier) in [
-        ("0.8.0", false),
-        ("0.10.1", false),
-        ("1.0.0", false),
-        ("0.7.0", true),
-    ] {
-        three.members[2].version = version.into();
-        let plan = three.plan(&leave("a"));
-        assert!(plan.response.summary.contains("copy what they lack"));
-        assert!(!names(&plan, "single disk"));
-        assert_eq!(names(&plan, "first upgrade c,"), is_earlier, "{version}");
-    }
+    let three = Case::new(&["a", "b", "c"]);
+    let plan = three.plan(&leave("a"));
+    assert!(plan.response.summary.contains("copy what they lack"));
+    assert!(!names(&plan, "single disk"));
     let removal = three.dead("c").plan(&Change::Remove { node: id("c") });
     assert!(removal.response.summary.contains("nothing is copied"));
-    assert!(names(&removal, "single disk") && !names(&removal, "upgrade"));
+    assert!(names(&removal, "single disk"));
+}
 
-    let mut four = Case::new(&["a", "b", "c", "d"]);
-    four.members[2].version = "0.7.0".into();
-    assert!(!names(&four.plan(&leave("a")), "upgrade"), "no row shrinks");
+#[test]
+fn no_change_begins_while_an_older_node_runs() {
+    let mut case = Case::new(&FIVE);
+    case.members[2].version = "0.8.0".into();
+    for change in [leave("a"), replicas(5)] {
+        let obstacles = case.plan(&change).response.obstacles;
+        assert_eq!(obstacles, [release::refusal("c", "0.8.0")]);
+    }
+    let removal = case.dead("c").plan(&Change::Remove { node: id("c") });
+    assert_eq!(removal.response.obstacles, [""; 0]);
 }
 
 const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -610,9 +609,7 @@ fn a_factor_that_changes_no_row_is_one_epoch() {
 }
 
 #[test]
-fn a_new_factor_needs_enough_members_that_all_run_this_release() {
-    let mut mixed = Case::new(&FIVE);
-    mixed.members[1].version = "0.7.0".into();
+fn a_new_factor_needs_enough_members() {
     for (case, count, want) in [
         (Case::new(&FIVE), 0, "1 to 9"),
         (Case::new(&FIVE), 10, "1 to 9"),
@@ -625,7 +622,6 @@ fn a_new_factor_needs_enough_members_that_all_run_this_release() {
             3,
             "under way (each key gets 5 replicas)",
         ),
-        (mixed, 5, "first upgrade b"),
     ] {
         let why = case.obstacle(&replicas(count));
         assert!(why.contains(want), "{count}: {why}");

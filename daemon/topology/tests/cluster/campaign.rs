@@ -576,9 +576,10 @@ fn an_old_data_directory_changes_nothing() {
 
 /// Tests the checks: without the list, the old directory counts as the member.
 #[test]
+#[cfg(debug_assertions)]
 fn an_old_data_directory_that_is_believed_is_detected() {
     for seed in 1..100 {
-        let checks = simulate(Scenario {
+        let scenario = Scenario {
             kind: Kind::Join,
             role: Role::OldReplica,
             step: 2,
@@ -586,7 +587,8 @@ fn an_old_data_directory_that_is_believed_is_detected() {
             filling: Filling::FromAQuorum,
             loss: Loss::OldDataDirectory,
             lists: false,
-        });
+        };
+        let checks = ringd_base::failpoints::while_broken("directory-list", || simulate(scenario));
         if let Some(violation) = checks.violations.first() {
             eprintln!("detected with seed {seed}: {violation}");
             return;

@@ -350,43 +350,14 @@ async fn a_request_of_an_earlier_epoch_blocks_the_next_step() {
     cluster.assert_one_content_per_epoch();
 }
 
-/// A cluster that a released version founded lists its data directories and accepts deadlines once no member runs such
-/// a version.
+/// As after a migration from data format 1 or 2.
 #[tokio::test(start_paused = true)]
-async fn an_upgraded_cluster_lists_its_directories_after_an_hour() {
-    const HOUR: Duration = upgrade::WAY_BACK;
+async fn a_ring_without_data_directories_lists_them_once() {
     let cluster = Cluster::founded_without_directories("n1");
-    cluster.start("n2");
-    cluster.start("n3");
-    cluster.until_settled_with(3, SOON).await;
-    cluster.set_released("n3", true);
-    let list = |name| {
-        cluster
-            .handle(name)
-            .current()
-            .expect("one")
-            .directories
-            .len()
-    };
-    tokio::time::sleep(2 * HOUR).await;
-    assert_eq!(list("n1"), 0, "n3 could not read it");
-    cluster.set_released("n3", false);
-    tokio::time::sleep(HOUR / 2).await;
-    assert_eq!(list("n1"), 0, "the way back is open");
-    for name in ["n1", "n2", "n3"] {
-        cluster
-            .until(name, HOUR, |t| {
-                t.directories.len() == 3 && t.accepts_deadlines && t.accepts_format_6
-            })
-            .await;
-    }
-
-    cluster.set_released("n4", true);
-    cluster.start("n4");
-    cluster.start("n5");
-    let has_joined = |t: &Topology| t.transition.is_none() && t.contains(&id("n5"));
-    cluster.until("n1", SOON, has_joined).await;
-    let ring = cluster.handle("n1").current().expect("one");
-    assert!(!ring.contains(&id("n4")), "it could not read the topology");
+    cluster
+        .until("n1", SOON, |t| t.directories.len() == 1)
+        .await;
+    tokio::time::sleep(SOON).await;
+    assert_eq!(cluster.handle("n1").current().expect("one").epoch, 2);
     cluster.assert_one_content_per_epoch();
 }

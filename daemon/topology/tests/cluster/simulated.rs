@@ -84,14 +84,10 @@ struct State {
     /// Stopped because they were removed from the ring.
     departed: BTreeSet<NodeId>,
     data: data::Data,
-    /// Nodes of a released version, which report no directory ID and know no deadlines.
-    released: BTreeSet<NodeId>,
     /// The data directory that each node lost last, and what its store held.
     replaced: BTreeMap<NodeId, (TempDir, data::Store)>,
     /// The digests of all topologies that any node had, by epoch.
     history: BTreeMap<Epoch, BTreeSet<u64>>,
-    /// Whether each epoch accepts deadlines.
-    deadlines: BTreeMap<Epoch, bool>,
 }
 
 #[derive(Clone, Default)]
@@ -128,7 +124,7 @@ impl Cluster {
         cluster
     }
 
-    /// Founded by a released version: the topology lists no data directories.
+    /// The topology lists no data directories.
     pub(super) fn founded_without_directories(name: &str) -> Self {
         let cluster = Self::default();
         cluster.boot(name, Lifecycle::Serving, Some(false));
@@ -145,15 +141,14 @@ impl Cluster {
         self.boot(name, Lifecycle::Candidate, None);
     }
 
-    /// `founds`: whether the founder runs today's version.
+    /// `founds`: whether the first topology lists the founder's data directory.
     fn boot(&self, name: &str, lifecycle: Lifecycle, founds: Option<bool>) {
         let (handle, dir) = quiet_handle(name, &cluster());
-        if let Some(is_new) = founds {
+        if let Some(is_listed) = founds {
             let mut first = Topology::initial(cluster(), member(name), 3, PARTITIONS);
-            if is_new {
+            if is_listed {
                 let directory = handle.inner.identity.directory();
                 first.directories.insert(id(name), directory);
-                first = first.with_format(ringmaster_shared::version::RecordFormat::LATEST);
             }
             handle
                 .inner
@@ -383,15 +378,6 @@ impl Cluster {
         self.lock().loss = Some((StdRng::seed_from_u64(seed), share));
     }
 
-    pub(super) fn set_released(&self, name: &str, released: bool) {
-        let mut world = self.lock();
-        if released {
-            world.released.insert(id(name));
-        } else {
-            world.released.remove(&id(name));
-        }
-    }
-
     pub(super) fn lost(&self) -> usize {
         self.lock().lost
     }
@@ -499,7 +485,5 @@ impl Cluster {
         for (epoch, digests) in &world.history {
             assert_eq!(digests.len(), 1, "epoch {epoch} has two topologies");
         }
-        let deadlines = &world.deadlines;
-        assert!(deadlines.values().is_sorted(), "unset: {deadlines:?}");
     }
 }

@@ -141,11 +141,9 @@ impl Restore {
             spawn_blocking(|| selection.ensure_in(entries.flatten())).await??;
         }
         let ring = connected.cluster.ring().await?;
-        if !plan.only_compares {
-            let members = connected.cluster.members().await?;
-            if let Some(why) = Unsupported::of(Some(&members), [&connected.status], Some(&ring)) {
-                return Err(why.into());
-            }
+        let unsupported = Unsupported::of(None, [&connected.status], Some(&ring));
+        if let Some(why) = unsupported.filter(|_| !plan.only_compares) {
+            return Err(why.into());
         }
         redis_keys::check(&ring, &connected.status, &input, observer).await?;
         Ok(Self {

@@ -7,10 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_client::{Client, admin::Node};
-use ringmaster_shared::api::{
-    health::StatusResponse,
-    {membership::MembersResponse, ring::RingResponse},
-};
+use ringmaster_shared::api::{health::StatusResponse, ring::RingResponse};
 
 use super::Cluster;
 use crate::collect::snapshot::clusters;
@@ -63,10 +60,6 @@ impl Clock {
 impl Cluster {
     pub async fn ring(&self) -> anyhow::Result<RingResponse> {
         Ok(self.patient.read(Node::ring).await?)
-    }
-
-    pub async fn members(&self) -> anyhow::Result<MembersResponse> {
-        Ok(self.patient.read(Node::members).await?)
     }
 
     pub async fn clock(&self, ring: &RingResponse) -> anyhow::Result<Clock> {

@@ -39,8 +39,7 @@ fn no_operation_stops_a_node_or_changes_the_ring_of_an_unsupported_cluster() {
         "node-2 and node-3 run 0.8.0, which this console does not support; {}",
         upgrade_advice()
     );
-    let window =
-        "the cluster is still in its rollback window; keep all members running on 0.9.0 until";
+    let window = "the cluster is still in its rollback window; let all nodes run 0.9.0 until";
     for (scene, expected) in [
         (too_old(), members.as_str()),
         (in_rollback_window(), window),

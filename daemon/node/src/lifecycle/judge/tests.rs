@@ -63,7 +63,7 @@ fn each_difference_has_its_verdict() {
             true,
         ),
         (short_log, Incomplete(EndOfLog), true),
-        // a copy from 0.6.0, under the note of a later store
+        // a copy without `last-entry`, under the note of a later store
         (
             |c| {
                 short_log(c);

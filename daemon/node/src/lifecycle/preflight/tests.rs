@@ -136,10 +136,6 @@ fn replicas(check: &mut Check) {
     (check.is_replicated, check.has_replicas) = (true, true);
 }
 
-fn seeds(check: &mut Check) {
-    next(check).has_seeds = true;
-}
-
 fn gone(check: &mut Check) {
     check.at_own_path = None;
 }
@@ -156,7 +152,7 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
         &'static [RestartKind],
         &'static str,
     );
-    let cases: [Case; 23] = [
+    let cases: [Case; 21] = [
         (&[], &KINDS, ""),
         (&[|c| c.next = Err("no".into())], &[], "able to start: no"),
         (&[|c| next(c).port += 1], ALONE, "address would change"),
@@ -223,15 +219,10 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
             &[],
             "another cluster",
         ),
-        (&[named_empty, seeds], &[], "would be empty"),
+        (&[named_empty], &[], "would be empty"),
         (&[named_empty, replicas], WITH_REPLICAS, "would be empty"),
-        (
-            &[named_empty, replicas, seeds],
-            WITH_REPLICAS,
-            "would be empty",
-        ),
-        // an emptied file, or a release that resolves the path differently
-        (&[empty, replicas, seeds], &[], "names no other"),
+        // an emptied file
+        (&[empty, replicas], &[], "names no other"),
         (
             &[|c| next(c).directory = Some((1, 2)), replicas],
             &[],
@@ -242,11 +233,6 @@ fn each_rule_is_crossed_with_each_kind_of_restart() {
             &[empty, gone, replicas],
             WITH_REPLICAS,
             "restart this node alone",
-        ),
-        (
-            &[empty, gone, replicas, |c| next(c).takes_handover = false],
-            &[],
-            "moved or deleted",
         ),
     ];
     for (changes, allowed, why) in cases {

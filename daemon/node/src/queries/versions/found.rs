@@ -30,7 +30,7 @@ pub struct Window {
     pub since: Option<Hlc>,
     pub until: Option<Hlc>,
     pub versions: usize,
-    /// Otherwise each value keeps its type and deadline, and has a hash for its bytes; from 0.7.0, it has none.
+    /// Otherwise each value keeps its type and deadline, and has a hash for its bytes.
     pub has_values: bool,
 }
 

@@ -81,10 +81,7 @@ fn encode(report: &impl Serialize) -> Option<String> {
 }
 
 pub fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
-    let mut bytes = STANDARD.decode(text).ok()?;
-    // an empty list, for one at the end of a report that an earlier release lacks
-    bytes.push(0);
-    postcard::from_bytes(&bytes).ok()
+    postcard::from_bytes(&STANDARD.decode(text).ok()?).ok()
 }
 
 /// Blocking.

@@ -70,6 +70,5 @@ pub fn encode(rows: &mut Rows, status: &GossipStatus, runs: bool, round_trips: &
         ("gossip_own_udp_blocked", "1 while this node's own UDP is blocked: other nodes answer it over TCP, but not over UDP", own_udp_blocked),
         ("gossip_seeds", "Configured seeds", status.seeds.len() as u64),
         ("gossip_seeds_reachable", "Configured seeds behind which a reachable member is known", reachable),
-    ])?;
-    rows.deprecated("gossip_rejected_messages", "gossip_rejected", status.rejected_messages)
+    ])
 }

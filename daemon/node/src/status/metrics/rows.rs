@@ -41,16 +41,6 @@ impl Rows<'_> {
         rows.iter()
             .try_for_each(|(name, help, n)| self.metric(name, help, None, &ConstCounter::new(*n)))
     }
-
-    /// A gauge that will be removed, because this counter replaces it. The two cannot share a name: `OpenMetrics`
-    /// names a counter without `_total`.
-    pub fn deprecated(&mut self, gauge: &str, counter: &str, value: u64) -> fmt::Result {
-        self.gauges(&[(
-            gauge,
-            &format!("Deprecated: use ringd_{counter}_total"),
-            value,
-        )])
-    }
 }
 
 /// The samples of one metric, by their labels.

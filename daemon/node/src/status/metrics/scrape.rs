@@ -243,23 +243,16 @@ impl Scrape {
         let (store, traffic) = (&self.store, &self.repair.traffic);
         rows.counters(&[
             ("storage_log_sync_ms", "Time spent in syncs of the commit log, milliseconds", store.log_sync_us / 1_000),
+            ("storage_log_syncs", "Syncs of the commit log", store.log_syncs),
+            ("storage_log_records", "Records appended to the commit log", store.log_records),
+            ("storage_tombstones_collected", "Tombstones removed by garbage collection", store.tombstones_forgotten),
+            ("log_dropped_lines", "Log lines that standard output did not accept", self.dropped_log_lines),
+            ("admission_refusals", "Data requests refused with 429", self.pressure.refused),
         ])?;
-        for (name, help, value, old_gauge) in [
-            ("storage_log_syncs", "Syncs of the commit log", store.log_syncs, "commit_log_syncs"),
-            ("storage_log_records", "Records appended to the commit log", store.log_records, "commit_log_records"),
-            ("storage_tombstones_collected", "Tombstones removed by garbage collection", store.tombstones_forgotten, "tombstones_forgotten"),
-            ("log_dropped_lines", "Log lines that standard output did not accept", self.dropped_log_lines, "log_lines_dropped"),
-            ("admission_refusals", "Data requests refused with 429", self.pressure.refused, "admission_refused"),
-        ] {
-            rows.counters(&[(name, help, value)])?;
-            rows.deprecated(old_gauge, name, value)?;
-        }
         rows.metric("repair_traffic", "Data that repair exchanged with other nodes", Some(&Unit::Bytes), &Counters(vec![
             ([("direction", "sent")], traffic.sent),
             ([("direction", "received")], traffic.received),
-        ]))?;
-        rows.deprecated("repair_sent_bytes", "repair_traffic_bytes", traffic.sent)?;
-        rows.deprecated("repair_received_bytes", "repair_traffic_bytes", traffic.received)
+        ]))
     }
 
     #[rustfmt::skip]
@@ -341,7 +334,7 @@ mod tests {
 
     /// A sum restarts at 0 with the process, which monitors expect of counters only.
     #[test]
-    fn sums_are_counters_and_their_old_gauges_name_them() {
+    fn sums_are_counters() {
         let mut scrape = scrape(Arc::default());
         scrape.store.log_syncs = 5;
         scrape.repair.traffic.sent = 7;
@@ -351,15 +344,7 @@ mod tests {
         let out = scrape.render();
         for sample in [
             "ringd_storage_log_syncs_total 5",
-            "ringd_commit_log_syncs 5",
             "ringd_repair_traffic_bytes_total{direction=\"sent\"} 7",
-            "ringd_repair_sent_bytes 7",
-            "ringd_repair_received_bytes 0",
-            "ringd_commit_log_records 0",
-            "ringd_tombstones_forgotten 0",
-            "ringd_gossip_rejected_messages 0",
-            "ringd_log_lines_dropped 0",
-            "ringd_admission_refused 0",
         ] {
             assert!(out.contains(&format!("\n{sample}\n")), "{sample}:\n{out}");
         }
@@ -373,10 +358,6 @@ mod tests {
             let help = out.lines().find_map(|line| line.strip_prefix(&help));
             let help = help.expect("each has a help text");
             assert!(!help.contains("since the start"), "{gauge}: {help}");
-            if let Some(name) = help.strip_prefix("Deprecated: use ") {
-                let counter = name.trim_end_matches('.').trim_end_matches("_total");
-                assert!(types("counter").iter().any(|c| c == counter), "{name}");
-            }
         }
         let mut names: Vec<&str> = out.lines().filter(|l| l.starts_with("# TYPE")).collect();
         let all = names.len();

@@ -1,7 +1,5 @@
 //! Servers and clients that are no nodes, stay silent, or send invalid frames.
 
-use axum::http::HeaderValue;
-
 use super::{super::pool::Slot, *};
 
 /// A server that answers the first bytes of every connection with `bytes`, then stays silent.
@@ -21,7 +19,7 @@ async fn server_sending(bytes: &'static [u8]) -> String {
 }
 
 const WELCOME: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\n\
-    upgrade: ringmaster-peer/1\r\nx-ring-node: b\r\n\r\n";
+    upgrade: ringmaster-peer/1\r\nx-ring-node: b\r\nx-ring-format-6: 1\r\n\r\n";
 
 #[tokio::test]
 async fn servers_other_than_ringd_are_described() {
@@ -33,7 +31,7 @@ async fn servers_other_than_ringd_are_described() {
         ),
         (
             b"HTTP/1.1 101 Switching\r\nconnection: upgrade\r\nupgrade: h2c\r\n\
-              x-ring-node: b\r\n\r\n",
+              x-ring-node: b\r\nx-ring-format-6: 1\r\n\r\n",
             "h2c",
         ),
     ];
@@ -58,35 +56,19 @@ async fn the_error_message_of_a_refusing_node_is_reported() {
     assert_eq!(error.to_string(), format!("{address}: this is stopping"));
 }
 
-/// A server that answers no handshake, and of other requests only those below `limit` bytes.
-async fn server_answering_below(limit: usize) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("free");
-    let address = listener.local_addr().expect("bound").to_string();
-    let answer = move |request: HttpRequest| async move {
-        let bytes: usize = request.headers().values().map(HeaderValue::len).sum();
-        if request.uri() == PEER_PATH || bytes >= limit {
-            std::future::pending::<()>().await;
-        }
-    };
-    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(answer)).await });
-    address
-}
-
+/// It accepts this node, or refuses it for a header of an older data format.
 #[tokio::test]
-async fn a_probe_tells_whether_a_handshake_is_lost_for_its_size() {
-    let cases = [
-        (0, PathFault::Silent),
-        (1280, PathFault::LargeMessages),
-        (usize::MAX, PathFault::Silent),
+async fn a_node_without_data_format_6_is_too_old() {
+    let responses: [&[u8]; 2] = [
+        b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: ringmaster-peer/1\r\n\
+          x-ring-node: b\r\n\r\n",
+        b"HTTP/1.1 426 Upgrade Required\r\nx-ring-node: b\r\ncontent-length: 0\r\n\r\n",
     ];
-    let probes = cases.map(async |(limit, cause)| {
-        let address = server_answering_below(limit).await;
-        let peers = peers(PeerLimits::default(), &[("b", address)]);
-        let failure = peers.probe(&id("b")).await.expect_err("no handshake");
-        let found = (failure.cause, failure.pooled);
-        assert_eq!(found, (cause, Pooled::None), "{limit}");
-    });
-    futures_util::future::join_all(probes).await;
+    for bytes in responses {
+        let peers = peers(quick(), &[("b", server_sending(bytes).await)]);
+        let error = ask(&peers, "k", GENEROUS).await.expect_err("too old");
+        assert!(matches!(error, PeerError::TooOld { .. }), "{error}");
+    }
 }
 
 #[tokio::test]
@@ -137,7 +119,7 @@ async fn invalid_and_oversized_responses_close_the_connection() {
 async fn the_server_closes_connections_with_invalid_frames() {
     let node = start("b", Some(OURS)).await;
     let hello = "GET /internal/peer HTTP/1.1\r\nhost: b\r\nconnection: upgrade\r\n\
-        upgrade: ringmaster-peer/1\r\nx-ring-node: a\r\nx-ring-generation: 1\r\n\r\n";
+        upgrade: ringmaster-peer/1\r\nx-ring-node: a\r\nx-ring-generation: 1\r\nx-ring-format-6: 1\r\n\r\n";
     let frames: [&[u8]; 3] = [
         &[0xff, 0xff, 0xff, 0xff],
         &[0, 0, 0, 2, 1, 2],

@@ -7,7 +7,6 @@ use ringd_rpc::{
     lineage::{ForkGuard, Lineage, Start},
     written::{Written, WrittenMarks},
 };
-use ringmaster_shared::version::RecordFormat;
 
 use super::*;
 use crate::fixture::topology;
@@ -148,7 +147,7 @@ impl Machines {
     pub async fn three() -> Self {
         let names = ["a", "b", "c"];
         let disks = names.map(|name| quiet_handle(name, &cluster()));
-        let mut ring = topology(3, &names).with_format(RecordFormat::LATEST);
+        let mut ring = topology(3, &names);
         let identities = disks.iter().map(|(handle, _)| &handle.inner.identity);
         ring.directories = identities
             .map(|i| (i.node_id().clone(), i.directory()))
@@ -384,10 +383,6 @@ impl Environment for Seat {
 
     fn directory_of(&self, _: &NodeId) -> Option<DirectoryId> {
         None
-    }
-
-    fn record_format(&self, _: &NodeId) -> Option<RecordFormat> {
-        Some(RecordFormat::LATEST)
     }
 
     async fn call(

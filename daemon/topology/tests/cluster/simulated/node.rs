@@ -1,7 +1,5 @@
 //! What one node does in the simulated cluster, and how it reaches the others.
 
-use ringmaster_shared::version::RecordFormat;
-
 use super::*;
 
 impl SimulatedNode {
@@ -65,8 +63,6 @@ impl SimulatedNode {
                     .entry(topology.epoch)
                     .or_default()
                     .insert(topology.digest());
-                let accepts = topology.accepts_deadlines;
-                world.deadlines.insert(topology.epoch, accepts);
                 if let Some(state) = world.gossip.get_mut(&self.me)
                     && inside
                     && matches!(state.lifecycle, Lifecycle::Joining | Lifecycle::Candidate)
@@ -179,16 +175,8 @@ impl Environment for SimulatedNode {
     }
 
     fn directory_of(&self, node: &NodeId) -> Option<DirectoryId> {
-        if self.cluster.lock().released.contains(node) {
-            return None;
-        }
         let handle = self.cluster.handle_of(node)?;
         Some(handle.inner.identity.directory())
-    }
-
-    fn record_format(&self, node: &NodeId) -> Option<RecordFormat> {
-        let is_new = !self.cluster.lock().released.contains(node);
-        Some(RecordFormat::with([is_new; 3]))
     }
 
     async fn call(

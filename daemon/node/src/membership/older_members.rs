@@ -1,0 +1,45 @@
+//! Refuses the first start of this version on a data directory while its cluster runs and is too old.
+//!
+//! It comes before any file changes, so the old binary still starts afterwards. Members that are stopped do not
+//! respond, which is why stopping all nodes and starting them all upgrades from any release.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use ringd_base::{failure::Failure, identity::Recorded};
+use ringd_rpc::peers::{LocalPeer, PeerError, Peers};
+
+use crate::{access, config::Config};
+
+/// For the handshake with a member, and for each question.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Each member reports the versions of all, so a large cluster needs no more.
+const ASKED_MAX: usize = 32;
+
+/// Changes nothing, and asks no member at later starts.
+pub async fn refuse(config: &Config, recorded: &Recorded) -> Result<(), Failure> {
+    let (Some(upgrade), Some(cluster)) = (&recorded.upgrade, &recorded.cluster) else {
+        return Ok(());
+    };
+    let peers = Peers::new(LocalPeer {
+        node_id: config.node_id.clone(),
+        generation: recorded.leased_generation,
+        directory: Some(upgrade.directory),
+        tls: access::tls_of(config)?,
+    });
+    peers.set_cluster(cluster.clone());
+    let ask = async |address| {
+        let visit = peers.visit(address, ANSWER_TIME).await?;
+        visit.check_release(ANSWER_TIME).await
+    };
+    let seeds = config.other_seeds();
+    let members = seeds.iter().chain(upgrade.members.iter().take(ASKED_MAX));
+    let mut answers: FuturesUnordered<_> = members.map(|address| ask(address.as_str())).collect();
+    while let Some(answer) = answers.next().await {
+        if let Err(PeerError::TooOld { why, .. }) = answer {
+            let id = &config.node_id;
+            return Err(Failure::Failed(format!("{id} cannot start: {why}")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,32 @@
+//! Finds out whether a node and its cluster work with this release.
+//!
+//! The previous release has the same handshake as the four before it, and does not say whether its cluster uses data
+//! format 6. So a node whose handshake names no version is asked for its members and its topology.
+
+use std::time::Duration;
+
+use ringmaster_shared::release;
+
+use super::{PeerError, Visit};
+use crate::frames::{Request, Response};
+
+impl Visit {
+    /// Fails with [`PeerError::TooOld`] if the node knows an older member that runs, or has a topology of an older data
+    /// format. A node that does not serve reports neither, and passes.
+    pub async fn check_release(&self, timeout: Duration) -> Result<(), PeerError> {
+        if self.peer().names_version {
+            return Ok(());
+        }
+        if let Response::Members { members } = self.call(&Request::Members, timeout).await? {
+            let mut running = members.iter().filter(|m| m.status.is_reachable());
+            if let Some(older) = running.find(|m| release::is_too_old(&m.version)) {
+                return Err(PeerError::TooOld {
+                    address: self.connection.address().to_owned(),
+                    why: release::refusal(&older.id, &older.version),
+                });
+            }
+        }
+        // the codec refuses the older formats
+        self.call(&Request::FetchTopology, timeout).await.map(drop)
+    }
+}

@@ -1,0 +1,171 @@
+//! Older nodes get one refusal, before a node stops or a file changes. Both ways that it names work.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use ringmaster_shared::release;
+use serde_json::json;
+use test_support::{
+    binaries::{binaries, install},
+    cluster::Cluster,
+    command::{Ended, endpoints, ringmaster, spawn_with, wait},
+    released::{LATEST, TOO_OLD},
+    restarts::KEYS,
+    wait::{GENEROUS, eventually, holds},
+};
+
+use crate::contract::released_data::{check_cluster, start, unpack_nodes};
+
+const RESTART: [&str; 3] = ["restart", "--rolling", "--yes"];
+
+fn files_in(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for entry in dir.read_dir().expect("a directory") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            files.extend(files_in(&path));
+        } else {
+            files.insert(path.clone(), std::fs::read(path).expect("readable"));
+        }
+    }
+    files
+}
+
+/// Stops the node, and starts it with today's binary, which must exit with this advice and change no file.
+async fn refuses_to_start(cluster: &mut Cluster, index: usize, advice: &str) {
+    let node = &mut cluster.nodes[index];
+    assert!(node.stop().await.success());
+    let before = files_in(&node.data_dir());
+    node.set_program(binaries().ringd.clone());
+    node.clear_log();
+    node.start(&[]);
+    node.exits_with(1).await;
+    assert!(node.log().contains(advice), "{}", node.log());
+    assert!(files_in(&node.data_dir()) == before, "a file has changed");
+}
+
+/// Runs a rolling restart that must restart no node.
+async fn refused_restart(cluster: &Cluster, console: &Path) -> Ended {
+    let generations = async || {
+        let statuses = cluster.statuses().await.into_iter();
+        statuses
+            .map(|status| status.node.generation)
+            .collect::<Vec<_>>()
+    };
+    let before = generations().await;
+    let ended = wait(spawn_with(console, &endpoints(cluster), &RESTART, &[])).await;
+    assert_ne!(ended.code, Some(0), "{ended:?}");
+    assert_eq!(generations().await, before, "{ended:?}");
+    ended
+}
+
+fn prints(ended: &Ended, text: &str) -> bool {
+    let words = ended
+        .out
+        .split_whitespace()
+        .chain(ended.err.split_whitespace());
+    words.collect::<Vec<_>>().join(" ").contains(text)
+}
+
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn no_node_starts_beside_an_older_cluster() {
+    let (old, advice) = (TOO_OLD.programs(), release::upgrade_advice());
+    let mut cluster = Cluster::empty();
+    let installed = cluster.install(&old.ringd);
+    cluster.form(3).await;
+    cluster.seed_keys(KEYS).await;
+    install(&binaries().ringd, &installed);
+
+    let by_old = refused_restart(&cluster, &old.ringmaster).await;
+    assert!(prints(&by_old, &advice), "{by_old:?}");
+    let by_new = refused_restart(&cluster, &binaries().ringmaster).await;
+    assert!(
+        by_new.code == Some(4) && prints(&by_new, &advice),
+        "{by_new:?}"
+    );
+
+    // a new node sends no join request
+    let joiner = cluster.add(&cluster.seed(0)).await;
+    cluster.nodes[joiner].prints(&advice).await;
+    assert!(!cluster.nodes[0].log().contains("node-4"));
+    cluster.nodes[joiner].kill9();
+    cluster.retire(joiner);
+
+    refuses_to_start(&mut cluster, 2, &advice).await;
+    for node in &mut cluster.nodes[..2] {
+        assert!(node.stop().await.success());
+    }
+    for node in &mut cluster.nodes[..3] {
+        node.start(&[]);
+    }
+    cluster.agree().await;
+    cluster.reads_seeded_keys(2).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn an_upgraded_cluster_refuses_an_older_binary_and_an_older_node() {
+    let old = TOO_OLD.programs();
+    let mut cluster = Cluster::empty();
+    let installed = cluster.install(&binaries().ringd);
+    cluster.form(3).await;
+    cluster.seed_keys(KEYS).await;
+    install(&old.ringd, &installed);
+    let ended = refused_restart(&cluster, &binaries().ringmaster).await;
+    assert!(prints(&ended, "can go back only to"), "{ended:?}");
+
+    // without a seed, it sends no join request
+    assert!(cluster.nodes[0].stop().await.success());
+    cluster.run(0, &[]).await;
+    eventually("the others refuse its writes", GENEROUS, async || {
+        cluster.sees_alive(1, 3).await;
+        let reply = cluster.api(0).put("refused", &json!(1)).await?;
+        holds(reply.status >= 500, reply.text())
+    })
+    .await;
+    let doctor = ringmaster(&endpoints(&cluster)[1..], &["doctor"]).await;
+    assert!(prints(&doctor, "stop all nodes"), "{doctor:?}");
+    cluster.reads_seeded_keys(1).await;
+
+    assert!(cluster.nodes[0].stop().await.success());
+    cluster.nodes[0].clear_log();
+    cluster.run(0, &cluster.seed(1)).await;
+    cluster.nodes[0].prints("[TOO_OLD]").await;
+}
+
+/// The last node starts with the latest release and its old format, and must follow the others.
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn no_node_migrates_beside_a_cluster_in_its_rollback_window() {
+    let mut cluster = unpack_nodes("format-5.tar.xz");
+    for index in 0..3 {
+        cluster.nodes[index].set_program(LATEST.programs().ringd);
+        start(&mut cluster, index, &[]);
+    }
+    cluster.agree().await;
+    let ended = refused_restart(&cluster, &binaries().ringmaster).await;
+    assert!(
+        ended.code == Some(4) && prints(&ended, "accepts_format_6"),
+        "{ended:?}"
+    );
+    refuses_to_start(&mut cluster, 0, &release::rollback_window_advice()).await;
+
+    for node in &mut cluster.nodes[1..] {
+        assert!(node.stop().await.success());
+    }
+    cluster.nodes[1].set_program(binaries().ringd.clone());
+    for index in 0..2 {
+        start(&mut cluster, index, &[]);
+    }
+    cluster.write(0, "migrated", &json!(1), GENEROUS).await;
+    start(&mut cluster, 2, &[]);
+    eventually("the last node uses format 6", GENEROUS, async || {
+        let ring: serde_json::Value = cluster.api(2).get("/api/v1/ring").await?;
+        holds(ring["accepts_format_6"] == true, "it does not")
+    })
+    .await;
+    check_cluster(&mut cluster).await;
+}
