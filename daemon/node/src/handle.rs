@@ -215,12 +215,9 @@ impl Node {
         }
     }
 
-    /// Whether this process was paused a moment ago, for at least so long.
-    pub fn was_paused(&self, least: std::time::Duration) -> bool {
-        self.observed
-            .pauses
-            .lock()
-            .has_just_resumed(least, Instant::now())
+    /// Whether this process was paused a moment ago.
+    pub fn was_paused(&self) -> bool {
+        self.observed.pauses.lock().has_just_resumed(Instant::now())
     }
 
     /// Whether the cluster is new, and nodes that will hold replicas are not in the ring yet.

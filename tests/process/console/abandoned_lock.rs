@@ -88,12 +88,13 @@ async fn pass(mut console: TcpStream, port: u16, catch: Catch) -> Option<()> {
     }
 }
 
-/// Leaves the request in a socket of the first node.
+/// Leaves the request in a socket of the first node. The socket stays open, as behind a proxy, so that only the
+/// condition can refuse it.
 async fn deliver(cluster: &Cluster, request: &[u8]) -> TcpStream {
     let socket = TcpStream::connect(("127.0.0.1", cluster.nodes[0].port)).await;
     let mut socket = socket.expect("the node listens");
-    socket.write_all(request).await.expect("sent");
-    socket.shutdown().await.expect("sent");
+    let request = String::from_utf8_lossy(request).replacen("\r\n", "\r\nconnection: close\r\n", 1);
+    socket.write_all(request.as_bytes()).await.expect("sent");
     socket
 }
 

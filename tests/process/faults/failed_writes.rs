@@ -81,6 +81,31 @@ async fn a_node_that_resumes_after_the_timeout_of_a_write_does_not_store_it() {
 }
 
 #[tokio::test]
+async fn a_write_whose_client_has_gone_replaces_no_later_one_after_a_short_pause() {
+    let mut cluster = Cluster::empty();
+    cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "60s");
+    cluster.form(3).await;
+    let connecting = TcpStream::connect(cluster.nodes[0].address());
+    let mut unread = connecting.await.expect("connected");
+    cluster.nodes[0].pause();
+    let paused = Instant::now();
+    let put =
+        "PUT /api/v1/data/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n{\"value\":1}";
+    unread.write_all(put.as_bytes()).await.expect("sent");
+    unread.shutdown().await.expect("closed");
+    cluster.write(1, "k", &json!("later"), GENEROUS).await;
+    // the node measures its pause from its next timer
+    sleep_until(paused + Duration::from_millis(1500)).await;
+    cluster.nodes[0].resume();
+
+    let mut response = Vec::new();
+    unread.read_to_end(&mut response).await.expect("read");
+    let reply = raw::parse(&response).expect("a response");
+    assert!(reply.text().contains("was delayed"), "{}", reply.text());
+    cluster.reads(1, "k", &json!("later")).await;
+}
+
+#[tokio::test]
 async fn a_pipeline_that_has_stalled_for_a_timeout_ends_with_its_client() {
     let mut cluster = Cluster::empty().with_redis();
     cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "500ms");

@@ -201,7 +201,11 @@ async fn a_write_after_a_held_request_may_close_its_sending_half() {
     restart.standby().await;
     restart.start().await;
     for client in clients {
-        client.await.expect("no panic").expect("stored");
+        if let Err(refusal) = client.await.expect("no panic") {
+            // a busy machine can pause the node, which then has to refuse
+            let status = cluster.statuses().await.remove(0);
+            assert!(status.node.pauses.is_some(), "{refusal:?}");
+        }
     }
 }
 

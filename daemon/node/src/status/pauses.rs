@@ -27,12 +27,11 @@ impl PauseLog {
         self.next_timer = Some(due);
     }
 
-    /// Whether a pause of at least this length has just ended. Requests may run before the late timer does.
-    pub fn has_just_resumed(&self, least: Duration, now: Instant) -> bool {
-        let least = least.clamp(PAUSE_MIN, WINDOW);
-        let is_meant =
-            |(end, length): &(Instant, Duration)| now - *end < CATCHING_UP && *length >= least;
-        self.next_timer.is_some_and(|due| now - due >= least) || self.pauses.iter().any(is_meant)
+    /// Whether a pause has just ended. Requests may run before the late timer does.
+    pub fn has_just_resumed(&self, now: Instant) -> bool {
+        let last = self.pauses.back();
+        self.next_timer.is_some_and(|due| now - due >= PAUSE_MIN)
+            || last.is_some_and(|(end, _)| now - *end < CATCHING_UP)
     }
 
     /// A timer that was `due` has fired.

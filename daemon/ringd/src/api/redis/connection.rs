@@ -455,7 +455,7 @@ impl<'a, 'p> Connection<'a, 'p> {
             }
         }
         let has_stalled = self.backlog.stalled >= node.config.limits.request_timeout;
-        let has_waited = is_starting || (is_write && node.was_paused(Duration::ZERO));
+        let has_waited = is_starting || (is_write && node.was_paused());
         // a stall affects many connections at once, and their pipelines would fill the memory
         if is_write
             && (self.has_left

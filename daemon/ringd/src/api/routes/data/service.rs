@@ -56,7 +56,7 @@ pub fn refuse_if_abandoned(node: &Node, has_waited: bool) -> ApiResult<()> {
         if has_waited {
             client.mark_delayed();
         }
-        let is_late = client.is_delayed() || node.was_paused(node.config.limits.request_timeout);
+        let is_late = client.is_delayed() || node.was_paused();
         is_late && client.has_closed()
     });
     match is_abandoned {
