@@ -124,6 +124,9 @@ async fn the_plan_names_each_reason_for_a_new_process() {
     };
     configure("# only a comment");
     restart(&[], "requests wait", 0).await;
+    // `deploy` changes these after a machine was replaced, or the number of replicas
+    configure("seed_nodes = \"127.0.0.1:1\"\nreplication_factor = 5");
+    restart(&[], "requests wait", 0).await;
     configure("[limits]\nrequests = 256");
     restart(&[], "the settings have changed on node-1", 1).await;
     install(&binaries().ringd, &program);

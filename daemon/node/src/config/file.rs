@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use ringd_base::{failure::Failure, permissions};
-use ringmaster_shared::{text, variables};
+use ringmaster_shared::{settings::TakesEffect, text, variables};
 use toml::{Table, Value};
 
 use super::{
     layers::{Given, Layer, Origin},
-    settings::{self, SETTINGS},
+    settings::{self, SEEDS, SETTINGS},
 };
 use crate::file_version::FileVersion;
 
@@ -35,6 +35,17 @@ impl ConfigFile {
     /// Whether a new process would read other settings, or fail to. Comments and order do not count.
     pub fn has_changed(&self) -> bool {
         !self.present_layer().is_ok_and(|now| now == self.layer)
+    }
+
+    /// As [`Self::has_changed`], without the settings that only a node without a cluster needs.
+    pub fn has_changed_for_member(&self) -> bool {
+        let Ok(now) = self.present_layer() else {
+            return true;
+        };
+        let mut settings = SETTINGS.iter().filter(|setting| {
+            setting.takes_effect != TakesEffect::Founding && !SEEDS.contains(&setting.key)
+        });
+        settings.any(|setting| now.get(setting.key) != self.layer.get(setting.key))
     }
 
     /// What the file says by now.

@@ -97,7 +97,9 @@ pub fn changes(node: &Node) -> Changes {
     Changes {
         has_failed_restart: node.restarted.failure.is_some(),
         binary: node.program.is_replaced(),
-        settings: config.file().is_some_and(ConfigFile::has_changed),
+        settings: config
+            .file()
+            .is_some_and(ConfigFile::has_changed_for_member),
         directory: inode_at(&config.data_dir) != node.start.directory,
         store: store.and_then(|store| store.needs_reopening(&config.data_dir.join(STORE_DIR))),
     }
