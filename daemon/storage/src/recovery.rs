@@ -21,8 +21,9 @@ mod replay;
 pub(super) mod set_aside;
 
 use std::{
-    fs::{self, File, OpenOptions, TryLockError},
+    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
     io,
+    os::unix::fs::DirBuilderExt,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     thread,
@@ -234,7 +235,12 @@ fn note(report: &mut RecoveryReport, moved: &[PathBuf], what: &str) {
 
 fn take_lock(layout: &Layout) -> Result<File, StorageError> {
     let failed = |e: io::Error| layout.error(e.to_string());
-    fs::create_dir_all(&layout.dir).map_err(failed)?;
+    // the data directory may be a volume that all users can read; the umask decides about the group
+    let created = DirBuilder::new()
+        .recursive(true)
+        .mode(0o770)
+        .create(&layout.dir);
+    created.map_err(failed)?;
     let mut options = OpenOptions::new();
     options.create(true).truncate(false).write(true);
     let lock = options.open(layout.dir.join("lock")).map_err(failed)?;

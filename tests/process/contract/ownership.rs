@@ -75,6 +75,32 @@ async fn root_starts_in_the_new_directory_of_another_user_and_creates_files_as_t
     }
 }
 
+#[tokio::test]
+async fn other_users_cannot_read_a_new_store_or_token() {
+    let mode = |path: &Path| path.metadata().expect("it exists").permissions().mode() & 0o777;
+    let mut cluster = Cluster::empty();
+    cluster.prepare(2);
+    let (new, prepared) = (cluster.data_dir(0), cluster.data_dir(1));
+    fs::create_dir_all(&prepared).expect("created");
+    fs::set_permissions(&prepared, Permissions::from_mode(0o755)).expect("set");
+    for index in 0..2 {
+        let umask = ["sh", "-c", r#"umask 022; exec "$@""#, "sh"];
+        cluster.nodes[index].add_wrapper(umask.map(String::from).into());
+        cluster.run(index, &[]).await;
+        cluster.nodes[index].serves().await;
+    }
+    let modes = [&new, &prepared, &prepared.join("store")].map(|path| mode(path));
+    assert_eq!(modes, [0o700, 0o755, 0o750]);
+
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let create = r#"umask 022; "$0" token create shop --write shop: --file tokens.toml >token"#;
+    let mut shell = process::command("sh");
+    shell.args(["-c", create]).arg(&binaries().ringmaster);
+    let output = shell.current_dir(&dir).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(mode(&dir.path().join("token")), 0o600);
+}
+
 #[test]
 fn the_check_refuses_what_the_start_refuses() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -63,6 +63,9 @@ async fn create(common: &Common, args: &TokenArgs) -> Result<Exit> {
             );
         }
     }
+    if !common.dry_run {
+        make_output_private()?;
+    }
     let token = tokens::generate();
     let edit = Edit::Add {
         token: &token,
@@ -74,9 +77,6 @@ async fn create(common: &Common, args: &TokenArgs) -> Result<Exit> {
         None => {}
     }
     let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
-    if !common.dry_run {
-        make_output_private()?;
-    }
     let undo = dir.command(&format!("token revoke {name}"));
     let done = deploy::deploy(common, dir, &args.machines, Some(edit), || {
         if common.dry_run {

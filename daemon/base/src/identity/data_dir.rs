@@ -1,9 +1,9 @@
 //! Checks that the data directory belongs to ringd, and locks it.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{self, DirBuilder, File, TryLockError},
     io::{self, Read, Seek, Write},
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::Path,
     thread,
     time::{Duration, Instant},
@@ -146,7 +146,11 @@ fn refuse_foreign_files(dir: &Path) -> Result<(), IdentityError> {
 fn create_durably(dir: &Path) -> io::Result<()> {
     let is_missing = |dir: &&Path| !dir.as_os_str().is_empty() && !dir.exists();
     let missing = dir.ancestors().take_while(is_missing).count();
-    fs::create_dir_all(dir)?;
+    if let Some(parent) = dir.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    // values are not encrypted; a directory that exists keeps its mode
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // absolute, because the parent of a relative path may be empty
     let dir = dir.canonicalize()?;
     // at least one, because the process that created the directory may have ended before its sync
