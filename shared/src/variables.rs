@@ -40,12 +40,12 @@ pub fn is_service_link(name: &str, text: &str) -> bool {
         || numbered
 }
 
-/// Warning about an unknown variable that starts with `prefix`.
-pub fn unknown_variable_warning<T: AsRef<str>>(
+/// The known variable that an unknown one probably stands for. All start with `prefix`.
+pub fn meant_variable<T: AsRef<str>>(
     name: &str,
     prefix: &str,
     known: impl IntoIterator<Item = T>,
-) -> String {
+) -> Option<String> {
     // the common prefix would make all names similar
     let known = known.into_iter().filter_map(|name| {
         let rest = name.as_ref().strip_prefix(prefix)?;
@@ -56,8 +56,18 @@ pub fn unknown_variable_warning<T: AsRef<str>>(
     // a missing section is a common mistake: KEYRING_FILE for GOSSIP_KEYRING_FILE
     let inner = format!("_{rest}");
     let meant = known.iter().find(|name| name.ends_with(&inner));
-    if let Some(near) = meant.or_else(|| nearest(rest, &known)) {
-        return format!("unknown variable {name} is ignored, did you mean {prefix}{near}?");
+    let near = meant.or_else(|| nearest(rest, &known))?;
+    Some(format!("{prefix}{near}"))
+}
+
+/// Warning about an unknown variable that starts with `prefix`.
+pub fn unknown_variable_warning<T: AsRef<str>>(
+    name: &str,
+    prefix: &str,
+    known: impl IntoIterator<Item = T>,
+) -> String {
+    if let Some(near) = meant_variable(name, prefix, known) {
+        return format!("unknown variable {name} is ignored, did you mean {near}?");
     }
     let program = prefix.trim_end_matches('_').to_lowercase();
     format!("unknown variable {name} is ignored; `{program} --help` lists all")

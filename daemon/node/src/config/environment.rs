@@ -1,8 +1,8 @@
 //! Settings from `RINGD_…` variables.
 //!
-//! An empty variable counts as unset, which is how scripts unset one. Empty seeds are refused: the
-//! node would found a cluster of its own. Unknown variables are reported, except those that
-//! Kubernetes sets by itself for a service whose name begins with `ringd`.
+//! An empty variable counts as unset, which is how scripts unset one. Unknown variables are reported, except those that
+//! Kubernetes sets for a service whose name begins with `ringd`. Both are refused where the node would found a cluster
+//! of its own, or serve without TLS and tokens.
 
 use std::{collections::BTreeSet, ffi::OsString, path::PathBuf};
 
@@ -25,6 +25,8 @@ const OTHERS: [&str; 4] = [
     "RINGD_BREAK",
     "RINGD_CLOCK_SKEW_MS",
 ];
+/// The settings without which a node serves every client.
+const ACCESS: [&str; 3] = ["tls_dir", "tokens_file", "enforce_access"];
 const OF_TESTS: &str = "RINGD_TEST_";
 
 /// Settings from the environment.
@@ -98,6 +100,29 @@ impl Environment {
         }
     }
 
+    /// Refuses an empty or misspelt variable for TLS or tokens when no source `gives` any of these settings.
+    pub fn check_access(&self, gives: impl Fn(&str) -> bool) -> Result<(), Failure> {
+        if ACCESS.iter().any(|key| gives(key)) {
+            return Ok(());
+        }
+        let variables = ACCESS.iter().filter_map(|key| settings::find(key));
+        let variables: Vec<String> = variables.map(Setting::variable).collect();
+        let empty = variables.iter().find(|name| self.empty.contains(*name));
+        let empty =
+            empty.map(|name| format!("{name} is set but empty; give it a value or unset it"));
+        let misspelt = self.unknown.iter().find_map(|name| {
+            let meant = variables::meant_variable(name, PREFIX, known_variables())?;
+            let is_for_access = variables.contains(&meant);
+            is_for_access.then(|| format!("{name} is unknown; rename it to {meant} or unset it"))
+        });
+        match empty.or(misspelt) {
+            Some(mistake) => Err(Failure::Usage(format!(
+                "this node would serve every client without TLS or a token, because {mistake}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Logs what was ignored. To be called once the log is open.
     pub fn log_remarks(&self) {
         if !self.service_links.is_empty() {
@@ -116,9 +141,13 @@ impl Environment {
     }
 }
 
+fn known_variables() -> impl Iterator<Item = String> {
+    let of_settings = SETTINGS.iter().map(Setting::variable);
+    of_settings.chain([CONFIG.to_owned()])
+}
+
 fn unknown(name: &str) -> String {
-    let known = SETTINGS.iter().map(Setting::variable);
-    variables::unknown_variable_warning(name, PREFIX, known.chain([CONFIG.to_owned()]))
+    variables::unknown_variable_warning(name, PREFIX, known_variables())
 }
 
 #[cfg(test)]

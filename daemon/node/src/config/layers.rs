@@ -137,7 +137,9 @@ impl Layers {
                 this.pipe = Some(file.path);
             }
         }
-        environment.check_seeds(|key| !this.all(&[key]).is_empty())?;
+        let gives = |key: &str| !this.all(&[key]).is_empty();
+        environment.check_seeds(gives)?;
+        environment.check_access(gives)?;
         Ok(this)
     }
 
@@ -373,5 +375,26 @@ mod tests {
         for layers in harmless {
             layers.expect("another source gives seeds");
         }
+    }
+
+    #[test]
+    fn a_mistake_in_a_variable_for_tls_or_tokens_starts_no_open_node() {
+        let load = |variables: &[_]| Layers::load(BTreeMap::new(), &environment(variables), None);
+        for mistake in [
+            ("RINGD_TLS_DIR", ""),
+            ("RINGD_TOKENS_FILE", ""),
+            ("RINGD_ENFORCE_ACCESS", ""),
+            ("RINGD_TLSDIR", "/tls"),
+            ("RINGD_TLS", "/tls"),
+            ("RINGD_TLS_CERT", "/tls/tls.crt"),
+            ("RINGD_TOKEN_FILE", "/tokens.toml"),
+            ("RINGD_TOKENS", "/tokens.toml"),
+        ] {
+            let error = load(&[mistake]).expect_err(mistake.0);
+            assert_eq!(error.exit_code(), 2);
+            assert!(error.to_string().contains(mistake.0), "{error}");
+            load(&[mistake, ("RINGD_ENFORCE_ACCESS", "false")]).expect("it is open on purpose");
+        }
+        load(&[("RINGD_ZONES", "a"), ("RINGD_VERSION", "1")]).expect("they concern no access");
     }
 }
