@@ -25,7 +25,7 @@ const LOCK_PATIENCE: Duration = Duration::from_millis(500);
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 
 /// Names that a data directory may contain before it has an identity file: ringd's own, what an
-/// operator prepares, and what file systems create in the root of a volume.
+/// operator prepares, and what a volume or a Git checkout brings, such as `.snapshot` or `.gitkeep`.
 fn is_allowed_name(name: &str) -> bool {
     matches!(
         name,
@@ -39,6 +39,7 @@ fn is_allowed_name(name: &str) -> bool {
             | "keyring"
             | "lost+found"
     ) || name.starts_with("store")
+        || name.starts_with('.')
 }
 
 /// `file`: the one that could not be used.

@@ -430,7 +430,10 @@ fn foreign_directories_are_refused_and_left_unchanged() {
     );
 
     let own = TempDir::new().expect("temp dir");
-    fs::create_dir_all(own.path().join("store")).expect("makes");
+    for name in ["store", "lost+found", ".snapshot", ".zfs"] {
+        fs::create_dir_all(own.path().join(name)).expect("makes");
+    }
+    fs::write(own.path().join(".gitkeep"), "").expect("writes");
     open(&own);
 }
 
