@@ -52,7 +52,7 @@ async fn every_route_requires_the_right_that_it_documents() {
 
     // a mistake in the URL must not look like a missing permission
     for (method, path, status) in [
-        (Method::GET, "/api/v1/data/ours:db/port", 404),
+        (Method::GET, "/api/v1/data/ours:db/port", 400),
         (Method::POST, "/api/v1/data/ours:db", 405),
     ] {
         for (token, expected) in [(Some("reader"), status), (None, 401)] {

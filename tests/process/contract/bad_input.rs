@@ -59,7 +59,7 @@ async fn keys() {
     let mut cluster = Cluster::start(1).await;
     let long = format!("/api/v1/data/{}", "k".repeat(1025));
     let encoded = format!("/api/v1/data/{}", "%C3%A4".repeat(513));
-    let cases: [Case; 16] = [
+    let cases: [Case; 18] = [
         ("PUT", "/api/v1/data/", JSON, PUT_OK, BadKey),
         ("GET", "/api/v1/data/", "", b"", BadKey),
         ("PUT", "/api/v1/data/%", JSON, PUT_OK, BadKey),
@@ -70,7 +70,9 @@ async fn keys() {
         ("PUT", &long, JSON, PUT_OK, BadKey),
         ("GET", &encoded, "", b"", BadKey),
         ("DELETE", &long, "", b"", BadKey),
-        ("PUT", "/api/v1/data/a/b", JSON, PUT_OK, NotFound),
+        ("PUT", "/api/v1/data/a/b", JSON, PUT_OK, BadKey),
+        ("GET", "/api/v1/data/a/b", "", b"", BadKey),
+        ("DELETE", "/api/v1/data/a/b/", "", b"", BadKey),
         ("GET", "/api/v1/data/nobody", "", b"", KeyNotFound),
         ("GET", "/api/v1/ring/locate?key=", "", b"", BadKey),
         ("GET", "/api/v1/ring/locate?key=Z%FCrich", "", b"", BadKey),

@@ -33,7 +33,7 @@ use super::{
 use crate::api::{
     body,
     error::ApiError,
-    routes::data::wait,
+    routes::data::{key, wait},
     server::client_connection::{Discarded, REPEATED_IN, WAITED},
 };
 
@@ -62,15 +62,13 @@ pub fn wrap(routes: Router, frame: Arc<Frame>) -> Router {
 }
 
 async fn no_such_path(method: Method, uri: Uri) -> ApiError {
+    if let Some(refusal) = key::with_plain_slashes(&method, &uri) {
+        return refusal;
+    }
     let path: String = uri.path().chars().take(200).collect();
-    let hint = if path.starts_with("/api/v1/data/") {
-        "; a '/' inside a key is written %2F, and a proxy must not decode it (docs/operations/load-balancer.md, \"A path prefix\")"
-    } else {
-        "; /api/v1/openapi.json lists all paths"
-    };
     ApiError::new(
         ErrorCode::NotFound,
-        format!("there is nothing at {method} {path}{hint}"),
+        format!("there is nothing at {method} {path}; /api/v1/openapi.json lists all paths"),
     )
 }
 

@@ -131,7 +131,7 @@ impl Login {
             return Right::None;
         }
         if route == NO_ROUTE {
-            // the response is 404, and may explain how to write a key
+            // the response is an error, and may explain how to write a key
             return Right::Observe;
         }
         let method = if method == Method::HEAD {

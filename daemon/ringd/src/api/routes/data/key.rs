@@ -1,5 +1,6 @@
 //! Keys in paths. Strict: a key that cannot be decoded is refused.
 
+use axum::http::{Method, Uri};
 use percent_encoding::percent_decode_str;
 use ringmaster_shared::{error::ErrorCode, key::Key};
 
@@ -34,6 +35,25 @@ pub fn from_path(path: &str) -> ApiResult<Key> {
 
 pub fn empty() -> ApiError {
     bad("the key is missing: a key is 1 to 1024 bytes in the path after /api/v1/data/".to_owned())
+}
+
+/// The refusal of a path below the keys that matches no route. A 404 would read as "no such key".
+pub fn with_plain_slashes(method: &Method, uri: &Uri) -> Option<ApiError> {
+    let rest = uri.path().strip_prefix(PREFIX)?;
+    let renewed = rest
+        .strip_suffix("/renew")
+        .filter(|_| method == Method::POST);
+    let (key, action) = renewed.map_or((rest, ""), |key| (key, "/renew"));
+    if let Err(error) = decode(key) {
+        return Some(error);
+    }
+    let query = uri.query().map(|query| format!("?{query}"));
+    Some(bad(format!(
+        "a '/' inside a key is written %2F: use {PREFIX}{}{action}{}. A proxy must not decode it \
+         (docs/operations/load-balancer.md, \"A path prefix\")",
+        key.replace('/', "%2F"),
+        query.unwrap_or_default(),
+    )))
 }
 
 /// A key in a body.
@@ -80,6 +100,24 @@ mod tests {
         for other in ["", "/", "/k/", "//k", "/k/replicas", "k"] {
             assert!(!matches_route(&format!("/api/v1/data{other}")), "{other}");
         }
+    }
+
+    #[test]
+    fn a_key_with_plain_slashes_is_refused_with_its_url() {
+        for (method, typed, right) in [
+            (Method::GET, "config/db?wait=5", "config%2Fdb?wait=5"),
+            (Method::DELETE, "/a%20b/c/", "%2Fa%20b%2Fc%2F"),
+            (Method::PUT, "a/b/renew", "a%2Fb%2Frenew"),
+            (Method::POST, "a/b/renew", "a%2Fb/renew"),
+        ] {
+            let uri = format!("{PREFIX}{typed}").parse().expect("a URI");
+            let error = with_plain_slashes(&method, &uri).expect("refused");
+            assert_eq!(error.code(), ErrorCode::BadKey);
+            let text = format!("{error:?}");
+            assert!(text.contains(&format!("use {PREFIX}{right}. ")), "{text}");
+        }
+        let other = Uri::from_static("/api/v1/other/a");
+        assert!(with_plain_slashes(&Method::GET, &other).is_none());
     }
 
     #[test]
