@@ -139,8 +139,8 @@ impl<'a> Compaction<'a> {
         let source = self.cleanup.database.current();
         self.is_behind = !self.catch_up(&source)?;
         self.scan(&source)?;
-        // sled buffers without limit if the disk is slower than the copy
-        self.copy.db.flush()?;
+        // so that the pause after a step is one for the disk too
+        self.copy.flush()?;
         Ok(!self.is_behind && self.cursor.0 == TREES.len())
     }
 

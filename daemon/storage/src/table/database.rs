@@ -1,7 +1,7 @@
 //! The sled database behind the table. A [compaction] can replace it while it serves.
 //!
 //! Every write to sled passes through a [`Tree`]. It counts the live bytes, and queues its key for a
-//! running compaction.
+//! running compaction. It also waits for the disk every few MiB, because sled queues its buffers without a limit.
 
 use std::{
     collections::VecDeque,
@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
 };
 
@@ -23,7 +23,7 @@ use sled::IVec;
 use super::{
     TableError,
     compaction::{self, FileState},
-    open_with_retries, write_through,
+    open_with_retries, truncations, write_through,
 };
 
 /// The name that stands for sled's default tree.
@@ -43,6 +43,11 @@ pub(super) const TREES: [&str; 8] = [
 const LIVE_BYTES: &[u8] = b"live-bytes";
 /// About what sled adds to each item in a page, bytes.
 const ITEM_OVERHEAD: usize = 8;
+
+/// The changes that may be ahead of the disk. sled queues several times as much, because it rewrites whole pages.
+const UNFLUSHED_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// What a change counts beside its items: even the smallest may rewrite a page of large ones.
+const CHANGE_BYTES: u64 = 256;
 
 /// The live bytes of one item.
 pub(super) fn item_bytes(key: &[u8], value: &[u8]) -> usize {
@@ -90,6 +95,9 @@ pub(super) struct Instance {
     /// The live bytes when it was opened, once they are known.
     pub live_at_open: OnceLock<i64>,
     live_since: AtomicI64,
+    /// The bytes of all changes so far, and of those that a flush has written.
+    changed_bytes: AtomicU64,
+    flushed_bytes: AtomicU64,
     /// The descriptor through which a copy finds its directory. Closed last.
     pub directory: Option<OwnedFd>,
 }
@@ -113,25 +121,48 @@ impl Instance {
             db,
             live_at_open: OnceLock::new(),
             live_since: AtomicI64::new(0),
+            changed_bytes: AtomicU64::new(0),
+            flushed_bytes: AtomicU64::new(0),
             directory: None,
         })
     }
 
     /// Inserts or removes an item. Returns the old value.
     pub fn set(&self, tree: usize, key: &[u8], value: Option<IVec>) -> sled::Result<Option<IVec>> {
+        truncations::check_guard()?;
+        // first, so that an error leaves the item unchanged
+        if self.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+            self.flush()?;
+        }
         let bytes = |value: Option<&IVec>| value.map_or(0, |v| item_bytes(key, v).cast_signed());
         let added = bytes(value.as_ref());
         let old = match value {
             Some(value) => self.trees[tree].insert(key, value)?,
             None => self.trees[tree].remove(key)?,
         };
-        let change = added - bytes(old.as_ref());
+        let removed = bytes(old.as_ref());
+        let change = added - removed;
         self.live_since.fetch_add(change as i64, Ordering::Relaxed);
+        let changed = (added + removed).cast_unsigned() as u64 + CHANGE_BYTES;
+        self.changed_bytes.fetch_add(changed, Ordering::Relaxed);
         Ok(old)
     }
 
-    pub fn sync(&self) -> Result<(), TableError> {
+    fn unflushed_bytes(&self) -> u64 {
+        let changed = self.changed_bytes.load(Ordering::Relaxed);
+        changed.saturating_sub(self.flushed_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Waits until sled has written all earlier changes.
+    pub fn flush(&self) -> sled::Result<()> {
+        let changed = self.changed_bytes.load(Ordering::Relaxed);
         self.db.flush()?;
+        self.flushed_bytes.fetch_max(changed, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub fn sync(&self) -> Result<(), TableError> {
+        self.flush()?;
         Ok(self.file.sync_all()?)
     }
 
@@ -183,7 +214,7 @@ impl Database {
     /// Writes what sled has buffered, if anything, so that no read has to wait for that.
     pub fn write_buffer(&self) {
         // sled keeps the error, and returns it to the next write or checkpoint
-        drop(self.current().db.flush());
+        drop(self.current().flush());
     }
 
     /// Makes all earlier writes durable, for the checkpoint at `lsn`.
@@ -321,5 +352,54 @@ impl Iterator for Items {
 impl DoubleEndedIterator for Items {
     fn next_back(&mut self) -> Option<Self::Item> {
         self.items.next_back()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, process::Command};
+
+    use super::*;
+
+    fn open(dir: &Path) -> Instance {
+        Instance::open(dir, 1024 * 1024).expect("opens")
+    }
+
+    #[test]
+    fn writes_and_removals_are_never_far_ahead_of_the_disk() {
+        const VALUE_BYTES: u64 = 6 * 1024;
+        let dir = tempfile::tempdir().expect("a directory");
+        let instance = open(dir.path());
+        let value = IVec::from(vec![7; VALUE_BYTES as usize]);
+        for value in [Some(value), None] {
+            let flushed_before = instance.flushed_bytes.load(Ordering::Relaxed);
+            for key in 0..=UNFLUSHED_BYTES_MAX / VALUE_BYTES {
+                let set = instance.set(1, &key.to_be_bytes(), value.clone());
+                set.expect("written");
+                assert!(instance.unflushed_bytes() < UNFLUSHED_BYTES_MAX + 2 * VALUE_BYTES);
+            }
+            assert!(instance.flushed_bytes.load(Ordering::Relaxed) > flushed_before);
+        }
+    }
+
+    /// In a process of its own, because the level of `log` is global.
+    #[test]
+    fn a_write_fails_if_the_guard_against_the_deadlock_is_disabled() {
+        const IS_CHILD: &str = "RINGD_TEST_WITHOUT_GUARD";
+        if env::var_os(IS_CHILD).is_none() {
+            let mut child = Command::new(env::current_exe().expect("the test binary"));
+            child.arg("if_the_guard_against_the_deadlock_is_disabled");
+            let output = child.env(IS_CHILD, "1").output().expect("it runs");
+            let printed = String::from_utf8_lossy(&output.stdout);
+            assert!(printed.contains("ok. 1 passed"), "{printed}");
+            return;
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let instance = open(dir.path());
+        instance.set(1, b"k", None).expect("the guard works");
+        log::set_max_level(log::LevelFilter::Info);
+        let error = TableError::from(instance.set(1, b"k", None).expect_err("it is disabled"));
+        // damage would set the store aside
+        assert!(matches!(error, TableError::Failed(why) if why.contains("deadlock")));
     }
 }

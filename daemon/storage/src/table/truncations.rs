@@ -13,7 +13,7 @@
 //! of the crate `log`, and passes all messages on to `tracing`.
 
 use std::{
-    io::Write,
+    io::{self, Write},
     sync::{LazyLock, Once},
 };
 
@@ -40,6 +40,17 @@ pub(super) fn guard() {
         log::set_logger(&*GUARD).expect("the table is the only logger of `log`");
         log::set_max_level(LevelFilter::Trace);
     });
+}
+
+/// To be called before each write. Any code can lower the level of `log`, as `tracing_subscriber::reload` does, and
+/// sled would then send no messages.
+pub(super) fn check_guard() -> io::Result<()> {
+    if log::max_level() == LevelFilter::Trace {
+        return Ok(());
+    }
+    Err(io::Error::other(
+        "a bug in ringd: the level of the crate `log` was lowered, which disables the guard against sled's deadlock",
+    ))
 }
 
 struct Guard {
