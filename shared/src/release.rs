@@ -27,7 +27,7 @@ pub fn refusal(older: impl Display, version: &str) -> String {
 /// What the operator can do about nodes that are too old. Every refusal of such a node ends with it.
 pub fn upgrade_advice() -> String {
     format!(
-        "upgrade all nodes to {PREVIOUS} first, or stop all nodes and then start them all with {CURRENT}"
+        "upgrade the older nodes to {PREVIOUS} first, or stop them all and then start them with {CURRENT}"
     )
 }
 

@@ -18,7 +18,10 @@ use ringd_base::{events::Events, identity::IdentityStore};
 use ringd_gossip::{GossipHandle, encryption::Encryption};
 use ringd_replication::replica::LocalReplica;
 use ringd_rpc::{
-    accept::{accept, handshake::Handshake},
+    accept::{
+        accept,
+        handshake::{self, Caller, Handshake, HandshakeRefusal},
+    },
     lineage::ForkGuard,
     peers::handshake::{HEADER_NODE, HEADER_TARGET},
     tls::Tls,
@@ -30,7 +33,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::dispatch::Dispatch;
-use crate::{Node, SharedNode};
+use crate::{
+    Node, SharedNode,
+    membership::{join_refusal::JoinRefusal, older_members},
+};
 
 pub use self::formation::FormationParts;
 
@@ -89,6 +95,13 @@ impl PeerServer {
         }))
     }
 
+    fn too_old(&self, caller: &Caller) -> Option<JoinRefusal> {
+        if caller.names_version {
+            return None;
+        }
+        older_members::known(&self.gossip()?, &caller.node_id, caller.generation)
+    }
+
     fn gossip(&self) -> Option<GossipHandle> {
         self.gossip.borrow().clone()
     }
@@ -114,15 +127,20 @@ impl PeerServer {
         ) {
             gossip.report_foreign_node(&caller_id, &theirs);
         }
-        let stop = self.stop.clone();
+        let caller = handshake::caller(request.headers()).ok();
+        if let Some(refusal) = caller.and_then(|caller| self.too_old(&caller)) {
+            let refusal = HandshakeRefusal::too_old(refusal.to_string());
+            return handshake.refuse(refusal, request.headers());
+        }
+        let stop = self.stop.child_token();
         let dialled_by = dialled_by(request.headers());
         let accepted = || {
             if let (Some(node), Some(member)) = (self.node.upgrade(), dialled_by) {
                 node.observed.reached.lock().connected(member);
             }
-            Dispatch(self)
+            Dispatch(self, stop.clone())
         };
-        accept(&handshake, request, accepted, stop)
+        accept(&handshake, request, accepted, stop.clone())
     }
 }
 

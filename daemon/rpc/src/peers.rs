@@ -62,6 +62,11 @@ pub trait AddressBook: Send + Sync + 'static {
     fn is_at(&self, node: &NodeId, address: &str) -> bool {
         self.address_of(node).as_deref() == Some(address)
     }
+
+    /// Why the node must not be used, if it is known to run an older release.
+    fn too_old(&self, _node: &NodeId) -> Option<String> {
+        None
+    }
 }
 
 /// Connection classes, so that urgent requests do not wait behind bulk traffic.
@@ -275,6 +280,7 @@ impl Peers {
     ) -> Result<Connection, PeerError> {
         self.note_set_back(opened.as_ref().err());
         let connection = opened?;
+        self.refuse_older_member(node, &connection)?;
         let peer = connection.peer().clone();
         if !self.inner.marks.accept(node, peer.written) {
             let why = format!("the data of {node} was set back to an earlier state");

@@ -307,15 +307,24 @@ impl<A: Environment> Driver<A> {
             .iter()
             .filter(|m| m.state.id != me && mine.epoch > 0)
         {
-            if m.state.ring.epoch == mine.epoch && m.state.ring.digest != mine.digest {
-                self.report_once(
-                    format!(
-                        "{} has a different topology of epoch {} than this node; \
-                         stop it and compare the data directories",
-                        m.state.id, mine.epoch
-                    ),
-                    EventCode::RingFork,
+            if m.state.ring.epoch != mine.epoch || m.state.ring.digest == mine.digest {
+                continue;
+            }
+            let (id, epoch) = (&m.state.id, mine.epoch);
+            let is_migrated = self.handle.inner.identity.is_migrated_epoch(epoch);
+            if is_migrated && m.state.version != release::CURRENT {
+                let message = format!(
+                    "{id} runs {} and has not migrated its data directory; stop it, and start it with {}",
+                    m.state.version,
+                    release::CURRENT
                 );
+                self.report_once(message, EventCode::RingChangeStalled);
+            } else {
+                let message = format!(
+                    "{id} has a different topology of epoch {epoch} than this node; \
+                     stop it and compare the data directories"
+                );
+                self.report_once(message, EventCode::RingFork);
             }
         }
     }

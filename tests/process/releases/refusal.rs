@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use reqwest::Method;
 use ringmaster_shared::release;
 use serde_json::json;
 use test_support::{
@@ -120,14 +121,18 @@ async fn an_upgraded_cluster_refuses_an_older_binary_and_an_older_node() {
     // without a seed, it sends no join request
     assert!(cluster.nodes[0].stop().await.success());
     cluster.run(0, &[]).await;
-    eventually("the others refuse its writes", GENEROUS, async || {
-        cluster.sees_alive(1, 3).await;
-        let reply = cluster.api(0).put("refused", &json!(1)).await?;
-        holds(reply.status >= 500, reply.text())
+    cluster.sees_quorum(0, false).await;
+    let ready = cluster.api(0).send(Method::GET, "/readyz", None).await;
+    assert_eq!(ready.expect("a response").status, 503);
+    let others = &endpoints(&cluster)[1..];
+    eventually("the doctor names only the old node", GENEROUS, async || {
+        let doctor = ringmaster(others, &["doctor"]).await;
+        let is_named = prints(&doctor, "Stop node-1, and then start with");
+        holds(is_named && !prints(&doctor, "PATH_CUT"), doctor.out)
     })
     .await;
-    let doctor = ringmaster(&endpoints(&cluster)[1..], &["doctor"]).await;
-    assert!(prints(&doctor, "stop all nodes"), "{doctor:?}");
+    let waited = ringmaster(others, &["wait", "--members=3", "--timeout=1"]).await;
+    assert_ne!(waited.code, Some(0), "{waited:?}");
     cluster.reads_seeded_keys(1).await;
 
     assert!(cluster.nodes[0].stop().await.success());

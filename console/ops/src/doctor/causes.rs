@@ -29,6 +29,7 @@ const REPLACEMENTS: &[Row] = &[
     (&[NodeUnstable], &[NodeUnreachable], is_about_their_nodes),
     (&[RefillBlocked], &[NodeRecovering, VotesForgotten], is_about_their_nodes),
     (&[ReleaseUnsupported], &[UpgradeUnfinished, VersionsMixed], always),
+    (&[ReleaseUnsupported], &[PathCut, HandshakeRefused, LocalHealth], names_refused_nodes),
     (&[DiskSlow], &[NodeSlow], is_about_their_nodes),
     (&[ConnectionsFull], &[ConsoleFallback], always),
     (&[SplitBrain], &[InconsistentViews, ViewsConverging], always),
@@ -87,6 +88,11 @@ fn cause_of(case: &Case, effect: &Finding, all: &[Finding], rows: &[Row]) -> Opt
 
 fn always(_: &Case, _: &[&Finding], _: &Finding) -> bool {
     true
+}
+
+/// The paths to and from an older node fail only if upgraded members refuse it, and then the cause names it.
+fn names_refused_nodes(_: &Case, causes: &[&Finding], _: &Finding) -> bool {
+    causes.iter().any(|cause| !cause.about.is_empty())
 }
 
 /// Whether there are nodes, and all of them pass the test.

@@ -342,8 +342,27 @@ fn epochs(case: &Case) -> Vec<Finding> {
     found
 }
 
+fn has_current_node(case: &Case) -> bool {
+    case.answering()
+        .any(|(_, own)| own.node.version == release::CURRENT)
+}
+
 fn fork(case: &Case, title: &str) -> Finding {
-    Finding::error(Code::RingFork, title)
+    let finding = Finding::error(Code::RingFork, title);
+    let older = case
+        .answering()
+        .filter(|(_, own)| own.node.version != release::CURRENT);
+    let older: Vec<&NodeId> = older.map(|(id, _)| id).collect();
+    let finding = if older.is_empty() || !has_current_node(case) {
+        finding
+    } else {
+        finding.advise(format!(
+            "If the other nodes have just migrated their data directories, stop {}, and start with {}.",
+            format::names(&older),
+            release::CURRENT
+        ))
+    };
+    finding
         .explain(
             "A majority commits each epoch once, so this must not happen. Usually a data directory \
              was copied, or restored from an older state. Stop the node that uses it, keep all \
@@ -382,7 +401,21 @@ fn unsupported_release(case: &Case) -> Option<Finding> {
         Unsupported::Members(_) => unsupported.reason(),
         Unsupported::RollbackWindow => format::capitalised(&unsupported.reason()),
     };
-    let finding = Finding::warning(Code::ReleaseUnsupported, title).explain(
+    let finding = Finding::warning(Code::ReleaseUnsupported, title);
+    if let Unsupported::Members(groups) = &unsupported
+        && has_current_node(case)
+    {
+        let older: Vec<&NodeId> = groups.iter().flat_map(|(_, ids)| ids).collect();
+        let advice = format!(
+            "Stop {}, and then start with {}. The data is kept.",
+            format::names(&older),
+            release::CURRENT
+        );
+        let finding =
+            finding.explain("The upgraded members refuse connections to and from an older node.");
+        return Some(finding.advise(advice).about(older));
+    }
+    let finding = finding.explain(
         "This console refuses restarts, ring changes, merges and restores in this cluster. Use the console of the \
          cluster's own release for them.",
     );

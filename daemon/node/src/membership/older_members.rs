@@ -1,20 +1,39 @@
-//! Refuses the first start of this version on a data directory while its cluster runs and is too old.
+//! Finds members that run an older release, and refuses the first start on a data directory beside them.
 //!
-//! It comes before any file changes, so the old binary still starts afterwards. Members that are stopped do not
+//! That comes before any file changes, so the old binary still starts afterwards. Members that are stopped do not
 //! respond, which is why stopping all nodes and starting them all upgrades from any release.
 
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_base::{failure::Failure, identity::Recorded};
+use ringd_gossip::GossipHandle;
 use ringd_rpc::peers::{LocalPeer, PeerError, Peers};
 
+use ringmaster_shared::{
+    id::{Generation, NodeId},
+    release,
+};
+
+use super::join_refusal::JoinRefusal;
 use crate::{access, config::Config};
 
 /// For the handshake with a member, and for each question.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Each member reports the versions of all, so a large cluster needs no more.
 const ASKED_MAX: usize = 32;
+
+/// The refusal of a member that runs an older release, in this generation or a later one. Only its member state tells
+/// it from a node of the previous release.
+pub(crate) fn known(gossip: &GossipHandle, id: &NodeId, since: Generation) -> Option<JoinRefusal> {
+    let members = gossip.members();
+    let state = &members.iter().find(|m| m.state.id == *id)?.state;
+    let runs = state.status.is_reachable() && state.generation >= since;
+    (runs && release::is_too_old(&state.version)).then(|| JoinRefusal::TooOld {
+        id: id.clone(),
+        version: state.version.clone(),
+    })
+}
 
 /// Changes nothing, and asks no member at later starts.
 pub async fn refuse(config: &Config, recorded: &Recorded) -> Result<(), Failure> {

@@ -22,6 +22,7 @@ use ringmaster_shared::{
     topology::Topology,
 };
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use super::{PeerServer, reachability_check};
 use crate::{
@@ -43,8 +44,8 @@ const READ_COST: Duration = Duration::from_micros(30);
 static MEMBER_PERMITS: Semaphore = Semaphore::const_new(32);
 static OTHER_PERMITS: Semaphore = Semaphore::const_new(16);
 
-/// The handler of one connection.
-pub struct Dispatch(pub Arc<PeerServer>);
+/// The handler of one connection, and the token that closes it.
+pub struct Dispatch(pub Arc<PeerServer>, pub CancellationToken);
 
 impl Dispatch {
     /// Refuses requests that this caller may not send now.
@@ -55,25 +56,18 @@ impl Dispatch {
         refusal(lifecycle, ours.as_ref(), caller, request).or_else(|| self.too_old(caller, request))
     }
 
-    /// Only its member state tells an older node from one of the previous release.
+    /// For a connection that was accepted before gossip had the version of the caller. It ends with this request, so that
+    /// the caller does not count this node any more.
     fn too_old(&self, caller: &Caller, request: &Request) -> Option<Response> {
-        if caller.names_version {
-            return None;
-        }
-        let refuse = |member: &MemberState| {
-            release::is_too_old(&member.version).then(|| {
+        let refusal = match request {
+            Request::Join { member, .. } if release::is_too_old(&member.version) => {
                 let (id, version) = (caller.node_id.clone(), member.version.clone());
-                let refusal = JoinRefusal::TooOld { id, version };
-                refused(RefusalCode::NotServing, refusal.to_string())
-            })
+                JoinRefusal::TooOld { id, version }
+            }
+            _ => self.0.too_old(caller)?,
         };
-        if let Request::Join { member, .. } = request {
-            return refuse(member);
-        }
-        let members = self.0.gossip()?.members();
-        let known = members.iter().find(|m| m.state.id == caller.node_id)?;
-        // an earlier process may have run another version
-        (known.state.generation >= caller.generation).then(|| refuse(&known.state))?
+        self.1.cancel();
+        Some(refused(RefusalCode::NotServing, refusal.to_string()))
     }
 }
 

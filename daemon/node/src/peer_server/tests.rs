@@ -74,7 +74,7 @@ impl TestServer {
         };
         let node = Arc::new(server);
         Self {
-            dispatch: Dispatch(Arc::clone(&node)),
+            dispatch: Dispatch(Arc::clone(&node), node.stop.child_token()),
             node,
             events,
             _directory: directory,

@@ -78,6 +78,10 @@ impl HandshakeRefusal {
         Self::new(ErrorCode::TooBusy, sentence)
     }
 
+    pub fn too_old(sentence: String) -> Self {
+        Self::new(ErrorCode::UpgradeRequired, sentence)
+    }
+
     pub fn stopping() -> Self {
         Self::new(ErrorCode::NotServing, "this node is stopping")
     }
@@ -123,7 +127,7 @@ impl Handshake {
             return Err(self.misdirected(sentence));
         }
         if let Some(sentence) = older_release(&caller.node_id, headers) {
-            return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
+            return Err(HandshakeRefusal::too_old(sentence));
         }
         if let Some(target) = text(headers, HEADER_TARGET)
             && target != self.node_id.as_str()
@@ -237,7 +241,7 @@ impl Handshake {
     }
 }
 
-fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
+pub fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
     let bad = |name: &str| {
         let sentence = format!("the header {name} is missing or invalid");
         HandshakeRefusal::new(ErrorCode::BadRequest, sentence)

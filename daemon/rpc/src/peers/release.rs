@@ -5,10 +5,32 @@
 
 use std::time::Duration;
 
-use ringmaster_shared::release;
+use ringmaster_shared::{id::NodeId, release};
 
-use super::{PeerError, Visit};
+use super::{Connection, PeerError, Peers, Visit};
 use crate::frames::{Request, Response};
+
+impl Peers {
+    /// Also closes the connections that were opened before the version of the member was known.
+    pub(super) fn refuse_older_member(
+        &self,
+        node: &NodeId,
+        opened: &Connection,
+    ) -> Result<(), PeerError> {
+        let book = self.inner.book.read().clone();
+        let book = book.filter(|_| !opened.peer().names_version);
+        let Some(why) = book.and_then(|book| book.too_old(node)) else {
+            return Ok(());
+        };
+        for ((id, _), slot) in &*self.inner.slots.lock() {
+            if let Some(pooled) = slot.ready().filter(|_| id == node) {
+                pooled.close();
+            }
+        }
+        let address = opened.address().to_owned();
+        Err(PeerError::TooOld { address, why })
+    }
+}
 
 impl Visit {
     /// Fails with [`PeerError::TooOld`] if the node knows an older member that runs, or has a topology of an older data

@@ -83,11 +83,13 @@ fn a_node_that_is_too_old_does_not_merge() {
 
 #[test]
 fn one_finding_names_both_ways_to_upgrade() {
-    for mut scene in [too_old(), in_rollback_window()] {
+    let mut all_older = too_old();
+    runs(&mut all_older, "node-1", "0.8.0");
+    for mut scene in [all_older, in_rollback_window()] {
         change_status(&mut scene, "node-2", |own| own.node.program_replaced = true);
         assert_eq!(codes(&scene), [Code::ReleaseUnsupported]);
         let advice = findings(&scene)[0].fix.join(" ");
-        let ways = ["0.9.0", "or stop all nodes"];
+        let ways = ["0.9.0", ", or stop "];
         assert!(ways.iter().all(|way| advice.contains(way)), "{advice}");
     }
 }
