@@ -33,10 +33,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::dispatch::Dispatch;
-use crate::{
-    Node, SharedNode,
-    membership::{join_refusal::JoinRefusal, older_members},
-};
+use crate::{Node, SharedNode, membership::older_members};
 
 pub use self::formation::FormationParts;
 
@@ -95,7 +92,7 @@ impl PeerServer {
         }))
     }
 
-    fn too_old(&self, caller: &Caller) -> Option<JoinRefusal> {
+    fn too_old(&self, caller: &Caller) -> Option<String> {
         if caller.names_version {
             return None;
         }
@@ -129,7 +126,7 @@ impl PeerServer {
         }
         let caller = handshake::caller(request.headers()).ok();
         if let Some(refusal) = caller.and_then(|caller| self.too_old(&caller)) {
-            let refusal = HandshakeRefusal::too_old(refusal.to_string());
+            let refusal = HandshakeRefusal::too_old(refusal);
             return handshake.refuse(refusal, request.headers());
         }
         let stop = self.stop.child_token();

@@ -17,7 +17,7 @@ use test_support::{
     wait::{GENEROUS, eventually, holds},
 };
 
-use crate::contract::released_data::{check_cluster, start, unpack_nodes};
+use crate::contract::released_data::{check_cluster, identity_file, start, unpack_nodes};
 
 const RESTART: [&str; 3] = ["restart", "--rolling", "--yes"];
 
@@ -156,6 +156,14 @@ async fn no_node_migrates_beside_a_cluster_in_its_rollback_window() {
         ended.code == Some(4) && prints(&ended, "accepts_format_6"),
         "{ended:?}"
     );
+    eventually("the ring has the new ports", GENEROUS, async || {
+        let ring = identity_file(&cluster.nodes[0])?["identity"]["topology"].take();
+        holds(
+            ring["members"][1]["address"] == cluster.nodes[1].address(),
+            "not yet",
+        )
+    })
+    .await;
     refuses_to_start(&mut cluster, 0, &release::rollback_window_advice()).await;
 
     for node in &mut cluster.nodes[1..] {
@@ -172,5 +180,30 @@ async fn no_node_migrates_beside_a_cluster_in_its_rollback_window() {
         holds(ring["accepts_format_6"] == true, "it does not")
     })
     .await;
+    check_cluster(&mut cluster).await;
+}
+
+/// The two would order conditional writes differently, and no epoch separates them.
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn a_migrated_node_and_an_unmigrated_one_are_no_quorum() {
+    let mut cluster = unpack_nodes("format-2.tar.xz");
+    start(&mut cluster, 0, &[]);
+    assert!(cluster.nodes[0].responds().await);
+    cluster.nodes[1].set_program(LATEST.programs().ringd);
+    start(&mut cluster, 1, &[]);
+    eventually("both nodes refuse writes", GENEROUS, async || {
+        for index in 0..2 {
+            let reply = cluster.api(index).put("refused", &json!(1)).await?;
+            let is_refused = reply.status == 503 && reply.text().contains("has not migrated");
+            holds(is_refused, reply.text())?;
+        }
+        Ok(())
+    })
+    .await;
+
+    assert!(cluster.nodes[1].stop().await.success());
+    cluster.nodes[1].set_program(binaries().ringd.clone());
+    (1..3).for_each(|index| start(&mut cluster, index, &[]));
     check_cluster(&mut cluster).await;
 }

@@ -39,6 +39,6 @@ impl AddressBook for GossipAddresses {
     }
 
     fn too_old(&self, node: &NodeId) -> Option<String> {
-        older_members::known(&self.gossip, node, 0).map(|refusal| refusal.to_string())
+        older_members::known(&self.gossip, node, 0)
     }
 }

@@ -23,15 +23,28 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Each member reports the versions of all, so a large cluster needs no more.
 const ASKED_MAX: usize = 32;
 
-/// The refusal of a member that runs an older release, in this generation or a later one. Only its member state tells
-/// it from a node of the previous release.
-pub(crate) fn known(gossip: &GossipHandle, id: &NodeId, since: Generation) -> Option<JoinRefusal> {
+/// Why a member whose handshake names no version is refused, in this generation or a later one. Only its member state
+/// tells whether it is older than the previous release, or has missed a migration.
+pub(crate) fn known(gossip: &GossipHandle, id: &NodeId, since: Generation) -> Option<String> {
     let members = gossip.members();
-    let state = &members.iter().find(|m| m.state.id == *id)?.state;
-    let runs = state.status.is_reachable() && state.generation >= since;
-    (runs && release::is_too_old(&state.version)).then(|| JoinRefusal::TooOld {
-        id: id.clone(),
-        version: state.version.clone(),
+    let states = || members.iter().map(|member| &member.state);
+    let member = states().find(|state| state.id == *id)?;
+    if !member.status.is_reachable() || member.generation < since {
+        return None;
+    }
+    let (version, ring) = (&member.version, &member.ring);
+    if release::is_too_old(version) {
+        let (id, version) = (id.clone(), version.clone());
+        return Some(JoinRefusal::TooOld { id, version }.to_string());
+    }
+    // no epoch fences off its writes in the older format
+    let mut upgraded = states().filter(|state| state.version == release::CURRENT);
+    let is_unmigrated = upgraded.any(|state| state.ring.epoch == ring.epoch && state.ring != *ring);
+    is_unmigrated.then(|| {
+        format!(
+            "{id} runs {version} and has not migrated its data directory: stop it, and start it with {}",
+            release::CURRENT
+        )
     })
 }
 

@@ -62,12 +62,12 @@ impl Dispatch {
         let refusal = match request {
             Request::Join { member, .. } if release::is_too_old(&member.version) => {
                 let (id, version) = (caller.node_id.clone(), member.version.clone());
-                JoinRefusal::TooOld { id, version }
+                JoinRefusal::TooOld { id, version }.to_string()
             }
             _ => self.0.too_old(caller)?,
         };
         self.1.cancel();
-        Some(refused(RefusalCode::NotServing, refusal.to_string()))
+        Some(refused(RefusalCode::NotServing, refusal))
     }
 }
 
