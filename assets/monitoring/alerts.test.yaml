@@ -155,6 +155,21 @@ tests:
               summary: "a stores no writes: its disk is nearly full"
               runbook: runbook.md#disk-full
 
+  - name: a disk is stuck
+    interval: 1m
+    input_series:
+      - series: 'ringd_storage_stuck{job="ringd", instance="a"}'
+        values: '0x5 1x5'
+    alert_rule_test:
+      - {eval_time: 5m, alertname: RingdDiskStuck}
+      - eval_time: 6m
+        alertname: RingdDiskStuck
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringd, instance: a}
+            exp_annotations:
+              summary: "a stores no writes: its disk is stuck"
+              runbook: runbook.md#stuck-disk
+
   - name: a node founded a cluster of its own, and does not serve the old one
     interval: 1m
     input_series:

@@ -61,6 +61,13 @@ groups:
           summary: "{{ $labels.instance }} stores no writes: its disk is nearly full"
           runbook: runbook.md#disk-full
 
+      - alert: RingdDiskStuck
+        expr: ringd_storage_stuck == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} stores no writes: its disk is stuck"
+          runbook: runbook.md#stuck-disk
+
       - alert: RingdDiskNearlyFull
         expr: ringd_storage_disk_free_bytes < 2e9
         for: 10m

@@ -369,9 +369,10 @@ fn spawn(
         .stderr(out)
         .process_group(0)
         .kill_on_drop(true);
-    if let Some(seed) = seed {
-        command.arg(format!("--seed-node={seed}"));
-    }
+    match seed {
+        Some(seed) => command.arg(format!("--seed-node={seed}")),
+        None => command.env("RINGD_NEW_CLUSTER", "true"),
+    };
     let mut child = command
         .spawn()
         .with_context(|| format!("cannot start the daemon {}", ringd.display()))?;

@@ -256,6 +256,14 @@ pub static SETTINGS: &[Setting] = &[
     )),
     switch(setting(
         CLUSTER,
+        "new_cluster",
+        AnyRestart,
+        "BOOL",
+        Some("false"),
+        "For tests and demos: without seeds, found a cluster at once, and serve it even if the ring of another cluster lists this node",
+    )),
+    switch(setting(
+        CLUSTER,
         "wait_after_leave",
         AnyRestart,
         "BOOL",

@@ -24,3 +24,4 @@ mod signals;
 mod slow_clients;
 mod start_obstacles;
 mod start_risks;
+mod wiped_founder;

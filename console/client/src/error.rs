@@ -305,12 +305,14 @@ impl Error {
         self.is_unreachable() && self.outcome() == Outcome::NotStored
     }
 
-    /// The request had no effect, and another node may serve it: this one was not reached, does not serve, or does
-    /// not reach a quorum.
+    /// The request had no effect, and another node may serve it: this one was not reached, does not serve, does
+    /// not reach a quorum, or waits for its disk.
     pub fn may_try_next_node(&self) -> bool {
         let is_of_this_node = self.is_unreachable()
             || self.is(ErrorCode::NotServing)
-            || self.is(ErrorCode::QuorumNotMet);
+            || self.is(ErrorCode::QuorumNotMet)
+            || self.is(ErrorCode::DeadlineExceeded)
+            || self.is(ErrorCode::StorageUnavailable);
         is_of_this_node && self.outcome() == Outcome::NotStored
     }
 

@@ -389,6 +389,23 @@ impl Cluster {
         self.last_status(id).is_some_and(|s| s.storage.read_only)
     }
 
+    /// Whether it [takes no writes](Self::is_read_only) because they wait for its disk.
+    pub fn is_stuck(&self, id: &NodeId) -> bool {
+        self.last_status(id).is_some_and(|s| s.storage.stuck)
+    }
+
+    /// What makes these nodes take writes again, as in "… first".
+    pub fn cure_of_disks(&self, nodes: &[&NodeId]) -> String {
+        let (stuck, full): (Vec<&NodeId>, Vec<_>) = nodes.iter().partition(|id| self.is_stuck(id));
+        let cures = [(full, "free space on the"), (stuck, "repair the stuck")];
+        let cures = cures.iter().filter(|(ids, _)| !ids.is_empty());
+        let each = cures.map(|(ids, cure)| {
+            let disks = if ids.len() == 1 { "disk" } else { "disks" };
+            format!("{cure} {disks} of {}", crate::format::names(ids))
+        });
+        each.collect::<Vec<_>>().join(", and ")
+    }
+
     /// The members of the ring that may lack writes: they take none, or hints or a repair are pending for them.
     pub fn lagging(&self) -> BTreeSet<NodeId> {
         let dirty = self

@@ -271,6 +271,7 @@ impl<'a> View<'a> {
             _ if serves && self.cut_off().contains(&row.id) => {
                 theme.mark(Tone::Warn, Trouble::CutOff.word())
             }
+            _ if serves && row.is_stuck => theme.mark(Tone::Bad, "stuck"),
             _ if serves && row.read_only => theme.mark(Tone::Warn, "read-only"),
             (_, Some(RingRole::In), _) if serves => theme.mark(Tone::Busy, "joining"),
             (_, Some(RingRole::Out), _) if serves => theme.mark(Tone::Busy, "leaving"),

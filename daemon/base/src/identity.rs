@@ -15,6 +15,7 @@ mod dots;
 mod error;
 mod file;
 mod founding;
+mod log_positions;
 mod migration;
 mod recorded;
 mod spare;
@@ -54,6 +55,7 @@ pub use directory::{Move, Successor};
 pub use error::IdentityError;
 pub use file::format_of;
 pub use founding::FoundingClaim;
+pub use log_positions::{LogPosition, Opening};
 pub use recorded::Recorded;
 pub use turn::Turn;
 
@@ -289,6 +291,11 @@ impl IdentityStore {
         })
     }
 
+    /// Reads the current topology without copying it.
+    pub fn with_topology<T>(&self, read: impl FnOnce(&Topology) -> T) -> Option<T> {
+        self.state().topology.as_ref().map(read)
+    }
+
     pub fn topology(&self) -> Option<Topology> {
         self.state().topology.clone()
     }
@@ -332,6 +339,15 @@ impl IdentityStore {
     pub fn remember(&self, members: Vec<RememberedMember>) -> Result<(), IdentityError> {
         let members = choose_remembered(members, &self.inner.node_id);
         self.update(|state| state.remembered = members)
+    }
+
+    /// The address of a member of another cluster whose ring lists this node. See `node/src/membership/missing.rs`.
+    pub fn missed_by(&self) -> Option<String> {
+        self.state().missed_by.clone()
+    }
+
+    pub fn set_missed_by(&self, address: Option<String>) -> Result<(), IdentityError> {
+        self.update(|state| state.missed_by = address)
     }
 
     /// Whether this node was last started with access enforced.

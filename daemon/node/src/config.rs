@@ -81,6 +81,7 @@ pub struct Config {
     pub wait_after_leave: bool,
     /// The node never founds a cluster.
     pub existing_cluster: bool,
+    pub new_cluster: bool,
     pub gossip: GossipConfig,
     pub encryption: SecrecyConfig,
     pub access: AccessConfig,
@@ -271,6 +272,7 @@ impl Config {
             copy,
             adopt: layers.required("adopt", boolean)?,
             existing_cluster: layers.required("existing_cluster", boolean)?,
+            new_cluster: layers.required("new_cluster", boolean)?,
             wait_after_leave: layers.required("wait_after_leave", boolean)?,
             replication_factor: layers.required("replication_factor", |t| {
                 whole(t, 1, REPLICATION_FACTOR_MAX.into())

@@ -150,6 +150,7 @@ impl Node {
         let first = view::build(&facts, &look, &mut history);
         let member = LocalMember {
             facts,
+            missed_by: watch::Sender::new(None),
             config,
             identity,
             topology,
@@ -202,6 +203,11 @@ impl Node {
         reachable::lacks_all_quorums(self, &self.observed.paths)
     }
 
+    /// Whether its store is stuck, and other nodes can serve clients better.
+    pub fn is_avoided(&self) -> bool {
+        self.observed.is_avoided.load(Ordering::Relaxed)
+    }
+
     /// Whether some members have not reached this process by its advertised name yet.
     pub fn awaits_members(&self) -> bool {
         self.observed.reached.lock().is_awaited()
@@ -218,6 +224,12 @@ impl Node {
     /// Whether this process was paused a moment ago.
     pub fn was_paused(&self) -> bool {
         self.observed.pauses.lock().has_just_resumed(Instant::now())
+    }
+
+    /// [`Self::was_paused`], for a task that must not keep the node alive.
+    pub fn pause_check(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let pauses = Arc::clone(&self.observed.pauses);
+        move || pauses.lock().has_just_resumed(Instant::now())
     }
 
     /// Whether the cluster is new, and nodes that will hold replicas are not in the ring yet.

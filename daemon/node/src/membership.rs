@@ -14,6 +14,7 @@ pub(crate) mod former_address;
 pub(crate) mod join_refusal;
 mod local_member;
 pub mod merge;
+pub mod missing;
 pub mod older_members;
 pub mod processes;
 pub(crate) mod remembered;

@@ -14,7 +14,7 @@ mod tests;
 use std::sync::{Arc, Weak};
 
 use axum::{extract::Request as HttpRequest, http::HeaderMap, response::Response as HttpResponse};
-use ringd_base::{events::Events, identity::IdentityStore};
+use ringd_base::events::Events;
 use ringd_gossip::{GossipHandle, encryption::Encryption};
 use ringd_replication::replica::LocalReplica;
 use ringd_rpc::{
@@ -27,7 +27,6 @@ use ringd_rpc::{
     tls::Tls,
     written::{Written, WrittenMarks},
 };
-use ringd_storage::Store;
 use ringmaster_shared::{api::health::ProcessInfo, id::NodeId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -58,15 +57,6 @@ pub struct PeerServer {
     /// The certificates to connect with.
     pub tls: Option<Tls>,
     pub stop: CancellationToken,
-}
-
-/// How far the log of this node is on disk.
-pub fn written(identity: &IdentityStore, store: &Store) -> Option<Written> {
-    Some(Written {
-        store: identity.store_id()?.parse().ok()?,
-        lsn: store.last_lsn(),
-        generation: identity.generation(),
-    })
 }
 
 impl PeerServer {
@@ -107,12 +97,14 @@ impl PeerServer {
     /// then serves frames until the connection ends or `stop`.
     #[expect(clippy::unused_async, reason = "called as an axum handler")]
     pub async fn upgrade(self: Arc<Self>, request: HttpRequest) -> HttpResponse {
+        let caller = handshake::caller(request.headers()).ok();
+        let (identity, lsn) = (&self.replica.identity, self.replica.store.last_lsn());
         let handshake = Handshake {
             node_id: self.replica.node_id.clone(),
             cluster: self.replica.identity.cluster_id(),
             directory: self.replica.identity.directory(),
             ring: self.replica.topology.current(),
-            written: written(&self.replica.identity, &self.replica.store),
+            written: Written::of(identity, lsn, caller.as_ref().map(|c| &c.node_id)),
             marks: Arc::clone(&self.marks),
             forks: self.forks.clone(),
             process: Some(Arc::clone(&self.process)),
@@ -124,7 +116,6 @@ impl PeerServer {
         ) {
             gossip.report_foreign_node(&caller_id, &theirs);
         }
-        let caller = handshake::caller(request.headers()).ok();
         if let Some(refusal) = caller.and_then(|caller| self.too_old(&caller)) {
             let refusal = HandshakeRefusal::too_old(refusal);
             return handshake.refuse(refusal, request.headers());

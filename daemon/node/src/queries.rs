@@ -10,6 +10,7 @@ pub(crate) mod members;
 pub mod scripts;
 mod size_sample;
 pub mod sizes;
+pub(crate) mod stuck_disk;
 pub mod tokens;
 pub mod top;
 pub mod versions;

@@ -42,10 +42,9 @@ use crate::{
         address_book::{GossipAddresses, RingAddresses},
         departure, duplicates,
         entry::{self, Entered, addresses, ring_members},
-        forks, former_address, merge, seed_refresh,
+        forks, former_address, merge, missing, seed_refresh,
     },
     monitor::{announce, poller},
-    peer_server::written,
     stage::{Opened, Running, Stage, Started},
     status::load_log,
 };
@@ -118,6 +117,7 @@ pub async fn start(
         .ok_or_else(|| Failure::Failed("a bug: no cluster after joining".into()))?;
     opened.peers.set_cluster(cluster_id.clone());
     merge::arrived(node).await?;
+    missing::resume_refusal(node).await?;
     discard_packets(&udp).map_err(|e| Failure::Failed(format!("the UDP socket failed: {e}")))?;
     announce::update_place(node);
     let parts = gossip_parts(node, &opened, udp, cluster_id, &known);
@@ -140,8 +140,9 @@ enum Prepared {
 }
 
 /// Takes all steps that come before the store is opened.
-async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Failure> {
+async fn prepare(node: &SharedNode, mut seeds: Vec<String>) -> Result<Prepared, Failure> {
     let (mut namesake, mut stays) = (None, false);
+    let mut may_found = node.config.new_cluster;
     loop {
         let (recorded, was_member) = (node.identity.recorded(), node.restarted.was_member());
         let known = Known {
@@ -168,6 +169,10 @@ async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Fail
             }
             Step::Wipe(route) => merge::wipe(node, &route).await?,
             Step::Wait(departure) => return departure::wait(node, &departure).await,
+            Step::Found if !may_found => {
+                seeds.extend(missing::wait_for_call(node).await);
+                may_found = true;
+            }
             step @ (Step::Push(_) | Step::Return | Step::Join(_) | Step::Found) => {
                 return Ok(Prepared::Enters(Box::new(known), step));
             }
@@ -187,8 +192,8 @@ pub fn opened(
     if let Some(cluster) = node.identity.cluster_id() {
         peers.set_cluster(cluster);
     }
-    let own = (node.identity.clone(), store.clone());
-    peers.set_written(Arc::new(move || written(&own.0, &own.1)));
+    let own = store.clone();
+    peers.set_store(node.identity.clone(), move || own.last_lsn());
     peers.set_fork_guard(forks::guard(node, &store));
     let replica = LocalReplica {
         node_id: node.facts.id.clone(),

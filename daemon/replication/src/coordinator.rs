@@ -78,7 +78,7 @@ pub use self::{
     expiry::ExpiryStats,
     listing::{ListRequest, Listing, end_of_folder},
     protocol::{
-        request::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, WriteRequest},
+        request::{Abandonment, Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, WriteRequest},
         update::{Scope, Update, value_of},
     },
     records::RecordPage,
@@ -255,12 +255,13 @@ impl Coordinator {
         &self,
         key: Key,
         update: Arc<dyn Update>,
+        abandonment: Abandonment,
         arrived: Instant,
         timeout: Duration,
     ) -> Result<Updated, ReplicationError> {
         let slot = self.inner.admit()?;
         let (caller, answer) = Caller::new(arrived, timeout, |_| drop(slot));
-        key_queue::update(&self.inner, key, update, caller);
+        key_queue::update(&self.inner, key, update, abandonment, caller);
         answer.await
     }
 

@@ -203,6 +203,8 @@ impl LocalReplica {
             Request::TombstoneCheck { partition, keys } => {
                 self.check_tombstones(epoch, partition, keys).await
             }
+            Request::LogPosition => self.log_position(),
+            Request::TombstonesStored { positions } => self.save_positions(epoch, positions).await,
             Request::TombstoneDrop {
                 partition,
                 keys,

@@ -9,6 +9,7 @@
 //! page at a time. The decisions are in `schedule`, `cycle` and `rules`.
 
 mod cycle;
+mod positions;
 mod rules;
 mod schedule;
 #[cfg(test)]
@@ -42,6 +43,7 @@ use tokio::time::Instant;
 
 use self::{
     cycle::{Blocked, Droppable, Pass, Timing},
+    positions::Positions,
     rules::{Answer, BlockedPeriod, CheckResult, Keys, evaluate},
     schedule::Schedule,
 };
@@ -116,6 +118,7 @@ pub fn start(ctx: &Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
         shown: collector.clone(),
         spell: BlockedPeriod::default(),
         nudged: None,
+        positions: BTreeMap::new(),
         reported: 0,
         without_acks: broken("gc-without-acks"),
         repair,
@@ -132,6 +135,8 @@ struct Worker {
     shown: Collector,
     spell: BlockedPeriod,
     nudged: Option<Instant>,
+    /// Of the cycles between their passes. A cycle without them drops nothing.
+    positions: BTreeMap<PartitionId, Option<Positions>>,
     /// The partition up to which the progress of this run is reported.
     reported: PartitionId,
     /// `gc-without-acks` in `RINGD_BREAK` (debug builds) drops old tombstones without any check, to show
@@ -210,15 +215,29 @@ impl Worker {
         let done = partition - std::mem::replace(&mut self.reported, partition);
         let left = topology.partition_count() - partition;
         jobs.advance(Job::TombstoneGc, done.into(), Some(left.into()));
+        let ends_cycle = pass.is_second();
+        if ends_cycle && !self.save_positions(topology, partition).await {
+            pass.abort();
+        }
         while !pass.is_over() {
             let _step = jobs.step(Job::TombstoneGc).await;
             self.next_page(topology, partition, &mut pass).await;
         }
-        let ends_cycle = pass.is_second();
+        if pass.begins_cycle() {
+            let positions = Positions::ask(&self.ctx, topology, partition).await;
+            self.positions.insert(partition, positions);
+        }
         self.schedule
             .end(partition, pass, tombstones, self.now_ms());
         self.show();
         ends_cycle
+    }
+
+    async fn save_positions(&mut self, topology: &Topology, partition: PartitionId) -> bool {
+        match self.positions.remove(&partition).flatten() {
+            Some(positions) => positions.save(&self.ctx, topology).await,
+            None => false,
+        }
     }
 
     fn unreachable(&self, topology: &Topology) -> BTreeSet<NodeId> {

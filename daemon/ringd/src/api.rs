@@ -173,6 +173,7 @@ pub async fn document(_: Query<NoParameters>) -> Json<OpenApi> {
 
 /// Other nodes connect here; they are answered once the store is open.
 async fn peer(State(node): State<SharedNode>, request: Request) -> Response {
+    ringd_node::membership::missing::note_call(&node, request.headers());
     let Some(server) = PeerServer::of(&node) else {
         let mut answer = not_serving(&node).into_response();
         let cluster = node.identity.cluster_id();

@@ -15,9 +15,10 @@ mod watch;
 
 use std::sync::Arc;
 
+use ringd_base::identity::LogPosition;
 use ringmaster_shared::{
     clock::Hlc,
-    id::{ClusterId, Epoch, PartitionId},
+    id::{ClusterId, Epoch, NodeId, PartitionId},
     key::Key,
     proposal::{Proposal, WriteBallot},
     topology::Topology,
@@ -268,6 +269,13 @@ pub enum Request {
         entries: Vec<(Key, WriteBallot)>,
         issued: Hlc,
     },
+    /// Where the receiver's log ends. The previous release does not know this request, nor the next.
+    LogPosition,
+    /// Epoch-checked, before a `TombstoneDrop`. The receiver saves at which positions the replicas had stored those
+    /// tombstones.
+    TombstonesStored {
+        positions: Vec<(NodeId, LogPosition)>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -433,6 +441,7 @@ pub enum Response {
     Script {
         source: Option<Vec<u8>>,
     },
+    LogPosition(LogPosition),
 }
 
 /// The responses that [`Response::ReadOnly`] can carry. Not a [`Response`], whose depth would have no limit.

@@ -124,6 +124,11 @@ impl Lineage {
         lineage
     }
 
+    /// Where the node's process runs.
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
     /// The generation of the node's process.
     fn generation(&self) -> Generation {
         self.own.current.last

@@ -25,6 +25,7 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 use rand::Rng;
+use ringd_base::identity::IdentityStore;
 use ringd_base::time::unix_ms;
 use ringmaster_shared::{
     api::health::{PathFault, ProcessInfo},
@@ -107,8 +108,17 @@ pub struct RemotePeer {
     pub names_version: bool,
 }
 
-/// Tells how far this node's log is on disk.
-pub type OwnWritten = Arc<dyn Fn() -> Option<Written> + Send + Sync>;
+/// Describes this node's store, for a handshake with the given member.
+type OwnWritten = Box<dyn Fn(Option<&NodeId>) -> Option<Written> + Send + Sync>;
+
+/// A connection without requests, which ends with the process of the other node.
+pub struct IdleConnection(Connection);
+
+impl IdleConnection {
+    pub fn is_open(&self) -> bool {
+        self.0.is_open()
+    }
+}
 
 /// Bounds of the pool and its connections.
 #[derive(Debug, Clone, Copy)]
@@ -178,6 +188,7 @@ impl Peers {
     pub fn close(&self) {
         *self.inner.book.write() = None;
         *self.inner.written.write() = None;
+        self.inner.marks.set_identity(None);
         for (_, slot) in self.inner.slots.lock().drain() {
             slot.clear();
         }
@@ -230,8 +241,15 @@ impl Peers {
         self.inner.greetings.lock().get(node)?.0.directory
     }
 
-    pub fn set_written(&self, own: OwnWritten) {
-        *self.inner.written.write() = Some(own);
+    /// Has handshakes report this node's log position, and check those of the members.
+    pub fn set_store(
+        &self,
+        identity: IdentityStore,
+        last_lsn: impl Fn() -> u64 + Send + Sync + 'static,
+    ) {
+        self.inner.marks.set_identity(Some(identity.clone()));
+        let own = move |to: Option<&NodeId>| Written::of(&identity, last_lsn(), to);
+        *self.inner.written.write() = Some(Box::new(own));
     }
 
     /// What other members have written; shared with the server.
@@ -266,6 +284,11 @@ impl Peers {
         self.open_unpooled(node).await.map(drop)
     }
 
+    /// As [`Self::introduce`], but keeps the connection.
+    pub async fn connect_idle(&self, node: &NodeId) -> Result<IdleConnection, PeerError> {
+        self.open_unpooled(node).await.map(IdleConnection)
+    }
+
     async fn open_unpooled(&self, node: &NodeId) -> Result<Connection, PeerError> {
         let (address, limits) = (self.address_of(node)?, self.inner.limits);
         let opened = open(address, self.hello(Some(node)), limits, limits.connect).await;
@@ -282,7 +305,7 @@ impl Peers {
         let connection = opened?;
         self.refuse_older_member(node, &connection)?;
         let peer = connection.peer().clone();
-        if !self.inner.marks.accept(node, peer.written) {
+        if !self.inner.marks.accept(node, peer.written.as_ref()) {
             let why = format!("the data of {node} was set back to an earlier state");
             let address = connection.address();
             return Err(PeerError::unreachable(address, PathFault::Rejected, why));
@@ -458,7 +481,7 @@ impl Peers {
             target: target.cloned(),
             written: {
                 let written = self.inner.written.read();
-                written.as_ref().and_then(|own| own())
+                written.as_ref().and_then(|own| own(target))
             },
             forks: self.fork_guard(),
         }

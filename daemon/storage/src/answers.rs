@@ -80,6 +80,8 @@ pub struct StoreStats {
     pub log_records: u64,
     /// Why the store is read-only, if it is.
     pub read_only: Option<String>,
+    /// See [`Store::why_stuck`].
+    pub stuck: Option<String>,
     /// Free bytes on the file system of the store; `None` if unknown.
     pub disk_free_bytes: Option<u64>,
     /// What a transfer may still add without making the store read-only; `None` if unknown.

@@ -153,11 +153,12 @@ impl Committer {
     }
 
     fn serve(&mut self) -> End {
+        let core = Arc::clone(&self.parts.core);
         loop {
             let now = Instant::now();
             if now >= self.next_check {
                 self.next_check = now + self.parts.check_interval;
-                if let Err(why) = self.check_log_files() {
+                if let Err(why) = core.stalls.commit.during(|| self.check_log_files()) {
                     return End::Poisoned(self.parts.core.poison(&why));
                 }
             }
@@ -168,7 +169,7 @@ impl Committer {
                 Ok(first) => first,
                 Err(Abandoned) => return End::Abandoned,
             };
-            let closing = match self.turn(first) {
+            let closing = match core.stalls.commit.during(|| self.turn(first)) {
                 Ok(closing) => closing,
                 Err(why) => return End::Poisoned(self.parts.core.poison(&why)),
             };

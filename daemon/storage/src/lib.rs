@@ -462,6 +462,7 @@ impl Store {
         let mut stats = self.inner.core.stats();
         stats.journals = self.inner.journals.stats();
         stats.read_only = self.inner.guard.reason();
+        stats.stuck = self.why_stuck();
         stats.disk_free_bytes = self.inner.guard.free();
         stats.transfer_room_bytes = self.inner.guard.transfer_room(stats.data_bytes);
         stats

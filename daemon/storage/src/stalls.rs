@@ -23,6 +23,8 @@ use crate::{StorageError, Store};
 
 const LATE: Duration = Duration::from_millis(50);
 const STALLED: Duration = Duration::from_millis(500);
+/// A busy disk commits a batch in less, also behind a flush of the table.
+const STUCK: Duration = Duration::from_secs(15);
 /// How long a request thread waits for a read on another thread.
 const READ_TIME: Duration = Duration::from_secs(1);
 /// An eighth of the runtime's blocking threads.
@@ -62,6 +64,8 @@ impl WriteTimer {
 pub(super) struct Stalls {
     pub log: WriteTimer,
     pub table: WriteTimer,
+    /// One batch of the committer, including its waits for the table.
+    pub commit: WriteTimer,
     /// Alive until the read that has timed out last ends.
     stuck_read: Mutex<Weak<()>>,
     scans: Arc<Semaphore>,
@@ -72,6 +76,7 @@ impl Stalls {
         Self {
             log: WriteTimer::new(),
             table: WriteTimer::new(),
+            commit: WriteTimer::new(),
             stuck_read: Mutex::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
         }
@@ -86,6 +91,23 @@ impl Store {
     /// Whether a write has waited so long for the disk that other replicas should be preferred. Lock-free.
     pub fn is_stalled(&self) -> bool {
         self.inner.core.stalls.write_wait() >= STALLED
+    }
+
+    /// Whether the store has taken no write for a long time, although one is waiting. Lock-free.
+    pub fn is_stuck(&self) -> bool {
+        self.inner.core.stalls.commit.elapsed() >= STUCK
+    }
+
+    /// Why the store takes no write, if it [is stuck](Self::is_stuck).
+    pub fn why_stuck(&self) -> Option<String> {
+        let (dir, seconds) = (self.inner.core.dir.display(), STUCK.as_secs());
+        let why = || format!("a write to {dir} has waited for the disk for over {seconds} s");
+        self.is_stuck().then(why)
+    }
+
+    /// Whether reads of the table are refused, because one waits for the disk.
+    pub fn refuses_reads(&self) -> bool {
+        self.inner.core.stalls.stuck_read.lock().strong_count() > 0
     }
 
     /// Runs long work on a blocking thread. Work that waits for the disk cannot take all of these threads.

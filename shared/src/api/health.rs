@@ -425,6 +425,8 @@ pub enum WaitingCause {
     Left,
     /// It is out of the ring, perhaps with data that no member has.
     NoMember,
+    /// It refuses keys, because it is alone in its cluster, and the ring of another one lists it.
+    SecondCluster,
     /// Any other cause, also one that only a later release knows.
     #[serde(other)]
     Other,
@@ -474,6 +476,9 @@ pub struct StorageStatus {
     /// Absent when storage is writable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only_reason: Option<String>,
+    /// The store has taken no write for 15 s, although one is waiting. `read_only` is then true as well.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stuck: bool,
     /// Mean time of the latest syncs of the commit log, microseconds; each write waits for one. Absent without
     /// writes in the last ten seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -106,6 +106,52 @@ async fn a_write_whose_client_has_gone_replaces_no_later_one_after_a_short_pause
 }
 
 #[tokio::test]
+async fn a_write_that_had_begun_before_a_pause_replaces_no_later_one_either() {
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "60s");
+    // or the node would refuse at once
+    cluster.set_env("RINGD_GOSSIP_SUSPICION_MULT", "50");
+    cluster.form(3).await;
+    let (http, redis) = (cluster.nodes[0].address(), cluster.nodes[0].redis_address());
+    let put =
+        "PUT /api/v1/data/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n{\"value\":1}";
+    cluster.nodes[1].pause();
+    cluster.nodes[2].pause();
+    let mut clients = Vec::new();
+    for (address, request) in [(&http, put), (&redis, "SET r old\r\n")] {
+        let mut client = TcpStream::connect(address).await.expect("connected");
+        client.write_all(request.as_bytes()).await.expect("sent");
+        clients.push(client);
+    }
+    let api = cluster.api(0);
+    eventually("both writes wait for a quorum", GENEROUS, async || {
+        let running = api.metric_sum("ringd_admission_under_way").await?;
+        holds(running >= 2.0, running)
+    })
+    .await;
+    cluster.nodes[0].pause();
+    let paused = Instant::now();
+    for client in &mut clients {
+        client.shutdown().await.expect("closed");
+    }
+    cluster.nodes[1].resume();
+    cluster.nodes[2].resume();
+    for key in ["k", "r"] {
+        cluster.write(1, key, &json!("later"), GENEROUS).await;
+    }
+    // the node measures its pause from its next timer
+    sleep_until(paused + Duration::from_millis(1500)).await;
+    cluster.nodes[0].resume();
+
+    for mut client in clients {
+        client.read_to_end(&mut Vec::new()).await.expect("read");
+    }
+    for key in ["k", "r"] {
+        cluster.reads(1, key, &json!("later")).await;
+    }
+}
+
+#[tokio::test]
 async fn a_pipeline_that_has_stalled_for_a_timeout_ends_with_its_client() {
     let mut cluster = Cluster::empty().with_redis();
     cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "500ms");

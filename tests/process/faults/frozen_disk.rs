@@ -13,7 +13,7 @@ use test_support::{
     binaries::workspace,
     client::Api,
     cluster::Cluster,
-    command::{Ended, bash, wait},
+    command::{Ended, bash, endpoints, ringmaster, succeeds as console_succeeds, wait},
     disk::MIB,
     process::{self, require_root},
     wait::{GENEROUS, eventually, holds},
@@ -21,7 +21,8 @@ use test_support::{
 
 const FROZEN: usize = 2;
 const OPERATIONS: &str = "tests/process/redis/states/operations";
-const HEALTH: [&str; 4] = ["/healthz", "/readyz", "/metrics", "/api/v1/status"];
+/// Without `/readyz`, which fails once the disk counts as stuck.
+const HEALTH: [&str; 3] = ["/healthz", "/metrics", "/api/v1/status"];
 /// Beside the requests of [`OPERATIONS`].
 const PATHS: [&str; 18] = [
     "/api/v1/cluster",
@@ -63,12 +64,12 @@ fn succeeds(program: &str, flag: &str, paths: &[&Path]) -> bool {
 }
 
 impl Volume {
-    fn mount(cluster: &mut Cluster) -> Self {
+    fn mount(cluster: &mut Cluster, node: usize) -> Self {
         require_root();
         for name in ["SEGMENT", "RESERVE", "MIN_FREE"] {
             cluster.set_env(&format!("RINGD_STORAGE_{name}_BYTES"), "4MiB");
         }
-        let path = cluster.data_dir(FROZEN);
+        let path = cluster.data_dir(node);
         let image = path.with_extension("image");
         fs::create_dir_all(&path).expect("created");
         let file = File::create(&image).expect("created");
@@ -151,7 +152,7 @@ async fn a_frozen_disk_stops_no_request_and_no_health_check() {
     let mut cluster = Cluster::empty().with_redis();
     cluster.set_env("RINGD_HISTORY_PREFIXES", "*");
     cluster.set_env("RINGD_REDIS_OVERLAP", "true");
-    let volume = Volume::mount(&mut cluster);
+    let volume = Volume::mount(&mut cluster, FROZEN);
     cluster.form_secure(3, &files).await;
     let run = async |node, key: &str, script: &str| run(&cluster, &files, node, key, script).await;
     let rows = run(0, "", &format!("{OPERATIONS} rows")).await.out;
@@ -194,7 +195,7 @@ async fn a_frozen_disk_stops_no_request_and_no_health_check() {
 async fn a_frozen_disk_stops_no_read_of_a_table_that_exceeds_its_cache() {
     let mut cluster = Cluster::empty();
     cluster.set_env("RINGD_STORAGE_CACHE_BYTES", "1MiB");
-    let volume = Volume::mount(&mut cluster);
+    let volume = Volume::mount(&mut cluster, FROZEN);
     cluster.form(3).await;
     let api = cluster.api(FROZEN);
     let keys: Vec<_> = (0..10_000).map(|n| format!("k{n}")).collect();
@@ -239,4 +240,78 @@ async fn a_frozen_disk_stops_no_read_of_a_table_that_exceeds_its_cache() {
     }
     assert!(volume.thaw());
     cluster.replicas_converge(0, &keys[..20]).await;
+}
+
+async fn readiness_becomes(api: &Api, status: u16) {
+    eventually("/readyz changes", GENEROUS, async || {
+        let reply = api.send(Method::GET, "/readyz", None).await?;
+        holds(reply.status == status, reply.text())
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn every_decision_knows_of_a_stuck_disk() {
+    let mut cluster = Cluster::empty();
+    let volumes = [1, FROZEN].map(|node| Volume::mount(&mut cluster, node));
+    cluster.form(3).await;
+    // the stuck node first
+    let all: Vec<_> = endpoints(&cluster).into_iter().rev().collect();
+    let (healthy, frozen) = (cluster.api(0), cluster.api(FROZEN));
+
+    volumes[1].freeze();
+    put(&healthy, "k", &json!(1)).await;
+    readiness_becomes(&frozen, 503).await;
+    serves(&frozen, &HEALTH).await;
+    assert!(
+        frozen
+            .metric_sum("ringd_storage_stuck")
+            .await
+            .expect("metrics")
+            > 0.0
+    );
+    let (check, doctor) = (
+        ringmaster(&all, &["check"]).await,
+        ringmaster(&all, &["doctor"]).await,
+    );
+    assert_eq!(check.code, Some(1), "{check:?}");
+    let directory = cluster.data_dir(FROZEN).display().to_string();
+    let names_disk = doctor.out.contains("DISK_STUCK") && doctor.out.contains(&directory);
+    assert!(
+        names_disk && !doctor.out.contains("ree space"),
+        "{}",
+        doctor.out
+    );
+    console_succeeds(&all, &["lock", "nightly", "--", "true"]).await;
+    for plan in [&["node-1"][..], &["--rolling"], &["--clean"]] {
+        let refused = ringmaster(&all, &[&["restart"], plan, &["--yes"]].concat()).await;
+        assert_eq!(refused.code, Some(4), "{plan:?}: {refused:?}");
+    }
+    console_succeeds(&all, &["restart", "node-3", "--dry-run"]).await;
+
+    // as on shared storage: a load balancer must keep some node
+    volumes[0].freeze();
+    assert_eq!(
+        healthy
+            .put("k", &json!(2))
+            .await
+            .expect("a response")
+            .status,
+        504
+    );
+    cluster.nodes[1]
+        .logs(ringmaster_shared::event::EventCode::DiskStuck)
+        .await;
+    for api in cluster.apis() {
+        readiness_becomes(&api, 200).await;
+    }
+    for command in [&["status"][..], &["wait", "--quorum", "--timeout", "1"]] {
+        let ended = ringmaster(&all, command).await;
+        assert_ne!(ended.code, Some(0), "{ended:?}");
+    }
+
+    assert!(volumes.iter().all(Volume::thaw));
+    console_succeeds(&all, &["wait"]).await;
+    cluster.replicas_converge(0, &["k".to_owned()]).await;
 }

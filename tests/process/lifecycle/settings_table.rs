@@ -34,6 +34,7 @@ zone = "other"
 allowed_hosts = "ring.example.com"
 join = "manual"
 existing_cluster = true
+new_cluster = true
 wait_after_leave = true
 replication_factor = 2
 log_format = "json"

@@ -232,6 +232,10 @@ impl Node {
             command.arg(format!("--bind={ip}"));
             command.arg(format!("--advertise={}", self.address()));
         }
+        if self.program.is_none() {
+            // spares the founder its wait; the previous release has none
+            command.env("RINGD_NEW_CLUSTER", "true");
+        }
         let child = command
             .arg(format!("--node-id={}", self.id))
             .arg(format!("--port={}", self.port))

@@ -28,10 +28,11 @@ pub enum DrainCause {
 }
 
 impl DrainCause {
-    /// `None` unless the node drains.
+    /// `None` unless the node drains for one of these.
     pub fn of(status: &StatusResponse) -> Option<Self> {
         let cause = match status.node.waiting_cause {
             Some(WaitingCause::Stopping) => Self::Stopping,
+            Some(WaitingCause::SecondCluster) => return None,
             _ => Self::Operator,
         };
         (status.node.lifecycle == Lifecycle::Draining).then_some(cause)

@@ -334,7 +334,7 @@ pub async fn outlook(client: &Client, prefix: &str, keys: u64) -> Option<String>
         .iter()
         .flatten()
         .chain([&status])
-        .find(|status| status.storage.read_only)
+        .find(|status| status.storage.read_only && !status.storage.stuck)
     {
         let id = &full.node.id;
         return Some(format!(

@@ -132,7 +132,11 @@ fn with_remedy(case: &Case, finding: Finding, stalled: &[Backlog], unit: &str) -
         let count = format::plural(backlog.count as usize, unit);
         Some(format!("{holder} has {count} for {target}, {stall}"))
     }));
-    let finding = if case.cluster.is_read_only(target) {
+    let finding = if case.cluster.is_stuck(target) {
+        finding.advise(format!(
+            "Repair the disk of {target}; its finding has the steps."
+        ))
+    } else if case.cluster.is_read_only(target) {
         finding
             .step(case.on_machine(target, ", free some space:"))
             .step(case.disk_command(target))
@@ -194,9 +198,8 @@ fn being_delivered(case: &Case, pending: &[Backlog]) -> Finding {
         let advice = "They are delivered as soon as the network lets them through.";
         (waiting, advice.to_owned())
     } else if !full.is_empty() {
-        let names = format::names(&full);
-        let advice =
-            format!("Free space on the disks of {names}; the hints are delivered automatically.");
+        let cure = format::capitalised(&case.cluster.cure_of_disks(&full));
+        let advice = format!("{cure}; the hints are delivered automatically.");
         (waiting, advice)
     } else {
         let (one, many) = ("hint is being delivered to", "hints are being delivered to");

@@ -31,6 +31,7 @@ const REPLACEMENTS: &[Row] = &[
     (&[ReleaseUnsupported], &[UpgradeUnfinished, VersionsMixed], always),
     (&[ReleaseUnsupported], &[PathCut, HandshakeRefused, LocalHealth], names_refused_nodes),
     (&[DiskSlow], &[NodeSlow], is_about_their_nodes),
+    (&[DiskStuck], &[DiskSlow, NodeSlow], is_about_their_nodes),
     (&[ConnectionsFull], &[ConsoleFallback], always),
     (&[SplitBrain], &[InconsistentViews, ViewsConverging], always),
     // the nodes of the other cluster may be the missing ones, and new nodes could join the wrong one
@@ -45,7 +46,7 @@ const CONSEQUENCES: &[Row] = &[
     (
         &[
             MemberDead, MemberStopped, QuorumLost, NodeStandby, NodeUnstable, NodeRecovering,
-            RefillBlocked, StoragePoisoned, StorageReadOnly, HandshakeRefused, LargeMessagesLost, PathCut,
+            RefillBlocked, StoragePoisoned, StorageReadOnly, DiskStuck, HandshakeRefused, LargeMessagesLost, PathCut,
         ],
         &[
             BacklogStalled, HintsPending, HintsPilingUp, PartitionsDirty, TombstonesBlocked,
@@ -165,6 +166,7 @@ fn makes_fail(case: &Case, finding: &Finding, id: &NodeId, code: Option<ErrorCod
         NodeWontJoin => finding.about.contains(id),
         ConnectionsFull | Overloaded => may_be(ErrorCode::TooBusy) && finding.about.contains(id),
         StorageReadOnly => may_be(ErrorCode::ReadOnly),
+        DiskStuck => may_be(ErrorCode::DeadlineExceeded) && finding.about.contains(id),
         StoragePoisoned => may_be(ErrorCode::StorageUnavailable),
         _ => false,
     }

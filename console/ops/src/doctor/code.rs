@@ -78,6 +78,7 @@ pub enum Code {
     SplitBrain,
     StoragePoisoned,
     StorageReadOnly,
+    DiskStuck,
     TokenExpires,
     TombstonesBlocked,
     UdpBlocked,
@@ -138,7 +139,7 @@ impl Code {
             | Self::HintsPilingUp
             | Self::PartitionsDirty
             | Self::TombstonesBlocked => Check::NoHintsOwed,
-            Self::StoragePoisoned | Self::StorageReadOnly => Check::DisksWritable,
+            Self::StoragePoisoned | Self::StorageReadOnly | Self::DiskStuck => Check::DisksWritable,
             Self::HandshakeRefused
             | Self::LargeMessagesLost
             | Self::OwnUdpBlocked

@@ -61,6 +61,7 @@ fn outage(cluster: &Cluster) -> String {
 /// `: node-1 is dead, node-3 is recovering`; empty if only paths fail.
 fn unwell_members(cluster: &Cluster) -> String {
     let state = |id| match cluster.state_of(id)? {
+        (MemberStatus::Alive, Lifecycle::Serving) if cluster.is_stuck(id) => Some("stuck"),
         (MemberStatus::Alive, Lifecycle::Serving) => {
             cluster.is_read_only(id).then_some("read-only")
         }

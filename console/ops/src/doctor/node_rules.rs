@@ -435,6 +435,9 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
 /// A node that an operator has drained.
 fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
     let reason = status.node.waiting_cause;
+    if reason == Some(WaitingCause::SecondCluster) {
+        return Some(second_cluster(case, id, status));
+    }
     let has_departed = matches!(reason, Some(WaitingCause::Left | WaitingCause::NoMember));
     let is_ordered = !is_progressing(status) && !has_departed;
     if status.node.lifecycle != Lifecycle::Draining || !is_ordered {
@@ -457,6 +460,17 @@ fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding>
             .about([id])
             .step(case.run(Operation::Resume(id.clone()))),
     )
+}
+
+fn second_cluster(case: &Case, id: &NodeId, status: &StatusResponse) -> Finding {
+    let both = vec![ANY_ENDPOINT.to_owned(), status.node.address.clone()];
+    let title = format!("{id} has founded a second cluster, and refuses keys");
+    Finding::error(Code::NodeWontJoin, title)
+        .explain("It was started empty and without a seed, while its cluster could not reach it.")
+        .evidence(status.node.waiting_for.clone())
+        .advise("Name a node of that cluster too, to get the steps that keep the keys of both:")
+        .step(case.run(Operation::Diagnose(both)))
+        .about([id])
 }
 
 /// Members that copy back their data, or whose clock is far off.
@@ -485,8 +499,8 @@ fn with_recovery_steps(case: &Case, id: &NodeId, finding: Finding) -> Finding {
         return finding.shell("timedatectl status").advise(SET_THE_CLOCK);
     }
     if case.cluster.is_read_only(id) {
-        let free =
-            Fix::StillThere("Free disk space; the node then continues automatically.".to_owned());
+        let cure = format::capitalised(&case.cluster.cure_of_disks(&[id]));
+        let free = Fix::StillThere(format!("{cure}; the node then continues automatically."));
         let steps = [case.on_machine(id, ":"), case.disk_command(id), free];
         return finding.steps(steps).waiting_for([id]);
     }

@@ -148,17 +148,17 @@ fn write_quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
     let full = case.available.iter();
     let full: Vec<&NodeId> = full.filter(|id| case.cluster.is_read_only(id)).collect();
     let awaited = [&full, missing].concat();
-    let full = format::names(&full);
+    let (cure, full) = (case.cluster.cure_of_disks(&full), format::names(&full));
     let take = format::plural_of(partitions.into(), "partition takes", "partitions take");
     let finding = Finding::error(Code::WriteQuorumLost, format!("{take} no writes"))
         .explain(
-            "A write needs a quorum of replicas that accept it, and a node with a full disk \
-             accepts none. Writes are refused (503 READ_ONLY). So are reads of keys whose latest \
-             write a remaining replica missed; other reads continue.",
+            "A write needs a quorum of replicas that store it, and a node with a full or stuck \
+             disk stores none. Writes are refused (503 READ_ONLY) or time out. So do reads of keys \
+             whose latest write a remaining replica missed; other reads continue.",
         )
         .evidence([format!("read-only: {full}")])
         .evidence(missing.iter().map(|id| describe_missing(case, id)))
-        .advise(format!("Free space on the disks of {full}."))
+        .advise(format!("{}.", format::capitalised(&cure)))
         .steps(case.start_advice("Or start the missing replicas:", missing.iter().copied()))
         .steps(case.way_out(missing.iter().copied()));
     Some(finding.waiting_for(awaited))

@@ -261,9 +261,10 @@ fn is_recovery(case: &Case, event: &Event, id: &NodeId) -> bool {
     match event.code {
         EventCode::QuorumRegained => event.reporter == *id,
         EventCode::RingChanged => true,
-        EventCode::DiskWritable | EventCode::MemberRestarted | EventCode::MemberReturned => {
-            is_of_replica
-        }
+        EventCode::DiskWritable
+        | EventCode::DiskUnstuck
+        | EventCode::MemberRestarted
+        | EventCode::MemberReturned => is_of_replica,
         EventCode::LifecycleChanged => {
             let lifecycle = Lifecycle::Serving;
             is_of_replica && Details::of(event) == Some(Details::LifecycleChanged { lifecycle })

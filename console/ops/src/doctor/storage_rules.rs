@@ -1,4 +1,4 @@
-//! The data of the nodes: full, slow and broken disks, siblings, key history.
+//! The data of the nodes: full, slow, stuck and broken disks, siblings, key history.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -25,6 +25,8 @@ const DISK_FREE_LOW_BYTES: u64 = 1_000_000_000;
 const FULL_SOON: Duration = Duration::from_secs(24 * 3600);
 /// A sync of the commit log that takes longer is noticed by clients.
 const SYNC_SLOW_US: u32 = 100_000;
+/// Syncs that take so long are a problem even if those of all nodes do.
+const SYNC_VERY_SLOW_US: u32 = 250_000;
 
 pub(super) fn check(case: &Case) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -74,6 +76,9 @@ fn shortened_history(case: &Case) -> Option<Finding> {
 fn disk(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
     if let Some(event) = case.event_of_process(id, EventCode::StoragePoisoned) {
         return Some(broken(case, id, event));
+    }
+    if storage.stuck {
+        return Some(stuck(case, id, storage));
     }
     if storage.read_only {
         return Some(full(case, id, storage));
@@ -162,6 +167,27 @@ fn broken(case: &Case, id: &NodeId, event: &Event) -> Finding {
         .since(event.time)
 }
 
+fn stuck(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
+    let mut events = case.events(EventCode::DiskStuck);
+    let title = format!("{id} stores no writes: its disk is stuck");
+    Finding::error(Code::DiskStuck, title)
+        .explain(
+            "Writes need a quorum of the other replicas, and have one copy fewer. No acknowledged \
+             write is lost, and the node catches up as soon as its disk responds.",
+        )
+        .evidence(storage.read_only_reason.clone())
+        .step(case.on_machine(
+            id,
+            ", look for a frozen file system, a lost volume or I/O errors:",
+        ))
+        .shell("dmesg | tail -50")
+        .shell("iostat -x 1 3")
+        .advise("If the disk has failed, replace the node. If the disk works, restart the node:")
+        .step(case.run(Operation::Restart(id.clone())))
+        .about([id])
+        .since(events.find(|e| e.reporter == *id).map(|e| e.time))
+}
+
 fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
     let used = format::bytes(storage.bytes_on_disk);
     let free = storage.disk_free_bytes;
@@ -189,25 +215,27 @@ fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
         .since(events.find(|e| e.reporter == *id).map(|e| e.time))
 }
 
-/// The time of a sync on `id` and on the other nodes, microseconds, if its disk is much slower.
-fn slow_syncs(case: &Case, id: &NodeId) -> Option<[u32; 2]> {
+/// The time of a sync on `id` and on the other nodes, microseconds, if its disk is much slower or very slow.
+fn slow_syncs(case: &Case, id: &NodeId) -> Option<(u32, Option<u32>)> {
     let us = case.answer_of(id)?.storage.sync_us;
     let us = us.filter(|us| *us >= SYNC_SLOW_US)?;
     let others = case.answering().filter(|(other, _)| *other != id);
     let others = others.filter_map(|(_, status)| status.storage.sync_us);
-    let usual: u32 = median(others.collect())?;
-    (u64::from(us) >= 5 * u64::from(usual)).then_some([us, usual])
+    let usual: Option<u32> = median(others.collect());
+    let is_slower = usual.is_some_and(|usual| u64::from(us) >= 5 * u64::from(usual));
+    (is_slower || us >= SYNC_VERY_SLOW_US).then_some((us, usual))
 }
 
 fn slow_disk(case: &Case, id: &NodeId) -> Option<Finding> {
-    let [ms, usual_ms] = slow_syncs(case, id)?.map(format::ms_from_us);
+    let (us, usual) = slow_syncs(case, id)?;
+    let (ms, usual_ms) = (format::ms_from_us(us), usual.map(format::ms_from_us));
     let title = format!("The disk of {id} is slow: each sync takes {ms} ms");
     let finding = Finding::warning(Code::DiskSlow, title)
         .explain(
             "A write is acknowledged once a quorum of replicas has it on disk. While another node \
              is down, every write of its partitions waits for this disk.",
         )
-        .evidence([format!("syncs of the others take {usual_ms} ms")])
+        .evidence(usual_ms.map(|ms| format!("syncs of the others take {ms} ms")))
         .step(case.on_machine(id, ", look for other processes that use the disk:"));
     let replace = "If the disk is failing, move the node to another one, or replace the node.";
     Some(finding.shell("iostat -x 1 3").advise(replace).about([id]))

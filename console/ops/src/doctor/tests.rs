@@ -244,7 +244,7 @@ fn a_console_without_a_feed() {
 #[test]
 fn each_problem_has_one_finding() {
     type Change = fn(&mut Scene);
-    let cases: [(Code, Change); 38] = [
+    let cases: [(Code, Change); 40] = [
         (Code::MemberSuspected, |scene| {
             status_of(scene, "node-2", MemberStatus::Suspected);
         }),
@@ -330,6 +330,21 @@ fn each_problem_has_one_finding() {
         }),
         (Code::RingFork, |scene| {
             add_event(scene, EventCode::RingFork);
+        }),
+        (Code::DiskStuck, |scene| {
+            change_status(scene, "node-2", |s| {
+                (s.storage.read_only, s.storage.stuck) = (true, true);
+            });
+        }),
+        (Code::DiskSlow, |scene| {
+            // not five times as slow as the others
+            for (node, us) in [
+                ("node-1", 200_000),
+                ("node-2", 300_000),
+                ("node-3", 200_000),
+            ] {
+                change_status(scene, node, |s| s.storage.sync_us = Some(us));
+            }
         }),
         (Code::DiskNearlyFull, |scene| {
             change_status(scene, "node-2", |s| {

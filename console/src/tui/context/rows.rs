@@ -130,6 +130,8 @@ pub struct MemberRow {
     pub moves: Option<RingRole>,
     /// It reports that it refuses writes.
     pub read_only: bool,
+    /// It is read-only because its writes wait for its disk.
+    pub is_stuck: bool,
     pub trouble: Option<Trouble>,
 }
 
@@ -150,6 +152,7 @@ impl MemberRow {
             (None, _) if self.owns_percent.is_some() => "unknown",
             (None, _) if self.is_foreign => "other cluster",
             (None, _) => "not a member",
+            (Some(MemberStatus::Alive), Some(Lifecycle::Serving)) if self.is_stuck => "stuck",
             (Some(MemberStatus::Alive), Some(Lifecycle::Serving)) if self.read_only => "read-only",
             (Some(MemberStatus::Alive), Some(Lifecycle::Serving)) => match self.moves {
                 Some(RingRole::Out) => "leaving",
@@ -283,6 +286,7 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
             (_, true) => Some(RingRole::Out),
             _ => None,
         }),
+        is_stuck: answer.is_some_and(|s| s.storage.stuck),
         read_only: answer.is_some_and(|s| s.storage.read_only),
         is_foreign: own.is_some_and(|own| {
             let theirs = &own.cluster.cluster_id;

@@ -48,6 +48,7 @@ impl Persisted {
         self.remembered.clear();
         self.previous_cluster = None;
         self.adopting = None;
+        self.missed_by = None;
         (self.moves, self.moved_to) = (Vec::new(), None);
         self.lineage = Value::Null;
         self.successor = None;

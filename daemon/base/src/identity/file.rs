@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize, Serializer, ser};
 use serde_json::value::{RawValue, Value, to_raw_value};
 
 use super::{
-    AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, Move, REMEMBERED_MAX,
-    RememberedMember, Successor, spare,
+    AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, LogPosition, Move,
+    Opening, REMEMBERED_MAX, RememberedMember, Successor, spare,
 };
 use crate::failpoints::broken;
 use crate::permissions;
@@ -61,6 +61,15 @@ pub(super) struct Persisted {
         serialize_with = "one_line"
     )]
     pub lineage: Value,
+    /// See `log_positions`.
+    #[serde(default, serialize_with = "one_line")]
+    pub openings: Vec<Opening>,
+    /// Where each replica's log ended when it had stored the tombstones that this node has dropped.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stored_tombstones: BTreeMap<NodeId, LogPosition>,
+    /// The address of a member of another cluster whose ring lists this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed_by: Option<String>,
     /// No process of this node has used a higher generation.
     #[serde(rename = "generation")]
     pub leased_generation: Generation,
@@ -147,6 +156,9 @@ impl Persisted {
             moves: Vec::new(),
             moved_to: None,
             lineage: Value::Null,
+            openings: Vec::new(),
+            stored_tombstones: BTreeMap::new(),
+            missed_by: None,
             leased_generation: 0,
             cluster_id: None,
             actor_epoch: if broken("reuse-actor") { 1 } else { now_ms },
@@ -209,6 +221,7 @@ impl Persisted {
             self.was_member = false;
             self.was_leaving = false;
             self.founding = None;
+            self.missed_by = None;
             self.earlier_stores.clear();
             (self.moves, self.moved_to) = (Vec::new(), None);
             self.cluster_id = Some(id);

@@ -43,6 +43,8 @@ pub struct Facts {
     pub wrong_clock: Option<String>,
     /// The reason of an operator's drain order.
     pub drained: Option<String>,
+    /// Why the node refuses keys: it is alone in its cluster, and the ring of another one lists it.
+    pub second_cluster: Option<String>,
     /// Why storage stopped.
     pub broken: Option<String>,
     /// An orderly shutdown waits for the requests in flight.
@@ -63,6 +65,7 @@ impl Facts {
             transfer_error: None,
             wrong_clock: None,
             drained: None,
+            second_cluster: None,
             broken: None,
             awaits_requests: false,
             lingers: false,
@@ -90,6 +93,7 @@ pub fn decide(facts: &Facts) -> LifecycleState {
         ProcessPhase::Starting => given.unwrap_or(WaitingCause::Other),
         ProcessPhase::Running if has_departed && facts.lingers => WaitingCause::Left,
         ProcessPhase::Running if has_departed => WaitingCause::NoMember,
+        ProcessPhase::Running if facts.second_cluster.is_some() => WaitingCause::SecondCluster,
         _ if lifecycle == Lifecycle::Recovering && !facts.needs_refill => WaitingCause::WrongClock,
         _ => WaitingCause::Other,
     };
@@ -118,7 +122,8 @@ fn finishes_requests(facts: &Facts) -> bool {
         ProcessPhase::Stopping => facts.awaits_requests,
         ProcessPhase::Standby | ProcessPhase::Starting => false,
     };
-    is_ordered && facts.broken.is_none() && facts.place == RingPlace::Settled
+    let is_sound = facts.broken.is_none() && facts.second_cluster.is_none();
+    is_ordered && is_sound && facts.place == RingPlace::Settled
 }
 
 fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
@@ -126,7 +131,7 @@ fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
         Some(why) => format!("{wait}; {why}"),
         None => wait.to_owned(),
     };
-    if let Some(why) = &facts.broken {
+    if let Some(why) = facts.broken.as_ref().or(facts.second_cluster.as_ref()) {
         return (Lifecycle::Draining, Some(why.clone()));
     }
     match facts.place {

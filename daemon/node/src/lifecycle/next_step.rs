@@ -78,7 +78,7 @@ pub enum Step {
     Return,
     /// Join the cluster of one of these addresses, or found one with the nodes there.
     Join(Vec<String>),
-    /// No other node is known: found a cluster at once.
+    /// No other node is known: found a cluster, unless a member of an existing one calls.
     Found,
     /// Serve nothing until an operator acts.
     Wait(Departure),

@@ -52,7 +52,12 @@ pub(crate) async fn record_start(node: &LocalMember, store: &Store) -> Result<()
     };
     // a node without a topology has no data of any copy
     let stored = stored(node).filter(|_| node.topology.current().is_some());
-    save(node, &Lineage::at_start(stored, start)).await
+    let json = serde_json::to_value(Lineage::at_start(stored, start)).unwrap_or_default();
+    let lsn = start.lsn;
+    on_disk(&node.identity, move |identity| {
+        identity.save_start(lsn, json)
+    })
+    .await
 }
 
 /// `None` before [`record_start`].

@@ -91,9 +91,8 @@ async fn visit(
     // at first without a cluster ID, which a node of another cluster would report
     let peers = Peers::new(node.local_peer());
     let there = peers.visit(&former, ANSWER_TIME).await.ok()?.peer().clone();
-    let is_this_process = there
-        .written
-        .is_some_and(|w| w.generation == node.facts.generation);
+    let position = there.written.map(|written| written.position);
+    let is_this_process = position.is_some_and(|at| at.generation == node.facts.generation);
     if there.node_id != node.facts.id
         || there.cluster_id != node.identity.cluster_id()
         || is_this_process
@@ -104,7 +103,7 @@ async fn visit(
         .await
         .ok();
     }
-    let is_same_store = there.written.map(|w| w.store.to_string()) == node.identity.store_id();
+    let is_same_store = position.map(|at| at.store.to_string()) == node.identity.store_id();
     let request = Request::Moved {
         address: node.facts.address.clone(),
         epoch: node.epoch(),

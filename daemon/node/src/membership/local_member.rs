@@ -39,6 +39,8 @@ pub struct LocalMember {
     pub(crate) tls: Option<Tls>,
     /// The seeds in use, without this node.
     pub seeds: Arc<watch::Sender<Vec<String>>>,
+    /// The address of a member of another cluster that has called this node as one of its own.
+    pub(crate) missed_by: watch::Sender<Option<String>>,
     pub(crate) restarted: Restarted,
     pub(crate) stage: ArcSwap<Stage>,
 }

@@ -71,11 +71,10 @@ pub async fn run(node: SharedNode) {
         restart: None,
     };
     loop {
-        let pause = poller.poll();
-        let due = Instant::now() + pause;
-        poller.node.observed.pauses.lock().set_timer(due);
-        sleep(pause).await;
-        poller.node.observed.pauses.lock().woke(due, Instant::now());
+        let interval = poller.poll();
+        // after the poll, because the process may be paused in that too
+        (poller.node.observed.pauses.lock()).set_timer(Instant::now(), interval);
+        sleep(interval).await;
     }
 }
 

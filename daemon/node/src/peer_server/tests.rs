@@ -19,6 +19,9 @@ use ringmaster_shared::{
 };
 use test_base::ids::id;
 
+use ringd_base::identity::IdentityStore;
+use ringd_storage::Store;
+
 use super::*;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;

@@ -7,11 +7,11 @@ use crate::{
     discovery::lookup::Lookup,
     lifecycle::state::Order,
     membership::{
-        auto_merge, departure, duplicates, forks, former_address, remembered, seed_contact,
-        seed_refresh,
+        auto_merge, departure, duplicates, forks, former_address, missing, remembered,
+        seed_contact, seed_refresh,
     },
     monitor::announce,
-    queries::{figures, limits, scripts, versions},
+    queries::{figures, limits, scripts, stuck_disk, versions},
     stage::Running,
     status::{
         formed,
@@ -56,6 +56,12 @@ pub fn spawn_all(node: &SharedNode, running: &Arc<Running>) {
         let has_all_quorums = || node.views().quorum.counts.unavailable == 0;
         former_address::watch(&node, &node.observed.duplicate, has_all_quorums).await;
     });
+    workers.spawn("missing_members", |node, running| async move {
+        missing::keep_calling(&node, &running).await;
+    });
+    workers.spawn("second_cluster", |node, _| async move {
+        missing::watch_for_call(&node).await;
+    });
     workers.spawn("lineage", |node, running| async move {
         forks::keep_stored(&node, &running).await;
     });
@@ -66,6 +72,7 @@ pub fn spawn_all(node: &SharedNode, running: &Arc<Running>) {
         remembered::persist(&node, &running).await;
     });
     workers.spawn("figures", figures::keep_current);
+    workers.spawn("stuck_disk", stuck_disk::watch);
     workers.spawn("path_probes", |node, running| async move {
         prober::run(
             &node,

@@ -106,7 +106,7 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
             message,
         ));
     }
-    if let Some(why) = &store.stats.read_only {
+    if let Some(why) = (store.stats.stuck.as_ref()).or(store.stats.read_only.as_ref()) {
         let message = format!("{id} takes no writes: {why}");
         found.push(finding(ProblemCode::StorageReadOnly, Severity::Error, message).about(id));
     }

@@ -21,11 +21,13 @@ pub(crate) struct Observations {
     pub usage: Mutex<UsageMeter>,
     pub figures: Mutex<KnownFigures>,
     pub paths: Mutex<Paths>,
-    pub pauses: Mutex<PauseLog>,
+    pub pauses: Arc<Mutex<PauseLog>>,
     pub duplicate: Duplicate,
     pub reached: Mutex<Reached>,
     /// From a first start with seeds until [`super::formed::wait`] ends.
     pub is_forming: AtomicBool,
+    /// The store is stuck, and load balancers should prefer other nodes.
+    pub is_avoided: AtomicBool,
     /// How the other members were started, as far as this node knows.
     pub processes: Processes,
     /// Why the next start would fail.
@@ -44,10 +46,11 @@ impl Observations {
             usage: Mutex::default(),
             figures: Mutex::default(),
             paths: Mutex::default(),
-            pauses: Mutex::default(),
+            pauses: Arc::default(),
             duplicate: Duplicate::default(),
             reached: Mutex::new(Reached::at_start(&node.facts.address)),
             is_forming: AtomicBool::new(has_seeds && node.topology.current().is_none()),
+            is_avoided: AtomicBool::new(false),
             processes: Processes::new(Arc::new(node.identity.processes())),
             start_obstacle: Mutex::default(),
         }

@@ -23,8 +23,11 @@ pub struct PauseLog {
 }
 
 impl PauseLog {
-    pub fn set_timer(&mut self, due: Instant) {
-        self.next_timer = Some(due);
+    /// The previous timer has fired, and the next is due after `interval`.
+    pub fn set_timer(&mut self, now: Instant, interval: Duration) {
+        if let Some(due) = self.next_timer.replace(now + interval) {
+            self.woke(due, now);
+        }
     }
 
     /// Whether a pause has just ended. Requests may run before the late timer does.
@@ -34,8 +37,7 @@ impl PauseLog {
             || last.is_some_and(|(end, _)| now - *end < CATCHING_UP)
     }
 
-    /// A timer that was `due` has fired.
-    pub fn woke(&mut self, due: Instant, now: Instant) {
+    fn woke(&mut self, due: Instant, now: Instant) {
         self.pauses.retain(|(end, _)| now - *end < WINDOW);
         if now - due >= PAUSE_MIN {
             self.pauses.push_back((now, (now - due).min(WINDOW)));

@@ -323,15 +323,18 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
 }
 
 fn storage_status(store: &StoreSnapshot) -> StorageStatus {
+    let reasons = [&store.poisoned, &store.stats.stuck, &store.stats.read_only];
+    let read_only_reason = reasons.into_iter().find_map(Clone::clone);
     StorageStatus {
         engine: "sled".to_owned(),
         key_count: store.stats.keys,
         tombstones: store.stats.tombstones,
         bytes_on_disk: store.stats.bytes_on_disk,
         durability: "fsync".to_owned(),
-        read_only: store.poisoned.is_some() || store.stats.read_only.is_some(),
+        read_only: read_only_reason.is_some(),
         hints_owed: store.pending_hints.clone(),
-        read_only_reason: store.poisoned.clone().or(store.stats.read_only.clone()),
+        read_only_reason,
+        stuck: store.stats.stuck.is_some(),
         disk_free_bytes: store.stats.disk_free_bytes,
         transfer_room_bytes: store.stats.transfer_room_bytes,
         full_in_seconds: store.full_in_seconds,

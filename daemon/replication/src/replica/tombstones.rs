@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use ringd_base::time::unix_ms;
+use ringd_base::{identity::LogPosition, time::unix_ms};
 use ringd_rpc::frames::{RefusalCode, Response};
 use ringd_storage::StorageError;
 use ringd_topology::EpochGuard;
 use ringmaster_shared::{
     clock::Hlc,
-    id::{Epoch, PartitionId},
+    id::{Epoch, NodeId, PartitionId},
     key::Key,
 };
 
@@ -104,6 +104,24 @@ impl LocalReplica {
             .await?;
         drop(guard);
         Ok(Response::Done)
+    }
+
+    pub(super) fn log_position(&self) -> Result<Response, ReplicaRefusal> {
+        let position = self.identity.log_position(self.store.last_lsn());
+        let position = position.ok_or(StorageError::Closed)?;
+        Ok(Response::LogPosition(position))
+    }
+
+    pub(super) async fn save_positions(
+        &self,
+        epoch: Epoch,
+        positions: Vec<(NodeId, LogPosition)>,
+    ) -> Result<Response, ReplicaRefusal> {
+        drop(self.settled_guard(epoch)?);
+        let turn = self.identity.turn().await;
+        let saved = turn.write(move |identity| identity.save_stored_tombstones(positions));
+        let failed = |error| refusal(RefusalCode::TooBusy, format!("{error}"));
+        saved.await.map(|()| Response::Done).map_err(failed)
     }
 
     /// Requires exactly this epoch, without a ring change in progress.

@@ -163,6 +163,11 @@ impl Pass {
         self.is_second
     }
 
+    /// Whether a second pass will follow.
+    pub fn begins_cycle(&self) -> bool {
+        !self.is_second && !self.cycle.runs.is_empty()
+    }
+
     pub fn is_over(&self) -> bool {
         self.progress != Progress::Scanning
     }

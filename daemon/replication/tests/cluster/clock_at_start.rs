@@ -78,7 +78,13 @@ impl Issuer {
                 return results.into_iter().try_fold(0, |_, r| r.map(|_| 0));
             }
             Self::Update => {
-                let updating = coordinator.update(key("k"), Arc::new(Add(1)), now, PATIENCE);
+                let updating = coordinator.update(
+                    key("k"),
+                    Arc::new(Add(1)),
+                    crate::coordinator::Abandonment::default(),
+                    now,
+                    PATIENCE,
+                );
                 return updating.await.map(|_| 0);
             }
             Self::Renewal => {

@@ -73,6 +73,7 @@ async fn expire(coordinator: &Coordinator, name: &str) -> Result<u64, Replicatio
     let updating = coordinator.update(
         key(name),
         Arc::new(ExpireInAnHour),
+        crate::coordinator::Abandonment::default(),
         Instant::now(),
         PATIENCE,
     );

@@ -47,6 +47,7 @@ fn write(
         timeout,
         time: None,
         authors: Vec::new(),
+        abandonment: crate::coordinator::Abandonment::default(),
         keeps_deadline: false,
         ttl: None,
     };

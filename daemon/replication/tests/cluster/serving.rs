@@ -134,6 +134,7 @@ async fn a_timeout_says_whether_the_write_may_have_been_stored() {
             timeout: Duration::from_millis(800),
             time: None,
             authors: Vec::new(),
+            abandonment: crate::coordinator::Abandonment::default(),
             keeps_deadline: false,
             ttl: None,
         };
@@ -163,6 +164,7 @@ async fn creating_an_existing_key_is_refused() {
         timeout: Duration::from_secs(10),
         time: None,
         authors: Vec::new(),
+        abandonment: crate::coordinator::Abandonment::default(),
         keeps_deadline: false,
         ttl: None,
     };
@@ -201,6 +203,7 @@ async fn later_reads_return_the_version_that_a_refusal_showed() {
             timeout: Duration::from_secs(10),
             time: None,
             authors: Vec::new(),
+            abandonment: crate::coordinator::Abandonment::default(),
             keeps_deadline: false,
             ttl: None,
         };
@@ -354,6 +357,7 @@ async fn a_write_is_in_flight_until_it_ends_even_if_its_client_disconnected() {
         timeout: Duration::from_secs(5),
         time: None,
         authors: Vec::new(),
+        abandonment: crate::coordinator::Abandonment::default(),
         keeps_deadline: false,
         ttl: None,
     };
@@ -455,6 +459,7 @@ async fn a_retry_with_a_context_keeps_a_write_of_unknown_outcome() {
         timeout: Duration::from_secs(if n == 2 { 1 } else { 30 }),
         time: None,
         authors: Vec::new(),
+        abandonment: crate::coordinator::Abandonment::default(),
         keeps_deadline: false,
         ttl: None,
     };

@@ -48,7 +48,13 @@ fn three() -> TestCluster {
 /// Returns the count before.
 async fn add(lab: &TestCluster, at: &str, amount: u64) -> Result<u64, ReplicationError> {
     let coordinator = &lab.node(at).coordinator;
-    let updating = coordinator.update(key("k"), Arc::new(Add(amount)), Instant::now(), PATIENCE);
+    let updating = coordinator.update(
+        key("k"),
+        Arc::new(Add(amount)),
+        crate::coordinator::Abandonment::default(),
+        Instant::now(),
+        PATIENCE,
+    );
     Ok(count(updating.await?.found.as_ref()))
 }
 
@@ -84,7 +90,13 @@ async fn an_outbid_update_reports_the_time_that_it_lost_as_waiting() {
     lab.wire("c", Wire::Cut);
     lab.hold(|to, request| to == "b" && matches!(request, Request::Prepare { .. }));
     let coordinator = &lab.node("a").coordinator;
-    let outbid = coordinator.update(key("k"), Arc::new(Add(1)), Instant::now(), PATIENCE);
+    let outbid = coordinator.update(
+        key("k"),
+        Arc::new(Add(1)),
+        crate::coordinator::Abandonment::default(),
+        Instant::now(),
+        PATIENCE,
+    );
     let overtake = async {
         until("a has sent its ballot", || lab.held() > 0).await;
         let began = Instant::now();

@@ -451,6 +451,7 @@ pub fn request_for(value: u64, condition: Condition) -> WriteRequest {
         timeout: std::time::Duration::ZERO,
         time: None,
         authors: Vec::new(),
+        abandonment: crate::coordinator::Abandonment::default(),
         keeps_deadline: false,
         ttl: None,
     }

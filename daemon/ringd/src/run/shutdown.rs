@@ -232,8 +232,8 @@ async fn close_coordinator(coordinator: Coordinator) {
 }
 
 async fn close_store(store: &Store) -> Result<(), Failure> {
-    if store.poisoned().is_some() {
-        // closing would fail with the same error
+    if store.poisoned().is_some() || store.is_stuck() {
+        // closing would fail or wait in the same way
         tracing::warn!("stopping: the store is left as it is; the next start replays its log");
         return Ok(());
     }

@@ -8,7 +8,7 @@ use axum::{
 };
 use hyper::{
     Method, StatusCode,
-    header::{CONNECTION, HeaderMap, HeaderValue, RETRY_AFTER, UPGRADE},
+    header::{CONNECTION, HOST, HeaderMap, HeaderValue, RETRY_AFTER, UPGRADE},
 };
 use ringmaster_shared::{
     api::{HEADER_REQUEST_ID, health::ProcessInfo},
@@ -145,7 +145,7 @@ impl Handshake {
         if let Some((forks, theirs)) = &lineages {
             forks.check(&caller.node_id, theirs)?;
         }
-        if !self.marks.accept(&caller.node_id, caller.written) {
+        if !self.marks.accept(&caller.node_id, caller.written.as_ref()) {
             let sentence = format!(
                 "the data of {} was set back to an earlier state",
                 caller.node_id
@@ -189,7 +189,7 @@ impl Handshake {
         let mut response = (StatusCode::SWITCHING_PROTOCOLS, headers).into_response();
         let headers = response.headers_mut();
         add_identity_headers(headers, &self.node_id, self.cluster.as_ref());
-        add_state_headers(headers, self.directory, self.written);
+        add_state_headers(headers, self.directory, self.written.as_ref());
         if let Some(process) = &self.process {
             add_process_header(headers, process);
         }
@@ -264,6 +264,23 @@ pub fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
         directory: text(headers, HEADER_DIRECTORY).and_then(|id| id.parse().ok()),
         written: text(headers, HEADER_WRITTEN).and_then(|written| written.parse().ok()),
     })
+}
+
+/// The address of the caller, if it is a member of another cluster than `ours`, whose ring lists `node` at `address`.
+pub fn caller_that_lists(
+    headers: &HeaderMap,
+    (node, address): (&NodeId, &str),
+    ours: Option<&ClusterId>,
+) -> Option<String> {
+    let is_for_node =
+        text(headers, HEADER_TARGET)? == node.as_str() && text(headers, HOST.as_str())? == address;
+    let caller = caller(headers).ok()?;
+    let is_listed = caller.written?.past?.listed.is_some();
+    if !is_for_node || !is_listed || Some(&caller.cluster?) == ours {
+        return None;
+    }
+    let from = lineage_of(headers)?.address().to_owned();
+    ringd_base::address::is_address(&from).then_some(from)
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {

@@ -272,7 +272,19 @@ fn requests() -> Vec<Request> {
             issued: Hlc(1),
         },
         Request::Formation(FormationRequest::Reaches { from: signed() }),
+        Request::LogPosition,
+        Request::TombstonesStored {
+            positions: vec![(node("a"), log_position())],
+        },
     ]
+}
+
+fn log_position() -> LogPosition {
+    LogPosition {
+        store: ringmaster_shared::id::DirectoryId::new(1),
+        lsn: 2,
+        generation: 3,
+    }
 }
 
 fn register_replies() -> impl Iterator<Item = Response> {
@@ -482,6 +494,7 @@ fn responses() -> Vec<Response> {
     all.push(Response::Script {
         source: Some(vec![1]),
     });
+    all.push(Response::LogPosition(log_position()));
     all
 }
 

@@ -290,7 +290,7 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
     if let Some(directory) = hello.local.directory {
         builder = builder.header(HEADER_DIRECTORY, directory.to_string());
     }
-    if let Some(written) = hello.written {
+    if let Some(written) = &hello.written {
         builder = builder.header(HEADER_WRITTEN, written.to_string());
     }
     if let (Some(forks), Some(headers)) = (hello.fork_guard(), builder.headers_mut()) {
@@ -445,7 +445,7 @@ pub fn add_identity_headers(headers: &mut HeaderMap, node: &NodeId, cluster: Opt
 pub(crate) fn add_state_headers(
     headers: &mut HeaderMap,
     directory: DirectoryId,
-    written: Option<Written>,
+    written: Option<&Written>,
 ) {
     insert_id(headers, HEADER_DIRECTORY, &directory.to_string());
     if let Some(written) = written {

@@ -40,6 +40,10 @@ enum Order {
     Together,
     /// Node-3 runs until the others have returned, one after the other.
     InTurn,
+    /// All nodes stop, and the intact ones start first.
+    IntactFirst,
+    /// All nodes stop, and the intact ones start when the victims have written more than they had lost.
+    IntactLast,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -87,7 +91,15 @@ impl Cell {
         let cross = |source| groups.iter().map(move |&(n, order)| cell(source, n, order));
         let cells = sources.into_iter().flat_map(cross);
         let differs = |cell: &Self| cell.source != OneRunningCopy || cell.victims > 1;
-        cells.filter(differs).collect()
+        let mut cells: Vec<_> = cells.filter(differs).collect();
+        // only whole copies depend on a witness
+        for source in [StoppedCopy, Snapshot] {
+            for order in [Order::IntactFirst, Order::IntactLast] {
+                let victims = (1..3).filter(|_| history == History::Deletes);
+                cells.extend(victims.map(|victims| cell(source, victims, order)));
+            }
+        }
+        cells
     }
 
     fn promise(self, replicas: usize, history: History) -> Promise {
@@ -100,14 +112,19 @@ impl Cell {
         let has_missed = history == History::MissedWrites;
         let is_late = matches!(source, LateVolume | LateStore);
         let has_nothing = matches!(source, WipedDisk | LostStore);
-        // no running member knows how far the victims had written
-        let is_unwitnessed = has_missed || (victims == 3 && order == Order::Together);
+        // no member knows how far the victims had written
+        let is_after_full_stop = matches!(order, Order::IntactFirst | Order::IntactLast);
+        let is_unwitnessed = has_missed
+            || (victims == 3 && order == Order::Together)
+            || (is_after_full_stop && replicas == 1);
         let is_unnoticed = is_unwitnessed && matches!(source, StoppedCopy | Snapshot | LateVolume);
         let is_new_cluster = is_unwitnessed && !has_missed && source == WipedDisk;
         let has_intact_replica = replicas == 3 && victims < 3 && !has_missed;
         let keeps_keys =
             has_intact_replica || !(has_nothing || (source == OneRunningCopy && replicas == 1));
         let reports = match source {
+            // the fallbacks supply the writes that the victims have taken meanwhile
+            _ if has_intact_replica && (victims, order) == (2, Order::IntactLast) => Some(true),
             _ if is_unnoticed || is_new_cluster || has_intact_replica => Some(false),
             // two directories without data commit no epoch, so the real ones are still listed
             LateVolume if victims > 1 => None,
@@ -225,6 +242,15 @@ async fn restored_copies_keep_their_keys_and_revive_none_beside_an_intact_replic
     .await;
     let second = site.console(&backup).await;
     assert!(second.err.contains("this backup is suspect"), "{second:?}");
+}
+
+#[tokio::test]
+async fn older_copies_revive_no_key_after_a_full_stop() {
+    let cells = [
+        cell(Source::Snapshot, 1, Order::IntactFirst),
+        cell(Source::StoppedCopy, 2, Order::IntactLast),
+    ];
+    check(3, History::Deletes, &cells).await;
 }
 
 #[tokio::test]

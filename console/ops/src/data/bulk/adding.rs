@@ -43,14 +43,25 @@ pub(super) struct Added {
     pub rest: Vec<Entry>,
 }
 
+/// If no key of a batch was written, and another node may do better, the whole request has failed.
+pub(super) fn fail_over<T>(results: Vec<Result<T, Error>>) -> Result<Vec<Result<T, Error>>, Error> {
+    let is_for_next =
+        |result: &Result<T, Error>| result.as_ref().is_err_and(Error::may_try_next_node);
+    match results.first() {
+        Some(Err(error)) if results.iter().all(is_for_next) => Err(error.clone()),
+        _ => Ok(results),
+    }
+}
+
 impl Cluster {
     pub(super) async fn put_if_absent(
         &self,
         request: &BatchPutRequest,
     ) -> Result<Vec<Result<JsonText, Error>>, Error> {
-        self.client
-            .write(|node| node.put_batch_if_absent(request))
-            .await
+        let put = self
+            .client
+            .write(|node| async move { fail_over(node.put_batch_if_absent(request).await?) });
+        put.await
     }
 
     pub(super) async fn add_absent(&self, entries: Vec<Entry>) -> Added {

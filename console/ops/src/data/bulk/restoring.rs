@@ -28,7 +28,11 @@ use ringmaster_shared::{
 };
 use serde::de::IgnoredAny;
 
-use super::{Clock, Cluster, adding::fits_a_batch, reading::Found};
+use super::{
+    Clock, Cluster,
+    adding::{fail_over, fits_a_batch},
+    reading::Found,
+};
 use crate::{
     collect::{Collector, Probes, snapshot::clusters},
     data::{
@@ -347,7 +351,11 @@ impl Cluster {
         let sent = if if_absent {
             self.put_if_absent(&request).await
         } else {
-            self.client.write(|node| node.put_batch(&request)).await
+            let request = &request;
+            let put = self
+                .client
+                .write(|node| async move { fail_over(node.put_batch(request).await?) });
+            put.await
         };
         let mut results = match sent {
             Ok(results) => results.into_iter(),

@@ -65,7 +65,8 @@ pub(super) fn unmet(need: Need, request: &Request, cluster: &Cluster) -> Option<
         Need::NotDrained => {
             asked.not_serving(|own| DrainCause::of(own) == Some(DrainCause::Operator))
         }
-        Need::Serving => asked.not_serving(|own| own.node.lifecycle != Lifecycle::Serving),
+        Need::Serving => (asked.not_serving(|own| own.node.lifecycle != Lifecycle::Serving))
+            .or_else(|| asked.stuck()),
         Need::SeenAlive => asked.not_seen_alive(),
         Need::NoOutsiders => asked.outsiders(),
         Need::NoGraveFinding => asked.grave_finding(),
@@ -404,6 +405,19 @@ impl<'a> Question<'a> {
         Some(self.fails(finding.title))
     }
 
+    /// A procedure would wait for such a node. The operator may restart it alone.
+    fn stuck(&self) -> Option<Unmet> {
+        let scope = self.scope();
+        let own = self
+            .statuses_of(&scope)
+            .into_iter()
+            .find(|own| own.storage.stuck)?;
+        let id = &own.node.id;
+        Some(self.fails(format!(
+            "the disk of {id} is stuck; repair it first, or run `ringmaster restart {id}`"
+        )))
+    }
+
     /// A rolling restart waits for pending hints, but not for space on a disk.
     fn hints_without_room(&self) -> Option<Unmet> {
         let (from, to, count) = pending_hints(self.cluster.statuses())
@@ -472,12 +486,11 @@ impl<'a> Question<'a> {
             )
         } else if lost.writes > 0 {
             let full = self.cluster.statuses().filter(|own| own.storage.read_only);
-            let full = format::names(&full.map(|own| &own.node.id).collect::<Vec<_>>());
+            let full: Vec<_> = full.map(|own| &own.node.id).collect();
+            let (cure, full) = (self.cluster.cure_of_disks(&full), format::names(&full));
             (
                 lost.writes,
-                format!(
-                    "take no writes, because {full} cannot write either; free space there first"
-                ),
+                format!("take no writes, because {full} cannot write either; {cure} first"),
             )
         } else {
             return None;

@@ -413,7 +413,7 @@ fn the_advice_for_hints_names_what_holds_them_up() {
     };
     assert!(advice(&scene).starts_with("Wait"));
     change_status(&mut scene, "node-3", |s| s.storage.read_only = true);
-    assert!(advice(&scene).starts_with("Free space on the disks of node-3"));
+    assert!(advice(&scene).starts_with("Free space on the disk of node-3"));
     fixture::cut(&mut scene.cluster, "node-1", "node-3", 40);
     assert!(advice(&scene).contains("network"));
 }

@@ -40,6 +40,10 @@ pub(super) fn condition(thread: &Thread, code: C, present: &Present) -> Summary 
             format!("{node} is read-only: its disk is nearly full"),
             format!("{node} was read-only"),
         ),
+        C::DiskStuck => (
+            format!("The disk of {node} is stuck"),
+            format!("The disk of {node} was stuck"),
+        ),
         C::UdpBlocked => (
             format!("UDP to {node} is blocked"),
             format!("UDP to {node} was blocked"),
@@ -56,7 +60,7 @@ pub(super) fn condition(thread: &Thread, code: C, present: &Present) -> Summary 
     let lasts = match (code, &present.facts) {
         _ if thread.is_over => false,
         (C::QuorumLost, Some(facts)) => facts.lacks_quorum,
-        (C::DiskNearlyFull, Some(facts)) => facts.read_only.contains(node),
+        (C::DiskNearlyFull | C::DiskStuck, Some(facts)) => facts.read_only.contains(node),
         _ => !present.is_gone(node),
     };
     if let Some(end) = thread.end.or(thread.served.filter(|_| !lasts)) {

@@ -148,11 +148,14 @@ fn condition_of(occurrence: &Occurrence) -> Option<(Topic, bool)> {
     use EventCode as C;
     let (code, ends) = match occurrence.code() {
         _ if occurrence.kind == Kind::Suppressed => return None,
-        code @ (C::QuorumLost | C::DiskNearlyFull | C::UdpBlocked | C::SeedUnreachable) => {
-            (code, false)
-        }
+        code @ (C::QuorumLost
+        | C::DiskNearlyFull
+        | C::DiskStuck
+        | C::UdpBlocked
+        | C::SeedUnreachable) => (code, false),
         C::QuorumRegained => (C::QuorumLost, true),
         C::DiskWritable => (C::DiskNearlyFull, true),
+        C::DiskUnstuck => (C::DiskStuck, true),
         C::UdpOpen => (C::UdpBlocked, true),
         C::SeedAnswers => (C::SeedUnreachable, true),
         C::LocalHealth => (C::LocalHealth, occurrence.severity() == Severity::Info),

@@ -178,6 +178,7 @@ impl Scrape {
             ("certificate_expiry_seconds", "When the first certificate of this node's chain expires, Unix time; 0 without TLS", expires),
             ("access_enforced", "1 if connections without TLS and requests without a sufficient token are refused", enforced),
             ("storage_read_only", "1 while writes are refused because the disk is nearly full", store.read_only.is_some().into()),
+            ("storage_stuck", "1 while a write has waited for the disk for over 15 s", store.stuck.is_some().into()),
             ("hints_owed", "Pending hints for nodes that do not answer", status.storage.hints_owed.values().sum()),
             ("members", "Members known", status.replication.total_nodes as u64),
             ("members_alive", "Members alive", status.replication.alive_nodes as u64),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{Caller, due_values};
 use crate::{
     coordinator::{
-        Inner, ReplicationError, WriteRequest,
+        Abandonment, Inner, ReplicationError, WriteRequest,
         driver::writing::{Locked, Purpose},
         interrupted,
         protocol::update::{Chain, Evaluation, Update},
@@ -31,6 +31,7 @@ pub struct Updated {
 pub struct WaitingUpdate {
     pub update: Arc<dyn Update>,
     pub author: Option<Box<ClientId>>,
+    pub abandonment: Abandonment,
     pub caller: Caller<Updated>,
 }
 
@@ -47,9 +48,13 @@ pub async fn run(
         .iter_mut()
         .filter_map(|w| Some(*w.author.take()?))
         .collect();
+    let each = waiting
+        .iter_mut()
+        .map(|w| std::mem::take(&mut w.abandonment));
+    let clients = (authors, Abandonment::of_any(each.collect()));
     let (updates, callers): (Vec<_>, Vec<_>) =
         waiting.into_iter().map(|w| (w.update, w.caller)).unzip();
-    match store(inner, key, updates, authors, lock, until).await {
+    match store(inner, key, updates, clients, lock, until).await {
         Ok((evaluation, waited)) => {
             for (at, caller) in callers.into_iter().enumerate() {
                 let answer = Updated {
@@ -73,7 +78,7 @@ async fn store(
     inner: &Arc<Inner>,
     key: Key,
     updates: Vec<Arc<dyn Update>>,
-    authors: Vec<ClientId>,
+    (authors, abandonment): (Vec<ClientId>, Abandonment),
     lock: KeyGuard,
     until: Instant,
 ) -> Result<(Arc<Evaluation>, Duration), ReplicationError> {
@@ -82,6 +87,7 @@ async fn store(
     let locked = Locked {
         request: WriteRequest {
             authors,
+            abandonment,
             ..WriteRequest::update(key, chain)
         },
         purpose: Purpose::Write { dots: 1 },

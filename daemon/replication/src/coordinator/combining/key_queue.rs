@@ -17,7 +17,7 @@ use super::{
     chains::{self, Updated, WaitingUpdate},
     coalescing::{self, WaitingWrite},
 };
-use crate::coordinator::{Inner, Update, WriteOutcome, WriteRequest};
+use crate::coordinator::{Abandonment, Inner, Update, WriteOutcome, WriteRequest};
 
 pub type KeyQueues = Mutex<Places<Waiter>>;
 
@@ -49,12 +49,19 @@ pub fn write(inner: &Arc<Inner>, request: WriteRequest, caller: Caller<WriteOutc
     }
 }
 
-pub fn update(inner: &Arc<Inner>, key: Key, update: Arc<dyn Update>, caller: Caller<Updated>) {
+pub fn update(
+    inner: &Arc<Inner>,
+    key: Key,
+    update: Arc<dyn Update>,
+    abandonment: Abandonment,
+    caller: Caller<Updated>,
+) {
     let kind = PlaceKind::Updates(update.scope());
     let author = inner.author_of(&key).map(Box::new);
     let waiter = Waiter::Update(WaitingUpdate {
         update,
         author,
+        abandonment,
         caller,
     });
     enqueue(inner, key, kind, waiter);

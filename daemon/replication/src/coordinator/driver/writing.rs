@@ -32,7 +32,7 @@ use crate::{
         protocol::{
             in_place::InPlace,
             operation::{Replicas, Step, WriteOperation},
-            request::WriteRequest,
+            request::{Abandonment, WriteRequest},
             write::Written,
         },
     },
@@ -115,6 +115,7 @@ struct Write {
     context: Option<VersionVector>,
     dots: u64,
     authorship: Option<Box<Authorship>>,
+    abandonment: Abandonment,
     /// `None` once it has ended, or continues alone.
     lock: Option<KeyGuard>,
 }
@@ -154,6 +155,7 @@ impl Writes {
         let write = |(at, locked): (usize, Locked)| {
             let (mut request, replicas) = (locked.request, driver.replicas(at));
             let authorship = Authorship::take_from(&mut request);
+            let abandonment = request.abandonment.clone();
             let (context, me) = (request.context.clone(), driver.inner.ctx.me().clone());
             let (operation, dots) = match locked.purpose {
                 Purpose::Write { dots } => (WriteOperation::new(request, replicas, me), dots),
@@ -167,6 +169,7 @@ impl Writes {
                 context,
                 dots,
                 authorship,
+                abandonment,
                 lock: Some(locked.lock),
             }
         };
@@ -305,6 +308,7 @@ impl Writes {
             context: write.context.take(),
             dots: write.dots,
             authorship: write.authorship.take(),
+            abandonment: write.abandonment.clone(),
             lock: write.lock.take(),
         };
         let alone = Self {
@@ -571,7 +575,8 @@ impl Driver {
             .during(self.inner.ctx.new_version(write.dots, seen));
         let version = timeout_at(self.deadline, version).await;
         // last, so that no pause of the process gives an old request a timestamp above later writes
-        match version.ok().filter(|_| Instant::now() < self.deadline) {
+        let is_awaited = Instant::now() < self.deadline && !write.abandonment.has_happened();
+        match version.ok().filter(|_| is_awaited) {
             Some(version) => version.map_err(|error| ReplicationError::Storage(error.to_string())),
             None => Err(self.error(at, operation.on_deadline())),
         }

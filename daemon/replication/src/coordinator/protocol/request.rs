@@ -38,6 +38,33 @@ pub struct WriteRequest {
     pub time: Option<u64>,
     /// Its clients, if key history covers the key. The coordinator fills it in.
     pub authors: Vec<ClientId>,
+    pub abandonment: Abandonment,
+}
+
+/// Tells whether the client of a write has left during a pause of this node. It may have written the key through another
+/// node since, so the write must get no timestamp. The default is a client that stays.
+#[derive(Clone, Default)]
+pub struct Abandonment(Option<Arc<dyn Fn() -> bool + Send + Sync>>);
+
+impl Abandonment {
+    pub fn when(check: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(check)))
+    }
+
+    /// For writes that succeed or fail together.
+    pub(crate) fn of_any(all: Vec<Self>) -> Self {
+        Self::when(move || all.iter().any(Self::has_happened))
+    }
+
+    pub(crate) fn has_happened(&self) -> bool {
+        self.0.as_ref().is_some_and(|check| check())
+    }
+}
+
+impl std::fmt::Debug for Abandonment {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Abandonment")
+    }
 }
 
 /// The requirements of the current topology.
@@ -73,6 +100,7 @@ impl WriteRequest {
             timeout,
             time: None,
             authors: Vec::new(),
+            abandonment: Abandonment::default(),
         }
     }
 

@@ -348,6 +348,7 @@ impl Turn<'_> {
             |known| -> VersionVector { self.known(known).clock.clone().without_decision() };
         let mut request = WriteRequest {
             authors: Vec::new(),
+            abandonment: crate::coordinator::Abandonment::default(),
             key: key("k"),
             value: (!matches!(op, Op::Delete(_) | Op::Renew(..))).then_some(value),
             context: None,

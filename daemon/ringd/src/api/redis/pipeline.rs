@@ -24,6 +24,7 @@ use crate::api::{
     error::ApiResult,
     middleware::login::{self, Permit},
     routes::data::service::DataService,
+    server::client_connection::SENDING_HALF,
     state::ApiState,
 };
 
@@ -174,6 +175,7 @@ impl Window {
                 began,
             );
             let running = CALLER.scope(caller().into(), AUTHOR.scope(author(), running));
+            let running = SENDING_HALF.scope(SENDING_HALF.get(), running);
             self.runs.spawn(async { (numbers, running.await) });
         }
     }

@@ -55,6 +55,8 @@ pub async fn readyz(State(node): State<SharedNode>, _: NoQuery) -> ApiResult<&'s
     }
     let message = if ringd_node::membership::departure::is_leaving(&node) {
         "this node is leaving the ring; ask another node"
+    } else if node.is_avoided() {
+        "the disk of this node is stuck; ask another node"
     } else if node.awaits_replicas() {
         "the cluster is forming, and not all replicas are in the ring yet"
     } else if node.awaits_members() {

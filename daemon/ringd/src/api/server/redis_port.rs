@@ -19,7 +19,7 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use super::{
     Arrival, Backend, ConnectionSlot, Server, Stalling, WRITE_STALL,
     client_connection::{
-        ClientConnection,
+        ClientConnection, SENDING_HALF,
         sending_half::{Half, SendingHalf},
         shared_tls::SharedTls,
     },
@@ -129,7 +129,8 @@ impl Server {
             }
             _ => return tracing::debug!("{from}: no TLS handshake of a client on the Redis port"),
         };
-        let transport = Transport::new(SendingHalf::new(reads), Stalling::new(writes, WRITE_STALL));
+        let reads = SendingHalf::new(reads);
+        let transport = Transport::new(reads.clone(), Stalling::new(writes, WRITE_STALL));
         let client = ClientConnection { from, is_encrypted };
         let mut next = Some(Parked::new(transport, &port));
         while let Some(parked) = next {
@@ -140,9 +141,10 @@ impl Server {
             let Some(Some(api)) = backends.get(|backend| backend.redis.clone()).await else {
                 return parked.close().await;
             };
+            let connection = Connection::resume(parked, &api, client, &slot, &closing);
             next = tokio::select! {
                 biased;
-                next = Connection::resume(parked, &api, client, &slot, &closing).serve(turn) => next,
+                next = SENDING_HALF.scope(reads.clone(), connection.serve(turn)) => next,
                 () = backends.stragglers.notified() => None,
             };
         }

@@ -3,6 +3,7 @@
 //! Identity files, topology drivers and the checks of the handshake are real. Each process has its own member list, in which
 //! the later generation wins. A starting process does not ask its former address, as if it could not reach it.
 
+use ringd_base::identity::LogPosition;
 use ringd_rpc::{
     lineage::{ForkGuard, Lineage, Start},
     written::{Written, WrittenMarks},
@@ -69,14 +70,18 @@ impl World {
         let (caller, responder) = (&self.machines[from], &self.machines[to]);
         let own_histories = || [client, server].map(|p| json(&p.forks)["own"].clone());
         let before = own_histories();
-        let written = Written {
+        let position = LogPosition {
             store: client.handle.inner.identity.directory(),
             lsn: caller.store.len() as u64,
             generation: client.generation,
         };
+        let written = Written {
+            position,
+            past: None,
+        };
         let hello = client.forks.lineage();
         let has_forked = server.forks.check(&caller.id, &hello).is_err();
-        if !has_forked && !server.marks.accept(&caller.id, Some(written)) {
+        if !has_forked && !server.marks.accept(&caller.id, Some(&written)) {
             return false;
         }
         let is_accepted = server.forks.accept(&caller.id, &hello).is_ok();

@@ -271,3 +271,45 @@ async fn the_stores_survive_a_second_boot_without_their_volumes() {
         }
     }
 }
+
+/// The members have saved positions, but none that is later than a snapshot.
+#[tokio::test]
+async fn snapshots_of_all_nodes_within_a_grace_period_serve_without_a_command() {
+    let mut site = Site::new(binaries(), 3, History::Deletes).await;
+    for node in &mut site.cluster.nodes {
+        node.set_env("RINGD_STORAGE_TOMBSTONE_GRACE", "10m");
+    }
+    site.start(0..3);
+    for node in 0..3 {
+        site.write("heartbeat").await;
+        site.delete("heartbeat").await;
+        site.save(node..node + 1, "in turn");
+    }
+    site.stop(0..3).await;
+    (0..3).for_each(|node| site.restore(node, "in turn"));
+    site.start(0..3);
+    let seen = site.follow_the_doctor().await;
+    assert_eq!(
+        (seen.later, seen.revived, seen.commands, seen.reports),
+        (KEYS, 0, 0, false)
+    );
+}
+
+/// The operator has chosen the copies, and has replaced the only node that knows better.
+#[tokio::test]
+async fn a_replaced_witness_does_not_stop_the_restored_nodes() {
+    let mut site = Site::new(binaries(), 3, History::Deletes).await;
+    (0..2).for_each(|node| site.restore(node, "snapshot"));
+    site.cluster.nodes[2].delete_data("");
+    site.start(0..3);
+    assert!(site.follow_the_doctor().await.serves);
+    site.stop(2..3).await;
+    site.restore(2, "current");
+    site.cluster.nodes[2].clear_log();
+    site.start(2..3);
+    site.cluster.nodes[2]
+        .prints("recovered the lost data")
+        .await;
+    let seen = site.follow_the_doctor().await;
+    assert_eq!((seen.kept, seen.commands), (KEYS, 0), "{seen:?}");
+}

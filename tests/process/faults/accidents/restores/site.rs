@@ -155,10 +155,14 @@ impl Site {
         }
     }
 
-    async fn delete_and_collect(&mut self) {
-        for key in keys("deleted") {
+    pub async fn delete(&mut self, kind: &str) {
+        for key in keys(kind) {
             self.send(Method::DELETE, &key).await;
         }
+    }
+
+    async fn delete_and_collect(&mut self) {
+        self.delete("deleted").await;
         for api in self.cluster.apis() {
             eventually("the tombstones are collected", GENEROUS, async || {
                 let left = api.status().await?.storage.tombstones;
@@ -253,6 +257,9 @@ impl Site {
         let first = match cell.order {
             Order::Together => cell.victims,
             Order::InTurn => cell.victims.min(2),
+            Order::IntactFirst | Order::IntactLast => {
+                return self.replace_in_full_stop(cell, change).await;
+            }
         };
         for group in [0..first, first..cell.victims] {
             self.stop(group.clone()).await;
@@ -264,6 +271,32 @@ impl Site {
                 }
             }
         }
+    }
+
+    async fn replace_in_full_stop(&mut self, cell: Cell, change: impl Fn(&Self, usize)) {
+        let (victims, intact) = (0..cell.victims, cell.victims..ALL.end);
+        self.stop(ALL).await;
+        victims.clone().for_each(|node| change(self, node));
+        let (first, last) = match cell.order {
+            Order::IntactFirst => (intact, victims),
+            _ => (victims, intact),
+        };
+        self.start(first.clone());
+        for node in first.clone() {
+            assert!(self.cluster.nodes[node].responds().await);
+        }
+        if first == (0..2) {
+            let api = self.cluster.api(0);
+            self.cluster.nodes[0].serves().await;
+            for n in 0..10 * KEYS {
+                // with one replica, some keys belong to the node that is down
+                drop(api.put(&format!("meanwhile:{n}"), &json!(n)).await);
+            }
+            // neither their first nor their latest process meets the witness with a shorter log
+            self.stop(first.clone()).await;
+            self.start(first);
+        }
+        self.start(last);
     }
 
     pub async fn run(&mut self, cell: Cell) -> Seen {

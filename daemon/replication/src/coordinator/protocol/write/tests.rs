@@ -25,6 +25,7 @@ fn intent() -> WriteRequest {
         timeout: std::time::Duration::ZERO,
         time: None,
         authors: Vec::new(),
+        abandonment: crate::coordinator::Abandonment::default(),
         keeps_deadline: false,
         ttl: None,
     }

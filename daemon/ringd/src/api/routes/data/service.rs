@@ -8,8 +8,8 @@ use std::{iter::repeat_n, sync::Arc, time::Duration};
 use ringd_base::{large::LARGE_BYTES, time};
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
-    Condition, Coordinator, ListRequest, Listing, ReadOutcome, ReadResult, ReplicationError,
-    Update, Updated, WriteOutcome, WriteRequest, WriteResult,
+    Abandonment, Condition, Coordinator, ListRequest, Listing, ReadOutcome, ReadResult,
+    ReplicationError, Update, Updated, WriteOutcome, WriteRequest, WriteResult,
 };
 use ringmaster_shared::{
     api::data::Consistency,
@@ -110,6 +110,15 @@ impl<'a> DataService<'a> {
         self.arrived + self.timeout()
     }
 
+    /// The process may be paused after [`refuse_if_abandoned`] too, so the coordinator checks again.
+    fn abandonment(&self) -> Abandonment {
+        let check = SENDING_HALF.try_with(|client| {
+            let (was_paused, has_closed) = (self.node.pause_check(), client.close_check());
+            Abandonment::when(move || was_paused() && has_closed())
+        });
+        check.unwrap_or_default()
+    }
+
     pub fn node(&self) -> &'a Node {
         self.node
     }
@@ -143,7 +152,8 @@ impl<'a> DataService<'a> {
         outcome.map_err(|error| self.refusal(key, error))
     }
 
-    pub async fn write(&self, request: WriteRequest) -> ApiResult<WriteOutcome> {
+    pub async fn write(&self, mut request: WriteRequest) -> ApiResult<WriteOutcome> {
+        request.abandonment = self.abandonment();
         let conditional = request.condition != Condition::Always;
         if conditional && request.consistency == Consistency::One {
             return Err(ApiError::bad_request(
@@ -189,9 +199,13 @@ impl<'a> DataService<'a> {
         update: Arc<dyn Update>,
     ) -> Result<Updated, ReplicationError> {
         let began = Instant::now();
-        let updating = self
-            .coordinator()
-            .update(key.clone(), update, self.arrived, self.timeout());
+        let updating = self.coordinator().update(
+            key.clone(),
+            update,
+            self.abandonment(),
+            self.arrived,
+            self.timeout(),
+        );
         let outcome = updating.await;
         self.count(Kind::Put, began, outcome.as_ref().err());
         outcome
@@ -263,8 +277,12 @@ impl<'a> DataService<'a> {
     /// Writes small values of different keys together, or deletes them.
     pub async fn write_batch(
         &self,
-        requests: Vec<WriteRequest>,
+        mut requests: Vec<WriteRequest>,
     ) -> ApiResult<Vec<ApiResult<WriteOutcome>>> {
+        let abandonment = self.abandonment();
+        for request in &mut requests {
+            request.abandonment = abandonment.clone();
+        }
         let values = requests.iter().filter_map(|request| request.value.as_ref());
         let bytes = values.map(Value::len).sum();
         let slot = self.node.admission.enter_batch(requests.len(), bytes)?;

@@ -149,6 +149,12 @@ impl SendingHalf {
         self.0.lock().half.has(PollFlags::RDHUP) && !broken("closed-connection")
     }
 
+    /// [`Self::has_closed`], for a task that must not keep the socket open.
+    pub fn close_check(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let weak = Arc::downgrade(&self.0);
+        move || weak.upgrade().is_none_or(|inner| Self(inner).has_closed())
+    }
+
     /// Whether the client has yet to send the rest of a body, or to make room for a response.
     pub fn waits_for_client(&self) -> bool {
         let inner = self.0.lock();
