@@ -7,7 +7,6 @@ mod directory;
 pub mod error;
 pub mod long_work;
 mod many;
-mod mistake;
 mod moment;
 mod one_cluster;
 pub mod supervisor;

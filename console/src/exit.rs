@@ -14,7 +14,7 @@ pub const OK: Exit = Exit(0);
 pub const FAILED: Exit = Exit(1);
 /// The command line makes no sense; clap exits with it as well.
 pub const USAGE: Exit = Exit(2);
-/// No endpoint answered; nothing was done.
+/// No endpoint answered, or the cluster cannot serve a read; nothing was done.
 pub const UNREACHABLE: Exit = Exit(3);
 /// A precondition does not hold; nothing was done.
 pub const REFUSED: Exit = Exit(4);

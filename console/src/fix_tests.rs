@@ -87,6 +87,7 @@ fn every_connection() -> Vec<Connection> {
             https: bits & 2 != 0,
             ca_file: (bits & 4 != 0).then(|| "ca.crt".into()),
             token_file: (bits & 8 != 0).then(|| "token".into()),
+            ..Access::default()
         },
     };
     (0..16).map(connection).collect()

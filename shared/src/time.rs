@@ -16,7 +16,7 @@ use thiserror::Error;
 
 pub use self::{
     format::TimeFormat,
-    moment::{BareTime, Moment, Reading},
+    moment::{Moment, Reading},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -32,9 +32,21 @@ pub enum TimeError {
     #[error("expected a date as YYYY-MM-DD, such as 2027-06-30")]
     Date,
     #[error(
-        "expected an age such as 10m, a local time as HH:MM such as 09:30 or 14:07, or a time with its offset such as 14:07:31Z or 2027-01-31T15:07:31+01:00"
+        "expected an age such as 10m, a local time such as 09:30 or 2027-01-31 14:07, or a time with its offset such as 14:07:31Z or 2027-01-31T15:07:31+01:00"
     )]
     Moment,
+    #[error(
+        "it has no offset; append Z for UTC, as in 14:07:31Z, or your offset, as in 15:07:31+01:00; write an age as 1h30m"
+    )]
+    NoOffset,
+    #[error(
+        "a change of the clocks has skipped or repeated this local time; append its offset, such as +01:00"
+    )]
+    Ambiguous,
+    #[error(
+        "the local time zone cannot be loaded; set TZ to a name such as Europe/Berlin, or append an offset such as +01:00"
+    )]
+    NoZone,
     #[error("it is in the future")]
     Future,
 }

@@ -33,6 +33,7 @@ mod pipes;
 mod proxied;
 mod remedies;
 mod restore;
+mod results;
 mod screens;
 mod sees;
 mod silence;

@@ -38,6 +38,10 @@ pub struct Access {
     pub https: bool,
     /// A token is never sent without TLS.
     pub token_file: Option<PathBuf>,
+    /// For the commands that the console prints: the flags that name this cluster, if it has a name.
+    pub named_by: Option<String>,
+    /// Those commands must not change it.
+    pub is_read_only: bool,
 }
 
 impl Access {

@@ -9,6 +9,7 @@ pub mod completion;
 mod data;
 mod deploy;
 mod dry_run;
+mod empty;
 mod groups;
 mod guesses;
 mod history;
@@ -60,7 +61,6 @@ pub use token::{RevokeArgs, TokenArgs, TokenVerb};
 pub use top::{DuArgs, TopArgs};
 pub use values::{OutputArgs, ttl};
 
-use super::mistake::refusal_or_warning;
 use crate::output::Output;
 
 /// Operator's console of a ringd cluster.
@@ -78,9 +78,9 @@ use crate::output::Output;
         ringmaster status --output json | jq .replication.quorum_available\n\n\
         Exit codes:\n  \
         0  success\n  \
-        1  the cluster is unhealthy, or the operation failed or has an unknown outcome\n  \
+        1  the cluster is unhealthy, a key is absent, or the operation failed or has an unknown outcome\n  \
         2  invalid command line\n  \
-        3  no endpoint answered, nothing was done\n  \
+        3  no endpoint answered, or a read has no quorum; nothing was done\n  \
         4  refused: a precondition does not hold, nothing was done\n  \
         5  sync --check has found a difference\n  \
         130  interrupted"
@@ -106,6 +106,14 @@ impl Cli {
         let source = |id: &str| matches.value_source(id);
         let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
         let refused = |why: String| Self::command().error(ErrorKind::ValueValidation, why);
+        // building the command takes time
+        if words
+            .iter()
+            .any(|word| word.is_empty() || word.as_encoded_bytes().ends_with(b"="))
+            && let Some(why) = empty::refusal(&Self::command(), &matches)
+        {
+            return Err(refused(why));
+        }
         let deploys = matches!(&cli.verb, Some(Verb::Deploy(_)))
             || matches!(&cli.verb, Some(Verb::Token(verb)) if verb.deploys());
         if deploys && (is_flag("endpoints") || is_flag("cluster")) {
@@ -120,10 +128,7 @@ impl Cli {
             Some(Verb::Token(TokenVerb::List(_))) => Purpose::Verb,
             Some(Verb::Init(_)) => Purpose::Directory,
             Some(_) if deploys => Purpose::Directory,
-            Some(Verb::Batch(_) | Verb::Open(_) | Verb::Completions { .. } | Verb::Man { .. }) => {
-                Purpose::Local
-            }
-            Some(_) => Purpose::Files,
+            Some(_) => Purpose::Local,
         };
         let reads_config = match &cli.verb {
             Some(Verb::Batch(BatchVerb::Sync(args))) => args.from_cluster.is_some(),
@@ -138,10 +143,11 @@ impl Cli {
                 == Some(ValueSource::CommandLine);
         common.prints_json = levels(&matches)
             .any(|level| matches!(level.try_get_one("output"), Ok(Some(Output::Json))));
-        common.warnings = overridden_flags(&words, levels(&matches).count() - 1, common);
+        if let Some(why) = overridden_flag(&words, levels(&matches).count() - 1, common) {
+            return Err(refused(why));
+        }
         common.warnings.extend(dry_run_warning);
         common.read_only |= common.dry_run && purpose == Purpose::Dashboard;
-        common.warnings.extend(prefix::warnings(&matches));
         common
             .choose_target(purpose, reads_config, source)
             .map_err(refused)?;
@@ -149,10 +155,9 @@ impl Cli {
             if common.dry_run && dry_run::acts_on_this_machine(verb) {
                 return Err(refused(NO_PLAN.to_owned()));
             }
-            let warning = words::mistaken_path(verb).map(refusal_or_warning);
-            common
-                .warnings
-                .extend(warning.transpose().map_err(refused)?);
+            if let Some(why) = words::mistaken_path(verb) {
+                return Err(refused(why));
+            }
             common.warnings.extend(words::tip_for_key(verb, &words));
         }
         if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
@@ -247,10 +252,9 @@ fn with_format_after_verb(mut words: Vec<OsString>) -> Vec<OsString> {
     words
 }
 
-/// An option after a subcommand overrides the same one before it, which an alias may rely on.
-fn overridden_flags(words: &[OsString], mut subcommands: usize, used: &Common) -> Vec<String> {
+/// The refusal of a cluster that is named before a subcommand, if another follows it. Clap would drop the first.
+fn overridden_flag(words: &[OsString], mut subcommands: usize, used: &Common) -> Option<String> {
     let mut words = words.iter().skip(1).map(|word| word.to_string_lossy());
-    let mut warnings = Vec::new();
     while let Some(word) = words.next().filter(|_| subcommands > 0) {
         let next;
         let (flag, value) = match word.split_once('=') {
@@ -276,11 +280,13 @@ fn overridden_flags(words: &[OsString], mut subcommands: usize, used: &Common) -
             "--config" if used.config != Some(value.into()) => (flag, value.to_owned()),
             _ => continue,
         };
-        warnings.extend((!ignored.is_empty()).then(|| {
-            format!("warning: {flag} {ignored} is ignored, because another follows the subcommand")
-        }));
+        if !ignored.is_empty() {
+            return Some(format!(
+                "{flag} is given before the subcommand ({ignored}) and after it; omit one"
+            ));
+        }
     }
-    warnings
+    None
 }
 
 const HOW_TO_RESTART: &str = "say how to restart:\n  \

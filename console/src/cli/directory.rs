@@ -1,4 +1,4 @@
-//! The directory on which `init`, `deploy` and `token` work. They never change it in silence while another cluster is named.
+//! The directory on which `init`, `deploy` and `token` work. Without `--dir`, they refuse while another cluster is named.
 
 use std::{
     env,
@@ -13,44 +13,16 @@ use ringmaster_ops::{
 use super::{
     args::{Common, Naming, Origin, Rank},
     error::{CliError, Result},
-    mistake::{is_person, refusal_or_warning},
 };
-use crate::{
-    config::clusters::{self, NamedCluster},
-    output::report,
-};
+use crate::config::clusters::{self, NamedCluster};
 
 const USUAL: &str = "ring";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Task {
+    /// It may create the directory.
     Init,
     Deploy,
-    Token,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Response {
-    Warn,
-    /// Refuses a person, and warns a script.
-    RefusePerson,
-    Refuse,
-}
-
-/// For a command without `--dir`. `None` if the named cluster is that of the directory.
-fn response(task: Task, rank: Rank, relation: Relation) -> Option<Response> {
-    let if_other = match (rank, task) {
-        (Rank::Flag, _) | (Rank::Variable, Task::Token) => Response::Refuse,
-        // a script deploys a new cluster before it exports the variable for it
-        (Rank::Variable, _) => Response::Warn,
-        (Rank::Default, _) => Response::RefusePerson,
-    };
-    match (relation, if_other) {
-        (Relation::Same, _) => None,
-        (Relation::Other, _) => Some(if_other),
-        (Relation::Unknown, Response::Refuse) => Some(Response::RefusePerson),
-        (Relation::Unknown, _) => Some(Response::Warn),
-    }
 }
 
 pub struct Directory {
@@ -79,50 +51,43 @@ impl Directory {
             .as_ref()
             .ok()
             .and_then(|named| named.home.as_deref());
-        if common.has_dir_flag {
-            if rank == Rank::Flag && dir.relation(common, naming).await != Relation::Same {
-                report!(
-                    "warning: {name} is ignored, because --dir names the cluster of this command"
-                );
-            }
+        let is_new = !identity::is_cluster(given);
+        if common.has_dir_flag && rank < Rank::Flag {
             dir.is_in_doubt = true;
             return Ok(dir);
         }
-        let is_new = !identity::is_cluster(given);
         if is_new && task != Task::Init {
             let home = home.filter(|home| {
                 given.symlink_metadata().is_err() && !is_in_other_cluster(home, rank)
             });
-            return Ok(home.map_or(dir, Self::at));
+            return Ok(home.filter(|_| !common.has_dir_flag).map_or(dir, Self::at));
         }
-        let relation = dir.relation(common, naming).await;
-        let Some(response) = response(task, rank, relation) else {
-            return Ok(dir);
-        };
-        dir.is_in_doubt = true;
-        let claim = match (&naming.cluster, relation) {
+        let claim = match (&naming.cluster, dir.relation(common, naming).await) {
+            (_, Relation::Same) => return Ok(dir),
             // no other cluster can be the target of a new directory, and its config file may be exported in advance
-            (Err(_), _) if is_new => return Ok(dir),
-            _ if is_new && rank == Rank::Default => return Ok(dir),
+            (named, _)
+                if is_new
+                    && (rank == Rank::Default || (rank == Rank::Variable && named.is_err())) =>
+            {
+                dir.is_in_doubt = named.is_ok();
+                return Ok(dir);
+            }
             (Err(why), _) => format!("the cluster of {name} is unknown ({why})"),
             (_, Relation::Other) => format!("{name} names another cluster"),
             _ => format!("{name} may name another cluster"),
         };
+        let remedy = match rank {
+            Rank::Flag => format!("omit {name}, and add"),
+            Rank::Variable | Rank::Default => "add".to_owned(),
+        };
         let for_other = home.map_or(String::new(), |home| {
             format!(", or {} for the other", dir_flag(home))
         });
-        let why = format!(
-            "{claim}, but this command works on {}; add {} if you mean that{for_other}",
+        Err(CliError::usage(format!(
+            "{claim}, but this command works on {}; {remedy} {} if you mean that{for_other}",
             dir.absolute().display(),
             dir_flag(given)
-        );
-        let warning = match response {
-            Response::Warn => Ok(format!("warning: {why}")),
-            Response::RefusePerson => refusal_or_warning(why),
-            Response::Refuse => Err(why),
-        };
-        report!("{}", warning.map_err(CliError::usage)?);
-        Ok(dir)
+        )))
     }
 
     async fn relation(&self, common: &Common, naming: &Naming) -> Relation {
@@ -134,7 +99,6 @@ impl Directory {
         match &naming.cluster {
             // `init` writes that file
             Err(_) if common.config.as_deref().is_some_and(is_own) => Relation::Same,
-            Err(_) if naming.origin.rank == Rank::Flag => Relation::Other,
             Ok(named) if identity::is_cluster(&self.path) => {
                 let endpoints = self.cluster().map(|(_, own)| own.endpoints);
                 identity::relation(&self.path, &endpoints.unwrap_or_default(), named).await
@@ -171,7 +135,7 @@ impl Directory {
 
     /// The command line of a subcommand that takes `--dir`.
     pub fn command(&self, subcommand: &str) -> String {
-        if self.path == Path::new(USUAL) && !(self.is_in_doubt && is_person()) {
+        if self.path == Path::new(USUAL) && !self.is_in_doubt {
             return format!("ringmaster {subcommand}");
         }
         format!("ringmaster {subcommand} {}", dir_flag(&self.path))

@@ -44,6 +44,26 @@ impl CliError {
         }
     }
 
+    /// Gives a read that the cluster cannot serve the exit code of an unreachable one.
+    pub fn of_outage(self) -> Self {
+        let is_outage =
+            |error: &ClientError| error.is_temporary() && exit::of(error) != exit::REFUSED;
+        match self {
+            Self::Read(error) if is_outage(&error) => {
+                Self::Stopped(exit::UNREACHABLE, error.to_string())
+            }
+            Self::Other(error)
+                if error
+                    .chain()
+                    .filter_map(|cause| cause.downcast_ref())
+                    .any(is_outage) =>
+            {
+                Self::Stopped(exit::UNREACHABLE, format!("{error:#}"))
+            }
+            other => other,
+        }
+    }
+
     pub fn failed(why: impl Display) -> Self {
         Self::Stopped(exit::FAILED, why.to_string())
     }

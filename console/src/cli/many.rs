@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use crate::{
     cli::{error::Result, table::Table},
     exit::{self, Exit},
-    output::{Output, notice, report},
+    output::{Output, report},
     source,
 };
 
@@ -49,10 +49,24 @@ struct Found {
 /// Reads all keys; shows each value or error, in order.
 pub async fn get(client: &Client, keys: &[String], output: Output) -> Result<Exit> {
     let answers = keys.iter().zip(client.read_batch(keys).await);
-    show(&Gathered::of(answers, |_| false)?, output, |result| {
+    let gathered = Gathered::of(answers, |_| false)?;
+    let exit = show(&gathered, output, |result| {
         let answer: Option<Found> = serde_json::from_str(result.answer.as_str()).ok();
         answer.map(|a| a.value.plain()).unwrap_or_default()
-    })
+    })?;
+    // exit code 1 means that the other keys are absent
+    let statuses = gathered.answer.results.iter().map(|result| result.status);
+    Ok(
+        match statuses
+            .filter(|status| !matches!(status, 200 | 404))
+            .max_by_key(|status| (*status == NO_ANSWER, *status))
+        {
+            None => exit,
+            Some(NO_ANSWER | 500..) => exit::UNREACHABLE,
+            Some(400 | 413) => exit::USAGE,
+            Some(_) => exit::REFUSED,
+        },
+    )
 }
 
 /// Writes all entries; shows the replicas or the error of each, in order.
@@ -219,7 +233,7 @@ fn show(
 
 /// The keys of the lines of `file`.
 pub async fn keys_of(client: &Client, lines: &KeyLines<'_>, file: &str) -> Result<Vec<String>> {
-    let keys = lines.keys(client, notice).await;
+    let keys = lines.keys(client).await;
     Ok(keys.with_context(|| format!("cannot use the keys in {}", source::name(file)))?)
 }
 

@@ -6,12 +6,9 @@ use std::time::Duration;
 use anyhow::bail;
 use ringmaster_client::Client;
 use ringmaster_ops::collect::snapshot::clusters;
-use tokio::{task::JoinHandle, time::timeout};
 
 use crate::output::report;
 
-/// How long a finished request waits for the check.
-const GRACE: Duration = Duration::from_millis(50);
 /// For an endpoint to show its cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -31,17 +28,4 @@ pub async fn ensure(client: &Client) -> anyhow::Result<()> {
         return Ok(());
     };
     bail!("{clusters}. {}", clusters::NAME_ONE)
-}
-
-/// Begins the check beside a request that does not need it.
-pub fn check(client: &Client) -> JoinHandle<Option<String>> {
-    let client = client.clone();
-    tokio::spawn(async move { clusters::of_endpoints(&client).await })
-}
-
-pub async fn warn(check: JoinHandle<Option<String>>) {
-    let ended = timeout(GRACE, check).await;
-    if let Ok(Ok(Some(clusters))) = ended {
-        report!("warning: {clusters}, and only one of them was asked; see `ringmaster doctor`");
-    }
 }

@@ -65,7 +65,7 @@ use ringmaster_client::{
     Client,
     admin::{Access, REPORT_SILENCE_AFTER},
 };
-use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect};
+use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect, data::bulk::Cluster};
 use serde::Serialize;
 
 use crate::{
@@ -75,7 +75,7 @@ use crate::{
         one_cluster,
     },
     exit::{self, Exit},
-    output::{is_closed, queue, report},
+    output::{is_closed, notice, queue, report},
     signals,
 };
 
@@ -92,6 +92,10 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     };
     let client = match connect(&common.endpoints, access) {
         Ok(client) if is_cluster_wide(verb) => one_cluster::without_foreign_nodes(&client).await,
+        Ok(client) if asks_one_node(verb) => match Cluster::one_side(&client, notice).await {
+            Ok(side) => side,
+            Err(why) => return end(Err(CliError::refused(why)), false),
+        },
         Ok(client) => client,
         Err(error) => return end(Err(CliError::usage(error)), false),
     };
@@ -146,7 +150,7 @@ fn report_silence(address: &str) {
     }
 }
 
-/// Whether any one endpoint runs the subcommand for its whole cluster. Those for keys [warn](OnSplit) instead, which costs no time.
+/// Whether any one endpoint runs the subcommand for its whole cluster.
 fn is_cluster_wide(verb: &BatchVerb) -> bool {
     use BatchVerb as V;
     let is_admin = matches!(
@@ -154,6 +158,23 @@ fn is_cluster_wide(verb: &BatchVerb) -> bool {
         V::Ring(_) | V::Change(_) | V::Limit(_) | V::Keyring(_) | V::EnableDatabases(_)
     );
     is_admin && !verb.is_local()
+}
+
+/// Whether any one endpoint would answer for its own keys. Bulk subcommands choose the same side themselves.
+fn asks_one_node(verb: &BatchVerb) -> bool {
+    use BatchVerb as V;
+    match verb {
+        V::Get(_)
+        | V::List(_)
+        | V::Put(_)
+        | V::Renew(_)
+        | V::Top(_)
+        | V::Du(_)
+        | V::ListTokens(_) => true,
+        V::Del(args) => args.prefix.is_none(),
+        V::History(args) => !args.purge,
+        _ => false,
+    }
 }
 
 /// Whether the subcommand prints between its steps, which must not wait for the reader.
@@ -187,27 +208,27 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Quorum(args) => reads(quorum::run(client, args)),
         V::Check(args) => reads(check::run(client, args)),
         V::Doctor(args) => reads(doctor::run(client, args)),
-        V::Top(args) => reads(top::run(client, args)).warns_of_split(),
+        V::Top(args) => reads(top::run(client, args)),
         V::Limit(verb) => changes_if(verb.order().is_some(), limit::run(client, verb)),
-        V::ListTokens(args) => reads(token::list::run(client, args)).warns_of_split(),
-        V::Du(args) => reads(du::run(client, args)).warns_of_split(),
+        V::ListTokens(args) => reads(token::list::run(client, args)),
+        V::Du(args) => reads(du::run(client, args)),
         V::Events(args) => reads(events::run(client, args)),
         V::Logs(args) => reads(logs::run(client, args)),
         V::Bundle(args) => reads(bundle::run(client, common, args)).interruptible(),
         V::Wait(args) => reads(wait::run(client, args)),
-        V::Get(args) => reads(get::run(client, args)).warns_of_split(),
-        V::List(args) => reads(list::run(client, args)).warns_of_split(),
-        V::Put(args) => changes(put::run(client, args)).warns_of_split(),
-        V::Renew(args) => changes(renew::run(client, args)).warns_of_split(),
+        V::Get(args) => reads(get::run(client, args)).reads_keys(),
+        V::List(args) => reads(list::run(client, args)).reads_keys(),
+        V::Put(args) => changes(put::run(client, args)),
+        V::Renew(args) => changes(renew::run(client, args)),
         V::Del(args) if args.prefix.is_some() => changes_if(args.yes, del::run(client, args))
             .or_plans()
             .refuses_split()
             .interruptible(),
-        V::Del(args) => changes(del::run(client, args)).warns_of_split(),
+        V::Del(args) => changes(del::run(client, args)),
         V::History(args) if args.purge => changes_if(args.yes, history::run(client, args))
             .or_plans()
             .refuses_split(),
-        V::History(args) => reads(history::run(client, args)).warns_of_split(),
+        V::History(args) => reads(history::run(client, args)).reads_keys(),
         V::Revert(args) => changes_if(args.writes(), revert::run(client, common, args))
             .or_plans()
             .refuses_split()
@@ -216,14 +237,16 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Sync(args) => changes_if(args.yes, sync::run(client, common, args))
             .or_plans()
             .interruptible(),
-        V::Watch(args) => reads(watch::run(client, args)).refuses_split(),
+        V::Watch(args) => reads(watch::run(client, args)).reads_keys().refuses_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),
         V::Verify(args) => reads(verify::run(args)).interruptible(),
         V::Restore(args) => changes_if(args.yes, restore::run(client, args))
             .or_plans()
             .interruptible(),
-        V::Export(args) => reads(export::run(client, args)).interruptible(),
+        V::Export(args) => reads(export::run(client, args))
+            .reads_keys()
+            .interruptible(),
         V::Import(args) => changes_if(args.yes, import::run(client, args))
             .or_plans()
             .interruptible(),
@@ -295,14 +318,7 @@ struct Call<'a> {
     is_plan: bool,
     /// Its own arguments name the cluster.
     has_own_target: bool,
-    on_split: OnSplit,
-}
-
-/// What to do if the endpoints belong to several clusters.
-enum OnSplit {
-    Ignore,
-    Warn,
-    Refuse,
+    refuses_split: bool,
 }
 
 fn reads<'a>(work: impl Future<Output = Result<Exit>> + 'a) -> Call<'a> {
@@ -319,7 +335,7 @@ fn changes_if<'a>(changes: bool, work: impl Future<Output = Result<Exit>> + 'a) 
         changes,
         is_plan: false,
         has_own_target: false,
-        on_split: OnSplit::Ignore,
+        refuses_split: false,
     }
 }
 
@@ -335,14 +351,15 @@ impl Call<'_> {
         self
     }
 
-    fn warns_of_split(mut self) -> Self {
-        self.on_split = OnSplit::Warn;
+    /// Exit code 1 means that a key is absent, so an outage gets another.
+    fn reads_keys(mut self) -> Self {
+        self.work = Box::pin(async move { self.work.await.map_err(CliError::of_outage) });
         self
     }
 
     /// A result from the wrong cluster would do harm: a lock with two holders, or a watch that goes back.
     fn refuses_split(mut self) -> Self {
-        self.on_split = OnSplit::Refuse;
+        self.refuses_split = true;
         self
     }
 
@@ -380,22 +397,9 @@ impl Call<'_> {
             }
             ensure_may_change(common.refuses_changes(), self.changes)?;
         }
-        match self.on_split {
-            OnSplit::Ignore => self.work.await,
-            OnSplit::Refuse => {
-                one_cluster::ensure(client).await?;
-                self.work.await
-            }
-            OnSplit::Warn => {
-                let check = one_cluster::check(client);
-                let ended = match self.work.await {
-                    local @ Err(CliError::Other(_)) => local,
-                    // the warning follows the node's answer, also if that is an error
-                    answered => Ok(exit_of(answered)),
-                };
-                one_cluster::warn(check).await;
-                ended
-            }
+        if self.refuses_split {
+            one_cluster::ensure(client).await?;
         }
+        self.work.await
     }
 }

@@ -85,6 +85,7 @@ impl Written {
                 ca_file,
                 https,
                 token_file,
+                ..Access::default()
             },
             home: is_at_home.then(|| {
                 if dir.as_os_str().is_empty() {
@@ -296,6 +297,7 @@ mod tests {
                 ca_file: Some("/etc/it/ca.crt".into()),
                 https: true,
                 token_file: Some("/token".into()),
+                ..Access::default()
             };
             assert_eq!(safe.access, access);
             let local = find(&clusters, "test").expect("named");

@@ -34,8 +34,8 @@ pub enum Command {
     Edit(String),
     /// Lists the folder of this prefix on the data screen.
     Browse(String),
-    /// Opens the history of these keys on the data screen, with a warning about their prefix.
-    History(Keys, Option<String>),
+    /// Opens the history of these keys on the data screen.
+    History(Keys),
     /// Opens the history of all keys that have one.
     WholeHistory,
     Locate(String),
@@ -297,14 +297,11 @@ mod tests {
                     expects: None,
                 }),
             ),
-            ("history k", Command::History(Keys::Key("k".into()), None)),
-            (
-                "history c/",
-                Command::History(Keys::Prefix("c/".into()), None),
-            ),
+            ("history k", Command::History(Keys::Key("k".into()))),
+            ("history c/", Command::History(Keys::Prefix("c/".into()))),
             (
                 "history --prefix *",
-                Command::History(Keys::Prefix(String::new()), None),
+                Command::History(Keys::Prefix(String::new())),
             ),
             ("history", Command::WholeHistory),
             ("locate k", Command::Locate("k".into())),

@@ -13,7 +13,6 @@ use jiff::Timestamp;
 use ringmaster_ops::{
     cluster::{Cluster, LinkState, LinkView, link::IS_FILE},
     doctor::fix::connection_flags,
-    format::shell_word,
     operations::progress::Progress,
 };
 use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId, time::TimeFormat};
@@ -185,10 +184,7 @@ impl Context {
 
     /// What leads a subcommand to this cluster, with a space before each flag.
     pub fn connection_flags(&self) -> String {
-        let flags = match &self.name {
-            Some((name, _)) => vec!["--cluster".to_owned(), shell_word(name)],
-            None => connection_flags(self.link.endpoint.as_deref(), &self.link.access),
-        };
+        let flags = connection_flags(self.link.endpoint.as_deref(), &self.link.access);
         flags.iter().flat_map(|flag| [" ", flag]).collect()
     }
 

@@ -1,4 +1,4 @@
-//! Points in time as they are printed. Each form is also a [`Moment`](super::Moment), so an operator can paste it.
+//! Points in time as they are printed. Each form for a person is also a [`Moment`](super::Moment), so an operator can paste it.
 
 use jiff::{Timestamp, Zoned, tz::TimeZone};
 
@@ -78,7 +78,7 @@ mod tests {
     use jiff::SignedDuration;
 
     use super::*;
-    use crate::time::{BareTime, Moment};
+    use crate::time::Moment;
 
     const NEW_YORK: &str = "EST5EDT,M3.2.0,M11.1.0";
 
@@ -116,8 +116,6 @@ mod tests {
     #[test]
     fn a_printed_time_is_read_back_by_every_option_in_any_zone() {
         let zones = ["UTC0", NEW_YORK, "IST-5:30", "<+13>-13"].map(zone);
-        let period = std::time::Duration::from_secs(3600);
-        let options = [BareTime::Utc, BareTime::Age, BareTime::UtcWithin(period)];
         let days = ["2027-01-01", "2028-03-01", "2027-03-14", "2027-11-07"];
         let nows = days.map(|day| format!("{day}T12:00:20Z").parse::<Timestamp>());
         for (now, minutes) in nows.iter().flatten().flat_map(|now| {
@@ -125,21 +123,19 @@ mod tests {
             ages.map(move |minutes| (*now, minutes))
         }) {
             let time = now - SignedDuration::from_mins(minutes);
-            let check = |text: &String, bare, reader: &TimeZone| {
+            let check = |text: &String, reader: &TimeZone| {
                 let moment: Moment = text.parse().expect(text);
-                let read = moment.read(now, bare, reader).expect(text);
+                let read = moment.read(now, Some(reader)).expect(text);
                 assert!(read.time <= time && time <= read.end, "{text} at {now}");
                 assert!(read.time.duration_until(read.end).as_secs() < 60, "{text}");
             };
             for printer in &zones {
                 for text in &forms(&TimeFormat::Local(printer.clone()), time, now) {
-                    for (bare, reader) in options.into_iter().zip(&zones[1..]) {
-                        check(text, bare, reader);
+                    for reader in &zones[1..] {
+                        check(text, reader);
                     }
                 }
             }
-            let piped = TimeFormat::Script.recent(time, now);
-            check(&piped, BareTime::Utc, &zones[1]);
         }
     }
 }

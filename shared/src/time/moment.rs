@@ -9,12 +9,13 @@ use jiff::{
     tz::{Offset, TimeZone},
 };
 
-use super::{TimeError, duration, timestamp};
+use super::{TimeError, date, duration, timestamp};
 
 /// How far a node's clock may be ahead.
 const SKEW: Duration = Duration::from_secs(60);
-const DAY: SignedDuration = SignedDuration::from_hours(24);
 const LEAP_YEAR: i16 = 2000;
+/// The default of `git log`, and its `--date=iso` and `--date=rfc`.
+const OF_GIT: [&str; 3] = ["%a %b %e %T %Y %z", "%F %T %z", "%a, %e %b %Y %T %z"];
 
 /// An age such as `10m`, a time of day such as `14:07` or `14:07:30+01:00`, or a time with its date.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,17 +33,8 @@ enum Form {
     TimeOfDay(civil::Time, Offset),
     /// `14:07`, in the operator's zone.
     Local(civil::Time),
-    /// `14:07:30`, or `36:00:00`, which is no time of day.
-    Bare(Option<civil::Time>, Duration),
-}
-
-/// What `14:07:30` without a zone means. Scripts rely on the reading of each subcommand.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BareTime {
-    Utc,
-    Age,
-    /// UTC if that is within this last period, and else an age.
-    UtcWithin(Duration),
+    /// `2027-01-31 14:07`, or a day from its start, in the operator's zone.
+    LocalDate(civil::DateTime),
 }
 
 /// The time that a [`Moment`] names.
@@ -52,8 +44,6 @@ pub struct Reading {
     /// The last nanosecond that has the typed digits: `14:07:30Z` is a whole second.
     pub end: Timestamp,
     pub is_age: bool,
-    /// For a time without an offset that is not read as local time: how to write it as that.
-    pub as_local: Option<String>,
 }
 
 impl FromStr for Moment {
@@ -62,10 +52,7 @@ impl FromStr for Moment {
     fn from_str(text: &str) -> Result<Self, TimeError> {
         let text = text.trim();
         let zoned = text.replace(" UTC", "Z");
-        let unzoned = || match duration(text).ok()? {
-            age if text.contains(':') => Some(Form::Bare(text.parse().ok(), age)),
-            age => Some(Form::Age(age)),
-        };
+        let age = || duration(text).ok().filter(|_| !text.contains(':'));
         // without its leading zero, 2:30 may be in the afternoon
         let local = || {
             text.parse()
@@ -81,17 +68,38 @@ impl FromStr for Moment {
             let (time, offset) = with_offset(&format!("{LEAP_YEAR}-{zoned}{suffix}"))?;
             Some(Form::DayOfYear(time, offset))
         };
-        let form = (timestamp(&zoned).ok().map(Form::Time))
+        let of_git = || {
+            OF_GIT
+                .iter()
+                .find_map(|form| Timestamp::strptime(form, text).ok())
+        };
+        let form = (timestamp(&zoned).ok().or_else(of_git).map(Form::Time))
             .or_else(of_day)
             .or_else(|| of_year(""))
-            .or_else(|| of_year("Z").filter(|_| is_piped_day(text)))
-            .or_else(unzoned)
-            .or_else(|| local().map(Form::Local));
-        Ok(Self {
-            text: text.to_owned(),
-            form: form.ok_or(TimeError::Moment)?,
-        })
+            .or_else(|| age().map(Form::Age))
+            .or_else(|| local().map(Form::Local))
+            .or_else(|| local_date(text).map(Form::LocalDate));
+        // tables in a pipe print these in UTC, but an operator would mean local time
+        let is_bare = || duration(text).is_ok() || of_year("Z").is_some();
+        match form {
+            Some(form) => Ok(Self {
+                text: text.to_owned(),
+                form,
+            }),
+            None if text.contains(':') && is_bare() => Err(TimeError::NoOffset),
+            None => Err(TimeError::Moment),
+        }
     }
+}
+
+fn local_date(text: &str) -> Option<civil::DateTime> {
+    let (day, clock) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
+    let has_offset = clock.contains(['+', '-', 'Z', 'z', '[']);
+    let clock = clock
+        .parse()
+        .ok()
+        .filter(|_| clock.contains(':') && !has_offset)?;
+    Some(date(day).ok()?.to_datetime(clock))
 }
 
 /// The clock and the offset of a [`timestamp`].
@@ -101,23 +109,21 @@ fn with_offset(text: &str) -> Option<(civil::DateTime, Offset)> {
     Some((offset.to_datetime(time), offset))
 }
 
-/// `01-31 14:07`, which `top` prints into a pipe. It is UTC.
-fn is_piped_day(text: &str) -> bool {
-    text.len() == "01-31 14:07".len() && text.contains(' ') && text.contains(':')
-}
-
 impl Moment {
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
     pub fn has_date(&self) -> bool {
-        matches!(self.form, Form::Time(_) | Form::DayOfYear(..))
+        matches!(
+            self.form,
+            Form::Time(_) | Form::DayOfYear(..) | Form::LocalDate(_)
+        )
     }
 
     /// Whether it is read in the operator's zone.
     pub fn is_local(&self) -> bool {
-        matches!(self.form, Form::Local(_))
+        matches!(self.form, Form::Local(_) | Form::LocalDate(_))
     }
 
     /// The digits after the seconds.
@@ -129,33 +135,22 @@ impl Moment {
         rest.bytes().take_while(u8::is_ascii_digit).take(9).count() as u32
     }
 
-    /// A time that is still to come means yesterday, or last year. `local` is the operator's zone.
-    pub fn read(
-        &self,
-        now: Timestamp,
-        bare: BareTime,
-        local: &TimeZone,
-    ) -> Result<Reading, TimeError> {
-        let ago = |age| Some((now.checked_sub(age).unwrap_or(Timestamp::UNIX_EPOCH), true));
-        let in_zone = |clock, zone: &TimeZone| Some((last(clock, zone, now)?, false));
+    /// A time that is still to come means yesterday, or last year. `local` is the operator's zone, if that is known.
+    pub fn read(&self, now: Timestamp, local: Option<&TimeZone>) -> Result<Reading, TimeError> {
+        let local = local.ok_or(TimeError::NoZone);
         let found = match self.form {
-            Form::Age(age) => ago(age),
-            Form::Time(time) => Some((time, false)),
-            Form::DayOfYear(day, offset) => last_day(day, offset, now).map(|time| (time, false)),
-            Form::TimeOfDay(clock, offset) => in_zone(clock, &TimeZone::fixed(offset)),
-            Form::Local(clock) => in_zone(clock, local),
-            Form::Bare(clock, age) => {
-                let in_utc = clock.and_then(|clock| in_zone(clock, &TimeZone::UTC));
-                match bare {
-                    BareTime::Utc => in_utc,
-                    BareTime::Age => ago(age),
-                    BareTime::UtcWithin(period) => in_utc
-                        .filter(|(time, _)| *time <= now && *time + period > now)
-                        .or_else(|| ago(age)),
-                }
+            Form::Age(age) => Some(now.checked_sub(age).unwrap_or(Timestamp::UNIX_EPOCH)),
+            Form::Time(time) => Some(time),
+            Form::DayOfYear(day, offset) => last_day(day, offset, now),
+            Form::TimeOfDay(clock, offset) => last(clock, &TimeZone::fixed(offset), now),
+            Form::Local(clock) => last(clock, local?, now),
+            Form::LocalDate(time) => {
+                let time = local?.to_ambiguous_timestamp(time).unambiguous();
+                Some(time.map_err(|_| TimeError::Ambiguous)?)
             }
         };
-        let (time, is_age) = found.ok_or(TimeError::Moment)?;
+        let time = found.ok_or(TimeError::Moment)?;
+        let is_age = matches!(self.form, Form::Age(_));
         if time > now + SKEW {
             return Err(TimeError::Future);
         }
@@ -171,21 +166,10 @@ impl Moment {
             }
             decimals => 10_i64.pow(9 - decimals),
         };
-        // with the offset of that time, which a change to or from summer time makes another than today's
-        let spelled = |time: Timestamp| {
-            let offset = time.to_zoned(local.clone()).strftime("%:z").to_string();
-            self.text.replace(' ', "T") + if offset == "+00:00" { "Z" } else { &offset }
-        };
-        let as_local = match self.form {
-            Form::Bare(Some(clock), _) => last(clock, local, now).map(spelled),
-            Form::DayOfYear(..) if is_piped_day(&self.text) => Some(spelled(time)),
-            _ => None,
-        };
         Ok(Reading {
             time,
             end: time + SignedDuration::from_nanos(unit - 1),
             is_age,
-            as_local,
         })
     }
 }
@@ -203,10 +187,13 @@ fn is_minute(text: &str) -> bool {
 /// The last time at which the clocks of a zone showed this.
 fn last(clock: civil::Time, zone: &TimeZone, now: Timestamp) -> Option<Timestamp> {
     let latest = now + SKEW;
-    let times = [latest, latest - DAY].into_iter().flat_map(|day| {
-        let shown = zone.to_ambiguous_timestamp(zone.to_datetime(day).date().to_datetime(clock));
-        [shown.earlier(), shown.later()]
-    });
+    let today = zone.to_datetime(latest).date();
+    let times = [today, today.yesterday().ok()?]
+        .into_iter()
+        .flat_map(|day| {
+            let shown = zone.to_ambiguous_timestamp(day.to_datetime(clock));
+            [shown.earlier(), shown.later()]
+        });
     times.flatten().filter(|time| *time <= latest).max()
 }
 
@@ -225,49 +212,46 @@ fn last_day(day: civil::DateTime, offset: Offset, now: Timestamp) -> Option<Time
 mod tests {
     use super::*;
 
-    const HOUR: BareTime = BareTime::UtcWithin(Duration::from_secs(3600));
-
-    fn read(text: &str, now: &str, bare: BareTime, zone: &str) -> Result<Reading, TimeError> {
-        let zone = TimeZone::posix(zone).expect("a zone");
-        text.parse::<Moment>()?
-            .read(now.parse().expect("a time"), bare, &zone)
+    fn read(text: &str, now: &str, zone: &str) -> Result<Reading, TimeError> {
+        let zone = TimeZone::posix(zone).ok();
+        let moment: Moment = text.parse()?;
+        moment.read(now.parse().expect("a time"), zone.as_ref())
     }
 
     #[test]
     fn a_moment_has_one_reading_in_every_zone_or_is_refused() {
-        for (text, bare, meant) in [
-            ("10m", BareTime::Utc, Some("31T09:50:00Z")),
-            ("09:07:31.250", BareTime::Utc, Some("31T09:07:31.25Z")),
-            ("09:07:31", BareTime::Utc, Some("31T09:07:31Z")),
-            ("14:07:31.5Z", BareTime::Utc, Some("30T14:07:31.5Z")),
-            ("10:30:00+01", BareTime::Utc, Some("31T09:30:00Z")),
-            ("04:30-05:00", BareTime::Age, Some("31T09:30:00Z")),
-            ("00:30:00+01:00", BareTime::Utc, Some("30T23:30:00Z")),
-            ("23:30:00-05:00", BareTime::Utc, Some("31T04:30:00Z")),
-            ("2027-01-31T10:30:00+01:00", HOUR, Some("31T09:30:00Z")),
-            ("01:00:00", BareTime::Age, Some("31T09:00:00Z")),
-            ("36:00:00", BareTime::Age, Some("29T22:00:00Z")),
-            ("09:30:00", HOUR, Some("31T09:30:00Z")),
-            ("00:10:00", HOUR, Some("31T09:50:00Z")),
-            ("00:10:00Z", HOUR, Some("31T00:10:00Z")),
-            ("36:00:00", BareTime::Utc, None),
-            ("2027-01-31T10:30:00Z", BareTime::Utc, None),
-            ("2027-01-31T09:30:00", BareTime::Utc, None),
-            ("09:30:00 UTC", BareTime::Age, Some("31T09:30:00Z")),
-            ("01-30T04:30-05", BareTime::Age, Some("30T09:30:00Z")),
-            ("01-30 09:30", BareTime::Age, Some("30T09:30:00Z")),
-            ("2027-01-30T093000Z", BareTime::Age, Some("30T09:30:00Z")),
-            ("01-30T09:30", BareTime::Utc, None),
-            ("01-30", BareTime::Utc, None),
-            ("9:07", BareTime::Utc, None),
-            ("24:00", BareTime::Utc, None),
-            ("T0907", BareTime::Utc, None),
-            ("09Z", BareTime::Utc, None),
-            ("90", BareTime::Age, None),
-            ("", BareTime::Utc, None),
+        use TimeError::{Future, Moment, NoOffset};
+        for (text, meant) in [
+            ("10m", Ok("31T09:50:00Z")),
+            ("14:07:31.5Z", Ok("30T14:07:31.5Z")),
+            ("10:30:00+01", Ok("31T09:30:00Z")),
+            ("04:30-05:00", Ok("31T09:30:00Z")),
+            ("00:30:00+01:00", Ok("30T23:30:00Z")),
+            ("23:30:00-05:00", Ok("31T04:30:00Z")),
+            ("2027-01-31T10:30:00+01:00", Ok("31T09:30:00Z")),
+            ("09:30:00 UTC", Ok("31T09:30:00Z")),
+            ("01-30T04:30-05", Ok("30T09:30:00Z")),
+            ("2027-01-30T093000Z", Ok("30T09:30:00Z")),
+            ("Fri Jan 8 14:03:22 2027 +0100", Ok("08T13:03:22Z")),
+            ("2027-01-08 14:03:22 +0100", Ok("08T13:03:22Z")),
+            ("Fri, 8 Jan 2027 14:03:22 -0500", Ok("08T19:03:22Z")),
+            ("09:07:31.250", Err(NoOffset)),
+            ("09:07:31", Err(NoOffset)),
+            ("36:00:00", Err(NoOffset)),
+            ("01-30 09:30", Err(NoOffset)),
+            ("01-30T09:30", Err(NoOffset)),
+            ("2027-01-31T10:30:00Z", Err(Future)),
+            ("01-30", Err(Moment)),
+            ("27-01-30", Err(Moment)),
+            ("9:07", Err(Moment)),
+            ("24:00", Err(Moment)),
+            ("T0907", Err(Moment)),
+            ("09Z", Err(Moment)),
+            ("90", Err(Moment)),
+            ("", Err(Moment)),
         ] {
-            for zone in ["UTC0", "CET-1", "EST5"] {
-                let found = read(text, "2027-01-31T10:00:00Z", bare, zone).ok();
+            for zone in ["UTC0", "CET-1", "EST5", "unknown"] {
+                let found = read(text, "2027-01-31T10:00:00Z", zone);
                 let meant = meant.map(|meant| format!("2027-01-{meant}"));
                 assert_eq!(
                     found.map(|found| found.time.to_string()),
@@ -279,20 +263,31 @@ mod tests {
     }
 
     #[test]
-    fn hours_and_minutes_alone_are_the_latest_such_local_time() {
+    fn a_time_without_an_offset_is_local() {
         // summer time ended at 06:00 UTC
         let (new_york, now) = ("EST5EDT,M3.2.0,M11.1.0", "2027-11-07T15:47:00Z");
         for (text, zone, meant) in [
-            ("10:45", new_york, "07T15:45:00Z"),
-            ("10:50", new_york, "06T14:50:00Z"),
-            ("01:30", new_york, "07T06:30:00Z"),
-            ("10:45", "UTC0", "07T10:45:00Z"),
+            ("10:45", new_york, Ok("07T15:45:00Z")),
+            ("10:50", new_york, Ok("06T14:50:00Z")),
+            ("01:30", new_york, Ok("07T06:30:00Z")),
+            ("10:45", "UTC0", Ok("07T10:45:00Z")),
+            ("2027-11-06 14:03", new_york, Ok("06T18:03:00Z")),
+            ("2027-11-06T14:03:30", new_york, Ok("06T18:03:30Z")),
+            ("2027-11-06", new_york, Ok("06T04:00:00Z")),
+            ("2027-11-07 01:30", new_york, Err(TimeError::Ambiguous)),
+            ("10:45", "unknown", Err(TimeError::NoZone)),
+            ("2027-11-06", "unknown", Err(TimeError::NoZone)),
         ] {
-            for bare in [BareTime::Utc, BareTime::Age, HOUR] {
-                let found = read(text, now, bare, zone).expect(text);
-                assert_eq!(found.time.to_string(), format!("2027-11-{meant}"));
-            }
+            let found = read(text, now, zone).map(|found| found.time.to_string());
+            assert_eq!(
+                found,
+                meant.map(|meant| format!("2027-11-{meant}")),
+                "{text}"
+            );
         }
+        // 24 hours before 00:30 is the day before yesterday, if that day had 23
+        let found = read("23:00", "2027-03-15T04:30:00Z", new_york).expect("a time");
+        assert_eq!(found.time.to_string(), "2027-03-15T03:00:00Z");
     }
 
     #[test]
@@ -305,26 +300,8 @@ mod tests {
             ("09:07:31.250000002Z", "09:07:31.250000002Z"),
             ("1.5m", "09:58:30Z"),
         ] {
-            let found = read(text, "2027-01-31T10:00:00Z", BareTime::Utc, "UTC0").expect(text);
+            let found = read(text, "2027-01-31T10:00:00Z", "UTC0").expect(text);
             assert_eq!(found.end.to_string(), format!("2027-01-31T{end}"));
-        }
-    }
-
-    #[test]
-    fn the_local_spelling_has_the_offset_of_its_own_time() {
-        let berlin = "CET-1CEST,M3.5.0,M10.5.0/3";
-        // summer time began at 01:00 UTC
-        for (text, zone, local) in [
-            ("01:30:00", berlin, Some("01:30:00+01:00")),
-            ("03:30:00", berlin, Some("03:30:00+02:00")),
-            ("23:00:00", berlin, Some("23:00:00+01:00")),
-            ("03:30:00", "EST5", Some("03:30:00-05:00")),
-            ("03:30:00", "UTC0", Some("03:30:00Z")),
-            ("03-27 03:30", berlin, Some("03-27T03:30+01:00")),
-            ("03:30:00Z", berlin, None),
-        ] {
-            let found = read(text, "2027-03-28T10:00:00Z", BareTime::Utc, zone).expect(text);
-            assert_eq!(found.as_local.as_deref(), local);
         }
     }
 }

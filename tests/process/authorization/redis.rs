@@ -124,7 +124,7 @@ async fn a_redis_client_needs_tls_and_a_token_that_allows_each_key() {
 #[tokio::test]
 async fn a_pipelined_command_that_still_waits_loses_its_token() {
     let files = AccessFiles::create(1);
-    files.add_token("shop", &["--write", ""]);
+    files.add_token("shop", &["--write", "*"]);
     let mut cluster = Cluster::empty().with_redis();
     cluster.set_env("RINGD_REDIS_OVERLAP", "true");
     cluster.form_secure(1, &files).await;

@@ -94,7 +94,7 @@ pub fn remove_token(file: &Path, name: &str) {
 #[tokio::test]
 async fn tokens_are_added_and_removed_while_the_node_runs() {
     let files = AccessFiles::create(1);
-    files.add_token("old", &["--read", ""]);
+    files.add_token("old", &["--read", "*"]);
     let cluster = Cluster::start_secure(1, &files).await;
     let port = cluster.nodes[0].port;
     let read = async |token: &str| {
@@ -107,7 +107,7 @@ async fn tokens_are_added_and_removed_while_the_node_runs() {
     let watching = Api::secure(files.client(Some("old")), port);
     let mut stream = watching.synced_stream("prefix=").await;
     remove_token(&files.path("tokens.toml"), "old");
-    files.add_token("new", &["--read", ""]);
+    files.add_token("new", &["--read", "*"]);
     eventually("the new tokens are in use", GENEROUS, async || {
         same(
             "status",

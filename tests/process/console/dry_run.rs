@@ -1,4 +1,4 @@
-//! `--dry-run` changes nothing, and words that are probably a mistake are refused at a terminal.
+//! `--dry-run` changes nothing, and words that are probably a mistake are refused.
 
 use std::path::Path;
 
@@ -124,7 +124,7 @@ async fn a_dashboard_with_the_flag_writes_no_backup() {
 }
 
 #[tokio::test]
-async fn a_probable_mistake_is_refused_at_a_terminal_and_works_in_a_script() {
+async fn a_probable_mistake_is_refused_with_and_without_a_terminal() {
     let cluster = &Cluster::start(1).await;
     let stored = |value: &str| format!("test \"$(ringmaster get k)\" = {value}");
     let mut cases = vec![
@@ -145,16 +145,10 @@ async fn a_probable_mistake_is_refused_at_a_terminal_and_works_in_a_script() {
         let dir = tempfile::tempdir().expect("a directory");
         let (code, screen) = typed(cluster, dir.path(), &line);
         assert_eq!(code, Some(2), "{line}: {screen}");
-        assert_eq!(
-            script(cluster, dir.path(), &effect).await.code,
-            Some(1),
-            "{line}"
-        );
-        let ended = script(cluster, dir.path(), &format!("ringmaster {line}; {effect}")).await;
-        assert!(
-            ended.code == Some(0) && ended.err.contains("warning: `"),
-            "{line}: {ended:?}"
-        );
+        for (text, code) in [(format!("ringmaster {line}"), 2), (effect, 1)] {
+            let ended = script(cluster, dir.path(), &text).await;
+            assert_eq!(ended.code, Some(code), "{text}: {ended:?}");
+        }
     }
 
     let dir = tempfile::tempdir().expect("a directory");
@@ -166,10 +160,7 @@ async fn a_probable_mistake_is_refused_at_a_terminal_and_works_in_a_script() {
         "put k -- --dry-run",
     ] {
         let (code, screen) = typed(cluster, dir.path(), line);
-        assert!(
-            code == Some(0) && !screen.contains("warning: `"),
-            "{line}: {screen}"
-        );
+        assert_eq!(code, Some(0), "{line}: {screen}");
     }
 }
 

@@ -176,7 +176,7 @@ async fn the_undo_backup_of_read_only_backups_goes_elsewhere() {
 #[tokio::test]
 async fn a_plan_fails_where_the_run_would() {
     let files = AccessFiles::create(1);
-    files.add_token("shop", &["--read", "", "--write", "a"]);
+    files.add_token("shop", &["--read", "*", "--write", "a"]);
     let cluster = Cluster::start_secure(1, &files).await;
     let (all, ca) = (endpoints(&cluster), files.path("certs/ca.crt"));
     let run = async |token: &str, args: &[&str]| {

@@ -489,55 +489,35 @@ async fn a_series_that_still_runs_is_not_undone() {
 }
 
 #[tokio::test]
-async fn a_time_without_a_zone_has_one_meaning_everywhere_and_a_warning() {
+async fn every_option_refuses_a_time_whose_zone_is_in_doubt() {
     let (_cluster, all) = lone_node(&[]).await;
-    let time: jiff::Timestamp = mark(&all).await.parse().expect("a time");
-    let bare = time.strftime("%H:%M:%S").to_string();
-    for (zone, offset) in [("CET-1", "+01:00"), ("EST5", "-05:00"), ("UTC0", "Z")] {
-        for (line, reading) in [
-            ("revert c:mark --incomplete --to", "UTC"),
-            ("revert c:mark --incomplete --before", "UTC"),
-            ("revert c:mark --incomplete --series", "UTC"),
-            ("history c:mark --since", "UTC"),
-            ("history c:mark --until", "UTC"),
-            ("top --at", "UTC"),
-            ("logs --since", "UTC"),
-            ("events --since", "an age"),
+    mark(&all).await;
+    for (time, zone, why) in [
+        ("00:00:30", "UTC0", "append Z"),
+        ("01-01 00:00", "UTC0", "append Z"),
+        ("00:00", "Europe/Atlantis", "zone cannot be loaded"),
+    ] {
+        for line in [
+            "revert c:mark --incomplete --to",
+            "revert c:mark --incomplete --before",
+            "revert c:mark --incomplete --series",
+            "history c:mark --since",
+            "history c:mark --until",
+            "top --at",
+            "logs --since",
+            "events --since",
         ] {
-            let ended =
-                ringmaster_with(&all, &[words(line), vec![&bare]].concat(), &[("TZ", zone)]).await;
-            let parts = [
-                format!("{bare} is read as {reading}"),
-                format!("write {bare}{offset}"),
-            ];
+            let words = [words(line), vec![time]].concat();
+            let ended = ringmaster_with(&all, &words, &[("TZ", zone)]).await;
             assert!(
-                parts.iter().all(|part| ended.err.contains(part)),
-                "{line} in {zone}: {ended:?}"
-            );
-            let back = time.strftime("back to %Y-%m-%dT%H:%M:%S").to_string();
-            assert!(
-                !line.ends_with("--to") || ended.out.starts_with(&back),
-                "{ended:?}"
+                ended.code == Some(2) && ended.err.contains(why),
+                "{line} {time}: {ended:?}"
             );
         }
     }
-}
-
-#[tokio::test]
-async fn a_star_is_literal_in_a_delete_that_can_be_repeated() {
-    let (_cluster, all) = lone_node(&[]).await;
-    run(&all, "put *lit 1; put other 1").await;
-    for count in ["1 key", "0 keys"] {
-        let ended = succeeds(&all, &words("del --prefix * --yes")).await;
-        assert!(
-            ended.out.contains(count) && ended.err.contains("not a pattern"),
-            "{ended:?}"
-        );
-    }
-    assert_eq!(
-        succeeds(&all, &words("list --prefix o")).await.out,
-        "other\n"
-    );
+    let without_database = [("TZ", "Asia/Tokyo"), ("TZDIR", "/nonexistent")];
+    let ended = ringmaster_with(&all, &words("events --since 09:30"), &without_database).await;
+    assert!(ended.err.contains("09:30:00+09:00"), "{ended:?}");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Staging and production have the same name and the same CA. No way of naming one of them is ignored in silence.
+//! Staging and production have the same name and the same CA. Every way of naming one of them is obeyed or refused.
 
 use futures_util::{StreamExt, stream};
 
@@ -8,31 +8,27 @@ use crate::console::subcommands::{self, FILES, Target};
 const STAGING: &str = "127.0.0.1";
 const PRODUCTION: &str = "127.0.0.2";
 
-/// Scripts run in the directory of staging. `typed LINE` runs a command at a terminal.
-const PRELUDE: &str = r#"unset RINGMASTER_CONFIG; site=$PWD; prod=$site/prod/ring; cd staging
-    typed() { script -qec "$1" /dev/null; }"#;
+/// Scripts run in the directory of staging.
+const PRELUDE: &str = "unset RINGMASTER_CONFIG; site=$PWD; prod=$site/prod/ring; cd staging";
 
-/// What precedes a subcommand to name production, and its exit codes for `token`, and for `deploy` and `init`.
+/// What precedes a subcommand to name production.
 #[rustfmt::skip]
-const WAYS: [(&str, [i32; 2]); 10] = [
-    ("ringmaster --config $prod/config.toml", [2, 2]),
-    ("ringmaster --config $prod/config.toml --cluster ring", [2, 2]),
-    ("ringmaster -e 127.0.0.2:8081 --ca-file $prod/ca.crt --token-file $prod/admin.token", [2, 2]),
-    ("RINGMASTER_CONFIG=ring/config.toml ringmaster --config $site/linked/ringmaster/config.toml", [2, 2]),
-    ("RINGMASTER_CONFIG=$prod/config.toml ringmaster", [2, 0]),
-    ("RINGMASTER_CONFIG=$site/127.0.0.2/etc/ringmaster/config.toml ringmaster", [2, 0]),
-    ("XDG_CONFIG_HOME=$site/linked RINGMASTER_CLUSTER=ring ringmaster", [2, 0]),
-    ("RINGMASTER_ENDPOINTS=127.0.0.2:8081 RINGMASTER_CA_FILE=$prod/ca.crt RINGMASTER_TOKEN_FILE=$prod/admin.token ringmaster", [2, 0]),
-    ("XDG_CONFIG_HOME=$site/linked ringmaster", [0, 0]),
-    ("ringmaster --config $site/both.toml", [0, 0]),
+const WAYS: [&str; 11] = [
+    "ringmaster --config $prod/config.toml",
+    "ringmaster --config $prod/config.toml --cluster ring",
+    "ringmaster -e 127.0.0.2:8081 --ca-file $prod/ca.crt --token-file $prod/admin.token",
+    "RINGMASTER_CONFIG=ring/config.toml ringmaster --config $site/linked/ringmaster/config.toml",
+    "RINGMASTER_CONFIG=$prod/config.toml ringmaster",
+    "RINGMASTER_CONFIG=$site/127.0.0.2/etc/ringmaster/config.toml ringmaster",
+    "XDG_CONFIG_HOME=$site/linked RINGMASTER_CLUSTER=ring ringmaster",
+    "RINGMASTER_ENDPOINTS=127.0.0.2:8081 RINGMASTER_CA_FILE=$prod/ca.crt RINGMASTER_TOKEN_FILE=$prod/admin.token ringmaster",
+    "XDG_CONFIG_HOME=$site/linked ringmaster",
+    "ringmaster --config $site/both.toml",
+    "RINGMASTER_ENDPOINTS=127.0.0.1:8081 ringmaster --config $prod/config.toml",
 ];
 
-/// These name both clusters, and production wins.
-const OVERRIDDEN: [(&str, &str); 6] = [
-    (
-        "RINGMASTER_ENDPOINTS=127.0.0.2:8081 ringmaster --config ring/config.toml",
-        "",
-    ),
+/// These name both clusters with the same rank, before and after the subcommand.
+const IN_DOUBT: [(&str, &str); 5] = [
     (
         "RINGMASTER_ENDPOINTS=127.0.0.2:8081 RINGMASTER_CONFIG=ring/config.toml ringmaster",
         "",
@@ -97,14 +93,9 @@ impl Clusters {
 async fn every_subcommand_connects_to_the_named_cluster_or_says_why_not() {
     let clusters = Clusters::start().await;
     clusters.expect(FILES, 0, &[]).await;
-    let no_default =
-        "sed 1d $site/both.toml > named.toml; ringmaster --config named.toml status || :";
+    let no_default = "sed 1d $site/both.toml > named.toml; ringmaster --config named.toml status";
     clusters
-        .expect(
-            no_default,
-            0,
-            &["--config is ignored, because the file has no default"],
-        )
+        .expect(no_default, 2, &["has no default cluster"])
         .await;
     // ends the command at its first connection, so that it changes nothing
     let traced = "USER=root strace -f -qq -e trace=connect -e inject=connect:error=EPERM:signal=KILL ringmaster";
@@ -117,34 +108,25 @@ async fn every_subcommand_connects_to_the_named_cluster_or_says_why_not() {
         };
         match target {
             Target::Endpoints => {
-                let named = WAYS.map(|(way, _)| (way, "", false));
-                let overridden = OVERRIDDEN.map(|(before, after)| (before, after, true));
-                let check = async |(before, after, warns): (&str, &str, bool)| {
+                let named = WAYS.map(|way| (way, "", false));
+                let in_doubt = IN_DOUBT.map(|(before, after)| (before, after, true));
+                let check = async |(before, after, is_refused): (&str, &str, bool)| {
                     let printed = run(&format!(" {before}"), after).await;
                     let connects_to = |host| printed.contains(&format!("inet_addr(\"{host}\")"));
                     assert!(
-                        connects_to(PRODUCTION)
+                        connects_to(PRODUCTION) != is_refused
                             && !connects_to(STAGING)
-                            && printed.contains("is ignored") == warns,
+                            && printed.contains("Usage:") == is_refused,
                         "{before} {line} {after}:\n{printed}"
                     );
                 };
-                stream::iter(named.into_iter().chain(overridden))
+                stream::iter(named.into_iter().chain(in_doubt))
                     .for_each_concurrent(2, check)
                     .await;
             }
-            // after the warning, it refuses or only shows its plan
-            Target::Files if !line.starts_with("demo") => {
-                for (way, _) in &WAYS[..3] {
-                    let script = format!("{way} {line} --dry-run || {way} {line} || :");
-                    clusters.expect(&script, 0, &["is ignored"]).await;
-                }
-            }
-            Target::Nothing if !line.starts_with("open") => {
-                let script = format!("typed 'ringmaster -e {PRODUCTION}:8081 {line}' || :");
-                clusters
-                    .expect(&script, 0, &["--endpoint is ignored"])
-                    .await;
+            Target::Files | Target::Nothing if !line.starts_with("demo") => {
+                let script = format!("ringmaster -e {PRODUCTION}:8081 {line}");
+                clusters.expect(&script, 2, &["omit --endpoint"]).await;
             }
             _ => {}
         }
@@ -153,31 +135,20 @@ async fn every_subcommand_connects_to_the_named_cluster_or_says_why_not() {
 
 #[tokio::test]
 #[ignore = "needs root, sshd and sudo"]
-async fn the_directory_is_not_changed_in_silence_while_another_cluster_is_named() {
+async fn the_directory_is_not_changed_while_another_cluster_is_named() {
     let clusters = Clusters::start().await;
     let state = "find ring $prod $site/127.0.0.?/etc -type f -exec sha256sum {} + | sort";
     let before = clusters.expect(state, 0, &[]).await;
     for (_, _, line) in subcommands::all().filter(|(target, ..)| *target == Target::Directory) {
-        for (way, codes) in WAYS {
-            let code = codes[usize::from(!line.starts_with("token"))];
-            let (line, parts) = match code {
-                0 => (
-                    format!("{way} {line} --dry-run"),
-                    &["warning: ", "names another cluster", "--dir=ring"][..],
-                ),
-                _ => (format!("{way} {line}"), &["--dir"][..]),
-            };
-            clusters.expect(&line, code, parts).await;
-            if codes == [0, 0] {
-                clusters
-                    .expect(&format!("typed \"{line}\""), 2, &["names another cluster"])
-                    .await;
-            }
+        for way in WAYS {
+            clusters
+                .expect(&format!("{way} {line}"), 2, &["--dir"])
+                .await;
         }
     }
     for before in [
-        OVERRIDDEN[2].0,
-        "RINGMASTER_ENDPOINTS=127.0.0.1:8081 ringmaster --config $prod/config.toml",
+        IN_DOUBT[0].0,
+        IN_DOUBT[1].0,
         "ringmaster --config typo.toml",
     ] {
         clusters
@@ -185,17 +156,9 @@ async fn the_directory_is_not_changed_in_silence_while_another_cluster_is_named(
             .await;
     }
     let silent = "RINGMASTER_ENDPOINTS=127.0.0.9:9000 ringmaster token revoke t1 --dry-run";
-    clusters
-        .expect(silent, 0, &["warning: RINGMASTER_ENDPOINTS may name"])
-        .await;
-    clusters
-        .expect(&format!("typed '{silent}'"), 2, &["may name"])
-        .await;
-    let both =
-        "RINGMASTER_ENDPOINTS=127.0.0.1:8081 RINGMASTER_CONFIG=$prod/config.toml ringmaster deploy";
-    clusters
-        .expect(both, 0, &["RINGMASTER_CONFIG is ignored"])
-        .await;
+    clusters.expect(silent, 2, &["may name"]).await;
+    let both = "ringmaster --config $prod/config.toml deploy --dir ring";
+    clusters.expect(both, 2, &["omit --config"]).await;
     let inside = "cd ring; RINGMASTER_CONFIG=$prod/config.toml ringmaster token revoke t1";
     clusters.expect(inside, 4, &["with --dir"]).await;
     let below = "mkdir notes; cd notes; XDG_CONFIG_HOME=$site/linked ringmaster token revoke t1";

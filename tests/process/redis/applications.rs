@@ -163,7 +163,7 @@ async fn django_keeps_its_user_through_a_loss_of_quorum_with_each_redis_py() {
 /// Forms a cluster with TLS and tokens behind the balancer, and returns the URL for its sites.
 async fn secure(mut cluster: Cluster) -> (Balanced, AccessFiles, String) {
     let files = AccessFiles::create(NODES);
-    files.add_token("sites", &["--write", ""]);
+    files.add_token("sites", &["--write", "*"]);
     let token = fs::read_to_string(files.path("sites.token")).expect("readable");
     cluster.form_secure(NODES, &files).await;
     let nodes = Balanced::start(cluster).await;

@@ -122,6 +122,12 @@ impl Cluster {
         self.answer_of(id, self.picture_ms())
     }
 
+    /// Whether the others have marked a member dead that answers this console.
+    pub fn is_dead_but_answers(&self, id: &NodeId) -> bool {
+        matches!(self.state_of(id), Some((MemberStatus::Dead, _)))
+            && self.own_status(id).is_some_and(|own| !self.is_foreign(own))
+    }
+
     /// The status and lifecycle to show for a member. Gossip lists it as stopped or dead while its next process is
     /// in standby or starts; only its own answer shows the difference.
     pub fn state_of(&self, id: &NodeId) -> Option<(MemberStatus, Lifecycle)> {

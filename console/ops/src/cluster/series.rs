@@ -6,6 +6,7 @@ use ringmaster_shared::{
     api::{figures::FiguresResponse, history::HistoryResponse},
     id::NodeId,
     load_history::{LoadSample, SAMPLES_MAX, STEP_S},
+    member::Load,
 };
 
 use super::{Arrival, Cluster, NodeRecord};
@@ -154,11 +155,16 @@ impl Cluster {
             // gossip repeats the last load of a member for the seconds until it is marked dead
             let is_gone = figures.is_none() && self.is_silent_to_viewer(id, now_ms);
             let is_relayed = self.relay_interval_ms(id, now_ms).is_some();
-            let node = self.nodes.get_mut(id);
-            let Some(node) = node.filter(|_| member.status.is_reachable() && !is_gone) else {
+            let load = match member.status.is_reachable() {
+                true if !is_gone => member.load,
+                // only its refusals are known
+                false if self.is_dead_but_answers(id) => Load::default(),
+                _ => continue,
+            };
+            let Some(node) = self.nodes.get_mut(id) else {
                 continue;
             };
-            let mut sample = LoadSample::new(&member.load, 0, None);
+            let mut sample = LoadSample::new(&load, 0, None);
             if let Some(figures) = figures {
                 (sample.refused_per_s, sample.sync_us) = (figures.refused_per_s, figures.sync_us);
                 sample = sample.with_usage(figures.usage);
@@ -326,6 +332,26 @@ mod tests {
         let series = |node| texts(&cluster.series(Some(&node), Metric::Puts, last - 3, last, 4));
         assert_eq!(series(node), ["5", "2", "2", "2"]);
         assert_eq!(series(id("node-2"))[3], "790", "an older node");
+    }
+
+    #[test]
+    fn the_refusals_of_a_node_that_is_cut_off_count() {
+        let (mut cluster, node) = (cluster([&[]; 3]), id("node-3"));
+        let mut status = cluster.nodes[&id("node-1")]
+            .status
+            .clone()
+            .expect("answered");
+        (status.value.node.id, status.value.replication.refused_per_s) = (node.clone(), 40);
+        let record = cluster.nodes.get_mut(&node).expect("a node");
+        (record.status, record.error, record.died_ms) = (Some(status), None, None);
+        let (now_ms, utc) = (fixture::NOW_MS, fixture::utc());
+        cluster.sample(Arrival { now_ms, utc });
+        let now = utc.as_second().cast_unsigned();
+        let series = |metric| texts(&cluster.series(Some(&node), metric, now, now, 1));
+        assert_eq!(
+            [Metric::Refused, Metric::Requests].map(series),
+            [["40"], ["0"]]
+        );
     }
 
     #[test]

@@ -29,7 +29,7 @@ impl Prefix {
     pub fn new(text: &str) -> Result<Self, &'static str> {
         if text.is_empty() {
             return Err(
-                "an empty prefix would delete all keys; for that, run `ringmaster list | ringmaster del --batch -`",
+                "this prefix would delete all keys; for that, run `ringmaster list | ringmaster del --batch -`",
             );
         }
         Ok(Self(text.to_owned()))
@@ -132,6 +132,25 @@ pub async fn in_batches<F: Future<Output = anyhow::Result<()>>>(
         }
     }
     Ok(())
+}
+
+/// The locks among `keys` that a process holds. A key that cannot be read is none, so that a damaged one can be deleted.
+pub async fn held_locks(
+    client: &Client,
+    keys: &[String],
+) -> Result<Vec<(String, Claim)>, ringmaster_client::Error> {
+    let mut held = Vec::new();
+    for part in keys.chunks(ringmaster_shared::api::data::BATCH_MAX) {
+        for (key, answer) in part.iter().zip(client.read_batch(part).await) {
+            if let KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) = answer {
+                return Err(error);
+            }
+            let state = state_of(answer).ok().flatten();
+            let lock = state.and_then(|state| state.other(&[]).cloned());
+            held.extend(lock.map(|lock| (key.clone(), lock)));
+        }
+    }
+    Ok(held)
 }
 
 /// `None`: a client has deleted the key since it was listed.

@@ -12,9 +12,6 @@ use ringmaster_client::{Client, Error as ClientError, admin::KeyAnswer};
 
 use crate::format::keys::{BYTE_ORDER_MARK, EXPORTED, unquoted};
 
-/// A writer that dies or fills its disk has written whole blocks.
-const BLOCK_BYTES: usize = 4096;
-
 /// What a line probably is, if no key has that name.
 fn other_output(line: &str) -> Option<&'static str> {
     if line.starts_with(EXPORTED) {
@@ -31,14 +28,6 @@ fn other_output(line: &str) -> Option<&'static str> {
 /// Whether the line has a blank or a control character that `list` would have quoted.
 fn is_unusual(line: &str) -> bool {
     line.starts_with(char::is_whitespace) || line.contains(char::is_control)
-}
-
-/// The input may have been cut off in the `longer` key, and so name the wrong one.
-#[derive(Debug)]
-pub struct OpenEnd {
-    pub longer: String,
-    /// The input ends where a failed writer stops. Without that sign, a script has omitted the last newline.
-    pub is_at_block_end: bool,
 }
 
 #[derive(Debug)]
@@ -61,7 +50,7 @@ impl<'a> KeyLines<'a> {
     }
 
     /// The key of each line. It reads only the keys of lines that leave a doubt.
-    pub async fn keys(&self, client: &Client, notice: fn(&str)) -> anyhow::Result<Vec<String>> {
+    pub async fn keys(&self, client: &Client) -> anyhow::Result<Vec<String>> {
         let mut readings = Vec::new();
         for (line, _) in &self.lines {
             let key = unquoted(line);
@@ -83,14 +72,10 @@ impl<'a> KeyLines<'a> {
                 }
             }
         }
-        self.choose(|key| existing.contains(key), notice)
+        self.choose(|key| existing.contains(key))
     }
 
-    fn choose(
-        &self,
-        exists: impl Fn(&str) -> bool,
-        notice: fn(&str),
-    ) -> anyhow::Result<Vec<String>> {
+    fn choose(&self, exists: impl Fn(&str) -> bool) -> anyhow::Result<Vec<String>> {
         let key_of = |&(line, number): &(&str, u64)| match (unquoted(line), exists(line)) {
             (Some(key), true) if exists(&key) => bail!(
                 "line {number}: the key {line} exists both with and without its quotes; give it as an argument"
@@ -102,9 +87,10 @@ impl<'a> KeyLines<'a> {
                     bail!("line {number} names no key: {why}");
                 }
                 if is_unusual(line) {
-                    notice(&format!(
-                        "warning: line {number} has a leading blank or a control character, and the key {line:?} does not exist"
-                    ));
+                    bail!(
+                        "line {number} has a leading blank or a control character, and the key {line:?} does not exist; \
+                         correct the line, or write it as a JSON string"
+                    );
                 }
                 Ok(line.to_owned())
             }
@@ -119,24 +105,14 @@ impl<'a> KeyLines<'a> {
         (!after.contains('\n') && unquoted(last).is_none()).then_some(last)
     }
 
-    /// `None` unless the last line is open, and names both a key and the beginning of another.
-    pub async fn open_end(&self, client: &Client) -> Result<Option<OpenEnd>, ClientError> {
+    /// The key in which the input may have been cut off: the last line is open, and names both a key and its beginning.
+    pub async fn open_end(&self, client: &Client) -> Result<Option<String>, ClientError> {
         let Some(last) = self.open_line() else {
             return Ok(None);
         };
-        let is_at_block_end = self.text.len().is_multiple_of(BLOCK_BYTES);
-        let first: Vec<String> = match client.list(last).take(2).try_collect().await {
-            Ok(first) => first,
-            Err(error) if is_at_block_end => return Err(error),
-            // a listing needs more replicas than the deletes may
-            Err(_) => return Ok(None),
-        };
+        let first: Vec<String> = client.list(last).take(2).try_collect().await?;
         let pair = <[String; 2]>::try_from(first).ok();
-        let pair = pair.filter(|[shortest, _]| shortest == last);
-        Ok(pair.map(|[_, longer]| OpenEnd {
-            longer,
-            is_at_block_end,
-        }))
+        Ok(pair.and_then(|[shortest, longer]| (shortest == last).then_some(longer)))
     }
 }
 
@@ -161,7 +137,7 @@ mod tests {
     }
 
     fn read(text: &str, existing: &[&str]) -> anyhow::Result<Vec<String>> {
-        KeyLines::parse(text).choose(|key| existing.contains(&key), |_| {})
+        KeyLines::parse(text).choose(|key| existing.contains(&key))
     }
 
     proptest! {
@@ -210,7 +186,7 @@ mod tests {
         let (quoted, review) = (r#""abc""#, r#""Dune" review"#);
         for (text, existing, want) in [
             (review, &[][..], review),
-            (" a\tb", &[], " a\tb"),
+            (" a\tb", &[" a\tb"], " a\tb"),
             (quoted, &[quoted], quoted),
             (quoted, &["abc"], "abc"),
             (quoted, &[], "abc"),

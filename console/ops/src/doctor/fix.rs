@@ -164,15 +164,16 @@ impl Operation {
         let scheme = scheme(access);
         let mut words = vec!["ringmaster".to_owned()];
         words.extend(self.arguments(scheme));
-        let endpoints = match self {
-            Self::OpenDashboard(all) | Self::Diagnose(all) => Some(all.join(",")),
-            Self::ReadCanary(one) | Self::At(one, _) | Self::Seed { at: one, .. } => {
-                Some(one.clone())
+        words.extend(match self {
+            Self::OpenDashboard(all) | Self::Diagnose(all) => {
+                node_flags(Some(&all.join(",")), access)
             }
-            Self::Merge { .. } => None,
-            _ => endpoint.clone(),
-        };
-        words.extend(connection_flags(endpoints.as_deref(), access));
+            Self::ReadCanary(one) | Self::At(one, _) | Self::Seed { at: one, .. } => {
+                node_flags(Some(one), access)
+            }
+            Self::Merge { .. } => node_flags(None, access),
+            _ => connection_flags(endpoint.as_deref(), access),
+        });
         words.extend(self.output_file().map(|file| format!("> {file}")));
         words.join(" ")
     }
@@ -231,13 +232,22 @@ pub struct Connection {
     pub access: Access,
 }
 
-/// The flags with which another command of the console reaches `endpoints`, a list with commas.
+/// The flags with which another command of the console reaches this cluster: its name, or else `endpoints`.
 pub fn connection_flags(endpoints: Option<&str>, access: &Access) -> Vec<String> {
+    match &access.named_by {
+        Some(flags) => vec![flags.clone()],
+        None => node_flags(endpoints, access),
+    }
+}
+
+/// The same for exactly these `endpoints`, a list with commas.
+pub fn node_flags(endpoints: Option<&str>, access: &Access) -> Vec<String> {
     let (ca_file, token_file) = access_files(access);
     let flags = [
         endpoints.map(|at| format!("--endpoint {}{at}", scheme(access))),
         ca_file.map(|file| format!("--ca-file {file}")),
         token_file.map(|file| format!("--token-file {file}")),
+        access.is_read_only.then(|| "--read-only".to_owned()),
     ];
     flags.into_iter().flatten().collect()
 }

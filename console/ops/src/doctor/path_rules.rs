@@ -263,10 +263,10 @@ fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static 
     // `/healthz` needs neither TLS nor a token, and that machine may lack their files
     let curl = Fix::Shell(format!("curl http://{}/healthz", first.address));
     let open_firewalls = || {
-        let allow = "Allow these connections in the firewalls, security groups and routes between the machines:";
+        let allow = "Open the firewalls, security groups and routes between the machines.";
         let paths = cuts.iter().take(NAMED_MAX).map(|cut| {
             let (from, to, protocols) = (&cut.from, &cut.address, cut.protocols());
-            Fix::Advice(format!("from the machine of {from} to {to}, {protocols}"))
+            Fix::Advice(format!("Allow {protocols} from {from} to {to}."))
         });
         let test = Fix::Advice(format!("Test it on the machine of {}:", first.from));
         let steps = [Fix::advice(allow)].into_iter().chain(paths);

@@ -29,7 +29,6 @@ pub use self::{
     ssh::Ssh,
 };
 use super::{
-    certificate::DAYS_DEFAULT,
     cluster_file::{Change, ClusterFile, Machine},
     init,
     layout::{CLUSTER, NODES, TOKENS},
@@ -141,7 +140,7 @@ impl<'a> Directory<'a> {
             change: Change::default(),
             single: false,
             renew: false,
-            days: DAYS_DEFAULT,
+            days: None,
             ringd: self.request.ringd.clone(),
         };
         let (tokens, now) = (tokens.as_deref(), Timestamp::now());

@@ -4,11 +4,12 @@
 
 use std::{
     fs,
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use anyhow::Context;
 use ringmaster_client::{
     Client,
     admin::{Access, Node},
@@ -112,6 +113,7 @@ pub fn client(dir: &Path, endpoints: &[String]) -> anyhow::Result<Client> {
             ca_file: Some(dir.join(CA)),
             https: true,
             token_file: Some(file.to_owned()),
+            ..Access::default()
         };
         connect::client(endpoints, &access)
     };
@@ -127,9 +129,20 @@ pub fn client(dir: &Path, endpoints: &[String]) -> anyhow::Result<Client> {
     }
 }
 
-/// Whether every user of this machine can read the secrets in a directory of `init`.
-pub fn is_exposed(dir: &Path) -> bool {
-    has_any_mode(dir, 0o001) && has_any_mode(&dir.join(CONSOLE_TOKEN), 0o004)
+/// Closes a directory of `init` whose secrets every user of this machine can read, as after `git clone`.
+/// Returns whether it was open.
+pub fn close_to_others(dir: &Path) -> anyhow::Result<bool> {
+    if !(has_any_mode(dir, 0o001) && has_any_mode(&dir.join(CONSOLE_TOKEN), 0o004)) {
+        return Ok(false);
+    }
+    let closed = fs::Permissions::from_mode(fs::metadata(dir)?.mode() & !0o007);
+    fs::set_permissions(dir, closed).with_context(|| {
+        format!(
+            "other users can read the secrets in {0}; have its owner run: chmod o= {0}",
+            dir.display()
+        )
+    })?;
+    Ok(true)
 }
 
 fn has_any_mode(path: &Path, bits: u32) -> bool {

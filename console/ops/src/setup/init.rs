@@ -26,8 +26,9 @@ use super::{
     certificates::{self, CA, CERTIFICATE, KEY, PRIVATE_DIR},
     cluster_file::{Change, ClusterFile, Machine},
     layout::{
-        ADMIN_TOKEN, BACKUP_TOKEN, CLUSTER, CONFIG, CONSOLE, CONSOLE_TOKEN, KEYRING, MANIFEST,
-        Manifest, NODES, PRIVATE, REMOVED, RINGD, RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
+        ADMIN_TOKEN, BACKUP_TOKEN, CERTIFICATE_DAYS, CLUSTER, CONFIG, CONSOLE, CONSOLE_TOKEN,
+        KEYRING, MANIFEST, Manifest, NODES, PRIVATE, REMOVED, RINGD, RINGMASTER, SETTINGS, TLS,
+        TLS_CA, TOKENS,
     },
     read, refuse,
     revisions::{self, Revisions},
@@ -53,7 +54,8 @@ pub struct Request {
     /// Issue new certificates to all nodes.
     pub renew: bool,
     /// Lifetime of the certificates that are issued.
-    pub days: u32,
+    /// `None`: as in the last run that named them.
+    pub days: Option<u32>,
     /// The daemon's binary, which tests the planned files.
     pub ringd: Option<PathBuf>,
 }
@@ -119,7 +121,30 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     cluster_before_and_after(request)?;
     PRIVATE_DIR.create_dir(dir)?;
     let _lock = staged::lock(dir)?;
-    run_locked(request, None, &Revoked::read(dir)?, now)
+    let report = run_locked(request, None, &Revoked::read(dir)?, now)?;
+    if let Some(days) = request.days {
+        staged::replace(
+            &dir.join(CERTIFICATE_DAYS),
+            format!("{days}\n").as_bytes(),
+            PRIVATE,
+        )?;
+    }
+    Ok(report)
+}
+
+fn certificate_days(request: &Request) -> anyhow::Result<u32> {
+    let file = request.dir.join(CERTIFICATE_DAYS);
+    match (request.days, read(&file)?) {
+        (Some(days), _) => Ok(days),
+        (None, None) => Ok(super::certificate::DAYS_DEFAULT),
+        (None, Some(text)) => match String::from_utf8_lossy(&text).trim().parse() {
+            Ok(days @ 1..) => Ok(days),
+            _ => refuse(format!(
+                "{} has no number of days; give it with --days",
+                file.display()
+            )),
+        },
+    }
 }
 
 /// Reports or refuses as [`run`] would, and changes nothing. Also returns the files that a run would write.
@@ -470,7 +495,7 @@ impl Run<'_> {
         // only here is the key of the CA needed, which may be offline
         let (authority, _) = certificates::authority(&self.request.dir, self.now)?;
         authority
-            .issue(&hosts, self.request.days, self.now)
+            .issue(&hosts, certificate_days(self.request)?, self.now)
             .map(Some)
     }
 

@@ -9,6 +9,8 @@ use crate::staged::Rights;
 /// At the top of the directory of `init`: the list of nodes, and the settings of all of them.
 pub const CLUSTER: &str = "cluster.toml";
 pub const SHARED_SETTINGS: &str = "settings.toml";
+/// The last `--days`. The previous release would refuse that as a key of [`CLUSTER`].
+pub const CERTIFICATE_DAYS: &str = "certificate-days";
 /// Has a directory for each node.
 pub const NODES: &str = "nodes";
 /// Has the directories of the nodes that were removed.

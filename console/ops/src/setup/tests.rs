@@ -123,7 +123,7 @@ impl Site {
             },
             single: false,
             renew: false,
-            days: 30,
+            days: Some(30),
             ringd: None,
         }
     }

@@ -56,7 +56,7 @@ pub struct RestoreArgs {
     #[arg(value_name = "DIR", value_parser = super::paths::source())]
     pub dir: PathBuf,
     /// Only keys that begin with this
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::rarely_empty)]
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty)]
     pub prefix: Option<Prefix>,
     /// Only exactly this key; may be repeated. If the backup lacks one, nothing is written
     #[arg(long = "key", value_name = "KEY", conflicts_with_all = ["prefix", "delete"])]

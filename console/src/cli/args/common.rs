@@ -11,7 +11,6 @@ use clap::{
 };
 use ringmaster_client::admin::Access;
 use ringmaster_ops::cluster::link::ENDPOINTS_DEFAULT;
-use ringmaster_shared::settings::{self, IN_IMAGE};
 
 pub use self::target::{Naming, Origin, Rank};
 use crate::config::{
@@ -78,7 +77,7 @@ pub struct Common {
     /// The subcommand has `--output json`.
     #[arg(skip)]
     pub prints_json: bool,
-    /// About settings that have no effect.
+    /// Notes on the command line.
     #[arg(skip)]
     pub warnings: Vec<String>,
     /// Refuse everything that would change the cluster or its data. In the environment, an empty
@@ -116,9 +115,7 @@ pub(super) enum Purpose {
     Verb,
     /// It works on the cluster of a directory of `init`.
     Directory,
-    /// It changes other files, or starts its own cluster.
-    Files,
-    /// It only reads files.
+    /// It works on other files, or starts its own cluster.
     Local,
 }
 
@@ -129,80 +126,6 @@ impl Purpose {
 }
 
 impl Common {
-    /// Reads the config file, and takes the endpoints of the named or the default cluster. `source` says how an option
-    /// was given.
-    fn use_cluster(
-        &mut self,
-        purpose: Purpose,
-        source: impl Fn(&str) -> Option<ValueSource>,
-    ) -> Result<(), String> {
-        let has_empty_name = self.cluster.take_if(|name| name.is_empty()).is_some();
-        self.access = Access {
-            ca_file: given(self.ca_file.as_ref()),
-            https: take_https(&mut self.endpoints),
-            token_file: given(self.token_file.as_ref()),
-        };
-        if source("endpoints") == Some(ValueSource::DefaultValue)
-            && let Some(port) = port_in_image()
-        {
-            self.endpoints = vec![format!("localhost:{port}")];
-        }
-        if self.cluster.is_none() && !purpose.uses_endpoints() {
-            return Ok(());
-        }
-        let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
-        let is_given = |id: &str| is_flag(id) || source(id) == Some(ValueSource::EnvVariable);
-        let config = match clusters::load(self.config.as_deref()) {
-            Ok(config) => config,
-            // the file may name another cluster than the built-in endpoints, or protect it
-            Err(error) if self.cluster.is_some() || !is_given("endpoints") => {
-                return Err(format!("{error:#}"));
-            }
-            Err(error) => {
-                let is_missed = purpose == Purpose::Dashboard || is_flag("config");
-                self.warnings
-                    .extend(is_missed.then(|| format!("{error:#}")));
-                return Ok(());
-            }
-        };
-        self.clusters = config.clusters;
-        self.default_cluster.clone_from(&config.default);
-        if let Some(name) = self.cluster.clone() {
-            let named = &clusters::find(&self.clusters, &name)?.endpoints;
-            let mut endpoints = self.endpoints.iter().filter(|e| !e.is_empty());
-            if is_given("endpoints") && !is_flag("cluster") && !endpoints.all(|e| named.contains(e))
-            {
-                self.warnings.push(format!(
-                    "RINGMASTER_ENDPOINTS is ignored, because RINGMASTER_CLUSTER names {name}"
-                ));
-            }
-            // the environment may be meant for another cluster than the named one
-            return self.choose(&name, is_flag);
-        }
-        // usually an unset shell variable
-        if has_empty_name
-            && is_flag("cluster")
-            && !is_given("endpoints")
-            && !self.clusters.is_empty()
-        {
-            return Err("--cluster is empty; name a cluster, or omit the flag".to_owned());
-        }
-        let Some(name) = config.default else {
-            return Ok(());
-        };
-        if !is_given("endpoints") {
-            return self.choose(&name, is_given);
-        }
-        // some nodes of the default cluster, as in `ringmaster -e 10.0.0.2:8081 status`
-        let cluster = clusters::find(&self.clusters, &name)?;
-        if self.is_within(cluster) {
-            let https = self.access.https;
-            self.access = self.access_to(cluster, is_given);
-            self.access.https |= https;
-        }
-        Ok(())
-    }
-
     /// Whether all endpoints belong to this cluster.
     fn is_within(&self, cluster: &NamedCluster) -> bool {
         let is_own = |at: &String| {
@@ -245,29 +168,6 @@ impl Common {
         Ok(())
     }
 
-    fn choose(&mut self, name: &str, overrides: impl Fn(&str) -> bool) -> Result<(), String> {
-        let mut cluster = clusters::find(&self.clusters, name)?.clone();
-        cluster.access = self.access_to(&cluster, overrides);
-        self.access = cluster.access.clone();
-        self.endpoints.clone_from(&cluster.endpoints);
-        self.is_cluster_read_only = cluster.read_only;
-        self.clusters.insert(name.to_owned(), cluster);
-        self.cluster = Some(name.to_owned());
-        Ok(())
-    }
-
-    /// The CA and the token of a cluster, but for the options that override them.
-    fn access_to(&self, cluster: &NamedCluster, overrides: impl Fn(&str) -> bool) -> Access {
-        let mut access = cluster.access.clone();
-        if overrides("ca_file") {
-            access.ca_file = given(self.ca_file.as_ref());
-        }
-        if overrides("token_file") {
-            access.token_file = given(self.token_file.as_ref());
-        }
-        access
-    }
-
     /// Replaces the name of a configured cluster by its endpoints, and returns how it is reached. Without a
     /// name, these options say how.
     pub(super) fn take_named(
@@ -293,15 +193,6 @@ impl Common {
     pub fn refuses_changes(&self) -> bool {
         self.read_only || self.is_cluster_read_only
     }
-}
-
-/// In the container image, the console runs beside one node, and shares its variables.
-fn port_in_image() -> Option<u16> {
-    std::env::var(IN_IMAGE).ok().filter(|value| value == "1")?;
-    std::env::var(settings::find("port")?.variable())
-        .ok()?
-        .parse()
-        .ok()
 }
 
 fn path() -> impl TypedValueParser<Value = PathBuf> {
@@ -338,7 +229,7 @@ mod tests {
             };
             let source = |id: &str| line.contains(&id.replace('_', "-")).then_some(source);
             common
-                .use_cluster(Purpose::Dashboard, source)
+                .choose_target(Purpose::Dashboard, false, source)
                 .expect("known");
             let shown = Settings::new(&common, vec![]).access;
             assert_eq!(shown, common.access);
@@ -397,7 +288,7 @@ mod tests {
                 .common;
             let flag = |id: &str| id.trim_end_matches('s').replace('_', "-");
             let source = |id: &str| line.contains(&flag(id)).then_some(ValueSource::EnvVariable);
-            common.use_cluster(purpose, source).expect("known");
+            common.choose_target(purpose, false, source).expect("known");
             let token = common.access.token_file.unwrap_or_default();
             assert_eq!(
                 format!("{} {}", common.endpoints.join(","), token.display()),
@@ -418,7 +309,6 @@ mod tests {
             ("typo", "", Purpose::Verb, true),
             ("typo", "", Purpose::Dashboard, true),
             ("absent", "", Purpose::Verb, true),
-            ("good", "--cluster=", Purpose::Verb, true),
             ("typo", "--endpoint b:1", Purpose::Verb, false),
             ("typo", "", Purpose::Local, false),
         ] {
@@ -427,7 +317,10 @@ mod tests {
             let cli = Cli::try_parse_from(words.chain(line.split_whitespace()));
             let is_flag = |id: &str| line.contains(id.trim_end_matches('s'));
             let source = |id: &str| is_flag(id).then_some(ValueSource::CommandLine);
-            let used = cli.expect(line).common.use_cluster(purpose, source);
+            let used = cli
+                .expect(line)
+                .common
+                .choose_target(purpose, false, source);
             assert_eq!(used.is_err(), is_refused, "{file} {line}: {used:?}");
         }
     }

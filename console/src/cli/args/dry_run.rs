@@ -8,12 +8,11 @@ use std::{ffi::OsString, path::Path};
 use clap::{ArgMatches, CommandFactory, error::ErrorKind};
 
 use super::{BatchVerb, Cli, Verb, levels, matches_of, words::before_escape};
-use crate::cli::mistake::refusal_or_warning;
 
 pub const NO_PLAN: &str =
     "this command acts at once, and has no plan for --dry-run to show; nothing was done";
 
-/// Parses the words, and returns a warning if one of them has another effect than it seems.
+/// Parses the words, and returns a note if the flag overrides `--yes`.
 pub(super) fn parse(words: &[OsString]) -> Result<(ArgMatches, Option<String>), clap::Error> {
     let (own, escaped) = words.split_at(before_escape(words).len());
     let is_flag = |word: &&str| word.split('=').next() == Some("--dry-run");
@@ -22,12 +21,11 @@ pub(super) fn parse(words: &[OsString]) -> Result<(ArgMatches, Option<String>), 
     };
     // only the value of `put` may begin with dashes
     let without_flag = Cli::command().mut_arg("dry_run", |arg| arg.long("no such flag"));
-    if let Ok(matches) = without_flag.try_get_matches_from(words) {
+    if without_flag.try_get_matches_from(words).is_ok() {
         let why = format!(
-            "`put` has no plan to show, and takes {flag} for the value; if you mean that text, write -- before it"
+            "`put` has no plan to show, so omit {flag}; if it is the value, write -- before it"
         );
-        let refused = |why| Cli::command().error(ErrorKind::ValueValidation, why);
-        return Ok((matches, Some(refusal_or_warning(why).map_err(refused)?)));
+        return Err(Cli::command().error(ErrorKind::ValueValidation, why));
     }
     let matches = matches_of(words)?;
     if !levels(&matches).any(|level| matches!(level.try_get_one("yes"), Ok(Some(&true)))) {

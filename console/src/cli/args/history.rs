@@ -20,7 +20,7 @@ pub struct HistoryArgs {
     #[arg(required_unless_present = "prefix")]
     key: Option<String>,
     /// All keys that begin with this; '*' for all keys
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::of_history, conflicts_with = "key")]
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty, conflicts_with = "key")]
     pub prefix: Option<Prefix>,
     /// Only the changes after this time
     #[arg(long, value_name = "TIME")]
@@ -62,7 +62,7 @@ pub struct RevertArgs {
     #[arg(required_unless_present_any = ["prefix", "apply"])]
     key: Option<String>,
     /// All keys that begin with this; '*' for all keys
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::of_history, conflicts_with = "key")]
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty, conflicts_with = "key")]
     pub prefix: Option<Prefix>,
     /// Undo the change at this time, and all later ones
     #[arg(long, value_name = "TIME", conflicts_with = "to")]

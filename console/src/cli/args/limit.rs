@@ -49,7 +49,7 @@ pub struct SelectorArgs {
     #[arg(long, value_name = "NAME")]
     agent: Option<String>,
     /// Keys that begin with this
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::any)]
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty)]
     prefix: Option<Prefix>,
 }
 

@@ -2,59 +2,37 @@
 
 use std::ops::Deref;
 
-use clap::{ArgMatches, Args};
+use clap::Args;
 use ringmaster_ops::data::delete;
 use ringmaster_shared::api::versions::ALL_KEYS;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Prefix {
-    text: String,
-    /// Why the operator has probably meant another one.
-    pub warning: Option<String>,
-}
+pub struct Prefix(String);
 
-/// The parsers. They differ in what selects all keys, which scripts rely on.
+/// The parsers. They differ in what selects all keys.
 impl Prefix {
-    /// An empty one selects all keys.
-    #[allow(
-        clippy::unnecessary_wraps,
-        reason = "clap takes the same type from each parser"
-    )]
-    pub fn any(text: &str) -> Result<Self, &'static str> {
-        // a refusal would break the cleanup of keys that do end with `*`
-        let warning = text.ends_with('*').then(|| {
-            let meant = text.trim_end_matches('*');
-            format!(
-                "warning: {text:?} is a literal prefix, not a pattern; you probably mean {meant:?}"
-            )
-        });
-        Ok(Self {
-            text: text.to_owned(),
-            warning,
-        })
+    /// For a read: `*` or an empty one.
+    pub fn any(text: &str) -> Result<Self, String> {
+        match text.trim_end_matches('*') {
+            _ if text == ALL_KEYS => Ok(Self(String::new())),
+            literal if literal == text => Ok(Self(text.to_owned())),
+            literal => Err(format!("a prefix is no pattern; write {literal:?}")),
+        }
     }
 
-    /// An empty one selects all keys, but may come from an unset shell variable.
-    pub fn rarely_empty(text: &str) -> Result<Self, &'static str> {
-        let mut prefix = Self::any(text)?;
+    /// Only `*`, because an empty one may come from an unset shell variable.
+    pub fn not_empty(text: &str) -> Result<Self, String> {
         if text.is_empty() {
-            prefix.warning = Some("warning: an empty prefix selects all keys".to_owned());
+            return Err("it is empty; '*' stands for all keys".to_owned());
         }
+        Self::any(text)
+    }
+
+    /// Neither.
+    pub fn to_delete(text: &str) -> Result<Self, String> {
+        let prefix = Self::any(text)?;
+        delete::Prefix::new(&prefix)?;
         Ok(prefix)
-    }
-
-    /// None selects all keys.
-    pub fn to_delete(text: &str) -> Result<Self, &'static str> {
-        Self::any(delete::Prefix::new(text)?.as_str())
-    }
-
-    /// `*` selects all keys, as in the setting `history.prefixes`.
-    pub fn of_history(text: &str) -> Result<Self, &'static str> {
-        match text {
-            "" => Err("it is empty; '*' stands for all keys"),
-            ALL_KEYS => Self::any(""),
-            _ => Self::any(text),
-        }
     }
 }
 
@@ -62,17 +40,8 @@ impl Deref for Prefix {
     type Target = str;
 
     fn deref(&self) -> &str {
-        &self.text
+        &self.0
     }
-}
-
-/// The warnings of all prefixes on a command line.
-pub fn warnings(matches: &ArgMatches) -> Vec<String> {
-    let of_argument = |id: &clap::Id| matches.try_get_many::<Prefix>(id.as_str()).ok()?;
-    let prefixes = matches.ids().filter_map(of_argument).flatten();
-    let own = prefixes.filter_map(|prefix| prefix.warning.clone());
-    let below = matches.subcommand().map(|(_, matches)| warnings(matches));
-    own.chain(below.into_iter().flatten()).collect()
 }
 
 /// The optional prefix of a subcommand that takes no key.

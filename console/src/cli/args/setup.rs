@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ringmaster_ops::setup::{certificate::DAYS_DEFAULT, cluster_file::NamedNode};
+use ringmaster_ops::setup::cluster_file::NamedNode;
 use ringmaster_shared::id::NodeId;
 
 use super::{
@@ -37,9 +37,9 @@ pub struct InitArgs {
     /// Issue new certificates to all nodes
     #[arg(long)]
     pub renew: bool,
-    /// Lifetime of the certificates that this run issues, days; none is valid longer than the CA
-    #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = days)]
-    pub days: u32,
+    /// Lifetime of the certificates that this and later runs issue, days; none is valid longer than the CA [default: 3650]
+    #[arg(long, value_name = "DAYS", value_parser = days)]
+    pub days: Option<u32>,
     /// Replicas of each key when the nodes found their cluster; at first 3. `replicas` changes a running one
     #[arg(long, value_name = "NUMBER", value_parser = replication_factor())]
     pub replication_factor: Option<u8>,

@@ -206,7 +206,7 @@ fn every_prefix_and_every_past_moment_has_the_one_type() {
 }
 
 #[test]
-fn every_prefix_warns_of_a_pattern_and_has_a_flag() {
+fn every_prefix_refuses_a_pattern_and_has_a_flag() {
     let all = arguments(&Cli::command(), "r");
     let prefixes: Vec<_> = all
         .iter()
@@ -217,20 +217,75 @@ fn every_prefix_warns_of_a_pattern_and_has_a_flag() {
         let has_flag =
             |(other, arg): &&(String, clap::Arg)| other == path && arg.get_long().is_some();
         assert!(prefixes.iter().any(has_flag), "{path}");
-        let warnings = |text: &str| {
-            let flag = arg
-                .get_long()
-                .map(|flag| format!("--{flag}="))
-                .unwrap_or_default();
-            let words = path.split(' ').map(str::to_owned).chain([flag + text]);
-            // its required arguments are missing
-            prefix::warnings(&Cli::command().ignore_errors(true).get_matches_from(words))
-        };
-        let warned = warnings("config/*");
-        assert!(
-            warned.len() == 1 && warned[0].ends_with(r#"mean "config/""#),
-            "{path}: {warned:?}"
-        );
-        assert_eq!(warnings("config/"), [""; 0], "{path}");
+        let why = refusal(path, arg, "config/*").expect(path);
+        assert!(why.contains(r#"write "config/""#), "{path}: {why}");
+        assert_eq!(refusal(path, arg, "config/"), None, "{path}");
     }
+}
+
+/// What the parser of this argument alone says against `text`.
+fn refusal(path: &str, arg: &clap::Arg, text: &str) -> Option<String> {
+    let alone = clap::Arg::new("alone").value_parser(arg.get_value_parser().clone());
+    let parsed = clap::Command::new("r")
+        .arg(alone)
+        .try_get_matches_from([path, text]);
+    parsed.err().map(|error| error.to_string())
+}
+
+#[test]
+fn an_empty_prefix_selects_all_keys_only_for_a_read() {
+    let (mut empty, mut star) = (Vec::new(), Vec::new());
+    for (path, arg) in arguments(&Cli::command(), "r") {
+        for (text, taking) in [("", &mut empty), ("*", &mut star)] {
+            if has_type::<Prefix>(&arg) && refusal(&path, &arg, text).is_none() {
+                taking.push(path[2..].to_owned());
+            }
+        }
+    }
+    empty.dedup();
+    star.dedup();
+    star.retain(|path| !empty.contains(path));
+    // `sync` then refuses a prefix that names no folder
+    assert_eq!(empty, ["top", "du", "list", "sync", "watch", "export"]);
+    assert_eq!(
+        star,
+        [
+            "limit add",
+            "limit remove",
+            "history",
+            "revert",
+            "restore",
+            "token create"
+        ]
+    );
+}
+
+#[test]
+fn every_other_empty_argument_is_refused_unless_it_has_a_meaning() {
+    let mut taken = std::collections::BTreeSet::new();
+    for (path, arg) in arguments(&Cli::command(), "r") {
+        if !arg.get_action().takes_values() || has_type::<Prefix>(&arg) {
+            continue;
+        }
+        // without the other arguments, which it may need
+        let alone = clap::Arg::new(arg.get_id())
+            .long("alone")
+            .value_parser(arg.get_value_parser().clone());
+        let command = clap::Command::new("r").arg(alone);
+        let parsed = command.clone().try_get_matches_from([&*path, "--alone="]);
+        if parsed.is_ok_and(|matches| empty::refusal(&command, &matches).is_none()) {
+            taken.insert(arg.get_id().to_string());
+        }
+    }
+    assert_eq!(
+        Vec::from_iter(taken),
+        [
+            "ca_file",
+            "command",
+            "endpoints",
+            "reason",
+            "token_file",
+            "value"
+        ]
+    );
 }

@@ -47,11 +47,11 @@ pub struct TokenArgs {
     /// Allow everything: orders to nodes, ring changes, and all keys
     #[arg(long)]
     pub operate: bool,
-    /// Allow to read the keys with this prefix; "" means all keys. May be repeated
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::rarely_empty)]
+    /// Allow to read the keys with this prefix; '*' means all keys. May be repeated
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty)]
     pub read: Vec<Prefix>,
-    /// Allow to read and write the keys with this prefix; "" means all keys. May be repeated
-    #[arg(long, value_name = "PREFIX", value_parser = Prefix::rarely_empty)]
+    /// Allow to read and write the keys with this prefix; '*' means all keys. May be repeated
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::not_empty)]
     pub write: Vec<Prefix>,
     /// The last day on which the token is valid, in UTC: YYYY-MM-DD
     #[arg(long, value_name = "DATE", value_parser = time::date)]

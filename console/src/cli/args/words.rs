@@ -40,7 +40,7 @@ pub(super) fn mistaken_path(verb: &Verb) -> Option<String> {
         _ => format!("`ringmaster help {name}` explains it"),
     };
     Some(format!(
-        "`{name}` has no subcommands, and takes {word} for the path to write to; {instead}. If you mean that path, write ./{word}"
+        "`{name}` has no subcommands, and would write to the path {word}; {instead}. If you mean that path, write ./{word}"
     ))
 }
 

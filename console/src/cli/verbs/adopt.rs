@@ -6,7 +6,7 @@ use ringmaster_client::{Client, admin::Access};
 use ringmaster_ops::{
     collect::connect,
     data::siblings,
-    doctor::fix::connection_flags,
+    doctor::fix::node_flags,
     operations::merge::{
         self, Clients, Plan, Sides,
         order::{Cause, Failure, MergeOrder, Note},
@@ -89,7 +89,7 @@ async fn count_siblings(client: &Client, args: &AdoptArgs) -> siblings::Count {
         count = siblings::Count::take(&merged) => count,
         () = signals::ctrl_c() => siblings::Count::default(),
     };
-    let flags = connection_flags(Some(&args.into.join(",")), client.access());
+    let flags = node_flags(Some(&args.into.join(",")), client.access());
     output.lines([count.sentence(&flags)]);
     count
 }

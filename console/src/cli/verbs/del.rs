@@ -1,5 +1,7 @@
 //! `ringmaster del`: deletes one key, several, or all with a prefix.
 
+use std::collections::BTreeMap;
+
 use ringmaster_client::{
     Client,
     admin::{Condition, KeyAnswer, Mutation},
@@ -59,20 +61,27 @@ pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
     };
     let text = source::text(file, INPUT_BYTES_MAX)?;
     let lines = KeyLines::parse(&text);
-    let keys = many::keys_of(&client, &lines, file).await?;
-    if let Some(end) = lines.open_end(&client).await? {
-        let doubt = format!(
-            "the last line has no newline, so it may be the cut-off beginning of {:?}",
-            end.longer
-        );
-        if end.is_at_block_end {
-            return Err(CliError::refused(format!(
-                "{doubt}; if the input is complete, end it with a newline"
-            )));
-        }
-        report!("warning: {doubt}");
+    let mut keys = many::keys_of(&client, &lines, file).await?;
+    if let Some(longer) = lines.open_end(&client).await? {
+        return Err(CliError::refused(format!(
+            "the last line has no newline, so it may be the cut-off beginning of {longer:?}; if the input is complete, \
+             end it with a newline"
+        )));
     }
-    many::delete(&client, &keys, &[], output).await
+    let held: BTreeMap<_, _> = delete::held_locks(&client, &keys)
+        .await?
+        .into_iter()
+        .collect();
+    keys.retain(|key| !held.contains_key(key));
+    let exit = many::delete(&client, &keys, &[], output).await?;
+    for (key, lock) in &held {
+        let (holder, word) = (describe(lock), format::shell_word(key));
+        report!(
+            "kept the lock {}, held by {holder}; `del {word}` releases it",
+            key_line(key)
+        );
+    }
+    Ok(if held.is_empty() { exit } else { exit::FAILED })
 }
 
 /// The typed keys that have no value, which the response to a delete does not show. They are deleted anyway, because a

@@ -140,23 +140,15 @@ fn token_lines<'a>(done: &'a Report, edit: Option<Edit<'_>>) -> Vec<(&'a NodeId,
 
 /// For the endpoints in the directory's own config file.
 fn client(common: &Common, dir: &Directory) -> Result<Client> {
-    let name = identity::config_of(&dir.path).1;
-    if let Some(other) = common.cluster.as_ref().filter(|named| **named != name) {
-        return Err(CliError::usage(format!(
-            "RINGMASTER_CLUSTER names {other}, but --dir has the cluster {name}; correct one of them"
-        )));
-    }
     let (_, cluster) = dir.cluster()?;
     report!("{}", dir.target_line());
     ensure_may_change(
         common.refuses_changes() || cluster.read_only,
         !common.dry_run,
     )?;
-    if identity::is_exposed(&dir.path) {
+    if !common.dry_run && identity::close_to_others(&dir.path)? {
         let path = shell_word(&dir.path.to_string_lossy());
-        report!(
-            "warning: other users can read the secrets in {path}, as after `git clone`; run: chmod -R go= {path}"
-        );
+        report!("closed {path} to other users, who could read its secrets");
     }
     identity::client(&dir.path, &cluster.endpoints).map_err(CliError::usage)
 }

@@ -9,7 +9,7 @@ use ringmaster_ops::{
     doctor::reports::{Merged, first_of, merged},
     format,
 };
-use ringmaster_shared::time::{BareTime, TimeFormat};
+use ringmaster_shared::time::TimeFormat;
 
 use crate::{
     cli::{
@@ -34,7 +34,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
         report!("the events of {id} are left out: {error}");
     }
     if let Some(since) = &args.since {
-        let from = moment::read(since, cluster_time(client).await?, BareTime::Age)?.time;
+        let from = moment::read(since, cluster_time(client).await?)?.time;
         events.retain(|event| event.time >= from);
     }
     let mut limit = args.limit.or(args.since.is_none().then_some(LIMIT));

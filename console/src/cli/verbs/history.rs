@@ -15,7 +15,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{
     folder::DELIMITERS,
-    time::{BareTime, Moment, TimeFormat},
+    time::{Moment, TimeFormat},
 };
 
 use crate::{
@@ -85,7 +85,7 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
 
 /// The last time that a moment includes. `history` prints milliseconds, and a version may come later in its millisecond.
 pub fn including(given: &Moment, now: Timestamp) -> Result<Timestamp> {
-    let reading = moment::read(given, now, BareTime::Utc)?;
+    let reading = moment::read(given, now)?;
     Ok(if given.decimals() == 3 {
         reading.end
     } else {

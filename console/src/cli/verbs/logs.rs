@@ -8,7 +8,7 @@ use ringmaster_ops::{
     data::bulk::cluster_time,
     format,
 };
-use ringmaster_shared::time::{BareTime, TimeFormat};
+use ringmaster_shared::time::TimeFormat;
 
 use crate::{
     cli::{
@@ -30,7 +30,7 @@ pub async fn run(client: &Client, args: &LogsArgs) -> Result<Exit> {
     let since = match &args.since {
         Some(since) => {
             let now = cluster_time(client).await.map_err(of_reading)?;
-            Some(moment::read(since, now, BareTime::Utc)?.time)
+            Some(moment::read(since, now)?.time)
         }
         None => None,
     };

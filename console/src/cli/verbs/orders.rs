@@ -181,7 +181,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
     let nothing_done = results.iter().all(|r| r.had_no_effect);
     let table = Table::of(&results)
         .left("NODE", |result| &result.node_id)
-        .left("", |result| &result.message);
+        .left("RESULT", |result| &result.message);
     let document = serde_json::json!({"ok": ok, "nodes": results});
     output.print(&document, table.lines())?;
     Ok(match (ok, nothing_done) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringmaster_client::Client;
-use ringmaster_ops::{cluster::quorum, collect::diagnosis::Diagnosis, format};
+use ringmaster_ops::{cluster::quorum, collect::diagnosis::Diagnosis, doctor::code::Code, format};
 use ringmaster_shared::{id::NodeId, quorum::PartitionCounts};
 
 use crate::{
@@ -23,8 +23,14 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
     args.output.print(&report, lines(&report))?;
     let p = report.partitions;
     Ok(exit::ok_if(
-        p.total > 0 && p.unavailable == 0 && report.read_only == 0,
+        p.total > 0 && p.unavailable == 0 && report.read_only == 0 && !is_split(&found),
     ))
+}
+
+/// Whether the endpoints belong to several clusters, which may have different values of a key.
+pub(super) fn is_split(found: &Diagnosis) -> bool {
+    let mut codes = found.findings.iter().map(|finding| finding.code);
+    codes.any(|code| matches!(code, Code::SplitBrain | Code::OtherCluster))
 }
 
 pub(super) fn availability(counts: PartitionCounts) -> String {

@@ -130,11 +130,11 @@ async fn for_node(client: &Client, node: &NodeId, args: &RefillArgs) -> Result<E
             .iter()
             .any(|own| own.node_id == *node && own.fallback.is_none())
     {
-        report!(
-            "warning: {node} has no store to continue with, but {} has one, whose keys can be lost if other nodes continue first; \
+        return Err(CliError::refused(format!(
+            "{node} has no store to continue with, but {} has one, whose keys can be lost if other nodes continue first; \
              `ringmaster refill --accept-loss` begins with that",
             first.node_id
-        );
+        )));
     }
     if !args.yes {
         let document = serde_json::json!({"node_id": node, "waits": waits, "ordered": false});

@@ -244,6 +244,12 @@ pub(super) async fn apply(
         report!("left {changed} alone that clients changed in the meantime");
     }
     report_locks(&tally.locks, "left");
+    let left = tally.kept + tally.changed + tally.expired + tally.locks.len() as u64;
+    if left > 0 && matches!(plan.selection, Selection::Keys(_)) {
+        report_refused(&tally.refused);
+        let keys = format::plural_of(left as usize, "named key was", "named keys were");
+        return Err(CliError::failed(format!("{keys} not restored")));
+    }
     fail_if_refused(
         &tally,
         if tally.refused.len() == 1 {

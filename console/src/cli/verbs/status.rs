@@ -8,7 +8,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{event::Severity, time::TimeFormat};
 
-use super::quorum::availability;
+use super::quorum::{availability, is_split};
 use crate::{
     cli::{args::OutputArgs, error::Result},
     exit::{self, Exit},
@@ -23,7 +23,7 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
         .print(&document, lines(&found, &args.output.times()))?;
     let is_unavailable = found.verdict == Some(Verdict::Unavailable);
     Ok(exit::ok_if(
-        s.replication.quorum_available && !is_unavailable,
+        s.replication.quorum_available && !is_unavailable && !is_split(&found),
     ))
 }
 

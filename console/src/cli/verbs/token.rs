@@ -76,7 +76,7 @@ async fn create(common: &Common, args: &TokenArgs) -> Result<Exit> {
         Some(file) => return add_to_file(file, &grant),
         None => {}
     }
-    let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
+    let dir = &Directory::choose(common, &args.machines.dir, Task::Deploy).await?;
     let undo = dir.command(&format!("token revoke {name}"));
     let done = deploy::deploy(common, dir, &args.machines, Some(edit), || {
         if common.dry_run {
@@ -170,7 +170,7 @@ async fn revoke(common: &Common, args: &RevokeArgs) -> Result<Exit> {
         }
         return Ok(exit::OK);
     }
-    let dir = &Directory::choose(common, &args.machines.dir, Task::Token).await?;
+    let dir = &Directory::choose(common, &args.machines.dir, Task::Deploy).await?;
     let block = dir.cluster_command(&format!("limit add --token-name={name} --rate 0 --for 24h"));
     let block = format!("to block it for a day, unless it may operate: {block}");
     let done = deploy::deploy(common, dir, &args.machines, Some(edit), || Ok(())).await;

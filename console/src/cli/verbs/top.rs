@@ -14,8 +14,8 @@ use ringmaster_ops::{
     format::{age, between, bytes, count, key_line, whole},
 };
 use ringmaster_shared::{
-    api::top::{Load, PAST_SECONDS, TopResponse, WINDOW_SECONDS},
-    time::{BareTime, Moment, TimeFormat},
+    api::top::{Load, TopResponse, WINDOW_SECONDS},
+    time::{Moment, TimeFormat},
 };
 
 use super::list::{held_json, note_hidden_locks};
@@ -72,11 +72,7 @@ pub async fn run(client: &Client, args: &TopArgs) -> Result<Exit> {
 }
 
 fn time_of(at: &Moment, now: Timestamp) -> Result<Timestamp> {
-    let reading = moment::read(
-        at,
-        now,
-        BareTime::UtcWithin(Duration::from_secs(PAST_SECONDS)),
-    )?;
+    let reading = moment::read(at, now)?;
     // the dashboard names a period by the time of day at its end
     let is_end = !reading.is_age && !at.has_date();
     Ok(reading.time - Duration::from_secs(is_end.into()))

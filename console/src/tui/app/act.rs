@@ -88,10 +88,9 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             app.screens.data.select("");
             app.screens.data.browser.rewind();
         }
-        Command::History(keys, warning) => {
+        Command::History(keys) => {
             run(app, Command::Open(ScreenId::Data))?;
             app.screens.data.open_history(&app.ctx, keys);
-            warning.map_or(Ok(()), Err)?;
         }
         Command::WholeHistory => {
             let journals = ctx
@@ -105,7 +104,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             } else {
                 String::new()
             };
-            run(app, Command::History(Keys::Prefix(prefix), None))?;
+            run(app, Command::History(Keys::Prefix(prefix)))?;
         }
         Command::Locate(key) => {
             screens.ring.locate(ctx, &key)?;

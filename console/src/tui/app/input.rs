@@ -294,6 +294,7 @@ pub(super) fn paste(app: &mut App, text: &str) {
         return;
     };
     let form = app.screens.data.edit.as_ref().map(|edit| edit.form);
+    let is_command = prompt.kind == PromptKind::Command;
     let ttl = &mut app.screens.data.ttl;
     let (input, is_value) = match prompt.kind {
         PromptKind::Value if ttl.has_focus => (&mut ttl.input, false),
@@ -310,7 +311,14 @@ pub(super) fn paste(app: &mut App, text: &str) {
             edit::typable(text.trim_end())
         }
         Some(_) => edit::with_line_feeds(text),
-        None => text.trim_end().replace(char::is_control, " "),
+        None if is_command => edit::with_line_feeds(text.trim_end()),
+        None if text.trim_end().contains(['\n', '\r', '\t']) => {
+            return app.ctx.notify(
+                Tone::Warn,
+                "not pasted: this field takes one line, without tabs",
+            );
+        }
+        None => text.trim_end().to_owned(),
     };
     if let Some(c) = text
         .chars()

@@ -68,6 +68,12 @@ pub fn parse(verb: &str, rest: &str) -> Result<Command, String> {
 /// Refuses a comment or an unquoted backslash, which a shell would drop from a value.
 fn split(text: &str) -> Result<Vec<String>, String> {
     let words = shlex::split(text).ok_or("a quote is not closed")?;
+    // in a shell, the next line would be another command
+    if text.trim().matches('\n').count() > words.concat().matches('\n').count() {
+        return Err(
+            "a command has one line; put a value with several lines in single quotes".to_owned(),
+        );
+    }
     let has_comment = shlex::split(&format!("{text} end")).as_ref() == Some(&words);
     if has_comment || (text.contains('\\') && !text.contains(['\'', '"'])) {
         return Err("put a word with # or \\ in single quotes".to_owned());
@@ -162,9 +168,9 @@ fn of_verb(verb: BatchVerb) -> Result<Command, String> {
         BatchVerb::History(args) => match args.keys() {
             // as in the browser, such a name is a folder
             Keys::Key(name) if DELIMITERS.iter().any(|end| name.ends_with(end)) => {
-                Command::History(Keys::Prefix(name), None)
+                Command::History(Keys::Prefix(name))
             }
-            keys => Command::History(keys, args.prefix.and_then(|prefix| prefix.warning)),
+            keys => Command::History(keys),
         },
         BatchVerb::Restart(args) => match args.node {
             Some(node) => Command::Order(NodeOrder::Restart, vec![node]),

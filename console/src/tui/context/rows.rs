@@ -262,6 +262,7 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
         .filter(|_| figures.is_current);
     let relayed_uptime_s =
         running.map(|(started, as_of)| format::between(started, as_of).as_secs());
+    let is_cut_off = cluster.is_dead_but_answers(&id);
     MemberRow {
         address: address.cloned().unwrap_or_default(),
         zone: zone.cloned().unwrap_or_default(),
@@ -293,7 +294,11 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
             !theirs.is_empty() && members.is_some_and(|m| m.cluster_id != *theirs)
         }),
         is_current: members.is_some_and(|m| m.current_node == id),
-        trouble: cluster.troubles.get(&id).copied(),
+        trouble: cluster
+            .troubles
+            .get(&id)
+            .copied()
+            .or(is_cut_off.then_some(Trouble::CutOff)),
         id,
     }
 }

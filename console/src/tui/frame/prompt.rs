@@ -42,7 +42,14 @@ pub(super) fn draw(
     };
     let room = usize::from(area.width).saturating_sub(format::width(lead) + 1);
     let text = format::printable(prompt.input.value());
-    let before: String = text.chars().take(prompt.input.cursor()).collect();
+    // a line break takes two cells
+    let before: String = prompt
+        .input
+        .value()
+        .chars()
+        .take(prompt.input.cursor())
+        .collect();
+    let before = format::printable(&before);
     let (mut skip, mut visible) = (0, before.chars());
     while format::width(visible.as_str()) > room {
         visible.next();

@@ -105,6 +105,11 @@ fn start(
         .arg(format!("--endpoint={scheme}{endpoints}"))
         .args(arguments)
         .env_remove("RINGMASTER_CLUSTER")
+        .envs(
+            link.access
+                .is_read_only
+                .then_some(("RINGMASTER_READ_ONLY", "1")),
+        )
         .envs(subcommand.output.is_none().then_some((IN_DASHBOARD, "1")))
         .envs(config.map(|file| ("RINGMASTER_CONFIG", file)))
         .env(

@@ -328,19 +328,10 @@ impl Screen for Data {
     fn set_filter(&mut self, ctx: &mut Context, text: &str) {
         match &mut self.history {
             Some(list) if list.keys.prefix() == text => {}
-            Some(_) => {
-                let prefix = Prefix::of_history(text).ok();
-                ctx.warn_on(
-                    prefix
-                        .as_ref()
-                        .and_then(|prefix| prefix.warning.clone())
-                        .map_or(Ok(()), Err),
-                );
-                self.open_history(
-                    ctx,
-                    history::Keys::Prefix(prefix.as_deref().unwrap_or_default().to_owned()),
-                );
-            }
+            Some(_) => match Prefix::any(text) {
+                Ok(prefix) => self.open_history(ctx, history::Keys::Prefix(prefix.to_string())),
+                Err(why) => ctx.warn_on(Err(why)),
+            },
             None => self.find(text),
         }
     }

@@ -16,14 +16,13 @@ fn pixels(character: char) -> [&'static str; 5] {
         '%' => ["#   #", "   # ", "  #  ", " #   ", "#   #"],
         'O' => [" ## ", "#  #", "#  #", "#  #", " ## "],
         'K' => ["#  #", "# # ", "##  ", "# # ", "#  #"],
-        'A' => ["###", "# #", "###", "# #", "# #"],
-        'L' => ["#  ", "#  ", "#  ", "#  ", "###"],
+        '/' => ["  #", "  #", " # ", "#  ", "#  "],
         '!' => ["##", "##", "##", "  ", "##"],
         _ => ["###", "  #", " ##", "   ", " # "],
     }
 }
 
-/// Rows of equal width: three of half blocks, or five if `doubled`. Knows digits, `%`, `!`, `OK` and `ALL`.
+/// Rows of equal width: three of half blocks, or five if `doubled`. Knows digits, `%`, `/`, `!` and `OK`.
 pub fn large(text: &str, doubled: bool) -> Vec<String> {
     let row = |y: usize| -> Vec<bool> {
         let pieces: Vec<&str> = text.chars().map(|c| pixels(c)[y]).collect();

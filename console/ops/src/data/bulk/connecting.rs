@@ -29,33 +29,25 @@ impl Cluster {
     /// If the endpoints belong to several clusters, it takes the one with a majority of them, or fails.
     /// `report` gets warnings, and the reason for a long wait.
     pub async fn connect(client: &Client, report: fn(&str)) -> anyhow::Result<Connected> {
-        let all = client.endpoints();
-        let members = members(client).await?;
-        if let Some(copies) =
-            crate::cluster::duplicates::refusal(members.iter().map(|(_, status)| status))
-        {
-            bail!(copies);
-        }
-        let majority = majority(&members, all.len());
-        if let Some(split) = clusters::describe_endpoints(ids(&members)) {
-            let Some(id) = majority else {
-                bail!("{split}. {}", clusters::NAME_ONE);
-            };
-            report(&format!(
-                "warning: {split}. Using {id}, which has most of them; see `ringmaster doctor`"
-            ));
-        }
-        let id = majority.unwrap_or(&members[0].1.cluster.cluster_id);
-        let own = members.iter().filter(|(_, s)| s.cluster.cluster_id == id);
-        let own: Vec<&Member> = own.collect();
-        // the others may respond, or join, by the time that they are needed
-        let rest = all.iter().filter(|at| members.iter().all(|m| m.0 != *at));
-        let order: Vec<String> = own.iter().map(|m| m.0).chain(rest).cloned().collect();
+        let members = members(client, PATIENT_TIMEOUT).await?;
+        let (client, status) = side(client, &members, report)?;
+        let id = ClusterId::new(&status.cluster.cluster_id);
         Ok(Connected {
-            cluster: Self::new(&client.with_endpoints(&order), report),
-            id: ClusterId::new(id).context("the node reports an invalid cluster ID")?,
-            status: own[0].1.clone(),
+            cluster: Self::new(&client, report),
+            id: id.context("the node reports an invalid cluster ID")?,
+            status: status.clone(),
         })
+    }
+
+    /// The endpoints that [`Self::connect`] would use, for single requests. If none responds as a member, those
+    /// requests report why.
+    pub async fn one_side(client: &Client, report: fn(&str)) -> anyhow::Result<Client> {
+        if client.endpoints().len() > 1
+            && let Ok(members) = members(client, clusters::TIMEOUT).await
+        {
+            return Ok(side(client, &members, report)?.0);
+        }
+        Ok(client.clone())
     }
 
     /// Whether the nodes are still in the cluster `id`, and have not been merged into another one.
@@ -68,10 +60,40 @@ impl Cluster {
     }
 }
 
+/// The endpoints of the cluster to use, and the status of its first.
+fn side<'a>(
+    client: &Client,
+    members: &'a [Member],
+    report: fn(&str),
+) -> anyhow::Result<(Client, &'a StatusResponse)> {
+    let all = client.endpoints();
+    if let Some(copies) =
+        crate::cluster::duplicates::refusal(members.iter().map(|(_, status)| status))
+    {
+        bail!(copies);
+    }
+    let majority = majority(members, all.len());
+    if let Some(split) = clusters::describe_endpoints(ids(members)) {
+        let Some(id) = majority else {
+            bail!("{split}. {}", clusters::NAME_ONE);
+        };
+        report(&format!(
+            "warning: {split}. Using {id}, which has most of them; see `ringmaster doctor`"
+        ));
+    }
+    let id = majority.unwrap_or(&members[0].1.cluster.cluster_id);
+    let own = members.iter().filter(|(_, s)| s.cluster.cluster_id == id);
+    let own: Vec<&Member> = own.collect();
+    // the others may respond, or join, by the time that they are needed
+    let rest = all.iter().filter(|at| members.iter().all(|m| m.0 != *at));
+    let order: Vec<String> = own.iter().map(|m| m.0).chain(rest).cloned().collect();
+    Ok((client.with_endpoints(&order), &own[0].1))
+}
+
 /// At least one, in the order of the endpoints.
-async fn members(client: &Client) -> anyhow::Result<Vec<Member<'_>>> {
+async fn members(client: &Client, timeout: Duration) -> anyhow::Result<Vec<Member<'_>>> {
     let (all, began) = (client.endpoints(), Instant::now());
-    let patient = &client.with_timeout(PATIENT_TIMEOUT);
+    let patient = &client.with_timeout(timeout);
     let ask = |at| async move { (at, patient.node(String::as_str(at)).status().await) };
     let mut asked: FuturesUnordered<_> = all.iter().map(ask).collect();
     let (mut members, mut outside) = (Vec::new(), Vec::new());

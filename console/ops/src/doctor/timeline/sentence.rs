@@ -67,8 +67,11 @@ pub(super) fn condition(thread: &Thread, code: C, present: &Present) -> Summary 
         let reported = thread.last().first().details["after_ms"].as_u64();
         let observed = (first.time < end).then(|| format::between(first.time, end));
         let lasted = reported.map(Duration::from_millis).or(observed);
-        let least = if thread.began_unseen { "at least " } else { "" };
-        let lasted = lasted.map_or(String::new(), |d| format!(" for {least}{}", format::age(d)));
+        let lasted = lasted.map_or(String::new(), |lasted| match format::age(lasted) {
+            // nothing shows how long the nodes were stopped
+            lasted if thread.began_unseen => format!(" until {lasted} after the start of {node}"),
+            lasted => format!(" for {lasted}"),
+        });
         let during = first.procedure().map_or("", |_| " during a restart");
         return Summary::new(end, State::Well, format!("{past}{lasted}{during}"));
     }

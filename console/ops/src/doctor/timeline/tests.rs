@@ -171,7 +171,7 @@ fn an_outage_is_one_line_with_its_length_although_its_reporters_restart() {
     let power_cut = format!("{start}\n{again}");
     assert_eq!(
         outages(&healthy, &power_cut),
-        ["Well: Quorum was lost for at least 2.0 s"]
+        ["Well: Quorum was lost until 2.0 s after the start of node-1"]
     );
 }
 

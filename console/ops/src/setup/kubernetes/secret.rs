@@ -93,6 +93,7 @@ pub(super) async fn save_access(api: &Api, secret: &str, dir: &Path) -> anyhow::
         ca_file: Some(dir.join(CA)),
         token_file: Some(dir.join(ADMIN_TOKEN)),
         https: true,
+        ..Access::default()
     })
 }
 

@@ -220,6 +220,21 @@ fn an_older_copy_and_a_part_of_one_are_refused() {
 }
 
 #[test]
+fn a_renewal_keeps_the_lifetime() {
+    let (site, now) = (Site::new(), Timestamp::now());
+    let request = init::Request {
+        renew: true,
+        days: None,
+        ..site.request(&[], &[])
+    };
+    init::run(&request, now).expect("renewed");
+    let pem = site.read("ring/nodes/node-1/ringd/tls/tls.crt");
+    let renewed = ringmaster_pki::pem::certificates(pem.as_bytes()).expect("valid");
+    let days = now.duration_until(renewed[0].expires).as_hours() / 24;
+    assert!((29..=30).contains(&days), "{days}");
+}
+
+#[test]
 fn the_old_ca_can_go_only_when_the_certificates_are_of_the_new_one() {
     let (site, new) = (Site::new(), Site::new());
     let update = |renew| {

@@ -1,22 +1,24 @@
 //! Decides the target of every subcommand: [`Common::choose_target`].
 //!
-//! A flag overrides a variable, and that the default config files. Any other way of naming a cluster that has no effect
-//! gets a warning.
+//! A flag overrides a variable, and a variable the default config files. Otherwise every way of naming a cluster is
+//! obeyed, or the command is refused.
 
-use std::{
-    io::{IsTerminal, stderr},
-    path::PathBuf,
-};
+use std::path::PathBuf;
 
 use clap::parser::ValueSource;
+use ringmaster_client::admin::Access;
 use ringmaster_ops::{
     doctor::fix::connection_flags,
     format::shell_word,
     setup::identity::{self, Named},
 };
+use ringmaster_shared::settings::{self, IN_IMAGE};
 
 use super::{Common, Purpose, given};
-use crate::cli::mistake::is_person;
+use crate::config::{
+    clusters::{self, NamedCluster},
+    endpoint::take_https,
+};
 
 /// How deliberately a cluster was named.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +38,7 @@ pub struct Origin {
 #[derive(Debug, Clone)]
 pub struct Naming {
     pub origin: Origin,
-    /// An error if the config file cannot be used.
+    /// An error if other subcommands would be refused.
     pub cluster: Result<Named, String>,
 }
 
@@ -87,126 +89,176 @@ impl Common {
         reads_config: bool,
         source: impl Fn(&str) -> Option<ValueSource>,
     ) -> Result<(), String> {
-        let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
-        match (is_flag("endpoints"), is_flag("cluster")) {
-            (true, true) => return Err("give either --endpoint or --cluster, not both".to_owned()),
-            // a flag overrides RINGMASTER_CLUSTER
-            (true, false) => self.cluster = None,
-            (false, _) => {}
-        }
-        let (mut ways, unresolved) = (Ways::of(self, &source), self.clone());
-        self.use_cluster(purpose, &source)?;
-        self.check_spelling(purpose, &source)?;
-        self.origin = match self.cluster {
-            Some(_) => {
-                let origins = [DEFAULT_FILE]
-                    .into_iter()
-                    .chain(ways.config)
-                    .chain(ways.cluster);
-                origins.max_by_key(|origin| origin.rank)
+        let mut ways = Ways::of(self, &source);
+        match (rank(ways.endpoints), rank(ways.cluster)) {
+            (Some(Rank::Flag), Some(Rank::Flag)) => {
+                return Err("give either --endpoint or --cluster, not both".to_owned());
             }
-            None => ways.endpoints,
+            (Some(Rank::Flag), _) | (_, None) => (self.cluster, ways.cluster) = (None, None),
+            _ => {}
+        }
+        self.access = Access {
+            ca_file: given(self.ca_file.as_ref()),
+            https: take_https(&mut self.endpoints),
+            token_file: given(self.token_file.as_ref()),
+            ..Access::default()
         };
-        ways.config.take_if(|_| reads_config);
+        if let (None, Some(port)) = (ways.endpoints, port_in_image()) {
+            self.endpoints = vec![format!("localhost:{port}")];
+        }
+        self.check_spelling(purpose, &source)?;
         match purpose {
-            Purpose::Dashboard | Purpose::Verb => self.warnings.extend(self.unused_config(&ways)),
-            Purpose::Directory => self.naming = self.naming_of(unresolved, &ways, source),
-            // a script may pass the same flags to all its commands, and cron would mail the warning
-            Purpose::Local if !stderr().is_terminal() => {}
-            Purpose::Files | Purpose::Local => {
-                let all = [ways.endpoints, ways.cluster, ways.config];
-                let flags = all
-                    .into_iter()
-                    .flatten()
-                    .filter(|way| way.rank == Rank::Flag);
-                self.warnings.extend(flags.map(|Origin { name, .. }| {
-                    format!(
-                        "warning: {name} is ignored, because this command connects to no cluster"
-                    )
-                }));
+            Purpose::Dashboard | Purpose::Verb => {
+                self.resolve(&ways, purpose, reads_config, &source)?;
+            }
+            Purpose::Directory => self.naming = self.naming_of(&ways, &source),
+            Purpose::Local => {
+                let all = [
+                    ways.endpoints,
+                    ways.cluster,
+                    ways.config.filter(|_| !reads_config),
+                ];
+                if let Some(flag) = all.into_iter().flatten().find(|way| way.rank == Rank::Flag) {
+                    let name = flag.name;
+                    return Err(format!("this command connects to no cluster; omit {name}"));
+                }
             }
         }
+        self.access.is_read_only = self.refuses_changes();
         Ok(())
     }
 
-    /// The warning for a config file that was given, and whose cluster is not the target.
-    fn unused_config(&self, ways: &Ways) -> Option<String> {
-        let config = ways
-            .config
-            .filter(|_| rank(ways.config) >= rank(ways.endpoints))?;
-        let is_meant = |name: &String| {
-            self.default_cluster
-                .as_ref()
-                .is_none_or(|default| default == name)
-        };
-        let mut clusters = self.clusters.iter();
-        let is_used = clusters.any(|(name, cluster)| is_meant(name) && self.is_within(cluster));
-        if self.cluster.is_some() || self.clusters.is_empty() || is_used {
-            return None;
-        }
-        let why = match ways.endpoints {
-            Some(Origin {
-                rank: Rank::Flag, ..
-            }) => "--endpoint names other nodes".to_owned(),
-            Some(Origin { name, .. }) => {
-                format!("{name} names other nodes; --cluster NAME overrides that")
+    /// Reads the config file, and takes the endpoints and files of the cluster that the options name.
+    fn resolve(
+        &mut self,
+        ways: &Ways,
+        purpose: Purpose,
+        reads_config: bool,
+        source: &impl Fn(&str) -> Option<ValueSource>,
+    ) -> Result<(), String> {
+        let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
+        let is_given = |id: &str| is_flag(id) || source(id) == Some(ValueSource::EnvVariable);
+        let file = ways.config.unwrap_or(DEFAULT_FILE);
+        self.origin = ways.endpoints;
+        let config = match clusters::load(self.config.as_deref()) {
+            Ok(config) => config,
+            Err(error) if ways.cluster.is_none() && rank(ways.endpoints) > Some(file.rank) => {
+                let is_missed = purpose == Purpose::Dashboard;
+                self.warnings
+                    .extend(is_missed.then(|| format!("{error:#}")));
+                return Ok(());
             }
-            None => "the file has no default cluster; choose one with --cluster NAME".to_owned(),
+            // the file may name another cluster than the endpoints, or protect it
+            Err(error) => return Err(format!("{error:#}")),
         };
-        Some(format!(
-            "warning: {} is ignored, because {why}",
-            config.name
-        ))
+        self.take_clusters(config.clusters);
+        self.default_cluster.clone_from(&config.default);
+        if let (Some(name), Some(origin)) = (self.cluster.clone(), ways.cluster) {
+            let named = clusters::find(&self.clusters, &name)?;
+            if rank(ways.endpoints) == Some(origin.rank) && !self.is_within(named) {
+                return Err(format!(
+                    "RINGMASTER_CLUSTER names {name}, but RINGMASTER_ENDPOINTS has other nodes; unset one, or choose \
+                     with --cluster NAME or --endpoint HOST:PORT"
+                ));
+            }
+            self.origin = Some(std::cmp::max_by_key(file, origin, |way| way.rank));
+            // the environment may be meant for another cluster than the named one
+            return self.choose(&name, is_flag);
+        }
+        let is_in_file = self.clusters.values().any(|own| self.is_within(own));
+        let is_overridden = rank(ways.endpoints) > Some(file.rank);
+        let has_other_use = reads_config || purpose == Purpose::Dashboard;
+        match (config.default, ways.endpoints) {
+            (Some(name), None) => {
+                self.origin = Some(file);
+                self.choose(&name, is_given)
+            }
+            // some nodes of the default cluster, as in `ringmaster -e 10.0.0.2:8081 status`
+            (Some(name), Some(_)) if self.is_within(clusters::find(&self.clusters, &name)?) => {
+                let own = self.access_to(&self.clusters[&name], is_given);
+                (self.access.ca_file, self.access.token_file) = (own.ca_file, own.token_file);
+                self.access.https |= own.https;
+                Ok(())
+            }
+            _ if is_in_file
+                || is_overridden
+                || file == DEFAULT_FILE
+                || self.clusters.is_empty() =>
+            {
+                Ok(())
+            }
+            (Some(name), Some(endpoints)) if file.rank > endpoints.rank && !reads_config => {
+                self.origin = Some(file);
+                self.choose(&name, is_flag)
+            }
+            (None, _) if has_other_use => Ok(()),
+            (_, Some(endpoints)) if has_other_use && endpoints.rank == Rank::Flag => Ok(()),
+            (_, Some(Origin { name, .. })) => Err(format!(
+                "{} and {name} name different clusters; omit one, or choose with --cluster NAME",
+                file.name
+            )),
+            (None, None) => Err(format!(
+                "the file of {} has no default cluster; choose one with --cluster NAME",
+                file.name
+            )),
+        }
     }
 
-    /// The cluster that a subcommand with endpoints would use. `unresolved` has the options as they were given.
-    fn naming_of(
-        &mut self,
-        mut unresolved: Self,
-        ways: &Ways,
-        source: impl Fn(&str) -> Option<ValueSource>,
-    ) -> Option<Naming> {
-        // a pipe can be read only once
-        if self.cluster.is_some() {
-            return Some(Naming {
-                origin: self.origin?,
-                cluster: Ok(self.named()),
-            });
+    /// Gives each cluster the flags that name it in a printed command.
+    fn take_clusters(&mut self, all: clusters::Clusters) {
+        self.clusters = all;
+        let file = given(self.config.as_ref()).map(|file| path_flag("config", &file) + " ");
+        let file = file.unwrap_or_default();
+        for (name, cluster) in &mut self.clusters {
+            cluster.access.named_by = Some(format!("{file}--cluster {}", shell_word(name)));
+            cluster.access.is_read_only = cluster.read_only || self.read_only;
         }
-        // unlike in other subcommands, --config overrides RINGMASTER_ENDPOINTS, or it could be ignored
-        let endpoints = ways
-            .endpoints
-            .filter(|_| rank(ways.endpoints) >= rank(ways.config));
-        let source = |id: &str| match id {
-            "endpoints" => endpoints.and(source(id)),
-            "cluster" => None,
-            _ => source(id),
-        };
-        let mut origin = endpoints.or(ways.config).unwrap_or(DEFAULT_FILE);
-        if let Err(why) = unresolved.use_cluster(Purpose::Verb, source) {
-            return Some(Naming {
-                origin,
-                cluster: Err(why),
-            });
-        }
-        if endpoints.is_some() && !self.has_dir_flag {
-            self.warnings.extend(unresolved.unused_config(ways));
-        }
-        let mut names = unresolved.clusters.keys().cloned();
-        match (names.next(), names.next()) {
-            _ if endpoints.is_some() => {}
-            (Some(only), None) if ways.config.is_some() && unresolved.cluster.is_none() => {
-                unresolved.choose(&only, |_| false).ok()?;
+    }
+
+    fn choose(&mut self, name: &str, overrides: impl Fn(&str) -> bool) -> Result<(), String> {
+        let mut cluster = clusters::find(&self.clusters, name)?.clone();
+        cluster.access = self.access_to(&cluster, overrides);
+        self.access = cluster.access.clone();
+        self.endpoints.clone_from(&cluster.endpoints);
+        self.is_cluster_read_only = cluster.read_only;
+        self.clusters.insert(name.to_owned(), cluster);
+        self.cluster = Some(name.to_owned());
+        Ok(())
+    }
+
+    /// The CA and the token of a cluster, but for the options that override them.
+    fn access_to(&self, cluster: &NamedCluster, overrides: impl Fn(&str) -> bool) -> Access {
+        let mut access = cluster.access.clone();
+        for (id, file, own) in [
+            ("ca_file", &self.ca_file, &mut access.ca_file),
+            ("token_file", &self.token_file, &mut access.token_file),
+        ] {
+            if overrides(id) && *own != given(file.as_ref()) {
+                *own = given(file.as_ref());
+                let flag = path_flag(&id.replace('_', "-"), &file.clone().unwrap_or_default());
+                access.named_by = access.named_by.map(|flags| format!("{flags} {flag}"));
             }
-            _ if unresolved.cluster.is_none() => return None,
-            // its default says little about this command
-            (_, Some(_)) => origin.rank = Rank::Default,
-            _ => {}
         }
-        Some(Naming {
-            origin,
-            cluster: Ok(unresolved.named()),
-        })
+        access
+    }
+
+    /// The cluster that a subcommand with endpoints would use.
+    fn naming_of(
+        &self,
+        ways: &Ways,
+        source: &impl Fn(&str) -> Option<ValueSource>,
+    ) -> Option<Naming> {
+        let mut other = self.clone();
+        let cluster = other.resolve(ways, Purpose::Verb, false, source);
+        let given = [ways.endpoints, ways.cluster, ways.config]
+            .into_iter()
+            .flatten();
+        let origin = match cluster {
+            Ok(()) => other.origin?,
+            Err(_) => given.max_by_key(|way| way.rank).unwrap_or(DEFAULT_FILE),
+        };
+        let cluster = cluster.map(|()| other.named());
+        Some(Naming { origin, cluster })
     }
 
     fn named(&self) -> Named {
@@ -238,22 +290,24 @@ impl Common {
         format!("cluster{name} at {}, from {origin}", self.endpoints[0])
     }
 
-    /// The flags that a person has typed to name the target, for a command to paste. Each has a space before it.
+    /// The flags that name the target in a command to paste. Each has a space before it.
     pub fn typed_flags(&self) -> String {
-        let is_typed = rank(self.origin) == Some(Rank::Flag);
-        let flags = match &self.cluster {
-            _ if !is_typed || !is_person() => Vec::new(),
-            Some(name) => {
-                let config = given(self.config.as_ref());
-                let config =
-                    config.map(|file| format!("--config {}", shell_word(&file.to_string_lossy())));
-                config
-                    .into_iter()
-                    .chain([format!("--cluster {}", shell_word(name))])
-                    .collect()
-            }
-            None => connection_flags(Some(&shell_word(&self.endpoints.join(","))), &self.access),
-        };
+        let endpoints = shell_word(&self.endpoints.join(","));
+        if self.cluster.is_none() && rank(self.origin) != Some(Rank::Flag) {
+            return String::new();
+        }
+        let flags = connection_flags(Some(&endpoints), &self.access);
         flags.iter().flat_map(|flag| [" ", flag]).collect()
     }
+}
+
+fn path_flag(flag: &str, file: &std::path::Path) -> String {
+    format!("--{flag} {}", shell_word(&file.to_string_lossy()))
+}
+
+/// In the container image, the console runs beside one node, and shares its variables.
+fn port_in_image() -> Option<u16> {
+    std::env::var(IN_IMAGE).ok().filter(|value| value == "1")?;
+    let port = std::env::var(settings::find("port")?.variable());
+    port.ok()?.parse().ok()
 }

@@ -15,7 +15,7 @@ use ringmaster_ops::{
     },
     format,
 };
-use ringmaster_shared::time::{BareTime, TimeFormat};
+use ringmaster_shared::time::TimeFormat;
 
 use crate::{
     cli::{
@@ -54,11 +54,11 @@ pub async fn of(client: &Client, args: &RevertArgs, now: Timestamp) -> Result<Ch
         return Ok(back_to(including(to, now)?));
     }
     if let Some(before) = &args.before {
-        let time = moment::read(before, now, BareTime::Utc)?.time;
+        let time = moment::read(before, now)?.time;
         return Ok(back_to(just_before(time)));
     }
     let mut series = if let (Some(from), Some(name)) = (&args.from, &args.client) {
-        let from = moment::read(from, now, BareTime::Utc)?.time;
+        let from = moment::read(from, now)?.time;
         let until = args.until.as_ref().map(|until| including(until, now));
         of_period(client, &keys, name, (from, until.unwrap_or(Ok(now))?)).await?
     } else {
@@ -164,7 +164,7 @@ async fn pointed_at(client: &Client, args: &RevertArgs, now: Timestamp) -> Resul
     let reading = args
         .series
         .as_ref()
-        .map(|at| moment::read(at, now, BareTime::Utc))
+        .map(|at| moment::read(at, now))
         .transpose()?;
     let (keys, period) = (
         args.keys(),

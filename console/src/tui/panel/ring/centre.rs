@@ -33,10 +33,10 @@ fn figure(view: &View) -> Figure {
         caption: caption.map(str::to_owned),
         brief: brief.to_owned(),
     };
-    let share = |count: usize, tone, what: &str, brief: &str| match count {
-        all if all == ring.parts.len() => figure("ALL", tone, ["keys", what], brief),
-        some => figure(&ring.share(some), tone, ["of the keys", what], brief),
+    let share = |count: usize, tone, what: &str, brief: &str| {
+        figure(&ring.share(count), tone, ["of the keys", what], brief)
     };
+    let is_all = |count: usize| count == ring.parts.len();
     let worst = ring.worst();
     let (count, copies) = (ring.count(worst), ring.label(worst));
     match (level, worst) {
@@ -52,7 +52,20 @@ fn figure(view: &View) -> Figure {
         (Level::Drained, _) => figure("0", Tone::Bad, ["nodes", "answer clients"], "keys work"),
         (Level::Unavailable, _) => figure("0", Tone::Bad, ["keys", "have a quorum"], "keys work"),
         (_, Copies::NoQuorum) => share(count, Tone::Bad, "have no quorum", "keys down"),
+        (Level::NoWrites, _) if is_all(ring.read_only) => {
+            figure("0", Tone::Bad, ["keys", "take writes"], "writable")
+        }
         (Level::NoWrites, _) => share(ring.read_only, Tone::Bad, "take no writes", "no writes"),
+        (_, Copies::Short) if is_all(count) => {
+            let least = ring
+                .parts
+                .iter()
+                .map(|part| part.least)
+                .min()
+                .unwrap_or_default();
+            let text = format!("{least} of {}", ring.copies());
+            figure(&text, Tone::Warn, ["copies", "of all keys"], "copies")
+        }
         (_, Copies::Short) => share(count, Tone::Warn, &format!("have {copies}"), &copies),
         (_, Copies::All) => {
             let caption = ["all keys have", &copies.replacen(' ', " live ", 1)];
@@ -83,7 +96,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, circle: Circle) {
                 .zip(["  ", "  ", " %"]);
             rows.map(|(row, sign)| format!(" {row}{sign}")).collect()
         }
-        _ => digits::large(&text, is_doubled),
+        _ => digits::large(&text.replace(" of ", "/"), is_doubled),
     };
     let digits = rows
         .into_iter()

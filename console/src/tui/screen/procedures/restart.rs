@@ -49,7 +49,12 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     }
     let nodes = format::plural(preview.nodes.len(), "node");
     let kind = preview.job.kind();
-    let title = format!("{} of {nodes}", kind.title());
+    let cluster = match (&ctx.name, &ctx.link.endpoint) {
+        (Some((name, _)), _) => format!(" of {name}"),
+        (None, Some(endpoint)) => format!(" at {endpoint}"),
+        (None, None) => String::new(),
+    };
+    let title = format!("{} of {nodes}{cluster}", kind.title());
     // the words name what happens, because the effects differ
     let expected = match &preview.job {
         Job::Clean(options) if options.merge.is_some() => "merge and restart".to_owned(),

@@ -73,10 +73,31 @@ impl Runner {
         }
         self.remove_canary().await;
         Ok(format!(
-            "rolling restart of {} done in {:.1} s",
+            "rolling restart of {} done in {:.1} s{}",
             format::plural(order.len().saturating_sub(done), "node"),
-            began.elapsed().as_secs_f64()
+            began.elapsed().as_secs_f64(),
+            self.older_members().await.unwrap_or_default()
         ))
+    }
+
+    /// Continues the last sentence, if the upgrade has missed a machine.
+    async fn older_members(&self) -> Option<String> {
+        let members = self
+            .client
+            .read(ringmaster_client::admin::Node::members)
+            .await
+            .ok()?;
+        let mut running: Vec<_> = members.cluster_members.into_values().collect();
+        running.retain(|member| member.status.is_reachable());
+        let versions = running.iter().map(|member| &member.version);
+        let latest =
+            versions.max_by_key(|version| ringmaster_shared::release::sort_key(version))?;
+        let older = running.iter().filter(|member| member.version != *latest);
+        let older: Vec<_> = older.map(|member| &member.node_id).collect();
+        (!older.is_empty()).then(|| {
+            let names = format::names(&older);
+            format!(", but the versions differ: the binary of {names} is older than {latest}")
+        })
     }
 
     /// Without it, a client that failed at one node could retry at the next just as that stops.
