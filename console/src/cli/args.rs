@@ -126,7 +126,7 @@ impl Cli {
             Some(Verb::Batch(BatchVerb::Top(top))) if top.opens_dashboard() => Purpose::Dashboard,
             Some(Verb::Batch(verb)) if !verb.is_local() => Purpose::Verb,
             Some(Verb::Token(TokenVerb::List(_))) => Purpose::Verb,
-            Some(Verb::Init(_)) => Purpose::Directory,
+            Some(Verb::Init(_) | Verb::Batch(BatchVerb::Verify(_))) => Purpose::Directory,
             Some(_) if deploys => Purpose::Directory,
             Some(_) => Purpose::Local,
         };
@@ -136,7 +136,7 @@ impl Cli {
             _ => false,
         };
         let common = &mut cli.common;
-        common.has_dir_flag = purpose == Purpose::Directory
+        common.has_dir_flag = (deploys || matches!(cli.verb, Some(Verb::Init(_))))
             && levels(&matches)
                 .last()
                 .and_then(|last| last.value_source("dir"))

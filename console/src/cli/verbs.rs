@@ -240,7 +240,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Watch(args) => reads(watch::run(client, args)).reads_keys().refuses_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),
-        V::Verify(args) => reads(verify::run(args)).interruptible(),
+        V::Verify(args) => reads(verify::run(common, args)).interruptible(),
         V::Restore(args) => changes_if(args.yes, restore::run(client, args))
             .or_plans()
             .interruptible(),

@@ -92,7 +92,7 @@ async fn without_nodes_there_is_no_file() {
     let nobody = [format!("localhost:{}", free_port())];
     let failed = ringmaster(&nobody, &["bundle", path]).await;
     assert_eq!((failed.code, &*failed.out), (Some(3), ""), "{failed:?}");
-    let opened = ringmaster(&nobody, &["open", path]).await;
+    let opened = ringmaster(&[], &["open", path]).await;
     assert_eq!(opened.code, Some(1), "{opened:?}");
     assert!(opened.err.contains("cannot open"), "{opened:?}");
 }

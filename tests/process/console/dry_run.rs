@@ -38,7 +38,7 @@ async fn no_subcommand_changes_a_key_a_node_or_a_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let (cluster, dir) = (&cluster, dir.path());
     let setup = format!(
-        "{FILES}; mkdir -p image/etc; ringmaster init --single node-1=127.0.0.1; ringmaster wait --members 3
+        "{FILES}; mkdir -p image/etc; ringmaster init --dir ring --single node-1=127.0.0.1; ringmaster wait --members 3
          ringmaster put c:k 1; ringmaster backup saved; ringmaster put c:k 2"
     );
     output(cluster, dir, &setup).await;

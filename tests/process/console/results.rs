@@ -39,6 +39,38 @@ async fn a_key_that_was_left_as_it_is_fails_the_command() {
 }
 
 #[tokio::test]
+async fn verify_takes_the_backup_of_the_named_cluster() {
+    let (cluster, staging) = (Cluster::start(1).await, Cluster::start(1).await);
+    let staging = format!("ringmaster -e {}", endpoints(&staging)[0]);
+    let first = "ringmaster put a 1; ringmaster put b 1; ringmaster backup shared";
+    let lines = [
+        (first, 0, ""),
+        ("ringmaster -e localhost:1 verify shared", 0, "2 keys"),
+        (
+            &format!("{staging} put c 1; {staging} backup shared"),
+            0,
+            "",
+        ),
+        (
+            "ringmaster verify shared -o json | jq -e '.manifest.keys == 2'",
+            0,
+            "",
+        ),
+        (
+            &format!("{staging} verify shared -o json | jq -e '.manifest.keys == 1'"),
+            0,
+            "",
+        ),
+        (
+            "ringmaster -e localhost:1 verify shared",
+            2,
+            "name one backup",
+        ),
+    ];
+    expect(&cluster, &lines).await;
+}
+
+#[tokio::test]
 async fn a_printed_command_keeps_a_cluster_read_only() {
     let cluster = Cluster::start_with(1, &[("RINGD_HISTORY_PREFIXES", "*")]).await;
     let config = r#"ringmaster put k 1; ringmaster put k 2

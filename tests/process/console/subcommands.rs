@@ -54,7 +54,8 @@ const LINES: [(Target, DryRun, &str); 9] = [
         "install ring/console --root image; token create new --file ring/tokens.toml; token revoke metrics --file ring/tokens.toml"),
     (Target::Files, DryRun::Refuses,
         "cert create --dir certs a; kubernetes update ringd; kubernetes zone machine zone.toml; demo --no-console --data-dir demo"),
-    (Target::Nothing, DryRun::Reads, "verify saved; open absent.json.gz; completions bash; man; keyring generate"),
+    (Target::Own, DryRun::Reads, "verify saved"),
+    (Target::Nothing, DryRun::Reads, "open absent.json.gz; completions bash; man; keyring generate"),
     (Target::Nothing, DryRun::Refuses, "man pages"),
 ];
 

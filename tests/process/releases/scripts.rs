@@ -75,7 +75,7 @@ const SCRIPTS: &[Script] = &[
     },
     Script {
         text: r"for n in 1 2 10; do quiet ringmaster put user:$n $n; done
-            printf 'user:2\nuser:1' | quiet ringmaster del --batch -",
+            printf 'user:2\nuser:1\n' | quiet ringmaster del --batch -",
         result: "user:10=10",
     },
     Script {
@@ -154,8 +154,8 @@ const SCRIPTS: &[Script] = &[
     Script {
         text: r#"printf '[clusters.prod]\nendpoints = ["%s"]\nread_only = true\n' $RINGMASTER_ENDPOINTS > good.toml
             echo '[cluster.prod]' > typo.toml
-            RINGMASTER_CONFIG=typo.toml quiet ringmaster put k 1
-            RINGMASTER_CONFIG=typo.toml quiet ringmaster backup saved
+            RINGMASTER_CONFIG=typo.toml quiet ringmaster -e $RINGMASTER_ENDPOINTS put k 1
+            RINGMASTER_CONFIG=typo.toml quiet ringmaster -e $RINGMASTER_ENDPOINTS backup saved
             unset RINGMASTER_ENDPOINTS
             RINGMASTER_CONFIG=typo.toml quiet ringmaster verify saved
             ringmaster --config good.toml --cluster prod get k
@@ -163,11 +163,10 @@ const SCRIPTS: &[Script] = &[
         result: "1 exit 4 k=1",
     },
     Script {
-        text: "quiet ringmaster put a --dry-run
-            quiet ringmaster put b --dry-run=true
-            quiet ringmaster backup verify; quiet ringmaster verify verify; ls
+        text: "quiet ringmaster put a -- --dry-run
+            quiet ringmaster backup ./verify; quiet ringmaster verify verify; ls
             ringmaster lock job -- echo --dry-run --yes",
-        result: r#"verify --dry-run --yes a="--dry-run" b="--dry-run=true""#,
+        result: r#"verify --dry-run --yes a="--dry-run""#,
     },
     // no node has the built-in endpoints, so a console that tries them exits with 3
     Script {

@@ -39,6 +39,13 @@ pub struct Named {
     pub home: Option<PathBuf>,
 }
 
+impl Named {
+    /// `None` if no node responds in time.
+    pub async fn cluster_id(&self) -> Option<String> {
+        cluster_id(connect::client(&self.endpoints, &self.access).ok()).await
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Relation {
     Same,
@@ -89,11 +96,7 @@ pub async fn relation(dir: &Path, endpoints: &[String], named: &Named) -> Relati
     if named.endpoints.iter().any(is_own) && named.access.ca_file.as_deref().is_none_or(is_own_ca) {
         return Relation::Same;
     }
-    let other = connect::client(&named.endpoints, &named.access);
-    match tokio::join!(
-        cluster_id(client(dir, &endpoints).ok()),
-        cluster_id(other.ok())
-    ) {
+    match tokio::join!(cluster_id(client(dir, &endpoints).ok()), named.cluster_id()) {
         (Some(own), Some(other)) if own == other => Relation::Same,
         (Some(_), Some(_)) => Relation::Other,
         _ if named.home.is_some() => Relation::Other,

@@ -113,7 +113,7 @@ pub struct Common {
 pub(super) enum Purpose {
     Dashboard,
     Verb,
-    /// It works on the cluster of a directory of `init`.
+    /// It works on a cluster's directory, of `init` or of backups.
     Directory,
     /// It works on other files, or starts its own cluster.
     Local,

@@ -1,21 +1,32 @@
 //! `ringmaster verify`: fails if a backup is damaged, incomplete or too old, or if the latest ones are suspect.
 
+use std::path::Path;
+
 use jiff::Timestamp;
 use ringmaster_ops::data::{
     archive::Choice,
     backup::{age_fault, verify},
 };
+use ringmaster_shared::id::ClusterId;
 
 use super::backup::print;
 use crate::{
-    cli::{args::VerifyArgs, error::Result, long_work::OBSERVER},
+    cli::{
+        args::{Common, Naming, Rank, VerifyArgs},
+        error::{CliError, Result},
+        long_work::OBSERVER,
+    },
     exit::{self, Exit},
     output::report,
 };
 
-pub async fn run(args: &VerifyArgs) -> Result<Exit> {
+pub async fn run(common: &Common, args: &VerifyArgs) -> Result<Exit> {
     let now = Timestamp::now();
-    let choice = Choice::of(&args.dir, None, now)?;
+    let cluster = match &common.naming {
+        Some(naming) => named_cluster(naming, &args.dir, now).await?,
+        None => None,
+    };
+    let choice = Choice::of(&args.dir, cluster.as_ref(), now)?;
     verify(&choice, OBSERVER).await?;
     let backup = &choice.backup;
     print(backup, args.output.output)?;
@@ -35,4 +46,23 @@ pub async fn run(args: &VerifyArgs) -> Result<Exit> {
         report!("{fault}");
     }
     Ok(exit::ok_if(faults.iter().all(Option::is_none)))
+}
+
+/// The cluster for which `restore` would choose a backup. Only a shared directory makes it ask the nodes.
+async fn named_cluster(naming: &Naming, dir: &Path, now: Timestamp) -> Result<Option<ClusterId>> {
+    let Naming { origin, cluster } = naming;
+    let id = match cluster {
+        Err(why) if origin.rank == Rank::Flag => return Err(CliError::usage(why)),
+        _ if !Choice::is_shared(dir, now) => return Ok(None),
+        Ok(named) => named.cluster_id().await,
+        Err(_) => None,
+    };
+    if id.is_none() && origin.rank > Rank::Default {
+        return Err(CliError::usage(format!(
+            "{} has backups of several clusters, and that of {} does not respond; name one backup in it",
+            dir.display(),
+            origin.name
+        )));
+    }
+    Ok(id.and_then(|id| ClusterId::new(&id).ok()))
 }

@@ -84,6 +84,11 @@ impl Choice {
         })
     }
 
+    /// Whether `path` has backups of several clusters.
+    pub fn is_shared(path: &Path, now: Timestamp) -> bool {
+        History::read(path, now).is_ok_and(|history| history.latest_of_each().len() > 1)
+    }
+
     fn named(backup: Backup, now: Timestamp) -> Self {
         // the operator may have access to this backup only
         let history = History::read(&backup.parent(), now).unwrap_or_default();
