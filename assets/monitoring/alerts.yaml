@@ -152,7 +152,7 @@ groups:
       - alert: RingdSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (
-            rate(ringd_http_request_duration_seconds_bucket{route=~"/api/v1/data/[{]key[}]|redis"}[5m])
+            rate(ringd_http_request_duration_seconds_bucket{route=~"/api/v1/data/[{]key[}](/put|/delete)?|redis"}[5m])
           )) > 0.5
         for: 10m
         labels: {severity: warning}

@@ -153,6 +153,8 @@ fn data_keys() -> OpenApiRouter<ApiState> {
     OpenApiRouter::default()
         .routes(routes!(data::list::list))
         .routes(routes!(data::read, data::write, data::delete))
+        .routes(routes!(data::post_form::put))
+        .routes(routes!(data::post_form::delete))
         .routes(routes!(data::renew::renew))
         .routes(routes!(data::replicas))
         .routes(routes!(data::records::records))

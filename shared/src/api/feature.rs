@@ -21,8 +21,17 @@ pub struct Feature {
 }
 
 impl Feature {
+    pub const CONDITIONAL_PUT: Self = Self {
+        input: "post /api/v1/data/{key}/put",
+        ability: "take a conditional write as a POST",
+    };
+    pub const CONDITIONAL_DELETE: Self = Self {
+        input: "post /api/v1/data/{key}/delete",
+        ability: "take a conditional delete as a POST",
+    };
+
     /// Each feature is a constant of this type, and is listed here.
-    pub const ALL: &[Self] = &[];
+    pub const ALL: &[Self] = &[Self::CONDITIONAL_PUT, Self::CONDITIONAL_DELETE];
 
     /// Whether the node with this document has the feature. `None` if that is not an `OpenAPI` document.
     pub fn is_in(self, document: &Value) -> Option<bool> {

@@ -275,3 +275,31 @@ async fn siblings_are_limited_and_reported() {
     let read: ReadResponse = api.get(PATH).await.expect("response");
     assert_eq!((read.siblings, read.value.to_value()), (None, json!("all")));
 }
+
+#[tokio::test]
+async fn the_post_form_writes_and_deletes_only_with_a_condition() {
+    let cluster = Cluster::start(1).await;
+    let api = cluster.api(0);
+    let post = async |action: &str, headers: &[(&str, &str)], value: Option<u8>| {
+        let path = format!("/api/v1/data/a%2Fput/{action}");
+        let body = value.map(|value| json!({"value": value}));
+        let sent = api.send_with(Method::POST, &path, headers, body.as_ref());
+        sent.await.expect("response")
+    };
+    let created = post("put?ttl=600", &[("if-none-match", "*")], Some(1)).await;
+    let written: Value = created.json().expect("a write");
+    assert!(written["key"] == "a/put" && written["ttl"].is_number() && written["fence"].is_u64());
+
+    let first = etag(&created);
+    let replaced = post("put", &[("if-match", &first)], Some(2)).await;
+    assert_eq!(replaced.status, 200, "{}", replaced.text());
+    for (action, value) in [("put", Some(3)), ("delete", None)] {
+        let late = post(action, &[("if-match", &first)], value).await;
+        assert_eq!(late.error().code, ErrorCode::PreconditionFailed);
+        let unconditional = post(action, &[], value).await;
+        assert_eq!(unconditional.error().code, ErrorCode::BadRequest);
+    }
+    let deleted = post("delete", &[("if-match", &etag(&replaced))], None).await;
+    assert_eq!(deleted.status, 200, "{}", deleted.text());
+    assert_eq!(api.value("a%2Fput").await.expect("a quorum"), None);
+}

@@ -116,10 +116,10 @@ impl Login {
             Right::None => {}
             Right::Observe => permit.check(Need::Observe)?,
             Right::Operate => permit.check(Need::Operate)?,
-            right @ (Right::Read | Right::Write) => match key::of_route(path, route) {
-                Some(key) if right == Right::Read => permit.check(Need::Read(&key))?,
-                Some(key) => permit.check(Need::Write(&key))?,
-                None => permit.check(Need::Observe)?,
+            right @ (Right::Read | Right::Write) => match key::from_path(path) {
+                Ok(key) if right == Right::Read => permit.check(Need::Read(key.as_str()))?,
+                Ok(key) => permit.check(Need::Write(key.as_str()))?,
+                Err(_) => permit.check(Need::Observe)?,
             },
         }
         Ok(permit)

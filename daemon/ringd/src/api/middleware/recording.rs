@@ -141,6 +141,8 @@ fn operation(method: &Method, route: &str) -> Option<Operation> {
             Method::DELETE => Operation::Delete,
             _ => return None,
         },
+        "data/{key}/put" => Operation::Put,
+        "data/{key}/delete" => Operation::Delete,
         "data/{key}/renew" => Operation::Renew,
         "data" => Operation::List,
         "batch/get" => Operation::BatchGet,

@@ -5,6 +5,7 @@ mod conditions;
 pub mod key;
 mod lifetime;
 pub mod list;
+pub mod post_form;
 pub mod records;
 pub mod renew;
 pub mod service;
@@ -357,8 +358,7 @@ pub async fn replicas(
     uri: Uri,
     _: Query<NoParameters>,
 ) -> ApiResult<Json<ReplicasResponse>> {
-    let path = uri.path().strip_suffix("/replicas").unwrap_or_default();
-    let key = key::from_path(path)?;
+    let key = key::from_path(uri.path())?;
     let service = DataService::open(&node)?;
     let _slot = service.admission_slot()?;
     let timeout = node.config.limits.request_timeout;

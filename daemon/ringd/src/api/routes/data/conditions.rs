@@ -65,7 +65,7 @@ pub fn refuse_in_batch(headers: &HeaderMap) -> ApiResult<()> {
     let why = if headers.contains_key(header::IF_MATCH)
         || headers.contains_key(header::IF_NONE_MATCH)
     {
-        "a batch takes neither If-Match nor If-None-Match; send a PUT for each conditional write"
+        "a batch takes neither If-Match nor If-None-Match; send each conditional write as a request of its own"
     } else if headers.contains_key(HEADER_CONTEXT) {
         "a batch takes no X-Ring-Context; give each entry its \"context\""
     } else {

@@ -9,6 +9,8 @@ use crate::api::error::{ApiError, ApiResult};
 const PREFIX: &str = "/api/v1/data/";
 /// The route of one key.
 pub const ROUTE: &str = "/api/v1/data/{key}";
+/// What follows the key in the path of a POST.
+const ACTIONS: [&str; 3] = ["/put", "/delete", "/renew"];
 
 /// Whether the path matches [`ROUTE`].
 pub fn matches_route(path: &str) -> bool {
@@ -16,21 +18,14 @@ pub fn matches_route(path: &str) -> bool {
     segment.is_some_and(|segment| !segment.is_empty() && !segment.contains('/'))
 }
 
-/// The key that a path of this route names, if it is valid.
-pub fn of_route(path: &str, route: &str) -> Option<String> {
-    let path = path.strip_suffix(route.strip_prefix(ROUTE).unwrap_or_default())?;
-    from_path(path).ok().map(|key| key.to_string())
-}
-
-/// The part of a path that names a key, still encoded.
+/// The part of a routed path that names a key, still encoded.
 pub fn segment(path: &str) -> Option<&str> {
-    let rest = path.strip_prefix(PREFIX)?;
-    Some(rest.strip_suffix("/renew").unwrap_or(rest))
+    path.strip_prefix(PREFIX)?.split('/').next()
 }
 
-/// The key in the last segment of a path.
+/// The key in a path that matches [`ROUTE`], or a route below it.
 pub fn from_path(path: &str) -> ApiResult<Key> {
-    decode(path.strip_prefix(PREFIX).unwrap_or_default())
+    decode(segment(path).unwrap_or_default())
 }
 
 pub fn empty() -> ApiError {
@@ -40,10 +35,9 @@ pub fn empty() -> ApiError {
 /// The refusal of a path below the keys that matches no route. A 404 would read as "no such key".
 pub fn with_plain_slashes(method: &Method, uri: &Uri) -> Option<ApiError> {
     let rest = uri.path().strip_prefix(PREFIX)?;
-    let renewed = rest
-        .strip_suffix("/renew")
-        .filter(|_| method == Method::POST);
-    let (key, action) = renewed.map_or((rest, ""), |key| (key, "/renew"));
+    let mut actions = ACTIONS.into_iter().filter(|_| method == Method::POST);
+    let split = actions.find_map(|action| Some((rest.strip_suffix(action)?, action)));
+    let (key, action) = split.unwrap_or((rest, ""));
     if let Err(error) = decode(key) {
         return Some(error);
     }
@@ -109,6 +103,7 @@ mod tests {
             (Method::DELETE, "/a%20b/c/", "%2Fa%20b%2Fc%2F"),
             (Method::PUT, "a/b/renew", "a%2Fb%2Frenew"),
             (Method::POST, "a/b/renew", "a%2Fb/renew"),
+            (Method::POST, "a/delete/put", "a%2Fdelete/put"),
         ] {
             let uri = format!("{PREFIX}{typed}").parse().expect("a URI");
             let error = with_plain_slashes(&method, &uri).expect("refused");

@@ -64,7 +64,7 @@ pub async fn renew(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Response> {
-    let key = key::from_path(uri.path().strip_suffix("/renew").unwrap_or_default())?;
+    let key = key::from_path(uri.path())?;
     let in_body: Option<RenewRequest> = api.bodies.optional_json(&headers, body).await?;
     let seconds = given_once(in_body.map(|request| request.ttl), options.ttl)?;
     let seconds =
