@@ -13,10 +13,7 @@ async fn main() -> Result<()> {
     let key = format!("workers/{name}");
     let _registration = client.register(&key, &std::process::id(), TTL).await?;
     loop {
-        let lock = match client.lock("leader", &name, TTL).await {
-            Err(error) if error.is_temporary() => continue,
-            lock => lock?,
-        };
+        let lock = client.lock("leader", &name, TTL).await?;
         tokio::select! {
             lost = lock.lost() => eprintln!("{lost}"),
             () = lead(lock.fence()) => {}

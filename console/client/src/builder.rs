@@ -54,6 +54,8 @@ impl Client {
 
 impl ClientBuilder {
     /// Uses TLS, and trusts only the CAs in this PEM file. Without it, `https://` trusts the CAs of the system.
+    ///
+    /// The client reads the file again for each new connection. So a new CA needs no restart.
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.ca_file = Some(path.into());
         self

@@ -61,6 +61,9 @@ impl<'a> Call<'a> {
         match &response {
             Err(error) if error.is_temporary() => {
                 self.client.endpoints.failed(address);
+                if !error.is_timeout() {
+                    self.client.endpoints.heard(address);
+                }
                 if let Some(time) = error.retry_after().filter(|_| self.is_queued()) {
                     let until = Instant::now() + time;
                     self.state().not_before.push((address, until));
@@ -135,6 +138,11 @@ impl Client {
         let turn = queues.of_key(key).join().await;
         self.check_stall(queues.of_kind(Kind::Read), began)?;
         Ok(Some(turn))
+    }
+
+    /// The queue in which the callers of this lock take turns.
+    pub(crate) fn callers_of(&self, lock: &str) -> Option<Arc<Queue>> {
+        self.queues.as_ref().map(|queues| queues.of_lock(lock))
     }
 
     /// Otherwise, in an outage, each call of a long queue would wait for the timeouts of all before it.

@@ -1,30 +1,63 @@
-//! The addresses of the nodes, and which of them is asked first.
+//! The addresses of the nodes, which of them is asked first, and since when each has been silent.
+//!
+//! Silence is a fact about a node. It begins with the first request after the node's last response, and continues when
+//! the future of that request is dropped.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use tokio::time::Instant;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until},
+};
+
+/// After this time without a response, calls and watches leave a node.
+pub const SILENCE: Duration = Duration::from_secs(1);
 
 /// Shared by the clones of a client, so that one request finds a node for all that follow.
 #[derive(Debug)]
 pub struct Endpoints {
     all: Vec<String>,
-    first: Mutex<First>,
+    state: Mutex<State>,
+    /// Wakes the watches when calls have left a silent node.
+    deserted: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    first: usize,
+    /// When the first endpoint last responded.
+    responded: Option<Instant>,
+    /// For each endpoint.
+    silences: Vec<Silence>,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
-struct First {
-    index: usize,
-    responded: Option<Instant>,
+struct Silence {
+    /// When the oldest request without a response was sent.
+    since: Option<Instant>,
+    /// The value of `since` when another node last served a call in its place.
+    when_deserted: Option<Instant>,
+}
+
+impl State {
+    fn advance(&mut self) {
+        (self.first, self.responded) = ((self.first + 1) % self.silences.len(), None);
+    }
 }
 
 impl Endpoints {
     pub fn new(all: &[String]) -> Self {
         Self {
             all: all.to_vec(),
-            first: Mutex::default(),
+            state: Mutex::new(State {
+                first: 0,
+                responded: None,
+                silences: vec![Silence::default(); all.len()],
+            }),
+            deserted: Notify::new(),
         }
     }
 
@@ -32,41 +65,79 @@ impl Endpoints {
         &self.all
     }
 
-    /// All endpoints, beginning with the one that responded last.
+    /// All endpoints, beginning with the one that responded last, unless that has become silent.
     pub fn in_order(&self) -> Vec<&str> {
-        let (before, rest) = self.all.split_at(self.first().index);
+        let mut state = self.state();
+        let since = state.silences.get(state.first).and_then(|node| node.since);
+        if since.is_some_and(|since| since.elapsed() >= SILENCE) {
+            state.advance();
+        }
+        let (before, rest) = self.all.split_at(state.first);
         rest.iter().chain(before).map(String::as_str).collect()
     }
 
     pub fn has_responded_within(&self, address: &str, time: Duration) -> bool {
-        let first = *self.first();
-        self.all[first.index] == address && first.responded.is_some_and(|at| at.elapsed() < time)
+        let state = self.state();
+        self.all[state.first] == address && state.responded.is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Its silence begins, unless it has begun already.
+    pub fn asked(&self, address: &str) {
+        if let Some(index) = self.index(address) {
+            let since = &mut self.state().silences[index].since;
+            since.get_or_insert_with(Instant::now);
+        }
+    }
+
+    /// Its silence ends, even if the response is an error.
+    pub fn heard(&self, address: &str) {
+        if let Some(index) = self.index(address) {
+            self.state().silences[index] = Silence::default();
+        }
     }
 
     /// The next requests begin at this endpoint.
     pub fn responded(&self, address: &str) {
-        if let Some(index) = self.all.iter().position(|other| other == address) {
-            *self.first() = First {
-                index,
-                responded: Some(Instant::now()),
-            };
+        let Some(index) = self.index(address) else {
+            return;
+        };
+        let mut state = self.state();
+        (state.first, state.responded) = (index, Some(Instant::now()));
+        state.silences[index] = Silence::default();
+        for other in state.silences.iter_mut().filter(|s| s.since.is_some()) {
+            other.when_deserted = other.since.take();
+            self.deserted.notify_waiters();
         }
     }
 
     /// The next requests begin at another endpoint.
     pub fn failed(&self, address: &str) {
-        let mut first = self.first();
-        if self.all[first.index] == address {
-            let index = (first.index + 1) % self.all.len();
-            *first = First {
-                index,
-                responded: None,
-            };
+        let mut state = self.state();
+        if self.all[state.first] == address {
+            state.advance();
         }
     }
 
-    fn first(&self) -> MutexGuard<'_, First> {
-        self.first.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns when calls have left this endpoint for a silence that began after `heard`, and has lasted [`SILENCE`].
+    pub async fn until_deserted(&self, address: &str, heard: Instant) {
+        loop {
+            let change = self.deserted.notified();
+            let index = self.index(address);
+            let since = index.and_then(|index| self.state().silences[index].when_deserted);
+            match since.filter(|since| *since > heard) {
+                Some(since) if since.elapsed() >= SILENCE => return,
+                Some(since) => sleep_until(since + SILENCE).await,
+                None => change.await,
+            }
+        }
+    }
+
+    fn index(&self, address: &str) -> Option<usize> {
+        self.all.iter().position(|other| other == address)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@
 //!   first certainly did nothing.
 //! - A watch or a blocking read is slow to respond by design, so it is not hedged. It chooses its node as a write does.
 //!
-//! All begin at the endpoint that responded last. `call.rs` says when a whole round is repeated.
+//! All begin at the endpoint that responded last, unless that is silent. `call.rs` says when a whole round is repeated.
 
 use std::{ops::ControlFlow, pin::pin, time::Duration};
 
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::{
     Client, Error, Outcome, Result,
     call::Call,
+    endpoint::SILENCE,
     node::Node,
     queue::Kind,
     race::{Race, RaceStep},
@@ -23,8 +24,6 @@ use crate::{
 };
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
-/// After this silence, an only endpoint is asked again, and a write gives up its place in the queue.
-const SILENCE: Duration = Duration::from_secs(1);
 
 /// The request had no effect, and another node may serve it. A new token reaches the nodes one after the other.
 fn is_for_next_node(error: &Error) -> bool {
@@ -138,6 +137,9 @@ impl Client {
                     break;
                 }
             };
+            if call.is_queued() {
+                self.endpoints.asked(address);
+            }
             let (sent, mut response) = (Instant::now(), pin!(request(self.node(address))));
             let early = timeout(SILENCE, &mut response).await;
             if early.is_err() && call.is_queued() {
@@ -195,6 +197,10 @@ impl Client {
         address: &'a str,
         request: impl Fn(Node<'a>) -> F,
     ) -> F::Output {
+        // the console drops no call, and a slow one of its jobs is no reason to move the others
+        if self.queues.is_some() {
+            self.endpoints.asked(address);
+        }
         if !self.may_ask_again(address) {
             return request(self.node(address)).await;
         }

@@ -19,6 +19,7 @@ use tokio_rustls::rustls::crypto::CryptoProvider;
 use crate::{
     Error, ErrorKind, Outcome, Result,
     connection::{self, ConnectError, Stream, innermost, is_timeout},
+    node::PostForms,
     pool::{self, Body, Pools, SendError},
     tls::{self, Tls},
     token::Token,
@@ -60,7 +61,7 @@ pub struct Names {
     pub token_file: &'static str,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Request {
     pub method: Method,
     pub path: String,
@@ -84,6 +85,7 @@ pub struct Transport {
     token: Option<Token>,
     access: Access,
     names: Names,
+    pub post_forms: PostForms,
 }
 
 impl Transport {
@@ -119,6 +121,7 @@ impl Transport {
             token,
             access,
             names,
+            post_forms: PostForms::default(),
         })
     }
 

@@ -9,6 +9,7 @@ mod endpoint;
 mod error;
 mod expiry;
 mod failover;
+mod finite;
 mod heartbeat;
 pub mod history;
 mod http;
@@ -54,7 +55,7 @@ pub mod admin {
         error::NO_ANSWER,
         expiry::time_left,
         http::{Access, Names},
-        lock::{Attempt, LockKey, State as LockState, is_lock_value, lock_backoff},
+        lock::{Attempt, LockKey, State as LockState, is_lock_value, is_outage, lock_backoff},
         node::{
             Condition, EventMark, Identity, ListQuery, Mutation, Node, ObservationScope, Order,
             PAGE_MAX, PATIENT_TIMEOUT, REPORT_SILENCE_AFTER, Scope,

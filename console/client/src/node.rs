@@ -7,6 +7,7 @@ mod cluster;
 mod data;
 mod history;
 mod identity;
+mod post_form;
 mod top;
 mod waits;
 mod watch;
@@ -33,6 +34,7 @@ pub use self::{
     cluster::{EventMark, ObservationScope, Order},
     data::{Condition, ListQuery, Mutation, PAGE_MAX},
     identity::Identity,
+    post_form::PostForms,
     watch::{Scope, Waited, WatchQuery},
 };
 use crate::{

@@ -19,6 +19,7 @@ use crate::Error;
 
 const CALLS_AT_ONCE: usize = 32;
 const LEASE: Duration = Duration::from_secs(1);
+const ENDLESS_LEASE: Duration = Duration::from_secs(u32::MAX as u64);
 
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
@@ -33,14 +34,20 @@ pub enum Kind {
 #[derive(Debug)]
 pub struct Queues {
     of_kinds: [Arc<Queue>; 5],
-    of_keys: Mutex<HashMap<String, Weak<Queue>>>,
+    of_keys: Turns,
+    of_locks: Turns,
 }
+
+/// A queue of one place for each key that is in use.
+#[derive(Debug, Default)]
+struct Turns(Mutex<HashMap<String, Weak<Queue>>>);
 
 impl Default for Queues {
     fn default() -> Self {
         Self {
             of_kinds: std::array::from_fn(|_| Queue::new(CALLS_AT_ONCE)),
-            of_keys: Mutex::default(),
+            of_keys: Turns::default(),
+            of_locks: Turns::default(),
         }
     }
 }
@@ -52,7 +59,18 @@ impl Queues {
 
     /// In which the updates of this key take turns.
     pub fn of_key(&self, key: &str) -> Arc<Queue> {
-        let mut all = self.of_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        self.of_keys.of(key)
+    }
+
+    /// In which the callers of this lock take turns.
+    pub fn of_lock(&self, key: &str) -> Arc<Queue> {
+        self.of_locks.of(key)
+    }
+}
+
+impl Turns {
+    fn of(&self, key: &str) -> Arc<Queue> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
             if all.len() == all.capacity() {
                 all.retain(|_, queue| queue.strong_count() > 0);
@@ -74,6 +92,8 @@ struct State {
     /// With the end of each lease.
     running: BTreeMap<u64, Instant>,
     waiting: BTreeMap<u64, Arc<Notify>>,
+    /// When a call last found the queue empty, or the last [`Ticket::restart_run`].
+    busy_since: Instant,
     served: Instant,
     failure: Option<(Instant, Error)>,
 }
@@ -98,6 +118,7 @@ impl Queue {
             next_id: 0,
             running: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            busy_since: Instant::now(),
             served: Instant::now(),
             failure: None,
         })))
@@ -110,19 +131,29 @@ impl Queue {
     /// Waits for a place.
     pub async fn join(self: &Arc<Self>) -> Ticket {
         let admitted = Arc::new(Notify::new());
-        let id = {
-            let mut state = self.state();
-            state.next_id += 1;
-            let id = state.next_id;
-            state.waiting.insert(id, admitted.clone());
-            id
-        };
-        let queue = self.clone();
-        let ticket = Ticket { queue, id };
+        let ticket = self.enqueue(admitted.clone());
         while let Some(end) = ticket.next_end_of_lease() {
-            let _ = timeout_at(end, admitted.notified()).await;
+            // the next lease may end earlier
+            let _ = timeout_at(end.min(Instant::now() + LEASE), admitted.notified()).await;
         }
         ticket
+    }
+
+    /// A place, if one is free.
+    pub fn try_join(self: &Arc<Self>) -> Option<Ticket> {
+        let ticket = self.enqueue(Arc::default());
+        ticket.next_end_of_lease().is_none().then_some(ticket)
+    }
+
+    fn enqueue(self: &Arc<Self>, admitted: Arc<Notify>) -> Ticket {
+        let mut state = self.state();
+        if state.running.is_empty() && state.waiting.is_empty() {
+            state.busy_since = Instant::now();
+        }
+        state.next_id += 1;
+        let (queue, id) = (self.clone(), state.next_id);
+        state.waiting.insert(id, admitted);
+        Ticket { queue, id }
     }
 
     /// When a node last gave one of its calls a result.
@@ -175,6 +206,22 @@ impl Ticket {
                 return done;
             }
         }
+    }
+
+    /// Keeps the place until [`Self::leave`], whether or not anything is polled.
+    pub fn keep(&self) {
+        if let Some(end) = self.queue.state().running.get_mut(&self.id) {
+            *end = Instant::now() + ENDLESS_LEASE;
+        }
+    }
+
+    /// For how long the place has passed from call to call without a break.
+    pub fn run_time(&self) -> Duration {
+        self.queue.state().busy_since.elapsed()
+    }
+
+    pub fn restart_run(&self) {
+        self.queue.state().busy_since = Instant::now();
     }
 
     pub fn leave(&self) {

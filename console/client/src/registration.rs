@@ -84,7 +84,12 @@ impl Versions {
 
 impl Registration {
     /// Why the last heartbeat failed, for a log or a health check. The task continues after any error.
+    ///
+    /// It also reports a task that has ended, as it does with its runtime.
     pub fn error(&self) -> Option<Error> {
+        if self.state.has_changed().is_err() {
+            return Some(Error::invalid("the task of the registration has ended"));
+        }
         self.state.borrow().error.clone()
     }
 

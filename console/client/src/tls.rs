@@ -4,6 +4,7 @@
 //!   CA issued its certificate itself. So forwarded ports and new addresses work.
 //! - Without a CA file, the CAs of the system are trusted, and a node is accepted by its address only.
 
+mod ca_file;
 mod provider;
 mod records;
 
@@ -17,7 +18,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use ringmaster_pki::{
-    Certificate, NODE_NAME, causes, describe, is_unsupported, node_name, pem, timestamp,
+    Certificate, NODE_NAME, causes, describe, is_unsupported, node_name, timestamp,
 };
 use tokio::net::TcpStream;
 use tokio_rustls::{
@@ -35,6 +36,7 @@ use tokio_rustls::{
     },
 };
 
+use self::ca_file::CaFile;
 pub use self::provider::provider;
 
 /// Cheap to clone.
@@ -54,14 +56,16 @@ impl Tls {
         setting: &'static str,
         provider: Arc<CryptoProvider>,
     ) -> anyhow::Result<Self> {
-        let (roots, has_ca) = match ca_file {
-            Some(file) => read(file).with_context(|| format!("CA file {}", file.display()))?,
-            None => (system_roots(setting)?, true),
-        };
-        let web = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
-        let verifier = Verifier {
-            web: web.build()?,
-            knows_nodes: ca_file.is_some(),
+        let (verifier, has_ca) = if let Some(path) = ca_file {
+            let opened = CaFile::open(path, provider.clone());
+            let (file, has_ca) = opened.with_context(|| format!("CA file {}", path.display()))?;
+            let (web, ca_file) = (file.verifier(), Some(file));
+            (Verifier { web, ca_file }, has_ca)
+        } else {
+            let roots = system_roots(setting)?.into();
+            let web = WebPkiServerVerifier::builder_with_provider(roots, provider.clone());
+            let (web, ca_file) = (web.build()?, None);
+            (Verifier { web, ca_file }, true)
         };
         // no ALPN: the node takes that as a client that speaks HTTP/1.1
         let config = ClientConfig::builder_with_provider(provider)
@@ -226,17 +230,6 @@ fn host(endpoint: &str) -> &str {
     host.trim_matches(['[', ']'])
 }
 
-/// The certificates of the file, and whether one of them is that of a CA.
-fn read(file: &Path) -> anyhow::Result<(RootCertStore, bool)> {
-    let certificates = pem::certificates(&std::fs::read(file)?)?;
-    let mut roots = RootCertStore::empty();
-    for certificate in &certificates {
-        let added = roots.add(certificate.der().clone());
-        ensure!(added.is_ok(), "its certificate {certificate} is damaged");
-    }
-    Ok((roots, certificates.iter().any(Certificate::is_ca)))
-}
-
 fn system_roots(setting: &str) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -249,9 +242,10 @@ fn system_roots(setting: &str) -> anyhow::Result<RootCertStore> {
 
 #[derive(Debug)]
 struct Verifier {
+    /// Checks the signatures of a handshake, and without a CA file also the certificates.
     web: Arc<WebPkiServerVerifier>,
-    /// Whether [`NODE_NAME`] counts.
-    knows_nodes: bool,
+    /// Only with it does [`NODE_NAME`] count.
+    ca_file: Option<CaFile>,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -264,14 +258,15 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let node = node_name();
+        let of_file = self.ca_file.as_ref().map(CaFile::verifier);
         let verify = |intermediates, name| {
-            let web = &self.web;
+            let web = of_file.as_ref().unwrap_or(&self.web);
             web.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
         };
         let by_address = verify(intermediates, server_name);
         let by_address =
             by_address.map_err(|error| expired_ca(intermediates, &error).unwrap_or(error));
-        if by_address.is_ok() || !self.knows_nodes {
+        if by_address.is_ok() || of_file.is_none() {
             return by_address;
         }
         // Below one root, the CAs of several clusters issue this name. So intermediates do not count, as between nodes.

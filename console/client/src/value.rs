@@ -17,7 +17,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{Error, ErrorKind, Result, expiry::time_left};
+use crate::{Error, ErrorKind, Result, expiry::time_left, finite};
 
 /// What a read found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -285,7 +285,12 @@ impl Written {
 }
 
 pub fn to_json(key: &str, value: &(impl Serialize + ?Sized)) -> Result<JsonText> {
-    let text = serde_json::to_string(value).and_then(|text| serde_json::from_str(&text));
+    let text = serde_json::to_string(value).and_then(|text| {
+        if text.contains("null") {
+            finite::check(value)?;
+        }
+        serde_json::from_str(&text)
+    });
     text.map_err(|why| {
         Error::invalid(format!(
             "the value for {key:?} cannot be written as JSON: {why}"

@@ -5,7 +5,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{Client, Context, Entry, Result, call::Call, node::Waited};
+use crate::{
+    Client, Context, Entry, Result, call::Call, lock::is_outage, node::Waited, retry::Retry,
+};
 
 /// Of one request. A node that freezes is noticed only after it.
 const WAIT: Duration = Duration::from_secs(10);
@@ -17,7 +19,7 @@ impl Client {
     ///
     /// With `None` it waits until the key has a value. It returns at once if the change has already happened.
     /// The read is always from a quorum, and has no time limit: wrap it in `tokio::time::timeout` for one.
-    /// It fails if no node has served it for [`retry_for`](crate::ClientBuilder::retry_for).
+    /// It outlasts an outage, and fails only with an error that cannot pass.
     pub async fn wait_for_change<T: DeserializeOwned>(
         &self,
         key: &str,
@@ -35,13 +37,11 @@ impl Client {
                     failing = None;
                     sleep_until(began + INTERVAL_MIN).await;
                 }
-                Err(error) => {
-                    let backoff = failing.get_or_insert_with(|| self.retry.begin());
-                    if !error.is_temporary() || backoff.is_exhausted() {
-                        return Err(error);
-                    }
+                Err(error) if is_outage(&error) => {
+                    let backoff = failing.get_or_insert_with(|| Retry::new(Duration::MAX).begin());
                     backoff.pause().await;
                 }
+                Err(error) => return Err(error),
             }
         }
     }

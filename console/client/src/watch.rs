@@ -124,6 +124,7 @@ impl IntoFuture for WatchRequest {
 /// - It has only what a quorum read returned, and never an older state of a key after a newer one.
 /// - It may skip values in between, and repeat a state. It promises no order across keys.
 /// - It moves to another endpoint when its node fails, is silent for 15 seconds, or stays behind.
+///   It also leaves a silent node together with the calls of its client.
 ///   It tries without a time limit, and reports each failure as [`Event::Stale`].
 /// - It ends with an error that cannot pass: a refused token, a prefix that is too large, or an event of over 64 MiB.
 #[must_use = "events are read only when the stream is polled"]

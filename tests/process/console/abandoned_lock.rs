@@ -74,7 +74,7 @@ async fn pass(mut console: TcpStream, port: u16, catch: Catch) -> Option<()> {
             .write_all(&std::mem::take(&mut answered))
             .await
             .ok()?;
-        if asked.starts_with(b"PUT ") {
+        if asked.starts_with(b"POST ") {
             // the body is an object in an object, and may end with a TTL
             if !asked.ends_with(b"}}") && !asked.ends_with(b".0}") {
                 continue;

@@ -6,6 +6,7 @@ use anyhow::Context;
 use rustix::process::Signal;
 use serde_json::json;
 use test_support::{
+    binaries::binaries,
     cluster::Cluster,
     command::{endpoints, ringmaster, signal, spawn, wait},
     wait::{GENEROUS, eventually, holds},
@@ -135,11 +136,37 @@ async fn what_a_command_leaves_behind_does_not_run_without_the_lock() {
     assert_eq!(ringmaster(&all, &["get", "k"]).await.code, Some(1));
 }
 
+#[tokio::test]
+async fn a_claim_names_the_program_but_none_of_its_arguments() {
+    let cluster = Cluster::start(1).await;
+    let script = format!("{} get k", binaries().ringmaster.display());
+    let all = endpoints(&cluster);
+    let script = format!("{script} --endpoint {} # password", all[0]);
+    let claim = ringmaster(&all, &["lock", "k", "--", "/bin/sh", "-c", &script]).await;
+    assert_eq!(claim.json()["command"], "sh", "{claim:?}");
+}
+
+#[tokio::test]
+async fn only_a_timeout_ends_the_wait_in_an_outage() {
+    let mut cluster = Cluster::start(1).await;
+    let all = endpoints(&cluster);
+    cluster.nodes[0].kill9();
+    let mut waiter = spawn(&all, &["lock", "k", "--", "echo", "ran"]);
+    let mut messages = BufReader::new(waiter.stderr.take().expect("piped")).lines();
+    let first = messages.next_line().await.expect("readable");
+    assert!(first.is_some_and(|first| first.contains("retrying")));
+    let limited = ringmaster(&all, &["lock", "k", "--timeout", "1", "--", "true"]).await;
+    assert_eq!(limited.code, Some(3), "{limited:?}");
+    let seed = cluster.seed(0);
+    cluster.nodes[0].start(&seed);
+    let ended = wait(waiter).await;
+    assert_eq!((ended.code, &*ended.out), (Some(0), "ran\n"), "{ended:?}");
+}
+
 async fn is_locked(all: &[String]) {
     eventually("it is locked", GENEROUS, async || {
-        let listed = ringmaster(all, &["list", "--locks"]).await;
-        let is_locked = listed.out.contains("sh -c") || listed.out.contains("sleep");
-        holds(is_locked, listed.out)
+        let listed = ringmaster(all, &["list", "--locks", "--output", "json"]).await;
+        holds(listed.json()["locks"][0].is_object(), &listed.out)
     })
     .await;
 }
@@ -153,7 +180,7 @@ async fn the_lock_of_a_killed_holder_stays_until_it_is_deleted() {
     let mut holder = spawn(&all, &["lock", "a b", "--", "sh", "-c", command]);
     let listed = eventually("the lock is listed", GENEROUS, async || {
         let listed = ringmaster(&all, &["list", "--locks"]).await;
-        let has = listed.out.contains("a b") && listed.out.contains("kill -0");
+        let has = listed.out.contains("a b");
         has.then_some(listed.out.clone()).context(listed.out)
     })
     .await;

@@ -209,6 +209,18 @@ async fn an_outage_ends_the_command() {
 }
 
 #[tokio::test]
+async fn a_signal_does_not_wait_for_the_release_in_an_outage() {
+    let mut cluster = Cluster::start(1).await;
+    let mut holder = Holder::with_ttl(&cluster, LONG_TTL, "echo ready; exec sleep 1000");
+    assert_eq!(holder.line().await, "ready");
+    cluster.nodes[0].pause();
+    kill(holder.pid(), Signal::TERM);
+    let ended = wait(holder.child).await;
+    assert_eq!(ended.code, Some(143), "{ended:?}");
+    assert!(ended.err.contains("stopped trying"), "{ended:?}");
+}
+
+#[tokio::test]
 async fn a_lock_that_another_client_takes_ends_the_command() {
     let cluster = Cluster::start(1).await;
     let all = endpoints(&cluster);

@@ -7,7 +7,11 @@
 //! The ID in the key's claim identifies the holder. The context can change while the claim stays, for example when a
 //! collected tombstone returns as its sibling. So a 412 is a loss only if a read then finds another value, or none.
 
-use std::{fmt, sync::LazyLock, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use tokio::{
     sync::watch,
@@ -18,6 +22,7 @@ use tokio::{
 use crate::{
     Context, Error, Receipt, Result,
     heartbeat::{Heartbeat, is_gone},
+    queue::Ticket,
 };
 
 /// The time since any fixed moment. It never goes back.
@@ -44,6 +49,8 @@ pub struct Lock {
     fence: u64,
     state: watch::Sender<State>,
     task: AbortHandle,
+    /// Its place among the client's callers of this lock, and the task that ends it at a loss.
+    turn: Option<(Arc<Ticket>, AbortHandle)>,
 }
 
 /// Why a [`Lock`] is lost.
@@ -106,19 +113,35 @@ impl Lock {
 
     /// Waits until the lock is lost. Use it in `tokio::select!` beside the work.
     pub async fn lost(&self) -> Lost {
-        let mut changes = self.state.subscribe();
-        loop {
-            if let Err(lost) = self.check() {
-                return lost;
-            }
-            let left = self.state.borrow().until_lost();
-            let _ = timeout(left, changes.changed()).await;
-        }
+        let lost = until_lost(self.state.clone()).await;
+        self.end_turn();
+        lost
     }
 
     /// Whether the lock is still held, without a request.
     pub fn check(&self) -> Result<(), Lost> {
-        self.state.borrow().lost().map_or(Ok(()), Err)
+        let lost = self.state.borrow().lost();
+        lost.inspect(|_| self.end_turn()).map_or(Ok(()), Err)
+    }
+
+    /// The task would end it too, but a caller that knows of the loss must not find it running.
+    fn end_turn(&self) {
+        if let Some((turn, _)) = &self.turn {
+            turn.leave();
+        }
+    }
+
+    /// The next caller in this client waits until the lock is released or lost.
+    pub(super) fn keeping(mut self, turn: Ticket) -> Self {
+        let (turn, lost) = (Arc::new(turn), until_lost(self.state.clone()));
+        let kept = turn.clone();
+        kept.keep();
+        let task = tokio::spawn(async move {
+            lost.await;
+            kept.leave();
+        });
+        self.turn = Some((turn, task.abort_handle()));
+        self
     }
 
     /// The lock does not expire within this time. Zero once it was [taken](Lost::Taken).
@@ -187,6 +210,7 @@ impl Lock {
             fence,
             state,
             task: tokio::spawn(renewing).abort_handle(),
+            turn: None,
         }
     }
 }
@@ -218,6 +242,21 @@ impl Drop for Lock {
         if let Some(context) = self.context.take() {
             self.heartbeat.delete_in_background(context);
         }
+        self.end_turn();
+        if let Some((_, task)) = &self.turn {
+            task.abort();
+        }
+    }
+}
+
+async fn until_lost(state: watch::Sender<State>) -> Lost {
+    let mut changes = state.subscribe();
+    loop {
+        if let Some(lost) = state.borrow().lost() {
+            return lost;
+        }
+        let left = state.borrow().until_lost();
+        let _ = timeout(left, changes.changed()).await;
     }
 }
 

@@ -207,8 +207,12 @@ impl Node<'_> {
                 }
             }
         };
-        request.headers.extend(condition.map(Condition::header));
-        self.call(request).await
+        let Some(condition) = condition else {
+            return self.call(request).await;
+        };
+        request.headers.push(condition.header());
+        // boxed, so that the future of a plain write stays small
+        self.parse(&Box::pin(self.send_conditional(request)).await?)
     }
 
     /// With a `context`, it renews only that version. Always with the default consistency.

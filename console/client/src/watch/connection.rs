@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Error, ErrorKind, Outcome, Result,
+    endpoint::Endpoints,
     http::RESPONSE_BYTES_MAX,
     node::{Node, WatchQuery},
     pool::Body,
@@ -16,6 +17,8 @@ use crate::{
 pub struct Connection {
     pub address: String,
     pub opened: Instant,
+    /// When the node last sent something.
+    heard: Instant,
     body: Body,
     /// Received, and not read yet.
     unread: Bytes,
@@ -27,15 +30,16 @@ impl Connection {
         Ok(Self {
             address: node.address().to_owned(),
             opened: Instant::now(),
+            heard: Instant::now(),
             body,
             unread: Bytes::new(),
         })
     }
 
     /// Never returns the events `Error` and `Unknown`.
-    pub async fn next(&mut self) -> Result<WatchEvent> {
+    pub async fn next(&mut self, endpoints: &Endpoints) -> Result<WatchEvent> {
         loop {
-            let line = self.line().await?;
+            let line = self.line(endpoints).await?;
             let status = match serde_json::from_slice(&line) {
                 Ok(WatchEvent::Unknown) => continue,
                 Ok(WatchEvent::Error { code, .. }) => code.http_status(),
@@ -49,7 +53,7 @@ impl Connection {
         }
     }
 
-    async fn line(&mut self) -> Result<Vec<u8>> {
+    async fn line(&mut self, endpoints: &Endpoints) -> Result<Vec<u8>> {
         let mut line = Vec::new();
         loop {
             let end = self.unread.iter().position(|&byte| byte == b'\n');
@@ -63,17 +67,20 @@ impl Connection {
             if end.is_some() {
                 return Ok(line);
             }
-            self.unread = self.receive().await?;
+            self.unread = self.receive(endpoints).await?;
         }
     }
 
-    async fn receive(&mut self) -> Result<Bytes> {
+    async fn receive(&mut self, endpoints: &Endpoints) -> Result<Bytes> {
         let closed = || Error::new(ErrorKind::Unreachable, &self.address, "connection closed");
-        match timeout(SILENCE_MAX, self.body.frame()).await {
-            Ok(Some(Ok(frame))) => Ok(frame.into_data().unwrap_or_default()),
-            Ok(_) => Err(closed()),
-            Err(_) => Err(Error::timeout(&self.address, Outcome::NotStored)),
-        }
+        let silence = endpoints.until_deserted(&self.address, self.heard);
+        let frame = tokio::select! {
+            biased;
+            frame = self.body.frame() => frame.and_then(Result::ok).ok_or_else(closed)?,
+            _ = timeout(SILENCE_MAX, silence) => return Err(Error::timeout(&self.address, Outcome::NotStored)),
+        };
+        self.heard = Instant::now();
+        Ok(frame.into_data().unwrap_or_default())
     }
 
     fn invalid(&self, why: String) -> Error {

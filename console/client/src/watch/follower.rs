@@ -68,7 +68,7 @@ impl Follower {
                 Err(error) => return Err(error),
             }
         };
-        match connection.next().await {
+        match connection.next(&self.client.endpoints).await {
             Ok(event) => {
                 self.note(&event);
                 self.connection = Some(connection);

@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use fake_node::{FakeNode, Reply, ok, refused};
 use ringmaster_client::{Client, Consistency, ErrorCode, ErrorKind, Outcome};
@@ -50,7 +50,7 @@ async fn every_key_reaches_the_node_unchanged() {
             "{asked:?}"
         );
         assert!(
-            asked[1].starts_with(&format!("PUT {path}?consistency=all HTTP/1.1\r\n")),
+            asked[1].starts_with(&format!("POST {path}/put?consistency=all HTTP/1.1\r\n")),
             "{asked:?}"
         );
         assert!(asked[1].contains("if-none-match: *\r\n"), "{asked:?}");
@@ -192,4 +192,21 @@ async fn a_declined_update_writes_nothing() {
     let debited: Result<u64, Box<dyn std::error::Error>> =
         client(&[&node.address]).try_update("k", debit).await;
     assert_eq!(debited.expect_err("declined").to_string(), "too little");
+}
+
+#[tokio::test]
+async fn a_float_that_json_lacks_is_refused() {
+    #[derive(serde::Serialize)]
+    enum Reading {
+        Of { celsius: Option<f32> },
+    }
+    let node = FakeNode::prepared(vec![written()]).await;
+    let client = client(&[&node.address]);
+    let readings = |celsius| BTreeMap::from([("roof", [(7, Reading::Of { celsius })])]);
+    let (nan, infinite) = (readings(Some(f32::NAN)), f64::INFINITY);
+    for write in [client.put("k", &nan), client.put("k", &infinite)] {
+        let error = write.await.expect_err("refused");
+        assert_eq!(error.kind(), ErrorKind::InvalidInput);
+    }
+    client.put("k", &readings(None)).await.expect("written");
 }

@@ -79,11 +79,11 @@ async fn next_renewal(lock: &Lock) -> Result<(), Lost> {
 }
 
 #[track_caller]
-fn assert_last(asked: &[String], method: &str, context: &str) {
+fn assert_last(asked: &[String], action: &str, context: &str) {
     let last = asked.last().expect("a request");
     let condition = format!("if-match: \"{context}\"\r\n");
     assert!(
-        last.starts_with(method) && last.contains(&condition),
+        last.starts_with(&format!("POST /api/v1/data/k{action} ")) && last.contains(&condition),
         "{last}"
     );
 }
@@ -101,7 +101,7 @@ async fn a_renewal_continues_with_the_new_context_of_its_claim() {
     let (lock, node) = held(&replies).await;
     assert_eq!(next_renewal(&lock).await, Ok(()));
     assert_eq!(lock.fence(), 7);
-    assert_last(&node.asked().await, "POST", "second");
+    assert_last(&node.asked().await, "/renew", "second");
 }
 
 #[tokio::test]
@@ -131,7 +131,7 @@ async fn a_release_deletes_its_claim_under_a_new_context() {
     ] {
         let (lock, node) = held(replies).await;
         assert_eq!(lock.release().await, Ok(true), "{replies:?}");
-        assert_last(&node.asked().await, "DELETE", "second");
+        assert_last(&node.asked().await, "/delete", "second");
     }
 }
 
@@ -139,7 +139,7 @@ async fn a_release_deletes_its_claim_under_a_new_context() {
 async fn an_attempt_without_a_response_finds_its_claim() {
     let node = FakeNode::prepared(vec![free(), Reply::Dies, has_claim("own"), renewed()]).await;
     assert_eq!(acquire(&node).await.fence(), 8);
-    assert_last(&node.asked().await, "POST", "second");
+    assert_last(&node.asked().await, "/renew", "second");
 }
 
 #[tokio::test]
@@ -151,8 +151,8 @@ async fn an_abandoned_attempt_is_cancelled_by_replacing_its_version() {
     let state = key.read().await.expect("read");
     key.leave(&state).await.expect("written");
     let asked = node.asked().await;
-    assert_last(&asked[..2], "PUT", "free");
-    assert_last(&asked, "PUT", "free");
+    assert_last(&asked[..2], "/put", "free");
+    assert_last(&asked, "/put", "free");
     assert!(asked[4].ends_with(r#"{"value":{"released_locks":[]},"ttl":3600.0}"#));
 }
 
@@ -165,7 +165,7 @@ async fn a_step_of_a_killed_console_locks_nothing() {
         let lock = client.try_lock("k", "me", HOUR).await.expect("served");
         assert_eq!(lock.map(|lock| lock.fence()), fence);
     }
-    assert_last(&node.asked().await, "PUT", "second");
+    assert_last(&node.asked().await, "/put", "second");
 }
 
 #[test]
@@ -182,4 +182,17 @@ fn a_claim_is_recognised_however_its_time_is_written() {
     }
     (value["since"], value["more"]) = (json!("2027-01-05T10:30:00Z"), json!(1));
     assert!(!is_lock_value(&(&value).into()));
+}
+
+#[test]
+fn a_registration_reports_that_its_task_has_ended() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let registration = runtime.block_on(async {
+        let node = FakeNode::prepared(vec![written()]).await;
+        let client = client(&[&node.address]);
+        client.register("k", &1, HOUR).await.expect("written")
+    });
+    assert_eq!(registration.error(), None);
+    drop(runtime);
+    assert!(registration.error().is_some());
 }

@@ -229,7 +229,8 @@ async fn a_blocking_read_is_repeated_until_the_key_differs() {
     let no_quorum = refused(ErrorCode::QuorumNotMet, "no");
     let changed = ok(&json!({"value": 2, "context": "new"}));
     let second = FakeNode::prepared(vec![no_quorum, changed]).await;
-    let client = patient(&[&first.address, &second.address]);
+    // the time for retries does not limit this wait
+    let client = client(&[&first.address, &second.address]);
     let known = Context::from("old".to_owned());
     let read = client.wait_for_change::<u64>("k", Some(&known)).await;
     assert_eq!(read.expect("read").expect("a value").value, 2);

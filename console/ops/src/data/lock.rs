@@ -7,17 +7,20 @@
 //! The client's [`LockKey`] sends the requests. This file decides how long to try, and what the operator reads.
 
 pub mod expiring;
+mod wait;
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use ringmaster_client::{
     Claim, Client, Error as ClientError, Lock, Outcome,
-    admin::{Attempt, LockKey, LockState, Node, PATIENT_TIMEOUT, Retry, lock_backoff},
+    admin::{Attempt, LockKey, LockState, Node, PATIENT_TIMEOUT, Retry, is_outage, lock_backoff},
 };
 use ringmaster_shared::error::ErrorCode;
+use tokio::time::timeout;
 
 use self::expiring::Expiring;
+pub use self::wait::Wait;
 use crate::{
     collect::connect::operator,
     format::{age, between, shell_word},
@@ -43,18 +46,21 @@ pub fn describe(claim: &Claim) -> String {
     format!("{} for {held}, process {}", claim.holder, claim.pid)
 }
 
-/// The lock `name`, for the operator's `command`.
+/// The lock `name`, for the operator's `program`. The claim has only its file name, as the clients' claims do.
 pub async fn key(
     client: &Client,
     name: &str,
-    command: String,
+    program: &Path,
     expiring: Option<Expiring>,
+    wait: Wait,
 ) -> LockKey {
     let client = client.asking_again();
     // the lock has to be released even if the named nodes are down by then
-    let members = client.read(Node::members).await;
-    let client = members.map_or_else(|_| client.clone(), |members| client.with_members(members));
+    let members = wait.limit(client.read(Node::members)).await;
+    let members = members.and_then(Result::ok);
+    let client = members.map_or_else(|| client.clone(), |members| client.with_members(members));
     let client = client.with_timeout(PATIENT_TIMEOUT);
+    let command = shell_word(&program.file_name().unwrap_or_default().to_string_lossy());
     let key = LockKey::new(&client, name, Claim::new(operator(), command));
     match expiring {
         Some(Expiring { ttl, clock }) => key.expiring(ttl, clock, Retry::new(RELEASE_TIMEOUT)),
@@ -76,15 +82,19 @@ fn is_retryable(error: &ClientError) -> bool {
 /// For a lock with a time to live, it returns the [`Lock`] that renews it.
 pub async fn acquire(
     key: &mut LockKey,
-    wait: Option<Duration>,
+    wait: Wait,
     notice: fn(&str),
 ) -> Result<Option<Lock>, Missed> {
-    let mut backoff = lock_backoff(wait.unwrap_or(Duration::MAX));
+    let mut backoff = lock_backoff(wait.left());
     let mut reported = None;
     let mut failures = 0;
     loop {
         let mut held = None;
-        let failure = match key.attempt().await {
+        let Some(attempt) = wait.limit(key.attempt()).await else {
+            let why = "the cluster has not responded within the timeout";
+            return Err(Missed::TimedOut(why.to_owned()));
+        };
+        let failure = match attempt {
             Ok(Attempt::Won(lock)) => return Ok(lock),
             Ok(Attempt::Held(state)) => {
                 if reported.as_ref() != Some(&state) {
@@ -97,6 +107,8 @@ pub async fn acquire(
             Ok(Attempt::Contended) => None,
             // after a report, the cluster has responded before
             Err(error) if is_retryable(&error) || reported.is_some() => Some(error),
+            // at the timeout, this error is the result, with its own exit code
+            Err(error) if is_outage(&error) && !backoff.is_exhausted() => Some(error),
             Err(error) => return Err(Missed::Failed(error)),
         };
         failures = if failure.is_some() { failures + 1 } else { 0 };
@@ -143,6 +155,20 @@ fn report_holder(key: &LockKey, state: &LockState, notice: fn(&str)) {
 /// Returns when no attempt of this process has won or can still win, however long the cluster is unavailable.
 /// `false`: the cluster refuses that for good, or is unavailable and the attempt expires anyway.
 pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
+    if !key.expires() {
+        return cancel_attempts(key, notice).await;
+    }
+    let cancelled = timeout(expiring::CLEANUP_TIME, cancel_attempts(key, notice)).await;
+    cancelled.unwrap_or_else(|_| {
+        let name = shell_word(key.name());
+        notice(&format!(
+            "cannot cancel the attempt to lock {name}: no response; it expires with its TTL"
+        ));
+        false
+    })
+}
+
+async fn cancel_attempts(key: &mut LockKey, notice: fn(&str)) -> bool {
     let mut backoff = lock_backoff(Duration::MAX);
     let mut failures = 0;
     while key.is_involved() {
@@ -265,12 +291,9 @@ mod tests {
             })
             .await;
             let client = fixture::client(std::slice::from_ref(&first.address));
-            let mut key = key(&client, "nightly", "true".to_owned(), None).await;
-            assert!(
-                acquire(&mut key, Some(Duration::ZERO), |_| {})
-                    .await
-                    .is_err()
-            );
+            let wait = Wait::begin(Some(Duration::ZERO));
+            let mut key = key(&client, "nightly", "true".as_ref(), None, wait).await;
+            assert!(acquire(&mut key, wait, |_| {}).await.is_err());
             let requests = requests.lock().expect("no panic");
             assert_eq!(!requests.is_empty(), is_used, "{requests:?}");
         }

@@ -179,7 +179,8 @@ pub struct WatchArgs {
 /// Run a command while holding a lock that only one process in the cluster can hold.
 ///
 /// The lock is a key: it is created before the command starts and deleted after it has ended. The exit code
-/// is that of the command, which finds the name in `RINGMASTER_LOCK`. `ringmaster list --locks` names the holder.
+/// is that of the command, which finds the name in `RINGMASTER_LOCK`. `ringmaster list --locks` names the holder
+/// and the command's program, but not its arguments.
 ///
 /// With `--ttl 30s`, which suits most jobs, the lock frees itself if this program is killed or loses its machine.
 /// This program renews it every sixth of that time. Without a renewal, the command and all that it has started
@@ -210,7 +211,7 @@ pub struct LockArgs {
     /// The lock frees itself this long after its last renewal, such as 30s; exit 4 if the cluster accepts no deadlines
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub ttl: Option<Duration>,
-    /// How long to wait for the lock; then exit 4 without running the command [default: for ever]
+    /// How long to wait for the lock, also in an outage; then exit 4 without running the command [default: for ever]
     #[arg(long, value_name = "DURATION", value_parser = time::seconds)]
     pub timeout: Option<Duration>,
     /// What to run

@@ -9,7 +9,7 @@ use futures_util::{
 use ringmaster_client::{Client, Lock};
 use ringmaster_ops::{
     data::lock::{
-        self, Missed,
+        self, Missed, Wait,
         expiring::{self, Expiring},
     },
     format::shell_word,
@@ -35,9 +35,12 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     let clock = guard::since_boot;
     let expiring = args.ttl.map(|ttl| Expiring { ttl, clock });
     let mut relay = Relay::new()?;
-    let words = args.command.iter().map(|word| word.to_string_lossy());
-    let command = words.map(|word| shell_word(&word)).collect::<Vec<_>>();
-    let mut key = lock::key(client, &args.name, command.join(" "), expiring).await;
+    let (wait, program) = (Wait::begin(args.timeout), args.command[0].as_ref());
+    let mut key = tokio::select! {
+        biased;
+        number = relay.signal() => return Ok(Exit::of_signal(number)),
+        key = lock::key(client, &args.name, program, expiring, wait) => key,
+    };
     let mut signalled = None;
     let acquired = tokio::select! {
         biased;
@@ -46,7 +49,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
             Err(Exit::of_signal(number))
         }
         // reported at once, because the withdrawal may take long
-        acquired = lock::acquire(&mut key, args.timeout, notice) => acquired.map_err(|why| error_of(why).report()),
+        acquired = lock::acquire(&mut key, wait, notice) => acquired.map_err(|why| error_of(why).report()),
     };
     let renewing = match acquired {
         Ok(renewing) => renewing,
@@ -62,9 +65,15 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
             return Ok(exit);
         }
     };
-    let ended = run_command(args, renewing.as_ref().zip(expiring), &mut relay).await;
+    let guarded = renewing.as_ref().zip(expiring);
+    let ended = run_command(args, guarded, &mut relay, &mut signalled).await;
+    let signal = async {
+        if signalled.is_none() {
+            relay.signal().await;
+        }
+    };
     let is_released = match renewing {
-        Some(lock) => expiring::release(lock, &args.name, notice).await,
+        Some(lock) => expiring::release(lock, &args.name, signal, notice).await,
         None => lock::release(&mut key, notice).await,
     };
     Ok(match ended? {
@@ -78,6 +87,7 @@ async fn run_command(
     args: &LockArgs,
     renewing: Option<(&Lock, Expiring)>,
     relay: &mut Relay,
+    signalled: &mut Option<Instant>,
 ) -> io::Result<Exit> {
     let reporter = renewing.map(|(lock, expiring)| Reporter::new(lock, expiring));
     let reporter = reporter.transpose()?;
@@ -97,8 +107,9 @@ async fn run_command(
     let mut lost = pin!(OptionFuture::from(lost));
     loop {
         tokio::select! {
-            event = relay.next() => if let Event::Ended(exit) | Event::NotStarted(exit) = event {
-                return Ok(exit);
+            event = relay.next() => match event {
+                Event::Ended(exit) | Event::NotStarted(exit) => return Ok(exit),
+                Event::Signal(_) => *signalled = Some(Instant::now()),
             },
             Some(lost) = &mut lost, if !lost.is_terminated() => {
                 report!("{}: {lost}; stopping the command", shell_word(&args.name));

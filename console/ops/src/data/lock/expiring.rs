@@ -5,10 +5,13 @@
 use std::time::Duration;
 
 use ringmaster_client::{Lock, Lost};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::report_taken;
 use crate::format::{age, shell_word};
+
+/// How long a process that has to exit tries to remove a claim that expires anyway.
+pub(super) const CLEANUP_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy)]
 pub struct Expiring {
@@ -44,12 +47,24 @@ impl Expiring {
 }
 
 /// `false`: another client has taken the lock. One that cannot be released is no failure, because it expires.
-pub async fn release(lock: Lock, name: &str, notice: fn(&str)) -> bool {
+///
+/// `signal` returns once the process has been asked to exit.
+pub async fn release(
+    lock: Lock,
+    name: &str,
+    signal: impl Future<Output = ()>,
+    notice: fn(&str),
+) -> bool {
     let (name, left) = (shell_word(name), lock.time_left());
     let released = match lock.check() {
         Err(Lost::Taken) => Ok(Ok(false)),
         _ if left.is_zero() => return true,
-        _ => timeout(left, lock.release()).await,
+        _ => tokio::select! {
+            released = timeout(left, lock.release()) => {
+                released.map_err(|_| format!("no success within {}", age(left)))
+            }
+            () = async { signal.await; sleep(CLEANUP_TIME).await } => Err("stopped trying after a signal".to_owned()),
+        },
     };
     let why = match released {
         Ok(Ok(true)) => return true,
@@ -58,7 +73,7 @@ pub async fn release(lock: Lock, name: &str, notice: fn(&str)) -> bool {
             return false;
         }
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no success within {}", age(left)),
+        Err(why) => why,
     };
     notice(&format!(
         "cannot release {name}: {why}; it expires with its TTL"
