@@ -1,6 +1,6 @@
 /** All durations are seconds. */
 export interface ClientOptions {
-  /** Uses TLS, and trusts only the CAs in this PEM file. By default `RINGMASTER_CA_FILE`. */
+  /** Uses TLS; each new connection trusts only the CAs in this PEM file. By default `RINGMASTER_CA_FILE`. */
   caFile?: string;
   /** The name that the certificates must have, instead of the endpoint's host. */
   serverName?: string;
@@ -35,7 +35,7 @@ export interface PutOptions extends ConditionOptions {
 export interface LockOptions extends CallOptions {
   /** If this process dies, the lock expires after this time. */
   ttl: number;
-  /** How long to wait for another holder before `LockHeldError`; by default without limit. */
+  /** How long to wait for other holders and callers before `LockHeldError`. By default, no outage ends the wait. */
   timeout?: number;
   /** Appears in `ringmaster list --locks`; by default the host name. */
   holder?: string;
@@ -86,7 +86,7 @@ export interface LiveMap<T = unknown> extends Iterable<[string, T]> {
   snapshot(): ReadonlyMap<string, T>;
   /** The map has every write that was acknowledged more than this many seconds ago; normally below 10. */
   readonly age: number;
-  /** Why the map is not current: the nodes refuse its watch, or its `age` is over 10 s. It keeps trying. */
+  /** Why the map is not current: the nodes refuse its watch, its `age` is over 10 s, or its task has died. */
   readonly error: RingError | undefined;
   /** Stops following the prefix. The last state stays readable. */
   close(): void;
@@ -106,7 +106,7 @@ export interface Lock {
 
 /** A key that is renewed every third of its TTL, and written again if it is gone. */
 export interface Registration {
-  /** Why the last heartbeat failed. The heartbeats continue after any error. */
+  /** Why the last heartbeat failed. The heartbeats continue, unless it says that their task has died. */
   readonly error: RingError | undefined;
   /** Deletes the key, unless another client has written it since. If that fails, the key expires. */
   close(): Promise<void>;
@@ -149,13 +149,14 @@ export class Client {
   liveMap<T = unknown>(prefix: string, options?: LiveMapOptions): Promise<LiveMap<T>>;
   /** Writes a value, and keeps it until the registration is closed, or for `ttl` after this process dies. */
   register(key: string, value: unknown, options: CallOptions & { ttl: number }): Promise<Registration>;
-  /** Waits until this process holds the lock. `signal` aborts only the wait. */
+  /** Waits until this process holds the lock; its callers in this client take turns. `signal` aborts only the wait. */
   lock(key: string, options: LockOptions): Promise<Lock>;
   /** Runs `work` under the lock, and releases it. Rejects with `LockLostError` if the lock was lost before. */
   withLock<T>(key: string, options: LockOptions, work: (lock: Lock) => T | Promise<T>): Promise<T>;
   /**
    * Ends all calls, maps and watches, and releases all locks and registrations.
    *
+   * All releases together take at most `retryFor` or 3 s, whichever is longer.
    * A lock whose `withLock` is running stays until its work ends, but its `held()` is false and its `signal` aborts.
    */
   close(): Promise<void>;
@@ -182,7 +183,7 @@ export class UnknownOutcomeError extends RingError {}
 /** The client was closed before or during the call. */
 export class ClosedError extends RingError {}
 
-/** Another process still held the lock when the timeout ended. */
+/** Another process or caller still held the lock when the timeout ended. */
 export class LockHeldError extends RingError {}
 
 /** The lock was lost before its work ended. */

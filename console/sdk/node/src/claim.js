@@ -5,18 +5,21 @@
 const { randomBytes } = require("./builtins.js").crypto;
 const { basename } = require("./builtins.js").path;
 const { inspect } = require("./builtins.js").util;
-const { ClosedError, LockHeldError, RingError, ringError, warn } = require("./errors.js");
+const { LockHeldError, RingError, ringError, timeoutError, warn, withOutcome } = require("./errors.js");
 const keys = require("./keys.js");
-const { Backoff, now, sleep } = require("./time.js");
+const { Backoff, now, sleep, until } = require("./time.js");
 
-/** @import { Nodes } from "./failover.js" */
+/** @import { CallOptions, Nodes } from "./failover.js" */
 /** @import { Caller, Request } from "./transport.js" */
 /** @typedef {{context: string, blockers: any[], isOwn: boolean, ttl?: number}} State */
 
 /** A waiter notices within this time that its node is paused. */
 const LONGEST_WAIT = 10;
-/** @type {Caller} */
-const RELEASE = { background: "release" };
+/** An attempt that is running when the timeout ends gets this much more. */
+const GRACE = 1;
+const PAUSE_MIN = 0.02;
+/** After its callers have passed a lock on for `RUN`, a client leaves it to other processes for `YIELD`. */
+const [RUN, YIELD] = [1, 0.15];
 const CLAIM_FIELDS = ["holder", "pid", "command", "since", "id"];
 
 /** @param {any} value */
@@ -31,6 +34,8 @@ class Claim {
   #holder;
   /** The free version that an attempt has named, while it may have won or may still win. @type {string | undefined} */
   #named;
+  /** Ends its turn among the client's callers of this lock. */
+  endTurn = () => {};
 
   /** @param {Nodes} nodes @param {string} key @param {number} ttl @param {string} holder */
   constructor(nodes, key, ttl, holder) {
@@ -51,7 +56,7 @@ class Claim {
 
   /**
    * `blockers` are the values that keep the lock from being free.
-   * @param {Caller} caller @returns {Promise<State>}
+   * @param {CallOptions} caller @returns {Promise<State>}
    */
   async read(caller) {
     const found = await keys.read(this.nodes, keys.get(this.key), caller);
@@ -71,36 +76,80 @@ class Claim {
    * @param {number} timeout @param {AbortSignal} [signal]
    */
   async acquire(timeout, signal) {
-    const deadline = now() + timeout;
-    let races = new Backoff();
+    const { nodes } = this;
+    const [deadline, signals] = [now() + timeout, [signal, nodes.closed]];
+    // a timeout of 0 is no wait, so the attempt has the time of any other call
+    const limit = timeout ? deadline + GRACE : Infinity;
+    const silence = `cannot acquire the lock ${inspect(this.key)}: no node has responded in time`;
+    const silent = () => withOutcome(timeoutError(silence), this.#named ? "unknown" : "none");
+    try {
+      await this.#takeTurn(deadline, signals);
+      return await until(limit, silent, signals, (limited) => this.#compete(deadline, timeout > 0, limited));
+    } catch (error) {
+      await nodes.released();
+      throw error;
+    }
+  }
+
+  /** @param {number} deadline @param {(AbortSignal | undefined)[]} signals */
+  async #takeTurn(deadline, signals) {
+    keys.encodeKey(this.key);
+    const queue = this.nodes.lockTurns.of(this.key);
+    const reason = `the lock ${inspect(this.key)} is held or awaited by an earlier caller of this client`;
+    const join = () => until(deadline, () => new LockHeldError(reason), signals, (signal) => queue.join(signal));
+    this.endTurn = queue.tryJoin() ?? (await join());
+    // a waiter in another process learns of each release too late to win against the next caller here
+    if (now() - queue.busySince >= RUN) {
+      await sleep(Math.min(YIELD, deadline - now()), ...signals);
+      queue.busySince = now();
+    }
+  }
+
+  /** @param {number} deadline @param {boolean} waits @param {AbortSignal} signal */
+  async #compete(deadline, waits, signal) {
+    const { retryFor } = this.nodes.settings;
+    const retryUntil = waits ? deadline : now() + retryFor;
+    const timeForRetries = () => Math.min(retryFor, retryUntil - now());
+    let [pauses, hasWarned] = [new Backoff(), false];
     /** The first unknown outcome since the lock was last seen with another holder. @type {RingError | undefined} */
-    let failure;
-    let failures = new Backoff();
+    let unknown;
     for (;;) {
-      const state = await this.read({ signal }).catch((error) => {
-        throw error instanceof RingError && !(error instanceof ClosedError) ? (failure ?? error) : error;
-      });
-      if (state.blockers.length && !state.isOwn) {
-        [failure, races] = [undefined, new Backoff()];
-        await this.#wait(state, deadline, signal).finally(() => this.nodes.released());
-        continue;
-      }
-      const before = this.#named;
-      this.#named ??= state.context;
       try {
-        const granted = await this.send(this.#requestFor(state), { signal });
+        const state = await this.read({ signal, backoff: new Backoff(timeForRetries()) });
+        if (state.blockers.length && !state.isOwn) {
+          [unknown, pauses, hasWarned] = [undefined, new Backoff(), false];
+          await this.#wait(state, deadline, signal);
+          continue;
+        }
+        const granted = await this.#attempt(state, signal, timeForRetries());
         if (now() - granted.sent < this.ttl / 3) return granted;
       } catch (thrown) {
-        // a write in flight fails with an unknown outcome, also after an abort
-        if (!(thrown instanceof RingError) || thrown.outcome === "none") this.#named = before;
+        signal.throwIfAborted();
         const error = ringError(thrown);
-        if (error instanceof ClosedError) throw error;
-        if (!keys.isGone(error)) {
-          if (error.outcome === "none" || (failure && failures.isOver())) throw failure ?? error;
-          if (!failure) [failure, failures] = [error, new Backoff(this.nodes.settings.retryFor)];
+        if (error.outcome !== "none" && !unknown) {
+          // the next read shows whether it has won
+          unknown = error;
+        } else if (!keys.isGone(error)) {
+          const mayPass = error.temporary || error.outcome !== "none" || (error.code === "READ_ONLY" && waits);
+          if (!mayPass || now() >= retryUntil) throw unknown ?? error;
+          if (!hasWarned) warn(`cannot acquire the lock ${inspect(this.key)}: ${error.message}; retrying`);
+          hasWarned = true;
         }
       }
-      await races.pause(signal, this.nodes.closed);
+      await sleep(Math.min(pauses.nextPause(), Math.max(retryUntil - now(), PAUSE_MIN)), signal);
+    }
+  }
+
+  /** @param {State} state @param {AbortSignal} signal @param {number} retryFor */
+  async #attempt(state, signal, retryFor) {
+    const before = this.#named;
+    this.#named ??= state.context;
+    try {
+      return await this.send(this.#requestFor(state), { signal }, retryFor);
+    } catch (error) {
+      // a write in flight fails with an unknown outcome, also after an abort
+      if (!(error instanceof RingError) || error.outcome === "none") this.#named = before;
+      throw error;
     }
   }
 
@@ -120,7 +169,7 @@ class Claim {
 
   /**
    * Returns when the key may have changed, and at the latest when its value is due to expire.
-   * @param {State} state @param {number} deadline @param {AbortSignal} [signal]
+   * @param {State} state @param {number} deadline @param {AbortSignal} signal
    */
   async #wait(state, deadline, signal) {
     const began = now();
@@ -135,36 +184,40 @@ class Claim {
       (error) => (ringError(error).code === "KEY_NOT_FOUND" ? error.details.context : state.context),
     );
     // a node that drains or fails responds early
-    if (context === state.context) await sleep(began + Math.min(limit, 1) - now(), signal, this.nodes.closed);
+    if (context === state.context) await sleep(began + Math.min(limit, 1) - now(), signal);
   }
 
   /** Undoes the attempts of an acquisition that has failed. */
   async withdraw() {
-    if (this.#named) await this.release();
+    this.endTurn();
+    if (!this.#named) return;
+    const caller = this.nodes.releaser();
+    const release = (/** @type {AbortSignal} */ signal) => this.release({ ...caller, signal });
+    await until(now() + this.nodes.cleanupTime, () => timeoutError("timed out"), [caller.signal], release);
   }
 
   /**
    * Deletes the claim, or the free version on which it could still win. Its condition makes a repeat safe.
    * Resolves to false if another client had removed the claim. A failure is a warning.
-   * @param {string} [context]
+   * @param {Caller} caller @param {string} [context]
    */
-  async release(context) {
+  async release(caller, context) {
     const backoff = new Backoff(this.nodes.settings.retryFor);
     let mayBeDeleted = false;
     try {
-      for (context ??= await this.#ownVersion(); context; ) {
+      for (context ??= await this.#ownVersion(caller); context; ) {
         try {
-          await this.send(keys.remove(this.key, { ifMatch: context }), RELEASE);
+          await this.send(keys.remove(this.key, { ifMatch: context }), caller);
           return true;
         } catch (thrown) {
           const error = ringError(thrown);
           if (error.outcome === "none" && !keys.isGone(error)) throw error;
           mayBeDeleted ||= error.outcome !== "none";
-          const current = await this.#ownVersion();
+          const current = await this.#ownVersion(caller);
           if (current === context && backoff.isOver()) throw error;
           context = current;
         }
-        if (context) await backoff.pause();
+        if (context) await backoff.pause(caller.signal);
       }
       return mayBeDeleted;
     } catch (error) {
@@ -173,8 +226,9 @@ class Claim {
     }
   }
 
-  async #ownVersion() {
-    const { isOwn, context } = await this.read(RELEASE);
+  /** @param {Caller} caller */
+  async #ownVersion(caller) {
+    const { isOwn, context } = await this.read(caller);
     return isOwn || context === this.#named ? context : undefined;
   }
 }

@@ -59,6 +59,19 @@ function unreachable(address, cause) {
   return error;
 }
 
+/** @param {string} message */
+const timeoutError = (message) => Object.assign(new RingError(message), { temporary: true });
+
+/**
+ * Warns of the end of a background task, and returns the error for its map, lock or registration.
+ * @param {string} name @param {unknown} cause
+ */
+function died(name, cause) {
+  const error = new RingError(`the task of the ${name} has died: ${String(cause)}`, { cause });
+  warn(error.message);
+  return error;
+}
+
 /**
  * The error for a response that is no result, and its outcome if the request was a write.
  * @param {string} address @param {number} status @param {string} body
@@ -111,6 +124,8 @@ module.exports = {
   withOutcome,
   restated,
   unreachable,
+  timeoutError,
+  died,
   ofResponse,
   ringError,
   warn,

@@ -44,6 +44,11 @@ function request(kind, method, key, condition = {}, suffix = "") {
     // `entry?.context` of an absent key must not turn into a plain write
     throw new TypeError(`ifMatch must be a context, not ${inspect(condition.ifMatch)}; to create a key, use ifAbsent`);
   }
+  if (kind === "write" && (headers["If-Match"] ?? headers["If-None-Match"]) !== undefined) {
+    // a proxy would repeat a PUT or DELETE, and the 412 of that would hide the success of the first
+    const post = { method: "POST", path: `${path}/${method.toLowerCase()}` };
+    return { kind, ...post, headers, expects: "context", olderForm: { method, path } };
+  }
   return { kind, method, path, headers, expects: "context" };
 }
 
@@ -82,7 +87,7 @@ async function read(nodes, request, options) {
   try {
     return (await nodes.call(request, options)).body;
   } catch (error) {
-    if (ringError(error).code === "KEY_NOT_FOUND") return ringError(error).details;
+    if (ringError(error).code === "KEY_NOT_FOUND" && error !== options.signal?.reason) return ringError(error).details;
     throw error;
   }
 }

@@ -3,7 +3,7 @@
 "use strict";
 
 const { RingError, unreachable } = require("./errors.js");
-const { SilenceTimer } = require("./time.js");
+const { now, SilenceTimer } = require("./time.js");
 
 /** @import { IncomingMessage } from "node:http" */
 /** @import { Endpoint } from "./settings.js" */
@@ -23,6 +23,7 @@ class Lines {
   /** @type {RingError | undefined} */
   #end;
   #wake = () => {};
+  #heard = now();
 
   /** @param {Endpoint} endpoint @param {IncomingMessage} response */
   constructor(endpoint, response) {
@@ -34,6 +35,7 @@ class Lines {
 
   /** @param {Buffer} chunk */
   #receive(chunk) {
+    this.#heard = now();
     for (let end; (end = chunk.indexOf("\n")) >= 0; chunk = chunk.subarray(end + 1)) {
       const line = Buffer.concat([...this.#partial, chunk.subarray(0, end)]);
       this.#complete.push(line);
@@ -54,6 +56,12 @@ class Lines {
     this.#end ??= error;
     this.close();
     this.#wake();
+  }
+
+  /** Makes `read` fail, unless the node has sent something since this moment. @param {number} since */
+  endIfSilent(since) {
+    if (this.#heard >= since) return;
+    this.#fail(unreachable(this.endpoint.address, new Error("the node responds to no request")));
   }
 
   /** @param {number} timeout */

@@ -3,7 +3,7 @@
 "use strict";
 
 const { inspect } = require("./builtins.js").util;
-const { RingError, ringError, warn } = require("./errors.js");
+const { died, RingError, warn } = require("./errors.js");
 const { encodePrefix } = require("./keys.js");
 const { MapState } = require("./map-state.js");
 const { Backoff, now } = require("./time.js");
@@ -55,9 +55,12 @@ class LiveMap {
         await this.#applyEvents(follow(nodes, `prefix=${encodePrefix(this.#prefix)}`, signal), synced);
       } catch (thrown) {
         if (this.#isClosed() || this.age === Infinity) throw thrown;
-        const error = ringError(thrown);
-        if (!this.#refusal) warn(`${this.#notCurrent(error.message)}; retrying`);
-        this.#refusal = error;
+        if (!(thrown instanceof RingError)) {
+          this.#refusal = died(`map ${inspect(this.#prefix)}`, thrown);
+          return;
+        }
+        if (!this.#refusal) warn(`${this.#notCurrent(thrown.message)}; retrying`);
+        this.#refusal = thrown;
       }
       await backoff.pause(signal, nodes.closed);
     }
@@ -104,15 +107,15 @@ class LiveMap {
   }
 
   keys() {
-    return this.#state.entries.keys();
+    return this.snapshot().keys();
   }
 
   values() {
-    return this.#state.entries.values();
+    return this.snapshot().values();
   }
 
   [Symbol.iterator]() {
-    return this.#state.entries.entries();
+    return this.snapshot().entries();
   }
 
   [inspect.custom]() {
@@ -128,7 +131,7 @@ class LiveMap {
   }
 
   snapshot() {
-    return this.#state.entries;
+    return this.#state.snapshot();
   }
 
   close() {

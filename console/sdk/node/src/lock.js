@@ -5,7 +5,7 @@
 
 const { setTimeout: pause } = require("./builtins.js").timers;
 const { inspect } = require("./builtins.js").util;
-const { LockLostError, ringError } = require("./errors.js");
+const { died, LockLostError, ringError } = require("./errors.js");
 const keys = require("./keys.js");
 const { LockState, LOSSES, RENEWED, WORKING } = require("./ownership.js");
 const { after, Backoff, now, sleep } = require("./time.js");
@@ -78,7 +78,9 @@ class Lock {
     claim.nodes.closers.add(this.#stop);
     this.#watchClock();
     this.#keepRenewing().catch((error) => {
-      if (!this.#renewals.signal.aborted) throw error;
+      if (this.#renewals.signal.aborted) return;
+      this.#failure = died(`lock ${inspect(claim.key)}`, error);
+      this.#apply("crash");
     });
   }
 
@@ -96,6 +98,7 @@ class Lock {
     if (event) this.#state.apply(event, now());
     const phase = this.#state.phase(now());
     if (LOSSES[phase]) {
+      this.#claim.endTurn();
       const cause = this.#failure ? { cause: this.#failure } : {};
       this.#loss ??= new LockLostError(`the lock ${inspect(this.#claim.key)} was lost: ${LOSSES[phase]}`, cause);
     }
@@ -172,8 +175,10 @@ class Lock {
 
   async #release() {
     try {
-      if (!(await this.#claim.release(this.#context))) this.#apply("missing at release");
+      const claim = this.#claim;
+      if (!(await claim.release(claim.nodes.releaser(), this.#context))) this.#apply("missing at release");
     } finally {
+      this.#claim.endTurn();
       this.#claim.nodes.closers.delete(this.#stop);
     }
   }

@@ -6,8 +6,10 @@
 /** @import * as api from "../index.js" */
 
 class MapState {
-  /** Replaced, and never modified. @type {ReadonlyMap<string, any>} */
+  /** For lookups; a reader that keeps it or iterates over it calls `snapshot`. @type {Map<string, any>} */
   entries = new Map();
+  /** Whether a reader has the entries, so that the next change has to copy them. */
+  #isShared = false;
   /** The entries have every write up to this moment. */
   completeAt = -Infinity;
   #linger;
@@ -23,6 +25,17 @@ class MapState {
   /** @param {number} linger */
   constructor(linger) {
     this.#linger = linger;
+  }
+
+  /** @returns {ReadonlyMap<string, any>} */
+  snapshot() {
+    this.#isShared = true;
+    return this.entries;
+  }
+
+  #writable() {
+    if (this.#isShared) [this.entries, this.#isShared] = [new Map(this.entries), false];
+    return this.entries;
   }
 
   /** @param {api.WatchEvent} event @param {number} now */
@@ -47,11 +60,9 @@ class MapState {
       absence.left -= confirmed;
       absence.since = this.#hasGap ? now : absence.since + confirmed;
     }
-    /** @type {Map<string, unknown> | undefined} */
-    let next;
     for (const [key, value] of this.#changes) {
       if (value !== undefined) {
-        (next ??= new Map(this.entries)).set(key, value);
+        this.#writable().set(key, value);
         this.#absent.delete(key);
       } else if (this.entries.has(key) && !this.#absent.has(key)) {
         this.#absent.set(key, { left: this.#linger, since: now });
@@ -59,10 +70,9 @@ class MapState {
     }
     for (const [key, { left }] of this.#absent) {
       if (left > 0) continue;
-      (next ??= new Map(this.entries)).delete(key);
+      this.#writable().delete(key);
       this.#absent.delete(key);
     }
-    this.entries = next ?? this.entries;
     this.completeAt = completeAt;
     this.#changes.clear();
     this.#hasGap = false;

@@ -4,10 +4,10 @@
 
 const { isDeepStrictEqual } = require("./builtins.js").util;
 
-/** @typedef {"held" | "in block" | "stopping" | "released" | "closed" | "expired" | "taken"} Phase */
-/** @typedef {"enter" | "close" | "release" | "deadline" | "replaced" | "missing at release"} LockEvent */
+/** @typedef {"held" | "in block" | "stopping" | "released" | "closed" | "expired" | "taken" | "abandoned"} Phase */
+/** @typedef {"enter" | "close" | "release" | "deadline" | "replaced" | "missing at release" | "crash"} LockEvent */
 
-const ENDS = /** @type {const} */ ({ release: "released", deadline: "expired", replaced: "taken" });
+const ENDS = /** @type {const} */ ({ release: "released", deadline: "expired", replaced: "taken", crash: "abandoned" });
 /** @type {Partial<Record<Phase, Partial<Record<LockEvent, Phase>>>>} */
 const NEXT = {
   held: { ...ENDS, enter: "in block", close: "closed" },
@@ -24,6 +24,7 @@ const RENEWED = [...WORKING, "stopping"];
 const LOSSES = {
   expired: "no renewal was acknowledged for two thirds of its TTL",
   taken: "another client has deleted or replaced it",
+  abandoned: "the task that renews it has died",
 };
 
 class LockState {

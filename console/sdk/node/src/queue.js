@@ -2,20 +2,9 @@
 
 "use strict";
 
-const { now } = require("./time.js");
+const { listenersOf, now } = require("./time.js");
 
 /** @import { RingError } from "./errors.js" */
-
-/** The aborts of the waiters. One listener serves all that share a signal, because Node.js warns of more than ten. */
-const aborts = /** @type {WeakMap<AbortSignal, Set<() => void>>} */ (new WeakMap());
-
-/** @param {AbortSignal} signal */
-function abortsOf(signal) {
-  const all = aborts.get(signal) ?? new Set();
-  if (!aborts.has(signal)) signal.addEventListener("abort", () => all.forEach((abort) => abort()));
-  aborts.set(signal, all);
-  return all;
-}
 
 class Queue {
   #width;
@@ -27,6 +16,8 @@ class Queue {
   #next = this.#waiting.values();
   /** When a node last gave one of its calls a result. */
   served = -Infinity;
+  /** The queues of `Turns` exist only while they are busy. */
+  busySince = now();
   /** @type {{error: RingError, at: number} | undefined} */
   #failure;
 
@@ -52,11 +43,11 @@ class Queue {
       };
       const admit = () => {
         this.#waiting.delete(admit);
-        if (signal) abortsOf(signal).delete(abort);
+        if (signal) listenersOf(signal).delete(abort);
         resolve(this.#take());
       };
       this.#waiting.add(admit);
-      if (signal) abortsOf(signal).add(abort);
+      if (signal) listenersOf(signal).add(abort);
     });
   }
 
@@ -84,4 +75,17 @@ class Queue {
   }
 }
 
-module.exports = { Queue };
+/** A queue of one place for each key that is in use. */
+class Turns {
+  /** @type {Map<string, Queue>} */
+  #queues = new Map();
+
+  /** The caller joins it at once. @param {string} key */
+  of(key) {
+    const queue = this.#queues.get(key) ?? new Queue(1, () => this.#queues.delete(key));
+    this.#queues.set(key, queue);
+    return queue;
+  }
+}
+
+module.exports = { Queue, Turns };

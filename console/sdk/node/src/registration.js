@@ -5,7 +5,7 @@
 "use strict";
 
 const { inspect } = require("./builtins.js").util;
-const { RingError, ringError, warn } = require("./errors.js");
+const { died, RingError, ringError, warn } = require("./errors.js");
 const keys = require("./keys.js");
 const { RegistrationState } = require("./ownership.js");
 const { Backoff, sleep } = require("./time.js");
@@ -48,7 +48,7 @@ class Registration {
     this.#state = state;
     nodes.closers.add(this.close);
     this.#keepRegistered().catch((error) => {
-      if (!this.#closing.signal.aborted) throw error;
+      if (!this.#closing.signal.aborted) this.error = died(`registration ${inspect(key)}`, error);
     });
   }
 
@@ -91,7 +91,7 @@ class Registration {
   async #close() {
     this.#closing.abort();
     try {
-      await this.#nodes.call(keys.remove(this.#key, { ifMatch: this.#state.written }), { background: "release" });
+      await this.#nodes.call(keys.remove(this.#key, { ifMatch: this.#state.written }), this.#nodes.releaser());
     } catch (thrown) {
       const error = ringError(thrown);
       if (keys.isGone(error)) return;

@@ -3,8 +3,8 @@
 "use strict";
 
 const { readFileSync } = require("./builtins.js").fs;
-const { createSecureContext } = require("./builtins.js").tls;
 const { inspect } = require("./builtins.js").util;
+const { CaFile } = require("./trust.js");
 
 /** @import * as api from "../index.js" */
 /** @typedef {{host: string, port: number, path: string, address: string, isHttps: boolean}} Endpoint */
@@ -12,7 +12,6 @@ const { inspect } = require("./builtins.js").util;
 const VERSION = "0.10.0";
 
 const DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083";
-const CERTIFICATE = /-----BEGIN (TRUSTED |)CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END \1CERTIFICATE-----/g;
 const ENDPOINT = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-fA-F:.]+\])(?::(\d{1,5}))?((?:\/[\w.~-]+)*)\/?$/;
 
 /** @param {string} name @param {unknown} value */
@@ -56,16 +55,6 @@ function checkToken(text, source) {
   throw new TypeError(`${source} must have one token, as \`ringmaster token create\` prints it, and nothing else`);
 }
 
-/**
- * As in the console, each certificate is a trust anchor, and the text around them does not matter.
- * @param {string} caFile
- */
-function trusting(caFile) {
-  const ca = readFileSync(caFile, "latin1").match(CERTIFICATE);
-  if (!ca) throw new TypeError(`the CA file ${caFile} has no certificate in PEM`);
-  return createSecureContext({ ca, allowPartialTrustChain: true });
-}
-
 class Settings {
   #tokenFile;
 
@@ -84,8 +73,8 @@ class Settings {
 
     const caFile = options.caFile || env.RINGMASTER_CA_FILE;
     const usesTls = caFile || this.endpoints.some((endpoint) => endpoint.isHttps);
-    const secureContext = caFile ? trusting(caFile) : undefined;
-    this.tls = usesTls ? { secureContext, servername: options.serverName } : undefined;
+    const trusted = caFile ? new CaFile(caFile) : undefined;
+    this.tls = usesTls ? { caFile: trusted, serverName: options.serverName } : undefined;
 
     if (options.token === undefined) {
       this.#tokenFile = options.tokenFile || env.RINGMASTER_TOKEN_FILE;

@@ -1,4 +1,4 @@
-// The monotonic clock, pauses and timers, all in seconds.
+// The monotonic clock, pauses, timers and deadlines, all in seconds.
 
 "use strict";
 
@@ -30,6 +30,43 @@ async function sleep(seconds, ...signals) {
   for (const signal of signals) signal?.throwIfAborted();
 }
 
+const timedOut = () => Object.assign(new Error("timed out"), { code: "ETIMEDOUT" });
+
+/** The listeners of each signal. One of Node.js serves them all, because it warns of more than ten. */
+const listeners = /** @type {WeakMap<AbortSignal, Set<() => void>>} */ (new WeakMap());
+
+/** @param {AbortSignal} signal */
+function listenersOf(signal) {
+  const all = listeners.get(signal) ?? new Set();
+  if (!listeners.has(signal)) signal.addEventListener("abort", () => all.forEach((listener) => listener()));
+  listeners.set(signal, all);
+  return all;
+}
+
+/**
+ * Runs `work` with a signal that aborts with one of `signals`, or with `reason()` at the moment `deadline`.
+ * @template T
+ * @param {number} deadline @param {() => Error} reason @param {(AbortSignal | undefined)[]} signals
+ * @param {(signal: AbortSignal) => Promise<T>} work
+ */
+async function until(deadline, reason, signals, work) {
+  for (const signal of signals) signal?.throwIfAborted();
+  const controller = new AbortController();
+  const abort = () => controller.abort(signals.find((signal) => signal?.aborted)?.reason);
+  const expire = () => {
+    if (now() >= deadline) controller.abort(reason());
+    else timer = after(deadline - now(), expire);
+  };
+  let timer = after(deadline - now(), expire);
+  for (const signal of signals) if (signal) listenersOf(signal).add(abort);
+  try {
+    return await work(controller.signal);
+  } finally {
+    clearTimeout(timer);
+    for (const signal of signals) if (signal) listenersOf(signal).delete(abort);
+  }
+}
+
 /** Calls `expire` after a silence. A blocked event loop is none: what has arrived meanwhile is read first. */
 class SilenceTimer {
   #timer;
@@ -39,7 +76,7 @@ class SilenceTimer {
   /** @param {number} seconds @param {(cause: Error) => void} expire */
   constructor(seconds, expire) {
     this.#timer = after(seconds, () => {
-      this.#verdict = setImmediate(() => expire(Object.assign(new Error("timed out"), { code: "ETIMEDOUT" })));
+      this.#verdict = setImmediate(() => expire(timedOut()));
     });
   }
 
@@ -69,12 +106,16 @@ class Backoff {
     return now() >= this.deadline;
   }
 
-  /** @param {(AbortSignal | undefined)[]} signals */
-  pause(...signals) {
+  nextPause() {
     const pause = this.#next * (0.5 + Math.random() / 2);
     this.#next = Math.min(2 * this.#next, this.#longest);
-    return sleep(Math.min(pause, this.deadline - now()), ...signals);
+    return Math.min(pause, this.deadline - now());
+  }
+
+  /** @param {(AbortSignal | undefined)[]} signals */
+  pause(...signals) {
+    return sleep(this.nextPause(), ...signals);
   }
 }
 
-module.exports = { now, after, sleep, SilenceTimer, Backoff };
+module.exports = { now, after, sleep, timedOut, listenersOf, until, SilenceTimer, Backoff };

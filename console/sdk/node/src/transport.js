@@ -1,13 +1,15 @@
-// Sends one request to one node, over pooled connections. It repeats nothing, and follows no redirect.
+// Sends one request to one node, over pooled connections. It follows no redirect.
+// It repeats a request only after a refusal that it can remedy: with a new token, or in the form of an older node.
 
 "use strict";
 
 const { http, https } = require("./builtins.js");
 const { setImmediate } = require("./builtins.js").timers;
-const { ClosedError, hints, ofResponse, RingError, unreachable, withOutcome } = require("./errors.js");
+const { ClosedError, hints, ofResponse, RingError, ringError, unreachable, withOutcome } = require("./errors.js");
 const { Lines, RESPONSE_BYTES } = require("./lines.js");
 const { VERSION } = require("./settings.js");
 const { now, SilenceTimer } = require("./time.js");
+const { TlsAgent } = require("./trust.js");
 const { parse } = require("./values.js");
 
 /** @import { Socket } from "node:net" */
@@ -21,7 +23,9 @@ const { parse } = require("./values.js");
  * @property {string} [body]
  * @property {string} [expects] a field without which a 200 is not from a node
  * @property {(text: string) => any} [parse]
+ * @property {{method: string, path: string}} [olderForm] of a conditional write, for a node of the previous release
  */
+/** @typedef {{abort?: () => void, hasHead?: boolean}} Exchange the transport sets these while a request runs */
 /** @typedef {{body: any, sent: number, wasForwarded?: boolean}} Response the body of a watch is its `Lines` */
 /**
  * @typedef {object} Caller
@@ -33,6 +37,12 @@ const { parse } = require("./values.js");
 const FRESH = 1;
 const IDLE_SECONDS = 10;
 const CONNECT_TIMEOUT = 5;
+/** How long a client remembers whether a node takes the POST form, which the previous release lacks. */
+const FORM_KNOWN_FOR = 60;
+/** That release closes the connection without reading the body. During a larger one, its refusal may be lost. */
+const SMALL_BODY = 8 << 10;
+/** @type {Request} */
+const DOCUMENT = { kind: "read", method: "GET", path: "/api/v1/openapi.json", expects: "paths" };
 
 class Transport {
   #settings;
@@ -43,13 +53,17 @@ class Transport {
   #suspected = new Map();
   /** These abort the application's requests. @type {Set<() => void>} */
   #aborts = new Set();
+  /** @type {Set<Lines>} */
+  #streams = new Set();
+  /** @type {Map<Endpoint, {takesPost: boolean, knownUntil: number}>} */
+  #forms = new Map();
   #isClosed = false;
 
   /** @param {Settings} settings */
   constructor(settings) {
     this.#settings = settings;
     const pool = { keepAlive: true, maxFreeSockets: 64, timeout: IDLE_SECONDS * 1000, autoSelectFamily: true };
-    this.#agent = settings.tls ? new https.Agent({ ...pool, ...settings.tls }) : new http.Agent(pool);
+    this.#agent = settings.tls ? new TlsAgent(pool, settings.tls) : new http.Agent(pool);
   }
 
   /** Aborts the application's requests, and keeps no connection from now on. */
@@ -65,12 +79,17 @@ class Transport {
     this.#suspected.set(endpoint, now());
   }
 
+  /** @param {Endpoint} endpoint @param {number} silentSince */
+  endStreams(endpoint, silentSince) {
+    for (const lines of this.#streams) if (lines.endpoint === endpoint) lines.endIfSilent(silentSince);
+  }
+
   /**
    * `timeout` limits each silence of the node. Only a write or renewal fails with another outcome than `none`.
    * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {Caller} caller
-   * @returns {Promise<Response>}
+   * @param {Exchange} exchange @returns {Promise<Response>}
    */
-  async send(endpoint, request, timeout, caller) {
+  async send(endpoint, request, timeout, caller, exchange = {}) {
     if (request.kind === "write") {
       // The event loop may have been blocked. It polls between these two, and so drops the closed connections.
       await setImmediate();
@@ -78,23 +97,49 @@ class Transport {
     }
     for (let mayReplaceToken = true; ; ) {
       const { token } = this.#settings;
+      if (request.olderForm && !(await this.#takesPost(endpoint, request, timeout, caller))) {
+        request = { ...request, ...request.olderForm, olderForm: undefined };
+      }
       try {
-        const response = await this.#exchange(endpoint, request, timeout, caller);
+        const response = await this.#exchange(endpoint, request, timeout, caller, exchange);
         if (response) return response;
       } catch (error) {
-        const isRejected = error instanceof RingError && error.status === 401;
-        if (!(isRejected && mayReplaceToken && this.#settings.replaceToken(token))) throw error;
-        mayReplaceToken = false;
+        if (!(error instanceof RingError) || error === caller.signal?.reason) throw error;
+        if (error.code === "NOT_FOUND" && request.olderForm) {
+          this.#forms.set(endpoint, { takesPost: false, knownUntil: now() + FORM_KNOWN_FOR });
+          this.dropIdle(endpoint);
+        } else if (error.status === 401 && mayReplaceToken && this.#settings.replaceToken(token)) {
+          mayReplaceToken = false;
+        } else {
+          throw error;
+        }
       }
     }
   }
 
   /**
+   * False only for a node of the previous release.
+   * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {Caller} caller
+   */
+  async #takesPost(endpoint, { body = "" }, timeout, caller) {
+    const form = this.#forms.get(endpoint);
+    if (form && now() < form.knownUntil) return form.takesPost;
+    if (Buffer.byteLength(body) <= SMALL_BODY) return true;
+    const takesPost = await this.send(endpoint, DOCUMENT, timeout, caller).then(
+      (document) => "/api/v1/data/{key}/put" in document.body.paths,
+      // a proxy may hide the document
+      (error) => (ringError(error).temporary ? Promise.reject(error) : true),
+    );
+    this.#forms.set(endpoint, { takesPost, knownUntil: now() + FORM_KNOWN_FOR });
+    return takesPost;
+  }
+
+  /**
    * Resolves to nothing if the pool's connection was unfit, and so nothing was sent.
    * @param {Endpoint} endpoint @param {Request} request @param {number} timeout @param {Caller} caller
-   * @returns {Promise<Response | undefined>}
+   * @param {Exchange} exchange @returns {Promise<Response | undefined>}
    */
-  #exchange(endpoint, request, timeout, { signal, background }) {
+  #exchange(endpoint, request, timeout, { signal, background }, exchange) {
     const { token, tls } = this.#settings;
     /** @type {Record<string, string | number>} */
     const headers = { "User-Agent": `ringmaster-client-node/${VERSION}`, ...request.headers };
@@ -111,6 +156,7 @@ class Transport {
       let sent = 0;
       const finish = () => {
         silence.stop();
+        exchange.abort = undefined;
         signal?.removeEventListener("abort", abort);
         this.#aborts.delete(abort);
       };
@@ -133,6 +179,7 @@ class Transport {
         sent = now();
         outgoing.end(request.body);
       };
+      exchange.abort = abort;
       signal?.addEventListener("abort", abort);
       if (!background) this.#aborts.add(abort);
       outgoing.on("error", fail);
@@ -149,10 +196,14 @@ class Transport {
 
       outgoing.on("response", (incoming) => {
         const { socket } = incoming;
+        exchange.hasHead = true;
         incoming.on("error", fail);
         if (request.kind === "watch" && incoming.statusCode === 200) {
           finish();
-          return resolve({ body: new Lines(endpoint, incoming), sent });
+          const lines = new Lines(endpoint, incoming);
+          this.#streams.add(lines);
+          incoming.on("close", () => this.#streams.delete(lines));
+          return resolve({ body: lines, sent });
         }
         /** @type {Buffer[]} */
         const chunks = [];

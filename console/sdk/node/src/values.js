@@ -40,13 +40,6 @@ function parseNotingLoss(text) {
   return { ...parse(text), rounded: decimals.find((token) => canonical(token) !== canonical(String(Number(token)))) };
 }
 
-/** Whether a class has state that only its getters show. @param {object | null} prototype @returns {boolean} */
-function hasGetter(prototype) {
-  if (!prototype || !Object.getPrototypeOf(prototype)) return false;
-  const properties = Object.values(Object.getOwnPropertyDescriptors(prototype));
-  return properties.some((property) => property.get) || hasGetter(Object.getPrototypeOf(prototype));
-}
-
 /**
  * Whether JSON would drop the content of a value. It uses no `instanceof`, because Jest has its own built-in classes.
  * @param {any} value after its `toJSON` @param {unknown} original
@@ -61,8 +54,10 @@ function isLost(value, original) {
   // these have their content elsewhere, even beside fields of their own
   if ([types.isMap, types.isSet, types.isNativeError, types.isPromise].some((is) => is(value))) return true;
   if (Object.keys(value).length) return false;
-  const isPlain = Object.prototype.toString.call(value) === "[object Object]";
-  return !isPlain || Symbol.iterator in value || hasGetter(Object.getPrototypeOf(value));
+  // an instance of a class may have private fields, which nothing can see
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype && Object.getPrototypeOf(prototype)) return true;
+  return Object.prototype.toString.call(value) !== "[object Object]" || Symbol.iterator in value;
 }
 
 /** @param {object} fields */

@@ -111,7 +111,7 @@ async function* follow(nodes, query, signal) {
       } else if (event.type === "stale") {
         // a stale node still sends changes, so the watch stays unless another node accepts it
         /** @type {Lines | undefined} */
-        const other = await connect(new Backoff(0), lines.endpoint).catch(() => undefined);
+        const other = await connect(new Backoff(0), lines.endpoint).catch((error) => void ringError(error));
         if (other) {
           close();
           [lines, patience] = [other, 2 * patience];

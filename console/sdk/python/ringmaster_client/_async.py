@@ -6,14 +6,16 @@ import inspect
 import math
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from functools import partial
-from typing import Any, Generic, Self, TypeVar, Unpack, get_args, overload
+from time import monotonic
+from typing import Any, Self, TypeVar, Unpack, get_args, overload
 
 from . import _keys, _values
+from ._claim import Claim
 from ._client import Client
 from ._errors import RingError
 from ._keys import UNCONDITIONAL
 from ._live_map import LiveMap
-from ._lock import Lock
+from ._lock import Lock, acquire
 from ._queue import Ticket
 from ._registration import Registration
 from ._scope import PerProcess, Scope
@@ -85,22 +87,35 @@ class AsyncRegistration:
         await self.close()
 
 
-R = TypeVar("R", AsyncLock, AsyncRegistration)
+R = TypeVar("R", AsyncLock, AsyncRegistration, LiveMap)
 
 
-class Opening(Generic[R]):
-    """Works with both `await` and `async with`."""
+class Opening(Coroutine[Any, Any, R]):
+    """A coroutine that also works with `async with`."""
 
     def __init__(self, open: Callable[[], Coroutine[Any, Any, R]]) -> None:
         self._open: Callable[[], Coroutine[Any, Any, R]] = open
+        # created at once, so that Python warns of a missing `await`
+        self._first: Coroutine[Any, Any, R] = open()
+        self._was_awaited = False
         self._entered: R | None = None
 
+    def send(self, value: Any, /) -> Any:
+        return self._first.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._first.throw(*error)
+
+    def close(self) -> None:
+        self._first.close()
+
     def __await__(self) -> Generator[Any, None, R]:
-        return self._open().__await__()
+        was_awaited, self._was_awaited = self._was_awaited, True
+        return (self._open() if was_awaited else self._first).__await__()
 
     async def __aenter__(self) -> R:
         opened = await self
-        if self._entered:
+        if self._entered is not None:
             # `__aexit__` could not distinguish the two blocks
             await opened.__aexit__(RuntimeError)
             raise RuntimeError("another `async with` block still uses this object; call the client again for each")
@@ -109,7 +124,7 @@ class Opening(Generic[R]):
 
     async def __aexit__(self, *error: object) -> None:
         entered, self._entered = self._entered, None
-        if entered:
+        if entered is not None:
             await entered.__aexit__(*error)
 
 
@@ -179,7 +194,7 @@ class AsyncClient:
         """Replaces the value by `change(value)` atomically. `change` runs in the calling task, and may be async."""
         update = _keys.Update(self._nodes, key, default, ttl)
         try:
-            await _wait_for(update.turn)
+            await _wait_for(update.turn, self._nodes.scopes()[-1])
             while True:
                 value = change(await self._run("read", update.read))
                 if inspect.isawaitable(value):
@@ -218,9 +233,13 @@ class AsyncClient:
         """Like `watch`, for one key."""
         return _Events(self._client.watch_key(key))
 
-    async def live_map(self, prefix: str, *, linger: Duration = 0) -> LiveMap:
+    def live_map(self, prefix: str, *, linger: Duration = 0) -> Opening[LiveMap]:
         """Loads the keys with a prefix, and keeps them current in the background. Reading the map needs no `await`."""
-        return await _waits.get().open(partial(self._client.live_map, prefix, linger=linger))
+
+        async def live_map() -> LiveMap:
+            return await _waits.get().open(partial(self._client.live_map, prefix, linger=linger))
+
+        return Opening(live_map)
 
     def register(self, key: str, value: Any, *, ttl: Duration) -> Opening[AsyncRegistration]:
         """Writes a value, and keeps it until the registration is closed, or for `ttl` after this process dies."""
@@ -236,8 +255,14 @@ class AsyncClient:
         """Waits until this process holds the lock."""
 
         async def lock() -> AsyncLock:
-            acquire = partial(self._client.lock, key, ttl=ttl, timeout=timeout, holder=holder)
-            return AsyncLock(await _waits.get().open(acquire))
+            claim = Claim(self._nodes, key, ttl, timeout, holder)
+            try:
+                await _wait_for(claim.turn, self._nodes.scopes()[-1], claim.deadline)
+                claim.check_turn()
+                return AsyncLock(await _waits.get().open(partial(acquire, claim)))
+            except BaseException:
+                claim.turn.leave()
+                raise
 
         return Opening(lock)
 
@@ -252,8 +277,8 @@ class AsyncClient:
         await self.close()
 
 
-async def _wait_for(turn: Ticket) -> None:
-    """Takes no thread, because any number of updates may be waiting."""
+async def _wait_for(turn: Ticket, client: Scope, until: float = math.inf) -> None:
+    """Like `Ticket.wait`, but takes no thread, because any number of calls may be waiting."""
     loop, woken = asyncio.get_running_loop(), asyncio.Event()
 
     def wake() -> None:
@@ -261,13 +286,20 @@ async def _wait_for(turn: Ticket) -> None:
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(woken.set)
 
+    turn.wake = wake
     turn.join()
-    while not turn.is_admitted:
-        turn.wake = wake
-        if pause := turn.poll():
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause):
-                    await woken.wait()
+    try:
+        client.add(wake)
+        while (pause := min(turn.poll(), until - monotonic())) > 0:
+            timer = loop.call_later(pause, woken.set)
+            try:
+                await woken.wait()
+            finally:
+                timer.cancel()
+            woken.clear()
+            client.check()
+    finally:
+        client.discard(wake)
 
 
 class _Events(AsyncGenerator[Event, None]):

@@ -3,6 +3,7 @@
 import math
 import os
 import secrets
+import socket
 import sys
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -10,13 +11,19 @@ from time import monotonic
 from typing import Any
 
 from . import _keys
-from ._errors import ClosedError, LockHeldError, RingError, log
+from ._errors import LockHeldError, RingError, log
 from ._failover import Backoff, Nodes
 from ._scope import Scope
+from ._settings import Duration, seconds
 from ._transport import Request, Response
 
 _LONGEST_WAIT = 10.0
 """A waiter notices within this time that its node is paused."""
+_GRACE = 1.0
+"""An attempt that is running when the timeout ends gets this much more."""
+_PAUSE_MIN = 0.02
+_RUN, _YIELD = 1.0, 0.15
+"""After its callers have passed a lock on for `_RUN`, a client leaves it to other processes for `_YIELD`."""
 
 
 @dataclass(frozen=True)
@@ -40,19 +47,25 @@ def _is_release(value: Any) -> bool:
 class Claim:
     """One acquisition of a lock. Its random ID shows after an unknown outcome whether it has won."""
 
-    def __init__(self, nodes: Nodes, key: str, ttl: float, holder: str) -> None:
-        self.nodes, self.key, self.ttl, self._holder = nodes, key, ttl, holder
+    def __init__(self, nodes: Nodes, key: str, ttl: Duration, timeout: Duration | None, holder: str | None) -> None:
+        self.nodes, self.key, self.ttl = nodes, _keys.check_key(key), seconds("ttl", ttl, least=1)
+        self._holder = str(holder or socket.gethostname())
+        self._timeout = math.inf if timeout is None else seconds("timeout", timeout)
+        self.deadline = monotonic() + self._timeout
+        self.turn = nodes.lock_turn(key)
+        """Its place among the client's callers of this lock. It ends with the acquisition, or with the lock."""
         self._id = secrets.token_hex(8)
         self._named: str | None = None
         """The free version that an attempt has named, while that attempt may have won or may still win."""
 
-    def send(self, request: Request, until: float | None = None) -> Response:
+    def send(self, request: Request, retry_for: float, until: float = math.inf) -> Response:
         """Leaves time for another node within the TTL, if one is silent."""
-        retry_for = self.nodes.settings.retry_for if until is None else until - monotonic()
-        return self.nodes.call(request, Backoff(retry_for, longest=min(1, self.ttl / 12)), timeout=self.ttl / 3)
+        backoff = Backoff(retry_for, longest=min(1, self.ttl / 12))
+        return self.nodes.call(request, backoff, timeout=self.ttl / 3, until=until)
 
-    def read(self) -> State:
-        found = _keys.read(self.nodes, _keys.get(self.key))
+    def read(self, retry_until: float = math.inf, until: float = math.inf) -> State:
+        backoff = Backoff(min(self.nodes.settings.retry_for, retry_until - monotonic()))
+        found = _keys.read(self.nodes, _keys.get(self.key), backoff, until)
         values = [version["value"] for version in found.get("siblings") or [found] if "value" in version]
         released = [str(claim) for value in values if _is_release(value) for claim in value["released_locks"]]
         blockers = [value for value in values if not _is_release(value) and _id_of(value) not in released]
@@ -64,40 +77,62 @@ class Claim:
             self._named = None
         return State(found["context"], blockers, is_own, found.get("ttl"))
 
-    def acquire(self, timeout: float) -> Response:
+    def check_turn(self) -> None:
+        if not self.turn.is_admitted:
+            raise LockHeldError(f"the lock {self.key!r} is held or awaited by an earlier caller of this client")
+
+    def _take_turn(self) -> None:
+        self.turn.wait(self.nodes.scopes(), self.deadline)
+        self.check_turn()
+        # a waiter in another process learns of each release too late to win against the next caller here
+        if monotonic() - self.turn.queue.busy_since >= _RUN:
+            self.nodes.sleep(min(_YIELD, self.deadline - monotonic()))
+            self.turn.queue.busy_since = monotonic()
+
+    def acquire(self) -> Response:
         """The response that has granted the lock, to a request sent less than a third of the TTL ago."""
-        deadline = monotonic() + timeout
-        races = Backoff()
-        # the failed attempts since the lock was last seen with another holder
-        failure: RingError | None = None
-        failures = Backoff()
+        self._take_turn()
+        # a timeout of 0 is no wait, so the attempt has the time of any other call
+        retry_until = self.deadline if self._timeout else monotonic() + self.nodes.settings.retry_for
+        until = self.deadline + _GRACE if self._timeout else math.inf
+        pauses, has_warned = Backoff(), False
+        # the first unknown outcome since the lock was last seen with another holder
+        unknown: RingError | None = None
         while True:
             try:
-                state = self.read()
-            except RingError as error:
-                if failure and not isinstance(error, ClosedError):
-                    raise failure from error
-                raise
-            if state.blockers and not state.is_own:
-                failure, races = None, Backoff()
-                self._wait(state, deadline)
-                continue
-            before, self._named = self._named, self._named or state.context
-            try:
-                granted = self.send(self._request_for(state))
+                state = self.read(retry_until, until)
+                if state.blockers and not state.is_own:
+                    unknown, pauses, has_warned = None, Backoff(), False
+                    self._wait(state)
+                    continue
+                granted = self._attempt(state, retry_until, until)
                 if monotonic() - granted.sent < self.ttl / 3:
                     return granted
             except RingError as error:
-                if error.outcome == "none":
-                    self._named = before
-                if isinstance(error, ClosedError):
-                    raise
-                if not _keys.is_gone(error):
-                    if error.outcome == "none" or (failure and failures.is_over()):
-                        raise failure or error from None
-                    if not failure:
-                        failure, failures = error, Backoff(self.nodes.settings.retry_for)
-            races.pause(self.nodes)
+                self.nodes.check()
+                if error.outcome != "none" and not unknown:
+                    # the next read shows whether it has won
+                    unknown = error
+                elif not _keys.is_gone(error):
+                    is_full = error.code == "READ_ONLY" and self._timeout > 0
+                    if not (error.temporary or error.outcome != "none" or is_full) or monotonic() >= retry_until:
+                        if unknown:
+                            raise unknown from error
+                        raise
+                    if not has_warned:
+                        log.warning("cannot acquire the lock %r: %s; retrying", self.key, error)
+                    has_warned = True
+            self.nodes.sleep(min(pauses.next_pause(), max(retry_until - monotonic(), _PAUSE_MIN)))
+
+    def _attempt(self, state: State, retry_until: float, until: float) -> Response:
+        before, self._named = self._named, self._named or state.context
+        retry_for = min(self.nodes.settings.retry_for, retry_until - monotonic())
+        try:
+            return self.send(self._request_for(state), retry_for, until)
+        except RingError as error:
+            if error.outcome == "none":
+                self._named = before
+            raise
 
     def _request_for(self, state: State) -> Request:
         if state.is_own:
@@ -112,15 +147,15 @@ class Claim:
         }
         return _keys.put(self.key, claim, ttl=self.ttl, if_match=state.context)
 
-    def _wait(self, state: State, deadline: float) -> None:
+    def _wait(self, state: State) -> None:
         """Returns when the key may have changed, and at the latest when its value is due to expire."""
         began = monotonic()
-        if began >= deadline:
+        if began >= self.deadline:
             value = state.blockers[-1]
             holder = f"{value['holder']} (pid {value['pid']})" if _id_of(value) else "a value that is no claim"
             raise LockHeldError(f"the lock {self.key!r} is held by {holder}")
         expires = math.inf if state.ttl is None else max(state.ttl, 0.05)
-        limit = min(deadline - began, expires, _LONGEST_WAIT)
+        limit = min(self.deadline - began, expires, _LONGEST_WAIT)
         context = state.context
         try:
             context = self.nodes.send_once(_keys.wait(self.key, context, math.ceil(limit)), limit).body["context"]
@@ -130,13 +165,14 @@ class Claim:
             # a node that drains or fails responds early
             self.nodes.sleep(began + min(limit, 1) - monotonic())
 
-    def release(self, context: str) -> bool:
+    def release(self, context: str, until: float) -> bool:
         """Returns false if another client had removed the claim. A failure is logged."""
         try:
-            is_intact = Scope("release").run(lambda: self._delete(context))
+            is_intact = Scope("release").run(lambda: self._delete(context, until))
         except BaseException:
             self.withdraw()
             raise
+        self.turn.leave()
         self.nodes.dependents.remove(self)
         return is_intact
 
@@ -145,29 +181,31 @@ class Claim:
 
         def withdraw() -> None:
             try:
-                self._delete(None)
+                self._delete(None, self.nodes.cleanup_deadline())
             finally:
                 self.nodes.dependents.remove(self)
 
+        self.turn.leave()
         if self._named:
-            Scope("release").spawn(f"withdrawal {self.key}", withdraw, daemon=False)
+            Scope("release").spawn(f"withdrawal {self.key}", withdraw, lambda _: None, daemon=False)
         else:
             self.nodes.dependents.remove(self)
 
-    def _delete(self, context: str | None) -> bool:
+    def _delete(self, context: str | None, until: float) -> bool:
         """Deletes the claim, or the free version on which it could still win. Its condition makes a repeat safe."""
-        backoff, may_be_deleted = Backoff(self.nodes.settings.retry_for), False
+        retry_for = self.nodes.settings.retry_for
+        backoff, may_be_deleted = Backoff(min(retry_for, until - monotonic())), False
         try:
-            context = context or self._own_version()
+            context = context or self._own_version(until)
             while context:
                 try:
-                    self.send(_keys.delete(self.key, context))
+                    self.send(_keys.delete(self.key, context), retry_for, until)
                     return True
                 except RingError as error:
                     if error.outcome == "none" and not _keys.is_gone(error):
                         raise
                     may_be_deleted |= error.outcome != "none"
-                    failed, context = context, self._own_version()
+                    failed, context = context, self._own_version(until)
                     if context == failed and backoff.is_over():
                         raise
                 if context:
@@ -177,6 +215,6 @@ class Claim:
             log.warning("cannot release the lock %r: %s; it expires with its TTL", self.key, error)
             return True
 
-    def _own_version(self) -> str | None:
-        state = self.read()
+    def _own_version(self, until: float) -> str | None:
+        state = self.read(until=until)
         return state.context if state.is_own or state.context == self._named else None

@@ -1,7 +1,5 @@
 """The synchronous client."""
 
-import math
-import socket
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Any, Self, TypeVar, Unpack
 
@@ -10,7 +8,7 @@ from ._claim import Claim
 from ._failover import Nodes
 from ._keys import UNCONDITIONAL
 from ._live_map import LiveMap
-from ._lock import Lock
+from ._lock import Lock, acquire
 from ._registration import Registration
 from ._settings import Duration, Options, Settings, seconds
 from ._values import Entry, Receipt
@@ -124,22 +122,16 @@ class Client:
     def lock(self, key: str, *, ttl: Duration, timeout: Duration | None = None, holder: str | None = None) -> Lock:
         """Waits until this process holds the lock. If the process dies, the lock expires after `ttl`.
 
-        If another process still holds it after `timeout`, it raises `LockHeldError`.
+        Callers of one lock in this client take turns. Without `timeout`, the wait also outlasts an outage.
+        If the lock is still held after `timeout`, it raises `LockHeldError`.
         `holder`, by default the host name, appears in `ringmaster list --locks`.
         """
-        claim = Claim(self._nodes, key, seconds("ttl", ttl, least=1), str(holder or socket.gethostname()))
-        limit = math.inf if timeout is None else seconds("timeout", timeout)
-        try:
-            # `close` interrupts the attempt, and waits for its withdrawal
-            self._nodes.dependents.add(claim, lambda: None)
-            return Lock(claim, claim.acquire(limit))
-        except BaseException:
-            claim.withdraw()
-            raise
+        return acquire(Claim(self._nodes, key, ttl, timeout, holder))
 
     def close(self) -> None:
         """Ends all calls, maps and watches, and releases the locks and registrations of this process.
 
+        All releases together take at most `retry_for` or 3 s, whichever is longer.
         A lock whose `with` block is running stays until that ends, but its `held()` is false.
         It is safe in a signal handler; with gevent or eventlet, the handler has to spawn it.
         """

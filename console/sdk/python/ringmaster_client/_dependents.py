@@ -5,8 +5,8 @@ from time import monotonic
 
 from ._scope import Scope, Wakeup
 
-Stop = Callable[[], Callable[[], None] | None]
-"""Stops a dependent without waiting, and returns the part that sends requests, if any."""
+Stop = Callable[[], Callable[[float], None] | None]
+"""Stops a dependent without waiting, and returns the part that sends requests until a deadline, if any."""
 
 _GRACE = 1.0
 """How long `close` waits for blocks and withdrawals. It may run inside a block, which cannot end before it."""
@@ -27,12 +27,12 @@ class Dependents:
     def remove(self, dependent: object) -> None:
         self._stops.pop(id(dependent), None)
 
-    def close(self) -> None:
-        """Call it after the client's scope is cancelled."""
+    def close(self, until: float) -> None:
+        """Call it after the client's scope is cancelled. All releases together end at the moment `until`."""
         deadline = monotonic() + _GRACE
         # all stop first, so that no work continues while a release is slow
         for release in [stop() for stop in self._stops.copy().values()]:
             if release:
-                release()
+                release(until)
         while self._stops and monotonic() < deadline:
             Wakeup().wait(_POLL)

@@ -2,11 +2,13 @@
 
 import json
 import logging
+import traceback
 from typing import Any, Literal
 
 Outcome = Literal["none", "unknown", "stored"]
 
 _MAY_TAKE_EFFECT = "; the write may still take effect"
+_NETWORK_MODULES = (__name__.removesuffix("_errors"), "socket.", "ssl.", "http.", "gevent.", "eventlet.")
 
 log = logging.getLogger("ringmaster_client")
 
@@ -39,7 +41,7 @@ class ClosedError(RingError):
 
 
 class LockHeldError(RingError):
-    """Another process still held the lock when the timeout ended."""
+    """Another process or caller still held the lock when the timeout ended."""
 
 
 class LockLostError(RingError):
@@ -56,6 +58,21 @@ def restated(error: RingError, outcome: Outcome, introduction: str = "") -> Ring
     changed = UnknownOutcomeError(message + _MAY_TAKE_EFFECT) if outcome == "unknown" else RingError(message)
     vars(changed).update(vars(error), outcome=outcome)
     return changed
+
+
+def is_of_application(error: BaseException) -> bool:
+    """Whether the application has raised this `OSError` during a call, as a handler of SIGALRM raises `TimeoutError`."""
+    if not isinstance(error, OSError) or error.errno is not None:
+        return False
+    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    return not f"{frame.f_globals.get('__name__')}.".startswith(_NETWORK_MODULES)
+
+
+def died(name: str, cause: BaseException) -> RingError:
+    """The error of a map, lock or registration whose background thread has ended."""
+    error = RingError(f"the thread of the {name} has died: {cause!r}")
+    error.__cause__ = cause
+    return error
 
 
 def unreachable(address: str, cause: Exception) -> RingError:

@@ -1,7 +1,7 @@
 """The requests for keys, and the steps of an update."""
 
 import copy
-import warnings
+import math
 from collections.abc import Iterable, Iterator
 from time import monotonic
 from typing import Any
@@ -18,7 +18,7 @@ _KEY_BYTES = 1024
 _BATCH_KEYS = 256
 
 UNCONDITIONAL: Any = object()
-"""The default of `if_match`, which differs from `None` only by the warning."""
+"""The default of `if_match`. `None` is refused."""
 
 
 def check_prefix(prefix: str) -> str:
@@ -38,8 +38,7 @@ def check_key(key: str) -> str:
 def condition(if_match: str | None, if_absent: bool = False) -> str | None:
     """`entry and entry.context` of an absent key must not turn into a plain write unnoticed."""
     if if_match is None and not if_absent:
-        advice = "omit it for that, or pass if_absent=True to create a key"
-        warnings.warn(f"if_match=None sets no condition; {advice}", FutureWarning, stacklevel=3)
+        raise TypeError("if_match must be a context, not None; pass if_absent=True to create a key, or omit if_match")
     return None if if_match is UNCONDITIONAL else if_match
 
 
@@ -82,11 +81,18 @@ def put(
         fields["keep_ttl"] = True
     if context is not None:
         fields["context"] = context
-    return Request("write", "PUT", path, headers, _values.serialize(fields))
+    return _write("PUT", path, headers, _values.serialize(fields))
 
 
 def delete(key: str, if_match: str | None) -> Request:
-    return Request("write", "DELETE", *_target(key, if_match))
+    return _write("DELETE", *_target(key, if_match))
+
+
+def _write(method: str, path: str, headers: dict[str, str], body: bytes | None = None) -> Request:
+    if "If-Match" in headers or "If-None-Match" in headers:
+        # a proxy would repeat a PUT or DELETE, and the 412 of that would hide the success of the first
+        return Request("write", "POST", f"{path}/{method.lower()}", headers, body, older_form=(method, path))
+    return Request("write", method, path, headers, body)
 
 
 def renew(key: str, ttl: Duration, if_match: str | None) -> Request:
@@ -94,10 +100,10 @@ def renew(key: str, ttl: Duration, if_match: str | None) -> Request:
     return Request("renewal", "POST", f"{path}/renew?ttl={seconds('ttl', ttl, least=1)}", headers)
 
 
-def read(nodes: Nodes, request: Request) -> dict[str, Any]:
+def read(nodes: Nodes, request: Request, backoff: Backoff | None = None, until: float = math.inf) -> dict[str, Any]:
     """The response to a read. For an absent key, that is the `details` of the 404, which have no `value`."""
     try:
-        found: dict[str, Any] = nodes.call(request).body
+        found: dict[str, Any] = nodes.call(request, backoff, until=until).body
     except RingError as error:
         if error.code != "KEY_NOT_FOUND":
             raise
@@ -155,7 +161,7 @@ class Update:
         self._backoff = Backoff(nodes.settings.retry_for, first=0.002, longest=0.05)
         self._paused = monotonic()
         self._found: dict[str, Any] = {}
-        self.turn = nodes.turn(check_key(key))
+        self.turn = nodes.update_turn(check_key(key))
 
     def read(self) -> Any:
         request = get(self._key)

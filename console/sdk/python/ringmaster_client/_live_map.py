@@ -8,6 +8,7 @@ from time import monotonic
 from types import MappingProxyType
 from typing import Any, Self
 
+from ._entries import GONE, Entries
 from ._errors import ClosedError, RingError, log
 from ._failover import Backoff, Nodes
 from ._keys import check_prefix
@@ -31,6 +32,21 @@ class _Follower:
         """Cancelled at the first state or error."""
 
 
+class _Listing(threading.local):
+    """The rest of the entries whose keys a thread has listed last. `dict(map)` looks them up next, in this order."""
+
+    rest: Iterator[tuple[str, Any]] | None = None
+
+    def take(self, key: str) -> Any:
+        """The listed value, if this lookup is the next one of such a run."""
+        if self.rest:
+            listed, value = next(self.rest, (None, GONE))
+            if listed is key:
+                return value
+            self.rest = None
+        return GONE
+
+
 class LiveMap(Mapping[str, Any]):
     """A read-only mapping of the keys with a prefix, which a background thread keeps current.
 
@@ -41,6 +57,7 @@ class LiveMap(Mapping[str, Any]):
         self._nodes, self._prefix = nodes, check_prefix(prefix)
         self._state = MapState(linger)
         self._followers = PerProcess(_Follower)
+        self._listing = _Listing()
         self._is_closed = False
         self._refusal: RingError | None = None
         self._stale_reason: str | None = None
@@ -61,7 +78,11 @@ class LiveMap(Mapping[str, Any]):
                 self._nodes.dependents.add(self, self.close)
             except ClosedError:
                 return self.close()
-            follower.scope.spawn(f"map {self._prefix}", lambda: self._run(follower))
+            follower.scope.spawn(f"map {self._prefix}", lambda: self._run(follower), self._abandon)
+
+    def _abandon(self, error: RingError) -> None:
+        self._refusal = error
+        self._followers.get().loading.cancel()
 
     def _run(self, follower: _Follower) -> None:
         backoff = Backoff(first=1, longest=5)
@@ -93,7 +114,7 @@ class LiveMap(Mapping[str, Any]):
     def _warn(self, reason: object) -> None:
         log.warning("the live map of %r is not current: %s; retrying", self._prefix, reason)
 
-    def _current(self) -> tuple[dict[str, Any], float]:
+    def _current(self) -> tuple[Entries, float]:
         follower = self._followers.get()
         if not follower.loading.cancelled and not self._is_closed:
             self._start(follower)
@@ -102,7 +123,7 @@ class LiveMap(Mapping[str, Any]):
 
     @property
     def error(self) -> RingError | None:
-        """Why the map is not current: the nodes refuse its watch, or its `age` is over 10 s. It keeps trying."""
+        """Why the map is not current: the nodes refuse its watch, its `age` is over 10 s, or its thread has died."""
         if self.age <= _NORMAL_AGE or self._refusal or self._is_closed:
             return self._refusal
         error = RingError(f"the live map of {self._prefix!r} is not current: {self._stale_reason or 'no response'}")
@@ -111,7 +132,7 @@ class LiveMap(Mapping[str, Any]):
 
     def snapshot(self) -> Mapping[str, Any]:
         """The current state, which never changes."""
-        return MappingProxyType(self._current()[0])
+        return MappingProxyType(self._whole())
 
     @property
     def age(self) -> float:
@@ -119,27 +140,42 @@ class LiveMap(Mapping[str, Any]):
         _, complete_at = self._current()
         return monotonic() - complete_at
 
+    def _whole(self) -> dict[str, Any]:
+        return self._current()[0].whole()
+
     def __getitem__(self, key: str) -> Any:
-        return self._current()[0][key]
+        listed, value = self._listing.take(key), self._current()[0].get(key)
+        if value is GONE and listed is GONE:
+            raise KeyError(key)
+        return listed if value is GONE else value
 
     def __len__(self) -> int:
-        return len(self._current()[0])
+        return self._current()[0].size
+
+    def __contains__(self, key: Any) -> bool:
+        return self._current()[0].get(key) is not GONE
+
+    def get(self, key: str, default: Any = None) -> Any:
+        value = self._current()[0].get(key)
+        return default if value is GONE else value
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._current()[0])
+        return iter(self._whole())
 
     # the inherited views would look up each key in a later state
     def keys(self) -> KeysView[str]:
-        return self._current()[0].keys()
+        entries = self._whole()
+        self._listing.rest = iter(entries.items())
+        return entries.keys()
 
     def values(self) -> ValuesView[Any]:
-        return self._current()[0].values()
+        return self._whole().values()
 
     def items(self) -> ItemsView[str, Any]:
-        return self._current()[0].items()
+        return self._whole().items()
 
     def __repr__(self) -> str:
-        return f"LiveMap({self._prefix!r}, {self._state.published[0]!r})"
+        return f"LiveMap({self._prefix!r}, {self._state.published[0].whole()!r})"
 
     def close(self) -> None:
         """Stops following the prefix. The last state stays readable."""
@@ -153,4 +189,10 @@ class LiveMap(Mapping[str, Any]):
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
         self.close()

@@ -20,6 +20,16 @@ from ._settings import Duration, seconds
 from ._transport import Response
 
 
+def acquire(claim: Claim) -> "Lock":
+    try:
+        # `close` interrupts the attempt, and waits for its withdrawal
+        claim.nodes.dependents.add(claim, lambda: None)
+        return Lock(claim, claim.acquire())
+    except BaseException:
+        claim.withdraw()
+        raise
+
+
 class Lock:
     """A lock that a background thread renews every sixth of its TTL.
 
@@ -34,12 +44,20 @@ class Lock:
         self._pid = os.getpid()
         self._work, self._renewals = Scope(), Scope("heartbeat")
         self._release_once = threading.Lock()
+        self._extend_turn()
         try:
             claim.nodes.dependents.add(claim, self._stop)
-            self._renewals.spawn(f"lock {claim.key}", self._keep_renewing)
+            self._renewals.spawn(f"lock {claim.key}", self._keep_renewing, self._abandon)
         except BaseException:
             self._apply("release")
             raise
+
+    def _extend_turn(self) -> None:
+        """The next caller ends this turn at the deadline, even if the renewal thread is starved."""
+        self._claim.turn.lease = (self._state.deadline, None)
+
+    def _abandon(self, _: RingError) -> None:
+        self._apply("crash")
 
     def _phase(self) -> Phase:
         if os.getpid() != self._pid:
@@ -52,6 +70,8 @@ class Lock:
             # the mutexes of its scopes may be locked for ever
             return "inherited"
         before = self._state.apply(event, monotonic())
+        if self._phase() in LOSSES:
+            self._claim.turn.leave()
         if self._phase() not in WORKING:
             self._work.cancel()
         if self._phase() not in RENEWED:
@@ -88,7 +108,7 @@ class Lock:
     def _renew(self) -> bool:
         claim = self._claim
         try:
-            renewed = claim.send(_keys.renew(claim.key, claim.ttl, self._context), until=self._state.deadline)
+            renewed = claim.send(_keys.renew(claim.key, claim.ttl, self._context), self._state.deadline - monotonic())
         except RingError as error:
             if not _keys.is_gone(error):
                 raise
@@ -100,22 +120,26 @@ class Lock:
                 self._warn(None)
             return False
         self._state.renew(renewed.sent, monotonic())
+        self._extend_turn()
         return True
 
     def _warn(self, failure: RingError | None) -> None:
         if loss := LOSSES.get(self._phase()):
             log.warning("the lock %r is lost: %s%s", self._claim.key, loss, f" ({failure})" if failure else "")
 
-    def _stop(self) -> Callable[[], None] | None:
+    def _stop(self) -> Callable[[float], None] | None:
         self._apply("close")
-        return None if self._phase() in RENEWED else self.release
+        return None if self._phase() in RENEWED else self._release
 
     def release(self) -> None:
         """Frees the lock for the next holder. If no node is reachable, that is logged, and the lock expires."""
+        self._release(math.inf)
+
+    def _release(self, until: float) -> None:
         before = self._apply("release")
         if os.getpid() != self._pid or not self._release_once.acquire(blocking=False):
             return
-        if not self._claim.release(self._context) and before in RENEWED:
+        if not self._claim.release(self._context, until) and before in RENEWED:
             self._apply("missing at release")
             self._warn(None)
 

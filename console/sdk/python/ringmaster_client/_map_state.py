@@ -4,15 +4,15 @@ A state changes only at `synced`, so readers never see a part of a reset.
 """
 
 import math
-from typing import Any
 
+from ._entries import GONE, Entries
 from ._watch import Event
 
 
 class MapState:
     def __init__(self, linger: float) -> None:
-        self.published: tuple[dict[str, Any], float] = ({}, -math.inf)
-        """The entries, which are never modified, and the moment up to which they have every write."""
+        self.published: tuple[Entries, float] = (Entries({}, {}, 0), -math.inf)
+        """The entries, and the moment up to which they have every write."""
         self._linger = linger
         self._changes: dict[str, Event | None] = {}
         """Since the last `synced`; `None` if the key is gone."""
@@ -26,7 +26,7 @@ class MapState:
         elif event.type == "stale":
             self._has_gap = True
         elif event.type == "reset":
-            self._changes, self._has_gap = dict.fromkeys(self.published[0]), True
+            self._changes, self._has_gap = dict.fromkeys(self.published[0].whole()), True
         else:
             self._changes[event.key] = event if event.type == "put" else None
 
@@ -40,14 +40,12 @@ class MapState:
         for key in self._changes:
             if key in puts:
                 absent.pop(key, None)
-            elif key in entries:
+            elif entries.get(key) is not GONE:
                 absent.setdefault(key, (self._linger, now))
         gone = [key for key, (left, _) in absent.items() if left <= 0]
         if puts or gone:
-            entries = entries | puts
+            entries = entries.after(puts | dict.fromkeys(gone, GONE))
             for key in gone:
-                # a fork may have cut this method short
-                entries.pop(key, None)
                 del absent[key]
         self.published = (entries, complete_at)
         self._changes, self._absent, self._has_gap = {}, absent, False

@@ -2,10 +2,16 @@
 
 from typing import Any, Literal
 
-Phase = Literal["held", "in block", "stopping", "released", "closed", "expired", "taken", "inherited"]
-LockEvent = Literal["enter", "close", "release", "deadline", "replaced", "missing at release", "fork"]
+Phase = Literal["held", "in block", "stopping", "released", "closed", "expired", "taken", "abandoned", "inherited"]
+LockEvent = Literal["enter", "close", "release", "deadline", "replaced", "missing at release", "crash", "fork"]
 
-_ENDS: dict[LockEvent, Phase] = {"release": "released", "deadline": "expired", "replaced": "taken", "fork": "inherited"}
+_ENDS: dict[LockEvent, Phase] = {
+    "release": "released",
+    "deadline": "expired",
+    "replaced": "taken",
+    "crash": "abandoned",
+    "fork": "inherited",
+}
 _NEXT: dict[Phase, dict[LockEvent, Phase]] = {
     "held": _ENDS | {"enter": "in block", "close": "closed"},
     # a release at `close` would let a rival in while the block still works
@@ -20,6 +26,7 @@ RENEWED: tuple[Phase, ...] = (*WORKING, "stopping")
 LOSSES: dict[Phase, str] = {
     "expired": "no renewal was acknowledged for two thirds of its TTL",
     "taken": "another client has deleted or replaced it",
+    "abandoned": "the thread that renews it has died",
     "inherited": "it belongs to the parent process",
 }
 

@@ -23,6 +23,8 @@ class Queue:
         self.tickets: list[Ticket] = []
         self.served = -math.inf
         """When a node last gave one of its calls a result."""
+        self.busy_since = -math.inf
+        """When a ticket last found it empty."""
         self._failure: tuple[float, RingError | None] = (-math.inf, None)
 
     def fail(self, error: RingError) -> None:
@@ -49,14 +51,19 @@ class Ticket:
 
     def __init__(self, queue: Queue) -> None:
         self.queue = queue
-        self.is_admitted = False
+        self.is_admitted = self._has_joined = False
         self.wake: Callable[[], None] | None = None
         self.lease: tuple[float, Callable[[], None] | None] | None = None
         """When a waiter may take its place while the call continues, and what that waiter does first."""
 
     def join(self) -> None:
-        self.queue.tickets.append(self)
-        self.queue.admit()
+        """Takes the last place. A ticket does so only once."""
+        if not self._has_joined:
+            self._has_joined = True
+            if not self.queue.tickets:
+                self.queue.busy_since = monotonic()
+            self.queue.tickets.append(self)
+            self.queue.admit()
 
     def leave(self) -> None:
         with contextlib.suppress(ValueError):
@@ -78,12 +85,14 @@ class Ticket:
         self.queue.admit()
         return 0 if self.is_admitted else pause
 
-    def wait(self, scopes: Sequence[Scope]) -> None:
-        """Joins the queue, and returns when the call may run."""
+    def wait(self, scopes: Sequence[Scope], until: float = math.inf) -> None:
+        """Joins the queue, and returns when it is admitted, or at the moment `until`."""
         self.join()
         while not self.is_admitted:
             wakeup = Wakeup()
             self.wake = wakeup.set
-            wakeup.wait(self.poll(), scopes)
+            wakeup.wait(min(self.poll(), until - monotonic()), scopes)
             for scope in scopes:
                 scope.check()
+            if monotonic() >= until:
+                return

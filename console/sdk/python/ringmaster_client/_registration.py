@@ -5,6 +5,7 @@ one key do not take turns.
 """
 
 import json
+import math
 import os
 import threading
 from collections.abc import Callable
@@ -22,7 +23,7 @@ class Registration:
 
     def __init__(self, nodes: Nodes, key: str, value: Any, ttl: float) -> None:
         self.error: RingError | None = None
-        """Why the last heartbeat failed. The heartbeats continue after any error."""
+        """Why the last heartbeat failed. The heartbeats continue, unless it says that their thread has died."""
         self._nodes, self._key, self._ttl = nodes, key, ttl
         # a copy, in the form in which a read returns it
         value = _values.decode(json.loads(_values.serialize(_values.encode(value))))
@@ -31,10 +32,13 @@ class Registration:
         self._heartbeats, self._close_once = Scope("heartbeat"), threading.Lock()
         try:
             nodes.dependents.add(self, self._stop)
-            self._heartbeats.spawn(f"registration {key}", self._keep_registered)
+            self._heartbeats.spawn(f"registration {key}", self._keep_registered, self._abandon)
         except BaseException:
             self.close()
             raise
+
+    def _abandon(self, error: RingError) -> None:
+        self.error = error
 
     def _keep_registered(self) -> None:
         while True:
@@ -66,17 +70,20 @@ class Registration:
             request = _keys.renew(key, ttl, found["context"])
         state.acknowledge(step, nodes.call(request, timeout=ttl / 3).body["context"])
 
-    def _stop(self) -> Callable[[], None]:
+    def _stop(self) -> Callable[[float], None]:
         self._heartbeats.cancel()
-        return self.close
+        return self._close
 
     def close(self) -> None:
         """Deletes the key, unless another client has written it since. A failure is logged, and the key expires."""
+        self._close(math.inf)
+
+    def _close(self, until: float) -> None:
         if os.getpid() != self._pid or not self._close_once.acquire(blocking=False):
             return
         self._heartbeats.cancel()
         try:
-            Scope("release").run(lambda: self._nodes.call(_keys.delete(self._key, self._state.written)))
+            Scope("release").run(lambda: self._nodes.call(_keys.delete(self._key, self._state.written), until=until))
         except RingError as error:
             if not _keys.is_gone(error):
                 log.warning("cannot delete the registration %r: %s; it expires with its TTL", self._key, error)

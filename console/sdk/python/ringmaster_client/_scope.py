@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from typing import Generic, Literal, TypeVar
 
-from ._errors import ClosedError
+from ._errors import ClosedError, RingError, died, log
 
 T = TypeVar("T")
 
@@ -81,12 +81,20 @@ class Scope:
         finally:
             current_scope.reset(previous)
 
-    def spawn(self, name: str, function: Callable[[], None], daemon: bool = True) -> None:
-        """Runs the function in a thread, until it returns or is cancelled."""
+    def spawn(
+        self, name: str, function: Callable[[], None], on_death: Callable[[RingError], None], daemon: bool = True
+    ) -> None:
+        """Runs the function in a thread, until it returns or is cancelled. Any other end is logged and reported."""
 
         def run() -> None:
-            with contextlib.suppress(ClosedError):
+            try:
                 self.run(function)
+            except ClosedError:
+                pass
+            except BaseException as cause:
+                error = died(name, cause)
+                on_death(error)
+                log.error("%s", error, exc_info=cause)
 
         threading.Thread(target=run, name=f"ringmaster {name}", daemon=daemon).start()
 

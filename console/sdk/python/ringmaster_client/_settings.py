@@ -3,19 +3,19 @@
 import math
 import os
 import re
-import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import TypedDict
 
+from ._trust import Trust
+
 VERSION = "0.10.0"
 
 Duration = float | timedelta
 
 _DEMO_ENDPOINTS = "localhost:8081,localhost:8082,localhost:8083"
-_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
 _ENDPOINT = re.compile(r"(?:(https?)://)?([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?((?:/[\w.~-]+)*)/?", re.ASCII)
 
 
@@ -66,24 +66,6 @@ def _check_token(text: str, source: str) -> str:
     return token
 
 
-def _trusting(ca_file: str | os.PathLike[str]) -> ssl.SSLContext:
-    """As in the console, each certificate is a trust anchor, and the text around them does not matter."""
-    try:
-        text = Path(ca_file).read_bytes()
-        if b"-----BEGIN TRUSTED CERTIFICATE-----" in text:
-            # OpenSSL reads this form, with its trust settings, only from a file
-            tls = ssl.create_default_context(cafile=ca_file)
-        elif certificates := _CERTIFICATE.findall(text):
-            tls = ssl.create_default_context(cadata=b"\n".join(certificates).decode())
-        else:
-            raise ValueError(f"the CA file {ca_file} has no certificate in PEM")
-    except OSError as error:
-        raise ValueError(f"cannot read certificates from the CA file {ca_file}: {error}") from error
-    # from Python 3.13, the strict default refuses a CA without key identifiers or key usages
-    tls.verify_flags = (tls.verify_flags | ssl.VERIFY_X509_PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
-    return tls
-
-
 class Settings:
     def __init__(self, endpoints: str | Iterable[str] | None, options: Options) -> None:
         if unknown := options.keys() - Options.__optional_keys__:
@@ -98,11 +80,9 @@ class Settings:
         self.retry_for = seconds("retry_for", options.get("retry_for", 10))
 
         self.server_name = options.get("server_name")
-        self.tls: ssl.SSLContext | None = None
-        if ca_file := options.get("ca_file") or os.environ.get("RINGMASTER_CA_FILE"):
-            self.tls = _trusting(ca_file)
-        elif any(endpoint.is_https for endpoint in self.endpoints):
-            self.tls = ssl.create_default_context()
+        ca_file = options.get("ca_file") or os.environ.get("RINGMASTER_CA_FILE")
+        uses_tls = ca_file or any(endpoint.is_https for endpoint in self.endpoints)
+        self.trust = Trust(ca_file) if uses_tls else None
 
         self.token, self._token_file = options.get("token"), options.get("token_file")
         if self.token is None:
@@ -112,7 +92,7 @@ class Settings:
             raise ValueError("set either token or token_file")
         else:
             self.token = _check_token(self.token, "token")
-        if self.token and not self.tls:
+        if self.token and not self.trust:
             raise ValueError("a token is only sent over TLS; set ca_file, or use https:// endpoints")
 
     def _read_token(self) -> str | None:

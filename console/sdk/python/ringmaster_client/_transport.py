@@ -1,20 +1,24 @@
-"""Sends one request to one node, over pooled connections. It repeats nothing, and follows no redirect."""
+"""Sends one request to one node, over pooled connections. It follows no redirect.
+
+It repeats a request only after a refusal that it can remedy: with a new token, or in the form of an older node.
+"""
 
 import _socket
 import contextlib
 import http.client
 import json
+import math
 import os
 import select
 import socket
 import ssl
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from time import monotonic
-from typing import Any, Literal
+from typing import Any, Literal, NoReturn
 
-from ._errors import RingError, of_response, unreachable, with_outcome
+from ._errors import Outcome, RingError, is_of_application, of_response, unreachable, with_outcome
 from ._scope import Scope
 from ._settings import VERSION, Endpoint, Settings
 
@@ -24,6 +28,10 @@ _IDLE_SECONDS = 10.0
 _IDLE_CONNECTIONS = 64
 _CONNECT_TIMEOUT = 5.0
 _RESPONSE_BYTES = 64 << 20
+_FORM_KNOWN_FOR = 60.0
+"""How long a client remembers whether a node takes the POST form, which the previous release lacks."""
+_SMALL_BODY = 8 << 10
+"""That release closes the connection without reading the body. During a larger one, its refusal may be lost."""
 _BROKEN = (OSError, http.client.HTTPException)
 
 Kind = Literal["read", "write", "renewal", "watch"]
@@ -41,6 +49,8 @@ class Request:
     parse: Callable[[bytes], Any] = json.loads
     created: float = field(default_factory=monotonic)
     """Since when its call has waited, also for a thread or for its turn."""
+    older_form: tuple[str, str] | None = None
+    """The method and path of a conditional write for a node of the previous release."""
 
 
 class Connection:
@@ -49,10 +59,11 @@ class Connection:
         self.pid = os.getpid()
         self.idle_since = 0.0
         self.scopes: list[Scope] = []
+        tls = settings.trust.context() if settings.trust else None
         self.socket = socket.create_connection((endpoint.host, endpoint.port), min(timeout, _CONNECT_TIMEOUT))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if settings.tls:
-            self.socket = settings.tls.wrap_socket(self.socket, server_hostname=settings.server_name or endpoint.host)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=settings.server_name or endpoint.host)
         self.http = http.client.HTTPConnection(endpoint.host, endpoint.port)
         # it would reconnect without TLS
         self.http.sock, self.http.auto_open = self.socket, 0
@@ -64,6 +75,21 @@ class Connection:
         poll = select.poll()
         poll.register(self.socket, select.POLLIN)
         return not poll.poll(0)
+
+    def has_response(self, method: str, seconds: float) -> bool:
+        """Waits for the first byte of a response. `poll` would also wake for the session tickets of TLS."""
+        # a new one for each wait, because its file refuses any read after a timeout
+        response = http.client.HTTPResponse(self.socket, method=method)
+        try:
+            self.socket.settimeout(max(seconds, 0.001))
+            response.fp.peek(1)
+        except BaseException as cause:
+            response.close()
+            if isinstance(cause, TimeoutError) and cause.errno is None and not is_of_application(cause):
+                return False
+            raise
+        self.http.response_class = lambda *_, **__: response  # type: ignore[assignment]
+        return True
 
     def interrupt(self) -> None:
         with contextlib.suppress(OSError):
@@ -89,8 +115,16 @@ class Connection:
 class Stream:
     """The lines of a watch."""
 
-    def __init__(self, connection: Connection, response: http.client.HTTPResponse) -> None:
+    def __init__(self, connection: Connection, response: http.client.HTTPResponse, all: set["Stream"]) -> None:
         self.endpoint, self._connection, self._response = connection.endpoint, connection, response
+        self._heard, self._end, self._all = monotonic(), "connection closed", all
+        all.add(self)
+
+    def end_if_silent(self, since: float) -> None:
+        """Makes `read_line` fail, unless it has returned a line since this moment. Any thread may call it."""
+        if self._heard < since:
+            self._end = "the node responds to no request"
+            self._connection.interrupt()
 
     def read_line(self, timeout: float) -> bytes:
         try:
@@ -99,14 +133,18 @@ class Stream:
             self._connection.socket.settimeout(timeout)
             line = self._response.readline(_RESPONSE_BYTES)
         except _BROKEN as cause:
+            if is_of_application(cause):
+                raise
             raise unreachable(self.endpoint.address, cause) from cause
         if len(line) == _RESPONSE_BYTES:
             raise RingError(f"{self.endpoint.address}: an event is larger than 64 MiB")
         if not line.endswith(b"\n"):
-            raise unreachable(self.endpoint.address, ConnectionError("connection closed"))
+            raise unreachable(self.endpoint.address, ConnectionError(self._end))
+        self._heard = monotonic()
         return line
 
     def close(self) -> None:
+        self._all.discard(self)
         self._connection.close()
         self._response.close()
 
@@ -119,12 +157,49 @@ class Response:
     was_forwarded: bool = False
 
 
+@dataclass(slots=True, eq=False)
+class Exchange:
+    """A request that has a connection."""
+
+    endpoint: Endpoint
+    request: Request
+    timeout: float
+    scopes: Sequence[Scope]
+    token: str | None
+    connection: Connection | None
+    """`None` once the response is read, or the request has failed."""
+    sent: float
+    expires: float = math.inf
+    """The response has to begin before this moment."""
+
+    def failure(self, cause: Exception) -> RingError:
+        return self.with_outcome(unreachable(self.endpoint.address, cause), "unknown")
+
+    def with_outcome(self, error: RingError, outcome: Outcome) -> RingError:
+        return with_outcome(error, outcome if self.request.kind in ("write", "renewal") else "none")
+
+    def close(self) -> None:
+        connection, self.connection = self.connection, None
+        if connection:
+            connection.close()
+
+    def abort(self, cause: BaseException) -> NoReturn:
+        """Raises a failure of the connection as a `RingError`, and anything else as it is."""
+        self.close()
+        if isinstance(cause, _BROKEN) and not is_of_application(cause):
+            raise self.failure(cause) from cause
+        raise cause
+
+
 class Transport:
-    """The connections of one client in one process. Each step on a `deque` is atomic, so it needs no mutex."""
+    """The connections of one client in one process. Each step on its collections is atomic, so it needs no mutex."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._idle: dict[Endpoint, deque[Connection]] = {endpoint: deque() for endpoint in settings.endpoints}
+        self._streams: dict[Endpoint, set[Stream]] = {endpoint: set() for endpoint in settings.endpoints}
+        self._forms: dict[Endpoint, tuple[bool, float]] = {}
+        """Whether a node takes the POST form, and until when that is known."""
         self._is_closed = False
 
     def close(self) -> None:
@@ -138,60 +213,108 @@ class Transport:
             while True:
                 self._idle[endpoint].pop().close()
 
+    def end_streams(self, endpoint: Endpoint, silent_since: float) -> None:
+        for stream in self._streams[endpoint].copy():
+            stream.end_if_silent(silent_since)
+
     def send(self, endpoint: Endpoint, request: Request, timeout: float, scopes: Sequence[Scope]) -> Response:
         """`timeout` limits each silence of the node. Only a write or renewal fails with another outcome than `none`."""
-        token = self._settings.token
+        exchange = self.start(endpoint, request, timeout, scopes, timeout)
         try:
-            return self._send(endpoint, request, timeout, scopes, token)
-        except RingError as error:
-            if error.status != 401 or not self._settings.replace_token(token):
-                raise
-        return self._send(endpoint, request, timeout, scopes, self._settings.token)
+            response = self.receive(exchange, math.inf)
+        finally:
+            exchange.close()
+        assert response
+        return response
 
-    def _send(
-        self, endpoint: Endpoint, request: Request, timeout: float, scopes: Sequence[Scope], token: str | None
-    ) -> Response:
+    def start(
+        self, endpoint: Endpoint, request: Request, timeout: float, scopes: Sequence[Scope], patience: float
+    ) -> Exchange:
+        """The first half of `send`. It also fails if the node takes neither connection nor request for `patience`."""
         for scope in scopes:
             scope.check()
+        if request.older_form and not self._takes_post(endpoint, request, timeout, scopes):
+            request = replace(request, method=request.older_form[0], path=request.older_form[1], older_form=None)
         headers = {"User-Agent": f"ringmaster-client-python/{VERSION}", **request.headers}
-        if token:
+        if token := self._settings.token:
             headers["Authorization"] = f"Bearer {token}"
-        has_effect = request.kind in ("write", "renewal")
-        connection = self._connect(endpoint, timeout, FRESH if request.kind == "write" else _IDLE_SECONDS)
+        patience = min(patience, timeout)
+        connection = self._connect(endpoint, patience, FRESH if request.kind == "write" else _IDLE_SECONDS)
+        exchange = Exchange(endpoint, request, timeout, scopes, token, connection, monotonic())
         try:
             for scope in scopes:
                 connection.scopes.append(scope)
                 scope.add(connection.interrupt)
-            if connection.socket.gettimeout() != timeout:
-                connection.socket.settimeout(timeout)
-            sent = monotonic()
+            connection.socket.settimeout(patience)
             # a node that refuses a large body closes the connection, and its response says why
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):
                 connection.http.request(request.method, endpoint.path + request.path, request.body, headers)
+        except BaseException as cause:
+            exchange.abort(cause)
+        exchange.expires = monotonic() + timeout
+        return exchange
+
+    def _takes_post(self, endpoint: Endpoint, request: Request, timeout: float, scopes: Sequence[Scope]) -> bool:
+        """False only for a node of the previous release."""
+        takes_post, known_until = self._forms.get(endpoint, (True, -math.inf))
+        if monotonic() < known_until:
+            return takes_post
+        if len(request.body or b"") <= _SMALL_BODY:
+            return True
+        document = Request("read", "GET", "/api/v1/openapi.json", expects="paths")
+        try:
+            takes_post = "/api/v1/data/{key}/put" in self.send(endpoint, document, timeout, scopes).body["paths"]
+        except RingError as error:
+            if error.temporary:
+                raise
+            # a proxy may hide the document
+            takes_post = True
+        self._forms[endpoint] = (takes_post, monotonic() + _FORM_KNOWN_FOR)
+        return takes_post
+
+    def receive(self, exchange: Exchange, seconds: float) -> Response | None:
+        """The second half of `send`. `None` if the response has not begun within `seconds`; the request stays open."""
+        try:
+            return self._receive(exchange, seconds)
+        except RingError as error:
+            if error.code == "NOT_FOUND" and exchange.request.older_form:
+                self._forms[exchange.endpoint] = (False, monotonic() + _FORM_KNOWN_FOR)
+            elif error.status != 401 or not self._settings.replace_token(exchange.token):
+                raise
+        return self.send(exchange.endpoint, exchange.request, exchange.timeout, exchange.scopes)
+
+    def _receive(self, exchange: Exchange, seconds: float) -> Response | None:
+        endpoint, request, connection = exchange.endpoint, exchange.request, exchange.connection
+        assert connection
+        try:
+            left = exchange.expires - monotonic()
+            if not connection.has_response(request.method, min(seconds, left)):
+                if seconds < left:
+                    return None
+                raise TimeoutError("timed out")
+            connection.socket.settimeout(exchange.timeout)
             response = connection.http.getresponse()
             if request.kind == "watch" and response.status == 200:
-                return Response(Stream(connection, response), sent)
+                stream, exchange.connection = Stream(connection, response, self._streams[endpoint]), None
+                return Response(stream, exchange.sent)
             with response:
                 body = response.read(_RESPONSE_BYTES)
                 if response.length or not response.isclosed():
                     raise ConnectionError("the response is incomplete, or larger than 64 MiB")
-        except _BROKEN as cause:
-            connection.close()
-            raise with_outcome(unreachable(endpoint.address, cause), "unknown" if has_effect else "none") from cause
-        except BaseException:
-            connection.close()
-            raise
-        self._keep(connection, response.will_close)
+        except BaseException as cause:
+            exchange.abort(cause)
+        exchange.connection = None
+        self._keep(connection, response.will_close or (response.status == 404 and bool(request.older_form)))
 
         if response.status == 200:
             with contextlib.suppress(ValueError):
                 parsed = request.parse(body) if request.expects else {}
                 if isinstance(parsed, dict) and (not request.expects or request.expects in parsed):
-                    return Response(parsed, sent, "X-Ring-Coordinator" in response.headers)
+                    return Response(parsed, exchange.sent, "X-Ring-Coordinator" in response.headers)
         error, outcome = of_response(endpoint.address, response.status, body)
         retry_after = response.headers.get("Retry-After", "")
         error._retry_after = float(retry_after) if retry_after.isdecimal() else 0
-        raise with_outcome(error, outcome if has_effect else "none")
+        raise exchange.with_outcome(error, outcome)
 
     def _connect(self, endpoint: Endpoint, timeout: float, longest_idle: float) -> Connection:
         with contextlib.suppress(IndexError):
@@ -203,6 +326,8 @@ class Transport:
         try:
             return Connection(endpoint, self._settings, timeout)
         except OSError as cause:
+            if is_of_application(cause):
+                raise
             error = unreachable(endpoint.address, cause)
             if isinstance(cause, ssl.SSLCertVerificationError):
                 error.temporary, error._is_rejection = False, True

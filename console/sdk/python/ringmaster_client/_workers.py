@@ -63,7 +63,7 @@ class Workers:
             try:
                 scope.check()
                 outcome = (future.set_result, scope.run(function))
-            except Exception as error:
+            except BaseException as error:
                 outcome = (future.set_exception, error)
             # the loop may be closed
             with contextlib.suppress(RuntimeError):
