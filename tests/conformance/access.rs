@@ -105,6 +105,20 @@ pub async fn tls_and_tokens(language: Language) {
     let refusal = driver.fails("open", in_clear).await;
     assert!(refusal.message.contains("TLS"), "{refusal:?}");
 
+    // a new CA needs no new client, and a damaged file changes nothing
+    let changing = files.path("changing.crt");
+    fs::copy(&other_ca, &changing).expect("copied");
+    let settings = json!({"ca_file": changing, "token_file": token_file, "retry_for": 0});
+    let trusting = client(settings.clone()).await;
+    trusting.fails("put", put("app/c")).await;
+    fs::copy(&ca, &changing).expect("copied");
+    trusting.ok("put", put("app/c")).await;
+    let (kept, revoked) = (client(settings.clone()).await, client(settings).await);
+    fs::write(&changing, "-----BEGIN CERT").expect("written");
+    kept.ok("put", put("app/c")).await;
+    fs::copy(&other_ca, &changing).expect("copied");
+    revoked.fails("put", put("app/c")).await;
+
     // a new token needs no new client
     fs::write(&token_file, "revoked\n").expect("written");
     let rotating = client(json!({"ca_file": ca, "token_file": token_file})).await;

@@ -8,6 +8,10 @@ mod failures;
 mod keys;
 mod linger;
 mod locks;
+mod proxies;
+mod silence;
+mod turns;
+mod waits;
 mod watches;
 
 use std::panic::AssertUnwindSafe;
@@ -17,6 +21,7 @@ use futures_util::{
     future::{LocalBoxFuture, join_all},
 };
 use reqwest::Method;
+use ringmaster_shared::api::feature::{DOCUMENT_PATH, Feature};
 use serde_json::{Value, json};
 use test_support::{
     client::{Api, Reply},
@@ -27,7 +32,7 @@ use test_support::{
 
 use crate::{
     driver::{Handle, Language},
-    relay::Relays,
+    relay::{Relays, Request},
 };
 
 pub struct Case {
@@ -74,8 +79,16 @@ struct Scene {
 
 /// These also run with the clients and with the nodes of the latest release.
 pub const OF_CLUSTER: &[&[Case]] = &[failures::CASES, keys::CASES, locks::CASES, watches::CASES];
-pub const OF_APPLICATION: &[&[Case]] =
-    &[batches::CASES, blocks::CASES, closing::CASES, linger::CASES];
+pub const OF_APPLICATION: &[&[Case]] = &[
+    batches::CASES,
+    blocks::CASES,
+    closing::CASES,
+    linger::CASES,
+    proxies::CASES,
+    silence::CASES,
+    turns::CASES,
+    waits::CASES,
+];
 /// Their load would disturb the others.
 pub const OF_BURSTS: &[&[Case]] = &[bursts::CASES];
 
@@ -83,8 +96,14 @@ pub async fn run(driver: &Handle, cluster: &Cluster, groups: &[&[Case]]) {
     let language = driver.language;
     let cases = groups.iter().copied().flatten();
     let cases = cases.filter(|case| !case.except.contains(&language));
+    let document: Value = cluster.api(0).get(DOCUMENT_PATH).await.expect("served");
+    let lacks_post_form = Feature::CONDITIONAL_PUT.is_in(&document) == Some(false);
     let results = join_all(cases.map(async |case| {
         let relays = Relays::start(&endpoints(cluster)).await;
+        if lacks_post_form {
+            // a node of the previous release refuses it, and the cases are about the write that follows
+            relays.ignore(Request::is_post_form);
+        }
         let scene = Scene {
             driver: driver.clone(),
             client: open(driver, &relays.endpoints, json!({})).await,
@@ -114,6 +133,17 @@ impl Scene {
     /// Another client of the relays.
     async fn open(&self, settings: Value) -> Handle {
         open(&self.driver, &self.relays.endpoints, settings).await
+    }
+
+    /// Holds the lock of the case in another client, which does not use the relays.
+    async fn rival(&self) -> Handle {
+        let client = open(&self.driver, &self.nodes, json!({})).await;
+        client.create("lock", self.lock()).await
+    }
+
+    /// The arguments for the lock of the case, without a timeout.
+    fn lock(&self) -> Value {
+        json!({"key": self.key, "ttl": LONG})
     }
 
     /// A request without the client, for the key of the case. It is repeated while the node is too busy.

@@ -37,6 +37,11 @@ impl Control {
             }
             Self::RemovedCondition => {
                 request.head = request.head.replace("\nif-match:", "\nx-removed:");
+                // a node refuses the POST form without a condition
+                if request.is_post_form() && !request.is_delete() {
+                    let head = request.head.replacen("POST ", "PUT ", 1);
+                    request.head = head.replacen("/put ", " ", 1);
+                }
                 Action::Pass
             }
             Self::FakedRenewals if request.is_renewal() => {
@@ -77,7 +82,9 @@ impl Control {
         match self {
             Self::FakedRenewals | Self::ConstantFence => {
                 let locks = Locks::new(&run, attempt, 1);
-                tokio::join!(end, locks.work(&client), locks.work(&client));
+                // the callers of one client take turns
+                let rival = open(&driver, &relays.endpoints, json!({})).await;
+                tokio::join!(end, locks.work(&client), locks.work(&rival));
                 locks.check()
             }
             Self::DroppedReset | Self::OldState => {

@@ -3,11 +3,13 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
+    pin::pin,
     process::Stdio,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use serde_json::{Value, json};
@@ -282,6 +284,16 @@ impl Pending {
     pub async fn created(self) -> Result<Handle, Failure> {
         let handle = self.handle.clone();
         self.reply().await.map(|_| handle)
+    }
+
+    /// The reply of a call that the application cancels at a deadline.
+    pub async fn within(self, deadline: Duration) -> Reply {
+        let (handle, mut reply) = (self.handle.clone(), pin!(self.reply()));
+        if let Ok(reply) = timeout(deadline, &mut reply).await {
+            return reply;
+        }
+        handle.ask("cancel").await;
+        reply.await
     }
 
     /// Cancels the call in the way of its language, and waits until it has ended.

@@ -6,6 +6,7 @@ mod controls;
 mod driver;
 mod history;
 mod installed;
+mod measurements;
 mod native;
 mod outages;
 mod relay;

@@ -1,6 +1,6 @@
 //! Runs the tests of what only one language has, such as forks, `with` blocks and a blocked event loop.
 
-use test_support::{cluster::Cluster, command::LONG, process};
+use test_support::{access::AccessFiles, cluster::Cluster, command::LONG, process};
 use tokio::{process::Command, time::timeout};
 
 use crate::driver::{file, python, released_clients};
@@ -43,6 +43,21 @@ async fn python_may_close_its_client_at_any_line() {
         "{}",
         run_with_a_node(python(), "native/close_at_each_line.py").await
     );
+}
+
+#[tokio::test]
+#[ignore = "needs .ci/clients --install"]
+async fn python_works_with_tls_in_workers_of_gevent_and_eventlet() {
+    let files = AccessFiles::create(1);
+    let cluster = Cluster::start_secure(1, &files).await;
+    for library in ["gevent", "eventlet"] {
+        let mut python = python();
+        let address = format!("127.0.0.1:{}", cluster.nodes[0].port);
+        python.env("RINGMASTER_ENDPOINTS", address);
+        python.env("RINGMASTER_CA_FILE", files.path("certs/ca.crt"));
+        python.env("RINGMASTER_TOKEN_FILE", files.path("admin.token"));
+        output(python.arg(file("native/green_threads.py")).arg(library)).await;
+    }
 }
 
 #[tokio::test]

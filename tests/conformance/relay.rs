@@ -33,7 +33,18 @@ pub struct Request {
 
 impl Request {
     pub fn is_write(&self) -> bool {
-        self.head.starts_with("PUT ") || self.head.starts_with("DELETE ")
+        self.head.starts_with("PUT ") || self.head.starts_with("DELETE ") || self.is_post_form()
+    }
+
+    /// A conditional write in the form that no proxy repeats.
+    pub fn is_post_form(&self) -> bool {
+        matches!(self.action(), Some("put" | "delete"))
+    }
+
+    /// What follows the key in the path of a POST.
+    fn action(&self) -> Option<&str> {
+        let rest = self.head.strip_prefix("POST /api/v1/data/")?;
+        Some(rest.split([' ', '?']).next()?.split_once('/')?.1)
     }
 
     pub fn is_read(&self) -> bool {
@@ -41,7 +52,7 @@ impl Request {
     }
 
     pub fn is_renewal(&self) -> bool {
-        self.head.starts_with("POST /api/v1/data/")
+        self.action() == Some("renew")
     }
 
     pub fn is_batch(&self) -> bool {
@@ -49,7 +60,7 @@ impl Request {
     }
 
     pub fn is_delete(&self) -> bool {
-        self.head.starts_with("DELETE ")
+        self.head.starts_with("DELETE ") || self.action() == Some("delete")
     }
 
     pub fn is_watch(&self) -> bool {
@@ -80,6 +91,8 @@ pub enum Action {
     Trickle(Duration),
     /// The node gets the request twice, as from a library that retries.
     Repeat,
+    /// As nginx whose node dies before it responds: a POST gets 502, and any other request the response to a retry.
+    FailOver,
     /// No response, and the node gets nothing.
     Silence,
     /// The node gets the request, and the client no response.
@@ -133,11 +146,28 @@ type Rule = Box<dyn FnMut(&mut Request) -> Action + Send>;
 
 struct State {
     rule: Rule,
+    /// Decides about the requests that `rule` passes.
+    background: Rule,
+    /// These pass without a rule, and are not recorded.
+    is_ignored: fn(&Request) -> bool,
     requests: Vec<Request>,
     connections: usize,
     /// The node of each connection.
     open: HashMap<usize, usize>,
     most_open: usize,
+}
+
+impl State {
+    fn decide(&mut self, request: &mut Request) -> Action {
+        if (self.is_ignored)(request) {
+            return Action::Pass;
+        }
+        self.requests.push(request.clone());
+        match (self.rule)(request) {
+            Action::Pass => (self.background)(request),
+            action => action,
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -158,6 +188,8 @@ impl Relays {
         let shared = Shared {
             state: Arc::new(Mutex::new(State {
                 rule: Box::new(|_| Action::Pass),
+                background: Box::new(|_| Action::Pass),
+                is_ignored: |_| false,
                 requests: Vec::new(),
                 connections: 0,
                 open: HashMap::new(),
@@ -183,6 +215,16 @@ impl Relays {
     pub fn rule(&self, rule: impl FnMut(&mut Request) -> Action + Send + 'static) {
         let mut state = self.shared.state();
         (state.rule, state.requests) = (Box::new(rule), Vec::new());
+    }
+
+    /// A second rule, for the requests that the first one passes. It stays when the first one is replaced.
+    pub fn background(&self, rule: impl FnMut(&mut Request) -> Action + Send + 'static) {
+        self.shared.state().background = Box::new(rule);
+    }
+
+    /// Passes all requests of one kind, whatever the rules, and does not record them.
+    pub fn ignore(&self, kind: fn(&Request) -> bool) {
+        self.shared.state().is_ignored = kind;
     }
 
     /// Treats the next requests of one kind so, in this order, and passes all others.
@@ -293,11 +335,7 @@ impl Shared {
                 head,
                 body,
             };
-            let action = {
-                let mut state = self.state();
-                state.requests.push(request.clone());
-                (state.rule)(&mut request)
-            };
+            let action = self.state().decide(&mut request);
             // Only the end of the connection can arrive before the response, because no client pipelines.
             tokio::select! {
                 biased;
@@ -365,6 +403,15 @@ async fn carry_out(
                 client.write_u8(*byte).await?;
             }
             return Ok(());
+        }
+        Action::FailOver if request.head.starts_with("POST ") => {
+            let page = response(502, "", "<h1>Bad Gateway</h1>");
+            return client.write_all(page.as_bytes()).await;
+        }
+        Action::FailOver => {
+            node.write_all(&message).await?;
+            let (head, body) = read_message(&mut node).await?;
+            return client.write_all(&[head.as_bytes(), &body].concat()).await;
         }
         Action::Repeat => {
             // the backoff of that library

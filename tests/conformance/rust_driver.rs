@@ -57,6 +57,18 @@ pub async fn serve(mut commands: mpsc::UnboundedReceiver<Value>, deliver: impl F
     }
 }
 
+/// In seconds, of the whole suite.
+fn cpu_time() -> f64 {
+    let stat = std::fs::read_to_string("/proc/self/stat").expect("readable");
+    let (_, fields) = stat.rsplit_once(") ").expect("a name");
+    let ticks = fields
+        .split(' ')
+        .skip(11)
+        .take(2)
+        .flat_map(str::parse::<f64>);
+    ticks.sum::<f64>() / 100.0
+}
+
 fn number(value: &Value) -> u64 {
     value.as_u64().expect("a number")
 }
@@ -97,6 +109,7 @@ impl Objects {
         let on = &command["on"];
         match command["op"].as_str().expect("an operation") {
             "open" => self.keep(&command["id"], Object::Client(open(command)?)),
+            "cpu_time" => return Ok(json!(cpu_time())),
             "next" => {
                 let Object::Watch(mut watch) = self.take(on) else {
                     panic!("not a watch");

@@ -1,7 +1,7 @@
 //! Seeded sequences of an application's events, checked against the invariants of the clients.
 //!
 //! Each sequence has its own key, relays and client. A sequence that no fault has overlapped is *calm*, and some
-//! invariants hold only then.
+//! invariants hold only then. In a third of the sequences, the relays retry writes as nginx does.
 
 mod lock;
 mod registry;
@@ -52,6 +52,10 @@ enum Invariant {
     Registry,
     /// A burst succeeds, on a bounded number of connections.
     Connections,
+    /// An update that succeeds counts once, and one with an unknown outcome at most once.
+    Once,
+    /// The callers of one lock in one client hold it one after the other, and a healthy cluster serves them all.
+    Turns,
 }
 
 /// What the sequences of one run share.

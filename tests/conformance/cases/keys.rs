@@ -11,6 +11,7 @@ super::cases![
     any_text_is_a_key,
     a_value_over_the_limit_is_refused,
     one_conditional_write_wins,
+    a_large_conditional_write_succeeds,
     a_read_exposes_siblings,
     a_ttl_is_set_renewed_and_kept,
     concurrent_updates_all_count,
@@ -97,6 +98,13 @@ async fn one_conditional_write_wins(scene: &Scene) {
     assert_eq!(scene.stored().await, Some(json!(2)));
     client.ok("delete", delete(&second)).await;
     assert_eq!(scene.stored().await, None);
+}
+
+/// A node of the previous release refuses the POST form, and closes the connection while the body is on its way.
+async fn a_large_conditional_write_succeeds(scene: &Scene) {
+    let client = scene.open(json!({"endpoints": scene.nodes})).await;
+    let create = json!({"key": scene.key, "value": "v".repeat(1_000_000), "if_absent": true});
+    assert!(client.ok("put", create).await["fence"].is_u64());
 }
 
 async fn a_read_exposes_siblings(scene: &Scene) {

@@ -33,9 +33,10 @@ async fn lock(scene: &Scene, ttl: u64) -> Handle {
     scene.client.create("lock", lock).await
 }
 
+/// Asks through a new client, which has no earlier caller to wait for.
 async fn is_busy(scene: &Scene) -> bool {
     let lock = json!({"key": scene.key, "ttl": LONG, "timeout": 0});
-    scene.client.ok("lock", lock).await == "busy"
+    scene.open(json!({})).await.ok("lock", lock).await == "busy"
 }
 
 fn is_blocking_read(request: &Request) -> bool {
@@ -51,8 +52,7 @@ async fn a_lock_passes_to_its_waiter_with_a_greater_token(scene: &Scene) {
     let (state, claim) = (first.ask("state").await, scene.stored().await);
     assert_eq!(state["held"], true);
     assert!(is_busy(scene).await);
-    let request = json!({"key": scene.key, "ttl": LONG});
-    let waiter = scene.client.send("lock", request);
+    let waiter = scene.open(json!({})).await.send("lock", scene.lock());
     scene.relays.sees(1, is_blocking_read).await;
     first.ask("release").await;
     let second = waiter.created().await.expect("the lock");
@@ -169,9 +169,8 @@ async fn a_release_is_repeated_after_an_unknown_outcome(scene: &Scene) {
 }
 
 async fn a_cancelled_waiter_closes_its_connection(scene: &Scene) {
-    let held = lock(scene, LONG).await;
-    let request = json!({"key": scene.key, "ttl": LONG});
-    let waiter = scene.client.send("lock", request);
+    let held = scene.rival().await;
+    let waiter = scene.client.send("lock", scene.lock());
     let waits = scene.relays.sees(1, is_blocking_read).await;
     waiter.cancel().await;
     scene.relays.sees_closed(&waits[0]).await;

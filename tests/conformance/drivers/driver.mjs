@@ -62,6 +62,10 @@ async function execute({ id, on, op, key, value = null, bytes, endpoints, ...fie
   switch (op) {
     case "open":
       return keep(new Client(endpoints, settings));
+    case "cpu_time": {
+      const { user, system } = process.cpuUsage();
+      return (user + system) / 1e6;
+    }
     case "get": {
       const entry = await target.get(key, options);
       return entry?.value instanceof Uint8Array ? { bytes: [...entry.value] } : entry;

@@ -6,6 +6,7 @@ import json
 import logging
 import signal
 import sys
+import time
 import traceback
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -65,6 +66,8 @@ async def execute(id, on, op, key=None, value=None, **options):
     match op:
         case "open":
             objects[id] = (AsyncClient if IS_ASYNC else Client)(**options)
+        case "cpu_time":
+            return time.process_time()
         case "get":
             entry = await call(target.get, key)
             return entry and ({"bytes": list(entry.value)} if isinstance(entry.value, bytes) else asdict(entry))

@@ -5,6 +5,7 @@ import { execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { inspect } from "node:util";
@@ -76,7 +77,7 @@ test("each built-in type is kept or refused", async ({ name: key }) => {
   }
   class Hidden {
     #x = 1;
-    get x() {
+    read() {
       return this.#x;
     }
   }
@@ -84,7 +85,7 @@ test("each built-in type is kept or refused", async ({ name: key }) => {
     [{ a: undefined, b: [null] }, { b: [null] }],
     [Object.create(null), {}],
     [[Object(1), Object("a"), Object(false)], [1, "a", false]],
-    [[new Point(), new (class {})()], [{ x: 1 }, {}]],
+    [new Point(), { x: 1 }],
     [new Date(0), "1970-01-01T00:00:00.000Z"],
     [new URL("http://a/"), "http://a/"],
     [Object.assign(new Map(), { toJSON: () => 7 }), 7],
@@ -118,6 +119,46 @@ test("each built-in type is kept or refused", async ({ name: key }) => {
   refused.push(new URLSearchParams("a=1"), new Headers({ a: "1" }), new Blob(["a"]), new FormData(), new Response());
   for (const value of refused) await assert.rejects(ring.put(key, [value]), /JSON cannot hold/, inspect(value));
   for (const value of [{ toJSON() {} }, new Int32Array(1)]) await assert.rejects(ring.put(key, value), TypeError);
+});
+
+test("a map has each change, and its snapshots and iterators have none", async ({ name: key }) => {
+  await ring.put(`${key}/0`, 0);
+  const map = await ring.liveMap(`${key}/`);
+  for (const read of [() => map.snapshot(), () => map.keys(), () => map.values(), () => map[Symbol.iterator]()]) {
+    const [size, taken] = [map.size, read()];
+    await ring.put(`${key}/${size}`, size);
+    while (!map.has(`${key}/${size}`)) await setTimeout(5);
+    assert.deepEqual([[...taken].length, map.size], [size, size + 1]);
+  }
+  map.close();
+});
+
+test("a task that dies is reported", async (t) => {
+  const [client, key, bug] = [new Client(), t.name, new TypeError("a bug")];
+  const map = await client.liveMap(`${key}/`);
+  const lock = await client.lock(`${key}.lock`, { ttl: 30 });
+  const registration = await client.register(`${key}.own`, 1, { ttl: 3 });
+  const require = createRequire(source);
+  t.mock.method(require("./keys.js"), "renew", () => assert.fail(bug));
+  t.mock.method(require("./map-state.js").MapState.prototype, "apply", () => assert.fail(bug));
+  await client.put(`${key}/a`, 1);
+  while (!map.error || !registration.error || lock.held()) await setTimeout(20);
+  assert.deepEqual([map.error.cause, registration.error.cause, lock.signal.reason.cause.cause], [bug, bug, bug]);
+  await client.close();
+});
+
+test("the reason of an abort passes through each call, even if it is an error of the client", async ({ name: key }) => {
+  const absent = await ring.renew(key, 600).catch((error) => error);
+  const [signal, ttl] = [AbortSignal.abort(absent), 600];
+  for (const call of [
+    () => ring.get(key, { signal }),
+    () => ring.update(key, () => 1, { signal }),
+    () => ring.lock(key, { ttl, signal }),
+    () => ring.register(key, 1, { ttl, signal }),
+    () => ring.watchKey(key, { signal }).next(),
+  ]) {
+    await assert.rejects(call, (error) => error === absent);
+  }
 });
 
 test("an update may wait for another of its key", async ({ name: key }) => {

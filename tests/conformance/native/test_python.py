@@ -8,17 +8,20 @@ import enum
 import gc
 import logging
 import os
+import random
+import signal
+import socket
 import subprocess
 import sys
 import threading
 import time
 import traceback
 import unittest
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from itertools import islice
+from unittest import mock
 
 from ringmaster_client import AsyncClient, Client, LockHeldError, LockLostError, RingError
 from ringmaster_client._workers import Workers
@@ -109,20 +112,92 @@ class Synchronous(unittest.TestCase):
         missing = classes - {type(value) for value in same + refused + [value for value, _ in converted]}
         self.assertEqual([item for item in missing if not issubclass(item, BaseException)], [])
 
-    def test_if_match_none_is_unconditional_with_a_warning(self):
+    def test_if_match_none_is_refused_unless_the_key_must_be_absent(self):
         ring, key = self.ring, self.key
-        with warnings.catch_warnings(action="error"):
-            ring.put(key, 1, if_match=None, if_absent=True)
-            ring.put(key, 2)
+        ring.put(key, 1, ttl=600, if_match=None, if_absent=True)
         for call in [
-            lambda: ring.put(key, 3, ttl=600, if_match=None),
+            lambda: ring.put(key, 2, if_match=None),
             lambda: ring.renew(key, 600, if_match=None),
             lambda: ring.delete(key, if_match=None),
         ]:
-            with self.assertWarnsRegex(FutureWarning, "if_absent") as caught:
-                call()
-            self.assertEqual(caught.filename, __file__)
-        self.assertIsNone(ring.get(key))
+            self.assertRaisesRegex(TypeError, "if_absent", call)
+        self.assertEqual(ring.get(key).value, 1)
+
+    def test_an_exception_of_a_signal_handler_passes_through_a_call(self):
+        class Deadline(TimeoutError):
+            pass
+
+        def expire(*_):
+            raise Deadline
+
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, expire))
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            for scheme in ("http", "https"):
+                ring = Client(f"{scheme}://127.0.0.1:{silent.getsockname()[1]}", timeout=3, retry_for=0)
+                for call in (ring.get, ring.delete, lambda key, ring=ring: ring.lock(key, ttl=30, timeout=3)):
+                    with self.subTest(scheme=scheme, call=call), self.assertRaises(Deadline):
+                        signal.setitimer(signal.ITIMER_REAL, 0.05)
+                        call("a")
+        events = self.ring.watch_key(self.key)
+        with self.assertRaises(Deadline):
+            for event in islice(events, 8):
+                if event.type == "synced":
+                    signal.setitimer(signal.ITIMER_REAL, 0.05)
+
+    def test_a_thread_that_dies_is_reported(self):
+        ring, key = self.ring, self.key
+        live, lock = ring.live_map(f"{key}/"), ring.lock(f"{key}.lock", ttl=30)
+        registration = ring.register(f"{key}.own", 1, ttl=3)
+        with mock.patch("ringmaster_client._keys.renew", side_effect=MemoryError):
+            eventually(lambda: "died" in str(registration.error))
+            with self.assertRaisesRegex(LockLostError, "died"), lock:
+                lock.wait_lost(PATIENCE)
+        with mock.patch("ringmaster_client._map_state.MapState.apply", side_effect=MemoryError):
+            ring.put(f"{key}/a", 1)
+            eventually(lambda: live.error and isinstance(live.error.__cause__, MemoryError))
+            self.assertRaisesRegex(RingError, "died", ring.live_map, key)
+
+    def test_a_map_has_each_change_and_its_snapshots_have_none(self):
+        ring, expected, choices = self.ring, {}, random.Random(1)
+        live, snapshots = ring.live_map(f"{self.key}/"), []
+        for value in range(200):
+            key = f"{self.key}/{choices.randrange(60)}"
+            if choices.random() < 0.3:
+                ring.delete(key)
+                expected.pop(key, None)
+            else:
+                ring.put(key, value)
+                expected[key] = value
+            eventually(lambda key=key: live.get(key) == expected.get(key))
+            self.assertEqual((len(live), key in live), (len(expected), key in expected))
+            if value % 20 == 0:
+                snapshots.append((live.snapshot(), expected.copy()))
+        for snapshot, entries in snapshots:
+            self.assertEqual(snapshot, entries)
+
+    def test_a_map_becomes_a_dict_while_its_keys_are_deleted(self):
+        ring, keys = self.ring, [f"{self.key}/a", f"{self.key}/b"]
+        for key in keys:
+            ring.put(key, 1)
+        live = ring.live_map(f"{self.key}/")
+
+        class Emptied:
+            """The keys are deleted between the two steps of `dict`."""
+
+            def keys(self):
+                listed = live.keys()
+                for key in keys:
+                    ring.delete(key)
+                eventually(lambda: not live)
+                return listed
+
+            def __getitem__(self, key):
+                return live[key]
+
+        copy = dict(Emptied())
+        self.assertEqual(copy, dict.fromkeys(keys, 1))
+        for key in copy:
+            self.assertRaises(KeyError, live.__getitem__, key)
 
     def test_an_update_may_wait_for_another_of_its_key(self):
         def change(value):
@@ -138,7 +213,7 @@ import http.client, signal, ringmaster_client
 receive = http.client.HTTPConnection.getresponse
 def interrupt(connection):
     response = receive(connection)
-    if connection._method == "PUT":
+    if connection._method == "POST":
         signal.signal(signal.SIGINT, signal.default_int_handler)
         signal.raise_signal(signal.SIGINT)
     return response
@@ -206,7 +281,9 @@ with contextlib.suppress(ringmaster_client.ClosedError):
     def test_a_with_block_releases_its_lock_and_reports_a_loss(self):
         with self.assertRaises(ZeroDivisionError), self.ring.lock(self.key, ttl=600, holder="me") as lock:
             self.assertFalse(lock.wait_lost(0.01))
-            with self.assertRaisesRegex(LockHeldError, "held by me"):
+            with self.assertRaisesRegex(LockHeldError, "held by me"), Client() as other:
+                other.lock(self.key, ttl=600, timeout=0)
+            with self.assertRaisesRegex(LockHeldError, "earlier caller"):
                 self.ring.lock(self.key, ttl=600, timeout=0.1)
             raise ZeroDivisionError
         self.assertFalse(lock.held() or self.ring.get(self.key))
@@ -300,7 +377,7 @@ class Asynchronous(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await asyncio.wait_for(asyncio.gather(*updates), PATIENCE), list(range(1, 201)))
 
     async def test_one_opening_serves_one_block_at_a_time(self):
-        opening = self.ring.lock(self.key, ttl=600)
+        opening = self.ring.lock(self.key, ttl=12)
         async with opening as first:
             pass
         with self.assertRaises(LockLostError):
@@ -310,6 +387,27 @@ class Asynchronous(unittest.IsolatedAsyncioTestCase):
                 with self.assertRaisesRegex(RuntimeError, "another"):
                     await opening.__aenter__()
                 self.assertIsNone(await self.ring.get(self.key))
+
+    async def test_a_missing_await_is_reported(self):
+        for call in (lambda: self.ring.lock(self.key, ttl=600), lambda: self.ring.register(self.key, 1, ttl=600)):
+            self.assertWarnsRegex(RuntimeWarning, "never awaited", call)
+
+    async def test_a_map_is_a_coroutine_and_a_context_manager(self):
+        for opening in (self.ring.live_map(self.key), await asyncio.create_task(self.ring.live_map(self.key))):
+            async with opening as live:
+                self.assertEqual(dict(live), {})
+            self.assertTrue(live._is_closed)
+
+    async def test_callers_of_a_lock_wait_without_threads(self):
+        async with self.ring.lock(self.key, ttl=600):
+            before = threading.active_count()
+            callers = [asyncio.create_task(self.ring.lock(self.key, ttl=600)) for _ in range(100)]
+            await self.ring.get(self.key)
+            self.assertLess(threading.active_count(), before + 10)
+            for caller in callers:
+                caller.cancel()
+            await asyncio.wait(callers)
+        await asyncio.wait_for(self.ring.lock(self.key, ttl=600), PATIENCE)
 
     async def test_a_watch_ends_when_it_is_closed_or_dropped(self):
         events = self.ring.watch_key(self.key)

@@ -10,6 +10,6 @@ value = ring.get("a").value  # type: ignore[union-attr]
 
 async def lead(ring: AsyncClient) -> int:
     await ring.get(7)  # type: ignore[arg-type]
-    async with ring.lock("leader", ttl=30) as lock:
+    async with ring.live_map("a") as live, ring.lock("leader", ttl=30) as lock:
         entries = await ring.get_many(["a"])
-        return lock.fence + len(entries) + len([key async for key, _ in ring.items("a")])
+        return lock.fence + len(live) + len(entries) + len([key async for key, _ in ring.items("a")])

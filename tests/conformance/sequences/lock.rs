@@ -207,7 +207,7 @@ impl<'s, 'w> LockSequence<'s, 'w> {
         let has_succeeded = lock.ask("exit").await != "lost";
         let sequence = &*self.sequence;
         // a release that fails cannot notice a delete
-        if !self.was_deleted || (sequence.is_calm() && self.ttl == LONG) {
+        if !self.was_deleted || (sequence.is_calm() && !sequence.has_proxy && self.ttl == LONG) {
             sequence.check(Invariant::Exclusion, !(has_succeeded && block.had_rival));
         }
         if self.cannot_be_lost() {

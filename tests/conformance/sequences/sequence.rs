@@ -1,9 +1,13 @@
-//! One sequence: what all kinds share, and the short ones about a registration and a watch.
+//! One sequence: what all kinds share, and the short ones about updates, turns, a registration and a watch.
 
-use std::time::{Duration, Instant};
+use std::{
+    cell::RefCell,
+    time::{Duration, Instant},
+};
 
+use futures_util::future::join_all;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use serde_json::json;
+use serde_json::{Value, json};
 use test_support::wait::{GENEROUS, eventually};
 use tokio::time::{sleep, timeout};
 
@@ -21,6 +25,8 @@ pub struct Sequence<'a> {
     pub key: String,
     pub random: StdRng,
     pub is_closed: bool,
+    /// Whether the relays retry writes, and answer some with 502.
+    pub has_proxy: bool,
     faults_before: u64,
     events: Vec<&'static str>,
 }
@@ -31,6 +37,17 @@ impl<'a> Sequence<'a> {
         let relays = Relays::start(&world.nodes).await;
         let mut endpoints = relays.endpoints.clone();
         endpoints.rotate_left(random.random_range(0..world.nodes.len()));
+        let has_proxy = seed.is_multiple_of(3);
+        if has_proxy {
+            world.count("behind a retrying proxy");
+            let mut deaths = StdRng::seed_from_u64(seed);
+            relays.background(move |request| {
+                if request.is_write() && deaths.random_bool(0.3) {
+                    return Action::FailOver;
+                }
+                Action::Pass
+            });
+        }
         Self {
             world,
             client: open(driver, &endpoints, json!({"retry_for": 20})).await,
@@ -38,16 +55,19 @@ impl<'a> Sequence<'a> {
             key: format!("sequence-{seed}"),
             random,
             is_closed: false,
+            has_proxy,
             faults_before: world.faults.get(),
             events: Vec::new(),
         }
     }
 
     pub async fn play(mut self) {
-        match self.random.random_range(0..20) {
+        match self.random.random_range(0..24) {
             0 => self.burst().await,
             1..4 => self.watch().await,
             4..7 => self.register().await,
+            7..9 => self.update().await,
+            9..11 => self.take_turns().await,
             _ => LockSequence::new(&mut self).play().await,
         }
         self.close().await;
@@ -112,6 +132,44 @@ impl<'a> Sequence<'a> {
         if self.is_calm() {
             let is_bounded = self.relays.most_connections() <= 128;
             self.check(Invariant::Connections, is_bounded && outcomes["ok"] == 200);
+        }
+    }
+
+    async fn update(&mut self) {
+        let append = |value| json!({"key": self.key, "value": value});
+        let replies = join_all((0..5).map(|value| self.client.call("append", append(value)))).await;
+        let read = async || Ok(self.world.operator.get::<Vec<usize>>(&self.key).await?);
+        let stored = eventually("a read succeeds", GENEROUS, read).await;
+        let stored = stored.map(|entry| entry.value).unwrap_or_default();
+        for (value, reply) in replies.iter().enumerate() {
+            let allowed = match reply {
+                Ok(_) => 1..=1,
+                Err(failure) => 0..=usize::from(failure.outcome != "none"),
+            };
+            let count = stored.iter().filter(|item| **item == value).count();
+            self.check(Invariant::Once, allowed.contains(&count));
+        }
+    }
+
+    async fn take_turns(&mut self) {
+        let fences = RefCell::new(Vec::new());
+        let request = json!({"key": self.key, "ttl": 30, "timeout": 20});
+        let callers = (0..4).map(async |_| {
+            let pending = self.client.send("lock", request.clone());
+            let lock = pending.handle.clone();
+            if pending.reply().await == Ok(Value::Null) {
+                let fence = lock.ask("state").await["fence"].as_u64();
+                // an overlap with the next holder would put its token between these two
+                fences.borrow_mut().push(fence);
+                let is_held = lock.ask("state").await["held"] == true;
+                fences.borrow_mut().extend(is_held.then_some(fence));
+                lock.ask("release").await;
+            }
+        });
+        join_all(callers).await;
+        let fences = fences.take();
+        if self.is_calm() {
+            self.check(Invariant::Turns, fences.is_sorted() && fences.len() == 8);
         }
     }
 
