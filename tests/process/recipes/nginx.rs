@@ -56,7 +56,12 @@ async fn a_paused_node_delays_requests_but_no_write_is_repeated() {
     let replies = join_all(keys.iter().map(|key| site.api.put(key, &value))).await;
     let statuses = replies.into_iter().map(|r| r.expect("response").status);
     let failed: Vec<u16> = statuses.filter(|status| *status != 200).collect();
-    assert_eq!(failed, [504], "only the write on the open connection");
+    // nginx closes that connection after a second without a request
+    let is_expected = matches!(failed[..], [] | [504]);
+    assert!(
+        is_expected,
+        "only the write on an open connection: {failed:?}"
+    );
     let tries = fs::read_to_string(site.files.path("tries.log")).expect("the log");
     let writes: Vec<&str> = tries
         .lines()
@@ -90,6 +95,8 @@ async fn clients_and_a_console_work_while_nodes_drain_and_restart() {
         let reply = site.api.put("key", &json!(written)).await;
         let reply = reply.expect("response");
         assert_eq!(reply.status, 200, "{}", reply.text());
+        let reply = conditional_write(&site.api).await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
     };
     // through nginx, the console learns the addresses of the nodes, and sends its orders there
     let balancer = [balancer];
@@ -105,6 +112,41 @@ async fn clients_and_a_console_work_while_nodes_drain_and_restart() {
     }
     let ended = wait(restart).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+/// In the form that nginx does not repeat by default.
+async fn conditional_write(api: &Api) -> Reply {
+    let (path, body) = ("/api/v1/data/key/put", json!({"value": 0}));
+    let reply = api.send_with(Method::POST, path, &[("if-match", "*")], Some(&body));
+    reply.await.expect("response")
+}
+
+#[tokio::test]
+#[ignore = "needs nginx"]
+async fn a_conditional_write_passes_a_node_in_standby_or_stopped() {
+    let mut site = Balanced::start(3).await;
+    site.cluster.write(0, "key", &json!(0), GENEROUS).await;
+    let path = |name| site.files.path(name).display().to_string();
+    let (ca, token) = (path("certs/ca.crt"), path("admin.token"));
+    let standby = [
+        "standby",
+        "node-3",
+        "--yes",
+        "--ca-file",
+        &ca,
+        "--token-file",
+        &token,
+    ];
+    succeeds(&endpoints(&site.cluster), &standby).await;
+    for is_stopped in [false, true] {
+        if is_stopped {
+            site.cluster.nodes[2].kill9();
+        }
+        for _ in 0..6 {
+            let reply = conditional_write(&site.api).await;
+            assert_eq!(reply.status, 200, "{}", reply.text());
+        }
+    }
 }
 
 #[tokio::test]
