@@ -74,12 +74,13 @@ async fn pass(mut console: TcpStream, port: u16, catch: Catch) -> Option<()> {
             .write_all(&std::mem::take(&mut answered))
             .await
             .ok()?;
-        if asked.starts_with(b"POST ") {
+        let text = String::from_utf8_lossy(&asked);
+        if text.starts_with("POST ") && text.contains("/put") {
             // the body is an object in an object, and may end with a TTL
             if !asked.ends_with(b"}}") && !asked.ends_with(b".0}") {
                 continue;
             }
-            let is_attempt = String::from_utf8_lossy(&asked).contains(r#""holder""#);
+            let is_attempt = text.contains(r#""holder""#);
             if let Some(catch) = catch.lock().expect("unpoisoned").take_if(|_| is_attempt) {
                 return catch.send((asked, console)).ok();
             }

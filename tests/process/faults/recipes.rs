@@ -125,7 +125,7 @@ async fn a_delayed_attempt_does_not_take_the_lock_after_its_release() {
     let script = r#"
 delayed=$(mktemp)
 curl() {
-  if [[ $* == *PUT* && ! -s $delayed ]]; then printf '%q ' "$@" >"$delayed"; return 28; fi
+  if [[ $* == */put* && ! -s $delayed ]]; then printf '%q ' "$@" >"$delayed"; return 28; fi
   command curl "$@"
 }
 lock mutex
