@@ -33,9 +33,9 @@ pub enum Kind {
 /// Those of a client and its clones.
 #[derive(Debug)]
 pub struct Queues {
-    of_kinds: [Arc<Queue>; 5],
-    of_keys: Turns,
-    of_locks: Turns,
+    kinds: [Arc<Queue>; 5],
+    keys: Turns,
+    locks: Turns,
 }
 
 /// A queue of one place for each key that is in use.
@@ -45,26 +45,26 @@ struct Turns(Mutex<HashMap<String, Weak<Queue>>>);
 impl Default for Queues {
     fn default() -> Self {
         Self {
-            of_kinds: std::array::from_fn(|_| Queue::new(CALLS_AT_ONCE)),
-            of_keys: Turns::default(),
-            of_locks: Turns::default(),
+            kinds: std::array::from_fn(|_| Queue::new(CALLS_AT_ONCE)),
+            keys: Turns::default(),
+            locks: Turns::default(),
         }
     }
 }
 
 impl Queues {
     pub fn of_kind(&self, kind: Kind) -> &Arc<Queue> {
-        &self.of_kinds[kind as usize]
+        &self.kinds[kind as usize]
     }
 
     /// In which the updates of this key take turns.
     pub fn of_key(&self, key: &str) -> Arc<Queue> {
-        self.of_keys.of(key)
+        self.keys.of(key)
     }
 
     /// In which the callers of this lock take turns.
     pub fn of_lock(&self, key: &str) -> Arc<Queue> {
-        self.of_locks.of(key)
+        self.locks.of(key)
     }
 }
 
