@@ -63,7 +63,7 @@ use std::{
 use futures_util::{StreamExt, future::LocalBoxFuture};
 use ringmaster_client::{
     Client,
-    admin::{Access, REPORT_SILENCE_AFTER},
+    admin::{Access, Node, REPORT_SILENCE_AFTER},
 };
 use ringmaster_ops::{cluster::link::ENDPOINTS_DEFAULT, collect::connect, data::bulk::Cluster};
 use serde::Serialize;
@@ -104,7 +104,7 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     let changes = call.changes;
     let work = async {
         let exit = exit_of(call.run(&client, common).await);
-        explain_end(common, verb, exit);
+        explain_end(&client, common, verb, exit).await;
         Ok(exit)
     };
     if !is_procedure(verb) {
@@ -123,13 +123,16 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
 }
 
 /// Adds what the subcommand itself cannot know.
-fn explain_end(common: &Common, verb: &BatchVerb, exit: Exit) {
+async fn explain_end(client: &Client, common: &Common, verb: &BatchVerb, exit: Exit) {
     let is_read_back =
         matches!(verb, BatchVerb::Export(_)) || matches!(verb, BatchVerb::Get(args) if args.raw);
     if is_read_back && is_closed() {
         report!("warning: the output is incomplete, because the reader has closed the pipe");
     }
-    if exit == exit::UNREACHABLE && common.endpoints.join(",") == ENDPOINTS_DEFAULT {
+    if exit == exit::UNREACHABLE
+        && common.endpoints.join(",") == ENDPOINTS_DEFAULT
+        && client.read(Node::status).await.is_err()
+    {
         report!(
             "these are the default endpoints; name your nodes with --endpoint HOST:PORT or RINGMASTER_ENDPOINTS"
         );

@@ -155,11 +155,9 @@ pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
         })),
     }
     if let Some(next) = next.as_ref().filter(|_| topology.transition.is_none()) {
-        overridable.extend(
-            risks::lost_write_quorum(input, next).map(|loss| {
-                format!("{loss}. Free some space there first; --force starts it anyway")
-            }),
-        );
+        overridable.extend(risks::lost_write_quorum(input, next).map(|loss| {
+            format!("{loss}. Repair that disk or free some space first; --force starts it anyway")
+        }));
     }
     obstacles.extend(overridable.clone());
     let copies = copies(shown);

@@ -129,6 +129,8 @@ async fn a_probable_mistake_is_refused_with_and_without_a_terminal() {
     let stored = |value: &str| format!("test \"$(ringmaster get k)\" = {value}");
     let mut cases = vec![
         ("put k --dry-run".to_owned(), stored("--dry-run")),
+        ("put k --yes".to_owned(), stored("--yes")),
+        ("put k -y".to_owned(), stored("-y")),
         (
             "put k --dry-run=true --ttl 1h".to_owned(),
             stored("--dry-run=true"),
@@ -158,6 +160,8 @@ async fn a_probable_mistake_is_refused_with_and_without_a_terminal() {
         "backup backup",
         "man man",
         "put k -- --dry-run",
+        "put k -5",
+        "put k -Xmx2g",
     ] {
         let (code, screen) = typed(cluster, dir.path(), line);
         assert_eq!(code, Some(0), "{line}: {screen}");

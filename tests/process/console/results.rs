@@ -127,3 +127,16 @@ async fn keys_stay_with_the_majority_of_a_split_and_an_outage_is_no_absent_key()
         assert_eq!(ended.code, Some(3), "{line}: {ended:?}");
     }
 }
+
+#[tokio::test]
+async fn a_history_without_a_quorum_fails() {
+    let mut cluster = Cluster::start_with(3, &[("RINGD_HISTORY_PREFIXES", "kept/")]).await;
+    let first = &endpoints(&cluster)[..1];
+    for (node, code) in [(2, 0), (1, 3)] {
+        cluster.nodes[node].kill9();
+        for key in ["kept/k", "other"] {
+            let ended = ringmaster(first, &["history", key]).await;
+            assert_eq!(ended.code, Some(code), "{key}: {ended:?}");
+        }
+    }
+}

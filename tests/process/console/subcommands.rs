@@ -31,7 +31,7 @@ pub const FILES: &str = r#"mkdir files; echo 1 > files/new; echo '{"key":"c:new"
 
 /// The lines of each kind, separated by `;`. Each would change something without `--dry-run`, unless it reads.
 #[rustfmt::skip]
-const LINES: [(Target, DryRun, &str); 9] = [
+const LINES: [(Target, DryRun, &str); 10] = [
     (Target::Endpoints, DryRun::Reads,
         "status; members; ring; quorum; check; doctor; top; du; limit list; events; logs; wait; get c:k; list; history c:k;
          export; replicas; jobs; keyring list; token list; ring plan join node-4; ring plan leave node-1;

@@ -100,7 +100,7 @@ async fn a_leave_that_would_stop_all_writes_beside_a_full_disk_needs_force() {
         async |flag| test_support::command::ringmaster(&all, &["leave", "node-3", flag]).await;
     eventually("the plan names the full disk", GENEROUS, async || {
         let plan = leave("--output=json").await;
-        holds(plan.out.contains("the full disk of node-2"), plan.out)
+        holds(plan.out.contains("full disk of node-2"), plan.out)
     })
     .await;
     assert_eq!(leave("--yes").await.code, Some(4));

@@ -48,6 +48,8 @@ async fn a_second_cluster_refuses_keys_once_the_first_calls_and_the_doctor_keeps
         }
     };
     refuses().await;
+    let resumed = ringmaster(&endpoints(&cluster)[..1], &["resume", "node-1"]).await;
+    assert_eq!(resumed.code, Some(4), "{resumed:?}");
 
     // it needs no second call
     cluster.nodes[1].pause();

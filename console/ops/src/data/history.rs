@@ -246,6 +246,15 @@ pub fn is_off(coverage: &Coverage) -> bool {
         && !gaps().any(|gap| *gap == Gap::BeginsLater)
 }
 
+/// Whether the members that are down may have the latest changes alone.
+pub fn is_outage(coverage: &Coverage) -> bool {
+    let down = coverage
+        .missing
+        .values()
+        .filter(|gap| **gap == Gap::Unreachable);
+    coverage.complete_since.is_none() && down.count() > usize::from(is_off(coverage))
+}
+
 /// `the history is complete since …`, or why it is not.
 pub fn completeness(coverage: &Coverage, times: &TimeFormat) -> String {
     match coverage.complete_since {

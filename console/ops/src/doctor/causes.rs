@@ -136,9 +136,13 @@ fn only_their_nodes_are_missing(case: &Case, causes: &[&Finding], _: &Finding) -
 }
 
 fn report_the_same(_: &Case, causes: &[&Finding], effect: &Finding) -> bool {
-    causes
-        .iter()
-        .any(|cause| Some(cause.code) == effect.stands_for)
+    // a node reports a stuck disk with the code of a full one
+    let reported = |cause: &Finding| match cause.code {
+        Code::DiskStuck => Code::StorageReadOnly,
+        code => code,
+    };
+    let mut codes = causes.iter().map(|cause| reported(cause));
+    codes.any(|code| Some(code) == effect.stands_for)
 }
 
 fn fail_only_for_not_serving(case: &Case, causes: &[&Finding], effect: &Finding) -> bool {

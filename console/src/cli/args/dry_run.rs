@@ -15,26 +15,31 @@ pub const NO_PLAN: &str =
 /// Parses the words, and returns a note if the flag overrides `--yes`.
 pub(super) fn parse(words: &[OsString]) -> Result<(ArgMatches, Option<String>), clap::Error> {
     let (own, escaped) = words.split_at(before_escape(words).len());
-    let is_flag = |word: &&str| word.split('=').next() == Some("--dry-run");
-    let Some(flag) = own.iter().filter_map(|word| word.to_str()).find(is_flag) else {
-        return Ok((matches_of(words)?, None));
-    };
-    // only the value of `put` may begin with dashes
-    let without_flag = Cli::command().mut_arg("dry_run", |arg| arg.long("no such flag"));
-    if without_flag.try_get_matches_from(words).is_ok() {
-        let why = format!(
-            "`put` has no plan to show, so omit {flag}; if it is the value, write -- before it"
-        );
+    let matches = matches_of(words)?;
+    if let Some(flag) = flag_as_value(&matches, own) {
+        let why = format!("`put` takes no {flag}; if that is the value, write -- before it");
         return Err(Cli::command().error(ErrorKind::ValueValidation, why));
     }
-    let matches = matches_of(words)?;
-    if !levels(&matches).any(|level| matches!(level.try_get_one("yes"), Ok(Some(&true)))) {
+    let is_set =
+        |id| levels(&matches).any(|level| matches!(level.try_get_one(id), Ok(Some(&true))));
+    if !(is_set("dry_run") && is_set("yes")) {
         return Ok((matches, None));
     }
     let own = own.iter().filter(|word| *word != "--yes");
     let words: Vec<OsString> = own.chain(escaped).cloned().collect();
     let warning = "--dry-run overrides --yes; to apply a plan, omit --dry-run".to_owned();
     Ok((matches_of(&words)?, Some(warning)))
+}
+
+/// The value of `put` may begin with dashes, as in `-5`, but a flag there means that the value is missing.
+fn flag_as_value<'a>(matches: &'a ArgMatches, own: &[OsString]) -> Option<&'a str> {
+    let value: &String = matches.subcommand_matches("put")?.get_one("value")?;
+    let is_flag = match value.as_bytes() {
+        [b'-', b'-', first, ..] | [b'-', first] => first.is_ascii_lowercase(),
+        _ => false,
+    };
+    (is_flag && !value.contains(' ') && own.iter().any(|word| word == value.as_str()))
+        .then_some(value)
 }
 
 /// Whether it writes files or runs a program, and has no preview of that.

@@ -67,6 +67,13 @@ pub async fn run(client: &Client, args: &HistoryArgs) -> Result<Exit> {
         }
         Some(_) => {}
     }
+    if history::is_outage(&found.coverage) {
+        report!(
+            "the history is incomplete: {}",
+            history::gaps(&found.coverage)
+        );
+        return Ok(exit::UNREACHABLE);
+    }
     match &wanted.keys {
         _ if !history::is_off(&found.coverage) => {
             report!("{}", history::completeness(&found.coverage, times));

@@ -83,7 +83,7 @@ pub(super) fn lost_write_quorum(input: &PlanInput<'_>, next: &Topology) -> Optio
     missing.retain(|id| input.read_only.contains(id));
     (!missing.is_empty()).then(|| {
         format!(
-            "{} would take no writes, because their quorum would need the full disk of {}",
+            "{} would take no writes, because their quorum would need the stuck or full disk of {}",
             plural(stuck, "partition"),
             list::with_commas(&missing)
         )

@@ -551,7 +551,7 @@ fn a_change_that_takes_the_write_quorum_from_a_partition_needs_force() {
     ] {
         case.read_only.push(id(read_only));
         let plan = case.plan(&change).response;
-        let is_named = |why: &String| why.contains(&format!("the full disk of {read_only}"));
+        let is_named = |why: &String| why.contains(&format!("full disk of {read_only}"));
         let found = [&plan.overridable, &plan.obstacles].map(|all| all.iter().any(is_named));
         assert_eq!(found, [needs_force; 2], "{change:?}: {:?}", plan.obstacles);
     }

@@ -25,11 +25,13 @@ pub struct Connected {
 /// An endpoint that is in a cluster.
 type Member<'a> = (&'a String, StatusResponse);
 
+const HEDGE: Duration = Duration::from_millis(HEDGE_MS);
+
 impl Cluster {
     /// If the endpoints belong to several clusters, it takes the one with a majority of them, or fails.
     /// `report` gets warnings, and the reason for a long wait.
     pub async fn connect(client: &Client, report: fn(&str)) -> anyhow::Result<Connected> {
-        let members = members(client, PATIENT_TIMEOUT).await?;
+        let members = members(client, PATIENT_TIMEOUT, clusters::TIMEOUT).await?;
         let (client, status) = side(client, &members, report)?;
         let id = ClusterId::new(&status.cluster.cluster_id);
         Ok(Connected {
@@ -43,7 +45,7 @@ impl Cluster {
     /// requests report why.
     pub async fn one_side(client: &Client, report: fn(&str)) -> anyhow::Result<Client> {
         if client.endpoints().len() > 1
-            && let Ok(members) = members(client, clusters::TIMEOUT).await
+            && let Ok(members) = members(client, clusters::TIMEOUT, HEDGE).await
         {
             return Ok(side(client, &members, report)?.0);
         }
@@ -90,17 +92,23 @@ fn side<'a>(
     Ok((client.with_endpoints(&order), &own[0].1))
 }
 
-/// At least one, in the order of the endpoints.
-async fn members(client: &Client, timeout: Duration) -> anyhow::Result<Vec<Member<'_>>> {
+/// At least one, in the order of the endpoints. `patience` is for silent endpoints that may be in the same cluster.
+async fn members(
+    client: &Client,
+    timeout: Duration,
+    patience: Duration,
+) -> anyhow::Result<Vec<Member<'_>>> {
     let (all, began) = (client.endpoints(), Instant::now());
     let patient = &client.with_timeout(timeout);
     let ask = |at| async move { (at, patient.node(String::as_str(at)).status().await) };
     let mut asked: FuturesUnordered<_> = all.iter().map(ask).collect();
     let (mut members, mut outside) = (Vec::new(), Vec::new());
     let mut failure = ClientError::no_endpoint();
+    let could_have_most = |(_, own): &Member| own.replication.total_nodes > all.len() / 2;
     loop {
         let patience = match majority(&members, all.len()) {
-            Some(_) => Duration::from_millis(HEDGE_MS),
+            Some(_) => HEDGE,
+            None if members.iter().all(could_have_most) => patience,
             None => clusters::TIMEOUT,
         };
         let next = if members.is_empty() {

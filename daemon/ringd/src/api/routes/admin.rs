@@ -72,6 +72,10 @@ pub async fn resume(
     OptionalBody(order): OptionalBody<DrainOrder>,
 ) -> Accepted {
     running_only(&node, "resumed")?;
+    let facts = node.control.facts();
+    if let Some(why) = facts.broken.or(facts.second_cluster) {
+        return Err(conflict(&node, format!("cannot be resumed: {why}")));
+    }
     log_request(
         &node,
         AdminCommand::Resume,
