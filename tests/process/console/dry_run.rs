@@ -92,7 +92,7 @@ async fn no_subcommand_changes_a_key_a_node_or_a_file() {
 fn typed(cluster: &Cluster, dir: &Path, line: &str) -> (Option<i32>, String) {
     let (console, endpoint) = (binaries().ringmaster.display(), cluster.nodes[0].address());
     let script = format!(
-        "cd '{}'; '{console}' -e {endpoint} {line}; echo \"exit $?.\"",
+        "cd '{}'; RINGMASTER_ENDPOINTS={endpoint} '{console}' {line}; echo \"exit $?.\"",
         dir.display()
     );
     let mut shell = Terminal::spawn("sh".as_ref(), &["-c", &script], 50, 400);
@@ -175,7 +175,10 @@ async fn only_a_terminal_gets_the_target_and_a_word_that_is_read_as_a_key_gets_a
         endpoints(&cluster),
         tempfile::tempdir().expect("a directory"),
     );
-    let target = format!("ringmaster: cluster at {}, from --endpoint", all[0]);
+    let target = format!(
+        "ringmaster: cluster at {}, from RINGMASTER_ENDPOINTS",
+        all[0]
+    );
     for (line, has_target) in [
         ("put k 1", true),
         ("del --prefix k", true),

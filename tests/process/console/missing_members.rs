@@ -100,6 +100,7 @@ async fn the_console_outlasts_the_wait_of_the_node() {
     let ask = async |line: &'static str| (line, ringmaster(first, &words(line)).await);
     let mut early = join_all(WAITING.map(ask)).await;
     let timeout = format!("{}: no answer", first[0]);
-    early.retain(|(_, ended)| ended.code == Some(3) || ended.err.contains(&timeout));
+    early
+        .retain(|(_, ended)| ended.err.contains("does not answer") || ended.err.contains(&timeout));
     assert!(early.is_empty(), "{early:#?}");
 }

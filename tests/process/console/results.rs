@@ -47,7 +47,7 @@ async fn verify_takes_the_backup_of_the_named_cluster() {
         (first, 0, ""),
         ("ringmaster -e localhost:1 verify shared", 0, "2 keys"),
         (
-            &format!("{staging} put c 1; {staging} backup shared"),
+            &format!("{staging} put c 1; {staging} backup shared --new-baseline"),
             0,
             "",
         ),

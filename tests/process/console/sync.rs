@@ -243,7 +243,8 @@ async fn an_empty_or_invalid_source_changes_nothing() {
             "--undo-dir",
         ),
     ] {
-        let script = format!("{sync} {arguments} --config config.toml");
+        let script =
+            format!("RINGMASTER_CONFIG=config.toml {sync} {arguments} -e $RINGMASTER_ENDPOINTS");
         let refused = site.exits(code, &script).await;
         assert!(refused.err.contains(why), "{arguments}: {refused:?}");
     }

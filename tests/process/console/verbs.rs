@@ -54,7 +54,7 @@ async fn output_and_exit_codes() {
         assert_eq!(ended.code, Some(1), "{verb}: {ended:?}");
     }
     fails(&all[..1], &["put", "k", "v"], 1, "replicas").await;
-    fails(&all[..1], &["get", "with:two"], 1, "replicas").await;
+    fails(&all[..1], &["get", "with:two"], 3, "replicas").await;
     cluster.nodes[0].kill9();
     let verbs: [&[&str]; 8] = [
         &["status"],

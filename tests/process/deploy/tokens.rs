@@ -166,7 +166,7 @@ async fn neither_a_merge_nor_an_older_clone_revives_a_token() {
         &[
             "revoked token shop",
             "revoked token web",
-            "chmod -R go= older",
+            "closed older to other users",
         ],
     )
     .await;

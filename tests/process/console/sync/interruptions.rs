@@ -131,7 +131,7 @@ async fn without_a_quorum_a_sync_writes_nothing_and_a_search_fails() {
     assert_eq!(wait(child).await.code, Some(130));
     assert_eq!(site.run("ringmaster list").await, "k/kept\n");
 
-    let search = source.exits(1, "ringmaster list k/ --contains 1").await;
+    let search = source.exits(3, "ringmaster list k/ --contains 1").await;
     assert!(
         search.out.is_empty() && search.err.contains("quorum"),
         "{search:?}"
