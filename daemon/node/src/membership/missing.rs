@@ -1,7 +1,7 @@
 //! Keeps a member that has lost its data directory, and is started without seeds, from serving as a new cluster.
 //!
 //! Members call a missing member every second. An empty node without seeds waits for such a call before it founds a
-//! cluster, and joins through the caller. If the call comes later, the node refuses keys until it has merged.
+//! cluster, and joins through the caller. If the call comes later, the node refuses keys while it is alone.
 //! `new_cluster` turns both off.
 
 use std::{collections::HashMap, time::Duration};
@@ -135,6 +135,20 @@ pub(crate) async fn watch_for_call(node: &LocalMember) {
     });
     if let Err(why) = saved.await {
         tracing::warn!("cannot record that another cluster lists this node: {why}");
+    }
+}
+
+/// Ends the refusal when another node arrives. A cluster that has no quorum can only merge into this one.
+pub(crate) async fn end_refusal(node: &LocalMember, running: &Running) {
+    let mut rounds = interval(CALL_EVERY / 5);
+    while node.control.facts().second_cluster.is_some() {
+        rounds.tick().await;
+        let members = running.gossip.members();
+        if members.iter().any(|other| other.state.id != node.facts.id) {
+            node.control.update(|facts| facts.second_cluster = None);
+            // the next start clears it too, once the ring has a second member
+            let _ = on_disk(&node.identity, |identity| identity.set_missed_by(None)).await;
+        }
     }
 }
 

@@ -59,8 +59,9 @@ pub fn spawn_all(node: &SharedNode, running: &Arc<Running>) {
     workers.spawn("missing_members", |node, running| async move {
         missing::keep_calling(&node, &running).await;
     });
-    workers.spawn("second_cluster", |node, _| async move {
+    workers.spawn("second_cluster", |node, running| async move {
         missing::watch_for_call(&node).await;
+        missing::end_refusal(&node, &running).await;
     });
     workers.spawn("lineage", |node, running| async move {
         forks::keep_stored(&node, &running).await;
