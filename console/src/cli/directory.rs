@@ -94,7 +94,7 @@ impl Directory {
         let is_own = |config: &Path| {
             let own = identity::config_of(&self.path).0;
             let [own, config] = [&own, config].map(|file| path::absolute(file).ok());
-            own == config
+            own == config && !config.is_some_and(|file| file.exists())
         };
         match &naming.cluster {
             // `init` writes that file

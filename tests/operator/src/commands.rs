@@ -257,7 +257,8 @@ impl Operator {
             ("restart", _) => all_named(&|n, is| {
                 let still_recovers =
                     is == Lifecycle::Recovering && printed.contains("is still recovering");
-                has_restarted(n) && (is == Lifecycle::Serving || still_recovers)
+                let refuses_keys = is == Lifecycle::Draining && printed.contains("refuses keys");
+                has_restarted(n) && (is == Lifecycle::Serving || still_recovers || refuses_keys)
             }),
             ("restart --rolling --outdated", _) => {
                 first_wrong(&|_, view| is_member(view) && view.status.node.program_replaced)

@@ -155,21 +155,17 @@ async fn neither_a_merge_nor_an_older_clone_revives_a_token() {
     assert_eq!(site.accepting("billing").await, NONE);
     assert_eq!(site.accepting("billing-2").await, [1, 2, 3]);
 
-    site.expect("ringmaster deploy --dir older", 4, &["another copy"])
-        .await;
+    site.expect(
+        "ringmaster deploy --dir older",
+        4,
+        &["another copy", "closed older to other users"],
+    )
+    .await;
     // one machine with the list is enough, and it runs the latest release
     let overwrite =
         "rm 127.0.0.[12]/etc/ringmaster/.revoked; ringmaster deploy --dir older --overwrite";
-    site.expect(
-        overwrite,
-        0,
-        &[
-            "revoked token shop",
-            "revoked token web",
-            "closed older to other users",
-        ],
-    )
-    .await;
+    site.expect(overwrite, 0, &["revoked token shop", "revoked token web"])
+        .await;
     for token in ["shop", "web"] {
         assert_eq!(site.accepting(token).await, NONE, "{token}");
     }

@@ -7,7 +7,10 @@ use std::{
 
 use ringmaster_client::{Client, admin::REPORT_SILENCE_AFTER};
 use ringmaster_shared::{
-    api::{health::StatusResponse, ring::ClusterResponse},
+    api::{
+        health::{StatusResponse, WaitingCause},
+        ring::ClusterResponse,
+    },
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -168,9 +171,18 @@ impl NewAddress {
     }
 }
 
+const REFUSES_KEYS: &str = "refuses keys until its cluster is merged; see `ringmaster doctor`";
+
+fn refuses_keys(own: &StatusResponse) -> bool {
+    own.node.waiting_cause == Some(WaitingCause::SecondCluster)
+}
+
 /// A node that waited for an operator or for other replicas does so again, so it will not serve soon.
 fn still_waits(before: &Snapshot, now: &Snapshot, node: &NodeId, waited: Duration) -> Option<Gate> {
     let (old, new) = (before.status_of(node)?, now.status_of(node)?);
+    if refuses_keys(new) && new.node.generation > old.node.generation {
+        return Some(Gate::Met(format!("restarted, and {REFUSES_KEYS}")));
+    }
     let is_recovering = [old, new]
         .iter()
         .all(|own| own.node.lifecycle == Lifecycle::Recovering);
@@ -248,6 +260,9 @@ fn has_joined(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
 
 /// A node that recovers its data may need others that a script starts next, so it counts as started.
 fn has_started(now: &Snapshot, node: &NodeId, waited: Duration) -> Gate {
+    if now.status_of(node).is_some_and(refuses_keys) {
+        return Gate::Met(format!("has started, and {REFUSES_KEYS}"));
+    }
     if now
         .status_of(node)
         .is_some_and(|s| s.node.lifecycle == Lifecycle::Recovering)
