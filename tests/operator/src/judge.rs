@@ -3,7 +3,10 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use futures_util::future::join_all;
-use ringmaster_shared::{api::ring::ClusterResponse, member::Lifecycle};
+use ringmaster_shared::{
+    api::{health::WaitingCause, ring::ClusterResponse},
+    member::Lifecycle,
+};
 use serde_json::json;
 
 use crate::{
@@ -303,6 +306,7 @@ impl Operator {
             let held = [old, new].map(|view| {
                 Some(view.status.node.lifecycle)
                     .filter(|is| [Lifecycle::Draining, Lifecycle::Standby].contains(is))
+                    .filter(|_| !refuses_keys(view))
             });
             let differences = [
                 (
@@ -379,7 +383,11 @@ impl Operator {
         loop {
             let views = self.site.views().await;
             let writable = self.writable_clusters(&views).await;
-            let remains = |id: &&String| views.all().any(|(_, view)| cluster(view) == *id);
+            let remains = |id: &&String| {
+                views
+                    .all()
+                    .any(|(_, view)| cluster(view) == *id && !refuses_keys(view))
+            };
             if before
                 .writable
                 .iter()
@@ -478,4 +486,9 @@ fn is_at_rest(views: &Views) -> bool {
             && !has_moved
             && !is_behind
     })
+}
+
+/// A second cluster does so from the first call of the other, whichever subcommand is running then.
+fn refuses_keys(view: &ClusterResponse) -> bool {
+    view.status.node.waiting_cause == Some(WaitingCause::SecondCluster)
 }

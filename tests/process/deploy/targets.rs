@@ -193,7 +193,7 @@ async fn the_directory_is_not_changed_while_another_cluster_is_named() {
     }
 
     let restart = "echo 'log_level = \"debug\"' >> ring/settings.toml; export RINGMASTER_ENDPOINTS=127.0.0.2:8081
-        ringmaster deploy | sed -n 's/^apply the settings with: //p' > restart; eval \"$(cat restart) --dry-run\"";
+        ringmaster deploy --dir ring | sed -n 's/^apply the settings with: //p' > restart; eval \"$(cat restart) --dry-run\"";
     clusters
         .expect(
             restart,
