@@ -8,6 +8,16 @@ pub const DELIMITERS: [&str; 2] = [":", "/"];
 /// Delimiters of one listing.
 pub const DELIMITERS_MAX: usize = 8;
 
+/// The folders that contain a key or a prefix, by the [`DELIMITERS`], from the outermost.
+pub fn enclosing(text: &str) -> impl Iterator<Item = &str> {
+    let is_delimiter = |byte: &u8| DELIMITERS.iter().any(|d| d.as_bytes() == [*byte]);
+    let ends = text
+        .bytes()
+        .enumerate()
+        .filter(move |(_, byte)| is_delimiter(byte));
+    ends.map(|(at, _)| &text[..=at])
+}
+
 /// The folder directly below `prefix` that contains `key`: the key up to the end of the first delimiter after the
 /// prefix. Empty delimiters split nothing.
 ///

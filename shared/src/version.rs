@@ -21,10 +21,12 @@ mod tags;
 mod testing;
 mod value;
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{clock::Hlc, id::NodeId};
+use crate::{clock::Hlc, id::NodeId, key::Key};
 
 pub use counters::Counters;
 pub use deadlines::Presence;
@@ -138,6 +140,18 @@ pub struct Record {
     pub clock: VersionVector,
     /// Sorted by dot.
     pub siblings: Vec<Sibling>,
+}
+
+/// A key that has a value, as a replica lists it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedKey {
+    pub key: Key,
+    /// Of the winning value.
+    pub deadline: Option<u64>,
+    /// [`Record::fingerprint`]; 0 if it was not asked for.
+    pub fingerprint: u64,
+    /// If it was asked for, and is not damaged.
+    pub record: Option<Arc<Record>>,
 }
 
 /// A record without its values: enough to supersede it and to compare it.

@@ -275,6 +275,18 @@ impl LocalReplica {
                 after,
                 limit,
             } => self.list(epoch, partitions, prefix, after, limit).await,
+            Request::ListRecords {
+                partitions,
+                whole,
+                prefix,
+                after,
+                limit,
+                max_bytes,
+            } => {
+                let (range, limits) = ((prefix, after), (limit, max_bytes));
+                self.list_records(epoch, (partitions, whole), range, limits)
+                    .await
+            }
             Request::Changes {
                 caller,
                 cursor,

@@ -22,7 +22,7 @@ use ringmaster_shared::{
     key::Key,
     proposal::{Proposal, WriteBallot},
     topology::Topology,
-    version::{Record, RecordVersion},
+    version::{ListedKey, Record, RecordVersion},
 };
 use serde::{Deserialize, Serialize};
 
@@ -269,12 +269,22 @@ pub enum Request {
         entries: Vec<(Key, WriteBallot)>,
         issued: Hlc,
     },
-    /// Where the receiver's log ends. The previous release does not know this request, nor the next.
+    /// Where the receiver's log ends. The previous release does not know this request, nor those after it.
     LogPosition,
     /// Epoch-checked, before a `TombstoneDrop`. The receiver saves at which positions the replicas had stored those
     /// tombstones.
     TombstonesStored {
         positions: Vec<(NodeId, LogPosition)>,
+    },
+    /// Epoch-checked. As `ListKeys`, with fingerprints, and with the records of the partitions in `whole`. It also ends
+    /// before the stored records of its keys exceed `max_bytes`.
+    ListRecords {
+        partitions: Vec<PartitionId>,
+        whole: Vec<PartitionId>,
+        prefix: String,
+        after: Option<String>,
+        limit: u32,
+        max_bytes: u32,
     },
 }
 
@@ -442,6 +452,11 @@ pub enum Response {
         source: Option<Vec<u8>>,
     },
     LogPosition(LogPosition),
+    Listed {
+        keys: Vec<ListedKey>,
+        /// Keys follow these.
+        more: bool,
+    },
 }
 
 /// The responses that [`Response::ReadOnly`] can carry. Not a [`Response`], whose depth would have no limit.

@@ -5,6 +5,7 @@
 //! they start) change what the table holds; a flush only moves records from the memtable to sled.
 
 pub(super) mod counting;
+pub(super) mod filtering;
 mod records;
 mod size;
 mod sync_times;
@@ -59,7 +60,10 @@ pub(super) struct Core {
     pub table: Table,
     pub memtable_bytes_max: usize,
     recent_keys: RecentKeys,
+    /// Of the keys.
     pub filters: Filters,
+    /// Of the outer folders of the keys.
+    pub folder_filters: Filters,
     pub flusher: Signal,
     pub changes: ChangeBuffer,
     pub deadlines: Deadlines,
@@ -128,6 +132,7 @@ impl Core {
             memtable_bytes_max,
             recent_keys: RecentKeys::new(memtable_bytes_max),
             filters: Filters::new(partition_count, config.cache_bytes / 4),
+            folder_filters: Filters::new(partition_count, config.cache_bytes / 16),
             flusher: Signal::default(),
             changes: ChangeBuffer::new(),
             deadlines: Deadlines::new(partition_count, config.cache_bytes / 4),

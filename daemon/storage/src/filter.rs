@@ -1,4 +1,4 @@
-//! A Bloom filter for each partition, so that a lookup of a new key need not search the table.
+//! A Bloom filter for each partition, so that a lookup of a new key, or a listing of a folder, need not search the table.
 //!
 //! Filters are in memory only. One rule builds the first and replaces one that is too full: a partition
 //! gets a new filter once its lookups have missed in the table so often that a scan of its keys pays.

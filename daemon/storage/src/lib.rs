@@ -29,6 +29,7 @@ mod hints;
 mod inventory;
 pub mod journal;
 mod last_entry;
+mod listing;
 mod lost_values;
 mod own_files;
 mod pinned;
@@ -104,6 +105,7 @@ pub use self::change_buffer::{ChangeCursor, Changes};
 pub use self::damaged::MAX as DAMAGED_RECORDS_MAX;
 pub use self::deadlines::Deadline;
 pub use self::digest::BRANCHES;
+pub use self::listing::ListQuery;
 pub use self::proposals::ProposalPage;
 pub use self::recovery::contents::{Closed, Contents, LogEnd};
 pub use self::sizes::{SizedKey, Visit};
@@ -118,7 +120,7 @@ pub struct StoreConfig {
     pub partition_count: u16,
     /// Size at which a commit log segment is closed, bytes.
     pub segment_bytes: u64,
-    /// sled's page cache, bytes. The memtable takes up to an eighth more, and the filters a quarter.
+    /// sled's page cache, bytes. The memtable takes up to an eighth more, and the filters five sixteenths.
     pub cache_bytes: u64,
     /// Maximum bytes of hints for one node.
     pub hint_bytes_max: u64,

@@ -1,13 +1,9 @@
-//! Range reads: listings, pages of a partition, the keys of a digest leaf.
+//! Range reads: the versions of a prefix, pages of a partition, the keys of a digest leaf.
 //!
 //! They run on the caller's thread, straight on the table, and are bounded by the caller's limits, so
 //! that every page costs about the same.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeSet, BinaryHeap},
-    ops::Bound,
-};
+use std::{collections::BTreeSet, ops::Bound};
 
 use ringmaster_shared::{
     clock::Hlc,
@@ -17,94 +13,31 @@ use ringmaster_shared::{
 
 use super::{
     FingerprintPage, PendingHintPage, ScanPage, StorageError, Store,
-    core::{item_key, key_part, split_item_key},
+    core::{item_key, split_item_key},
     digest::leaf_of,
     hints,
-    table::{Row, TableError},
+    table::TableError,
 };
 
 /// Bytes after which a page of hints ends early.
 const HINTS_PAGE_BYTES: u64 = 8 * 1024 * 1024;
 
-/// Next row that holds a value.
-fn next_present(
-    rows: &mut impl Iterator<Item = Result<Row, TableError>>,
-) -> Result<Option<Row>, TableError> {
-    for row in rows {
-        let row = row?;
-        if row.meta.presence.has_value() {
-            return Ok(Some(row));
-        }
-    }
-    Ok(None)
-}
-
 impl Store {
-    /// Keys with a value and its deadline, in byte order, that start with `prefix` and come after `after`.
-    /// It merges one ordered range per partition.
-    pub fn list(
-        &self,
-        partitions: &[PartitionId],
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<(Key, Option<u64>)>, StorageError> {
-        let core = self.core()?;
-        let partitions: BTreeSet<PartitionId> = partitions.iter().copied().collect();
-        let prefixes: Vec<Vec<u8>> = partitions
-            .iter()
-            .map(|p| item_key(*p, prefix.as_bytes()))
-            .collect();
-        let head = |row: &Row, range: usize| {
-            let key = key_part(row.key.as_ref()).to_vec();
-            Reverse((key, range, row.meta.presence.deadline()))
-        };
-        let mut ranges = Vec::with_capacity(prefixes.len());
-        let mut heads = BinaryHeap::with_capacity(prefixes.len());
-        for (partition, item_prefix) in partitions.iter().zip(&prefixes) {
-            let from = match after {
-                Some(after) if after >= prefix => {
-                    Bound::Excluded(item_key(*partition, after.as_bytes()))
-                }
-                _ => Bound::Included(item_prefix.clone()),
-            };
-            let mut rows = core.table.records.range(from, item_prefix);
-            if let Some(row) = self.read(next_present(&mut rows))? {
-                heads.push(head(&row, ranges.len()));
-                ranges.push(rows);
-            }
-        }
-        let mut keys = Vec::new();
-        while keys.len() < limit {
-            let Some(Reverse((bytes, from, deadline))) = heads.pop() else {
-                break;
-            };
-            let key = std::str::from_utf8(&bytes).ok();
-            let key = key.and_then(|k| Key::new(k).ok());
-            let key = key.ok_or_else(|| TableError::Damaged("a stored key is invalid".to_owned()));
-            keys.push((self.read(key)?, deadline));
-            if let Some(row) = self.read(next_present(&mut ranges[from]))? {
-                heads.push(head(&row, from));
-            }
-        }
-        Ok(keys)
-    }
-
     /// The first `limit` keys of a prefix with their fingerprints, tombstones included, partition by partition.
     /// `after` is a key of the first partition.
     pub fn versions(
         &self,
         partitions: &[PartitionId],
         prefix: &str,
-        mut after: Option<&Key>,
+        after: Option<&Key>,
         limit: usize,
     ) -> Result<Vec<(Key, u64)>, StorageError> {
         let core = self.core()?;
         let mut found = Vec::new();
-        for partition in partitions {
-            let item_prefix = item_key(*partition, prefix.as_bytes());
-            let from = match after.take() {
-                Some(key) => Bound::Excluded(item_key(*partition, key.as_str().as_bytes())),
+        for partition in core.partitions_with(prefix, partitions) {
+            let item_prefix = item_key(partition, prefix.as_bytes());
+            let from = match after.filter(|_| partition == partitions[0]) {
+                Some(key) => Bound::Excluded(item_key(partition, key.as_str().as_bytes())),
                 None => Bound::Included(item_prefix.clone()),
             };
             let rows = core.table.records.range(from, &item_prefix);

@@ -257,11 +257,17 @@ pub struct BatchResult {
     pub answer: JsonText,
 }
 
-/// `GET /api/v1/data?prefix=&delimiter=&limit=&cursor=`.
+/// The most keys in a page of a listing with values, and the default.
+pub const VALUES_PAGE_MAX: usize = 10_000;
+
+/// `GET /api/v1/data?prefix=&delimiter=&values=&limit=&cursor=`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ListResponse {
     /// In byte order.
     pub keys: Vec<String>,
+    /// With `values=true`, one for each key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values: Option<Vec<ListedValue>>,
     /// With `sizes=true`, one for each key: the bytes of its winning value, or null if they are not known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sizes: Vec<Option<u64>>,
@@ -278,6 +284,25 @@ pub struct ListResponse {
     /// With `partial=true`: the page lacks the keys of partitions that have no quorum.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+}
+
+/// What a quorum read of a listed key has found. The fields are those of a `ReadResponse`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ListedValue {
+    pub key: String,
+    #[schema(value_type = Value)]
+    pub value: JsonText,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<RawField>)]
+    pub raw: Option<ValueType>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub siblings: Option<Vec<SiblingInfo>>,
+    pub context: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
 }
 
 /// The keys that share a prefix up to a delimiter.

@@ -29,9 +29,17 @@ impl Feature {
         input: "post /api/v1/data/{key}/delete",
         ability: "take a conditional delete as a POST",
     };
+    pub const LISTED_VALUES: Self = Self {
+        input: "get /api/v1/data ?values",
+        ability: "list keys with their values",
+    };
 
     /// Each feature is a constant of this type, and is listed here.
-    pub const ALL: &[Self] = &[Self::CONDITIONAL_PUT, Self::CONDITIONAL_DELETE];
+    pub const ALL: &[Self] = &[
+        Self::CONDITIONAL_PUT,
+        Self::CONDITIONAL_DELETE,
+        Self::LISTED_VALUES,
+    ];
 
     /// Whether the node with this document has the feature. `None` if that is not an `OpenAPI` document.
     pub fn is_in(self, document: &Value) -> Option<bool> {

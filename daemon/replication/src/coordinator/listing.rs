@@ -1,18 +1,22 @@
 //! Lists keys, and shows what each replica holds of one key.
 //!
-//! A listing asks all reachable replicas for their lowest keys and merges the answers, once each
-//! partition has a read quorum. Where replicas disagree about a key, or it may be due, it is read with a quorum.
+//! A listing asks a read quorum of each partition for its lowest keys (`pages`), and merges the answers (`join`).
+//! Where replicas disagree about a key, or it may be due, it is read with a quorum.
 //! - A key written before the listing began is found; a key deleted before is not.
 //! - A due value is never listed. If full disks refuse its expiry, a renewal that is still open may bring it back.
 //! - Keys written or deleted during the listing may or may not appear. Pages are not one snapshot.
+//! - Each record that it returns is the result of a quorum read during the request (`values`).
 //!
 //! `walk` groups the keys into folders. Replicas know nothing of folders, so those of every release take part.
 
+mod join;
+mod pages;
+mod values;
 mod walk;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::future::try_join_all;
+use futures_util::{TryFutureExt, future::try_join_all};
 use jiff::Timestamp;
 use ringd_base::time::timestamp_of_ms;
 use ringd_rpc::{
@@ -27,42 +31,24 @@ use ringmaster_shared::{
     member::Lifecycle,
     quorum::QuorumRequirement,
     topology::{Access, Topology},
-    version::{Presence, Record, RecordVersion},
+    version::{Record, RecordVersion},
 };
 use tokio::time::{Instant, timeout_at};
 
 use super::{
     Coordinator, Inner, ReplicationError,
-    driver::{gather::WithoutQuorum::AwaitAll, reading},
+    driver::{gather::Reader, reading, replica_selector::Quorums},
     interrupted,
     protocol::quorum::QuorumTracker,
 };
 use crate::reach;
 pub use walk::{ListRequest, Listing, end_of_folder};
-use walk::{Step, Walk};
-
-/// The lowest keys of one node, and whether it may have more.
-struct Page {
-    /// With the deadlines of their values.
-    keys: Vec<(Key, Option<u64>)>,
-    full: bool,
-}
-
-/// Partitions, each with the replicas that must answer for it.
-type Listed = [(PartitionId, QuorumRequirement)];
-/// The members that a listing does not ask, each with the reason.
-type Unreachable = BTreeMap<NodeId, String>;
-type Pages = BTreeMap<NodeId, Page>;
-
-/// The complete part of the merged answers.
-#[derive(Debug, PartialEq, Eq)]
-struct Joined {
-    /// In byte order; `true` when all replicas that answered have the key, with the same deadline.
-    keys: Vec<(Key, bool)>,
-    deadlines: BTreeMap<Key, u64>,
-    /// More keys may follow.
-    more: bool,
-}
+use {
+    join::join,
+    pages::{Listed, Query, Unreachable},
+    values::Records,
+    walk::{Step, Walk},
+};
 
 impl Coordinator {
     /// Lists keys and folders of all partitions in byte order; needs a read quorum of each partition.
@@ -76,6 +62,7 @@ impl Coordinator {
         let deadline = began + timeout;
         let (mut walk, mut deadlines) = (Walk::new(request), BTreeMap::new());
         let (mut is_partial, mut unresponsive) = (false, Unreachable::new());
+        let mut records = Records::default();
         // gossip may not know of a cut, so half of the time is left for the replicas that respond
         let mut may_lower = request.allows_stale || request.allows_partial;
         loop {
@@ -83,25 +70,32 @@ impl Coordinator {
                 Step::Done => break,
                 // a short page is better than a timeout
                 _ if walk.has_advanced() && began.elapsed() > timeout / 2 => break,
+                Step::List { .. } if walk.has_advanced() && records.fill_a_page() => break,
                 Step::List { after, limit } => {
-                    let (topology, prefix) = (inner.topology()?, &request.prefix);
-                    let listed = inner.listed_partitions(&topology, request, &unresponsive);
-                    let is_stale = listed
-                        .iter()
-                        .any(|(p, need)| *need != topology.requirement(*p, Access::Read));
+                    let quorums = inner.selector.quorums(inner.topology()?);
+                    let (topology, needs) = (&quorums.topology, &quorums.needs);
+                    let listed = inner.listed_partitions(&quorums, request, &unresponsive);
+                    let is_stale = request.allows_stale
+                        && (listed.iter()).any(|(p, need)| *need != needs[usize::from(*p)].read);
                     let first_deadline = if may_lower {
                         deadline.min(Instant::now() + timeout / 2)
                     } else {
                         deadline
                     };
-                    let range = (prefix.as_str(), after.as_deref(), limit);
+                    let query = Query {
+                        prefix: &request.prefix,
+                        after: after.as_deref(),
+                        limit,
+                        values: request.values,
+                    };
+                    let epoch = topology.epoch;
                     let pages =
-                        inner.pages(&topology, &listed, range, &mut unresponsive, first_deadline);
+                        inner.pages(epoch, &listed, query, &mut unresponsive, first_deadline);
                     let pages = match pages.await {
                         Err(_) if std::mem::take(&mut may_lower) => {
                             // without them nothing could be listed, so they get the other half
                             if inner
-                                .available_partitions(&topology, request, &unresponsive)
+                                .available_partitions(&quorums, request, &unresponsive)
                                 .is_empty()
                             {
                                 unresponsive.clear();
@@ -113,19 +107,21 @@ impl Coordinator {
                     if let Some(pages) = pages {
                         is_partial |=
                             is_stale || listed.len() < usize::from(topology.partition_count());
-                        let replicas: Vec<_> = (0..topology.partition_count())
-                            .map(|p| topology.requirement(p, Access::Read).replicas())
-                            .collect();
-                        let mut joined = join(&pages, |key, node| {
-                            replicas[usize::from(topology.partition_of(key))].contains(node)
+                        let mut joined = join(&pages, |key| {
+                            &needs[usize::from(topology.partition_of(key))]
                         });
-                        if !joined.deadlines.is_empty() {
-                            if !is_stale {
-                                joined.dispute_due(inner.estimate_time(deadline).await?);
-                            }
-                            deadlines.append(&mut joined.deadlines);
+                        if !is_stale && joined.keys.iter().any(|key| key.deadline.is_some()) {
+                            joined.dispute_due(inner.estimate_time(deadline).await?);
                         }
-                        walk.listed(joined.keys, joined.more);
+                        let mut keys = Vec::with_capacity(joined.keys.len());
+                        for listed in joined.keys {
+                            deadlines.extend(listed.deadline.map(|at| (listed.key.clone(), at)));
+                            if let Some(record) = listed.record {
+                                records.add(&listed.key, record);
+                            }
+                            keys.push((listed.key, listed.is_agreed));
+                        }
+                        walk.listed(keys, joined.more);
                     }
                 }
                 Step::Check(keys) => {
@@ -135,11 +131,9 @@ impl Coordinator {
                         deadline.min(Instant::now() + timeout / 8)
                     };
                     let checks = keys.iter().map(|key| {
-                        inner.presence(
-                            key.clone(),
-                            request.allows_stale,
-                            (quorum_deadline, deadline),
-                        )
+                        let deadlines = (quorum_deadline, deadline);
+                        let read = inner.current(key.clone(), request.allows_stale, deadlines);
+                        read.map_ok(|record| record.presence())
                     });
                     let found = try_join_all(checks).await?;
                     walk.checked(&found.iter().map(|p| p.has_value()).collect::<Vec<_>>());
@@ -162,6 +156,18 @@ impl Coordinator {
         listing.is_partial = is_partial;
         for folder in &mut listing.folders {
             folder.at_least |= is_partial && request.counts;
+        }
+        if request.values {
+            let limits = (began + timeout / 2, deadline);
+            inner.add_records(&mut listing, records, limits).await?;
+            let listed = listing.keys.iter().zip(&listing.records);
+            let deadline = |(key, record): (&Key, &Arc<Record>)| {
+                Some((record.presence().deadline()?, key.clone()))
+            };
+            deadlines = listed
+                .filter_map(deadline)
+                .map(|(at, key)| (key, at))
+                .collect();
         }
         if listing.keys.iter().any(|key| deadlines.contains_key(key)) {
             listing.deadlines = listing
@@ -213,23 +219,24 @@ impl Inner {
     /// If the request allows less than a quorum, those that are available; otherwise, or without any, all.
     fn listed_partitions(
         &self,
-        topology: &Topology,
+        quorums: &Quorums,
         request: &ListRequest,
         unresponsive: &Unreachable,
     ) -> Box<Listed> {
         let allows_less = request.allows_partial || request.allows_stale;
         let available =
-            allows_less.then(|| self.available_partitions(topology, request, unresponsive));
+            allows_less.then(|| self.available_partitions(quorums, request, unresponsive));
         let available = available.filter(|available| !available.is_empty());
-        available.unwrap_or_else(|| requested_partitions(topology, request).collect())
+        available.unwrap_or_else(|| requested_partitions(quorums, request).collect())
     }
 
     fn available_partitions(
         &self,
-        topology: &Topology,
+        quorums: &Quorums,
         request: &ListRequest,
         unresponsive: &Unreachable,
     ) -> Box<Listed> {
+        let topology = &quorums.topology;
         let unreachable = self.unreachable_members(topology);
         let ids = topology.members.iter().map(|member| member.id.clone());
         let has_data = |id: &NodeId| {
@@ -242,7 +249,7 @@ impl Inner {
             .filter(|id| !unreachable.contains_key(id) && !unresponsive.contains_key(id))
             .filter(has_data)
             .collect();
-        let lowered = requested_partitions(topology, request).map(|(p, need)| {
+        let lowered = requested_partitions(quorums, request).map(|(p, need)| {
             let is_lowered = request.allows_stale && !need.is_met_by(&reachable);
             (p, if is_lowered { need.one() } else { need })
         });
@@ -251,118 +258,46 @@ impl Inner {
             .collect()
     }
 
-    /// Asks every reachable replica; fails unless each of the `listed` partitions gets a read quorum. `None` if the
-    /// topology has changed. It skips those in `unresponsive`; after a failure, it adds those that have not answered.
-    async fn pages(
-        &self,
-        topology: &Topology,
-        listed: &Listed,
-        (prefix, after, limit): (&str, Option<&str>, usize),
-        unresponsive: &mut Unreachable,
-        deadline: Instant,
-    ) -> Result<Option<Pages>, ReplicationError> {
-        let mut groups = Vec::new();
-        let mut partitions: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-        for &(partition, ref need) in listed {
-            for id in need.replicas() {
-                partitions.entry(id).or_default().push(partition);
-            }
-            groups.extend_from_slice(&need.groups);
-        }
-        let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
-        let reach = unresponsive
-            .clone()
-            .into_iter()
-            .chain(self.unreachable_members(topology))
-            .collect();
-        let mut responses =
-            QuorumTracker::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
-        require_quorums(listed, responses.waiting(), responses.missing())?;
-        let request = |id: &NodeId| Request::ListKeys {
-            partitions: partitions[id].clone(),
-            prefix: prefix.to_owned(),
-            after: after.map(str::to_owned),
-            limit: limit as u32,
-        };
-        let page = |answer| {
-            let keys = match answer {
-                Ok(Response::KeysWithDeadlines { keys }) => keys,
-                answer => {
-                    expect_response!(answer, Response::Keys { keys } => keys.into_iter().map(|key| (key, None)).collect())?
-                }
-            };
-            let full = keys.len() >= limit;
-            Ok(Page { keys, full })
-        };
-        let pages = self.gather(
-            &mut responses,
-            AwaitAll,
-            topology.epoch,
-            deadline,
-            request,
-            page,
-        );
-        let Some(pages) = pages.await? else {
-            return Ok(None);
-        };
-        require_quorums(listed, responses.responders(), responses.missing()).inspect_err(|_| {
-            let others = replicas
-                .iter()
-                .filter(|id| !responses.responders().contains(id) && *id != self.ctx.me());
-            let why = |id| {
-                responses
-                    .missing()
-                    .get(id)
-                    .map_or("no answer in time", String::as_str)
-            };
-            unresponsive.extend(others.map(|id| (id.clone(), why(id).to_owned())));
-        })?;
-        Ok(Some(pages.into_iter().collect()))
-    }
-
     /// Reads a disputed key with a quorum, which also repairs or expires it. A stale listing waits for that only until
     /// `quorum_deadline`.
-    async fn presence(
+    async fn current(
         self: &Arc<Self>,
         key: Key,
         allows_stale: bool,
         (quorum_deadline, deadline): (Instant, Instant),
-    ) -> Result<Presence, ReplicationError> {
+    ) -> Result<Arc<Record>, ReplicationError> {
         let wait_until = if allows_stale {
             quorum_deadline
         } else {
             deadline
         };
         match self.read(&key, Consistency::Quorum, wait_until).await {
-            Ok(outcome) => Ok(outcome.record.presence()),
+            Ok(outcome) => Ok(outcome.record),
             Err(ReplicationError::QuorumNotMet { .. } | ReplicationError::Deadline { .. })
                 if allows_stale =>
             {
                 let outcome = Box::pin(self.read(&key, Consistency::One, deadline)).await?;
-                Ok(outcome.record.presence())
+                Ok(outcome.record)
             }
             Err(ReplicationError::ReadOnly { .. }) => {
                 // rare, so boxed: its state would enlarge the future of every check
-                Box::pin(self.presence_without_expiry(key, deadline)).await
+                Box::pin(self.current_without_expiry(key, deadline)).await
             }
             Err(error) => Err(error),
         }
     }
 
     /// For a key whose expiry full disks may have refused: a due value counts as absent.
-    async fn presence_without_expiry(
+    async fn current_without_expiry(
         self: &Arc<Self>,
         key: Key,
         deadline: Instant,
-    ) -> Result<Presence, ReplicationError> {
+    ) -> Result<Arc<Record>, ReplicationError> {
         // first, so that the read finds every renewal that was acknowledged by this time
         let now = self.ask_time(deadline).await?.earlier;
         let mut results = reading::read(self, &[key], Consistency::Quorum, None, deadline).await?;
         let outcome = results.pop().flatten().ok_or_else(interrupted)??;
-        Ok(match outcome.record.presence() {
-            Presence::Until(at) if at <= now => Presence::Absent,
-            presence => presence,
-        })
+        Ok(outcome.record.expired(now).map_or(outcome.record, Arc::new))
     }
 
     /// The bytes of each key's winning value, in one query. A replica sends one page of records, so a size is unknown
@@ -393,7 +328,7 @@ impl Inner {
         let records = |answer| expect_response!(answer, Response::Records { entries } => entries);
         let answers = self.gather(
             &mut responses,
-            AwaitAll,
+            Reader::Listing,
             topology.epoch,
             deadline,
             request,
@@ -428,7 +363,7 @@ impl Inner {
 }
 
 fn requested_partitions(
-    topology: &Topology,
+    quorums: &Quorums,
     request: &ListRequest,
 ) -> impl Iterator<Item = (PartitionId, QuorumRequirement)> {
     let is_wanted = |p: &_| {
@@ -437,78 +372,8 @@ fn requested_partitions(
             .as_ref()
             .is_none_or(|range| range.contains(p))
     };
-    let all = (0..topology.partition_count()).filter(is_wanted);
-    all.map(|p| (p, topology.requirement(p, Access::Read)))
-}
-
-/// Whether `have` is a read quorum of every `listed` partition.
-fn require_quorums(
-    listed: &Listed,
-    have: &[NodeId],
-    missing: &BTreeMap<NodeId, String>,
-) -> Result<(), ReplicationError> {
-    for &(partition, ref need) in listed {
-        if need.is_met_by(have) {
-            continue;
-        }
-        let replicas = need.replicas();
-        let mut missing = missing.clone();
-        missing.retain(|id, _| replicas.contains(id));
-        for id in replicas.iter().filter(|id| !have.contains(*id)) {
-            missing
-                .entry(id.clone())
-                .or_insert_with(|| "no answer in time".into());
-        }
-        return Err(ReplicationError::QuorumNotMet {
-            partition,
-            needed: need.groups.first().map_or(0, |g| g.need),
-            available: replicas.len() - missing.len(),
-            missing,
-        });
-    }
-    Ok(())
-}
-
-/// Merges the pages up to the smallest last key of a full page: beyond it that node may hold keys
-/// that it did not send.
-fn join(pages: &Pages, is_replica: impl Fn(&Key, &NodeId) -> bool) -> Joined {
-    let horizon = pages
-        .values()
-        .filter(|page| page.full)
-        .filter_map(|page| page.keys.last())
-        .map(|(key, _)| key)
-        .min();
-    let mut holders: BTreeMap<&Key, BTreeMap<&NodeId, Option<u64>>> = BTreeMap::new();
-    for (node, page) in pages {
-        for (key, deadline) in &page.keys {
-            if horizon.is_none_or(|h| key <= h) {
-                holders.entry(key).or_default().insert(node, *deadline);
-            }
-        }
-    }
-    let (mut keys, mut deadlines) = (Vec::with_capacity(holders.len()), BTreeMap::new());
-    for (key, have) in holders {
-        let deadline = have.values().copied().max().flatten();
-        let mut replicas = pages.keys().filter(|node| is_replica(key, node));
-        keys.push((
-            key.clone(),
-            replicas.all(|node| have.get(node) == Some(&deadline)),
-        ));
-        deadlines.extend(deadline.map(|at| (key.clone(), at)));
-    }
-    Joined {
-        keys,
-        deadlines,
-        more: horizon.is_some(),
-    }
-}
-
-impl Joined {
-    fn dispute_due(&mut self, now: u64) {
-        for (key, is_agreed) in &mut self.keys {
-            *is_agreed &= self.deadlines.get(key).is_none_or(|at| *at > now);
-        }
-    }
+    let all = (0..quorums.topology.partition_count()).filter(is_wanted);
+    all.map(|p| (p, quorums.needs[usize::from(p)].read.clone()))
 }
 
 fn view(node_id: NodeId, said: Result<Option<RecordVersion>, String>) -> ReplicaView {
@@ -522,78 +387,5 @@ fn view(node_id: NodeId, said: Result<Option<RecordVersion>, String>) -> Replica
         fingerprint: version.as_ref().map(|v| format!("{:016x}", v.fingerprint)),
         written_at: version.as_ref().map(|v| timestamp_of_ms(v.hlc.unix_ms())),
         present: version.is_some_and(|v| v.presence.has_value()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn page(keys: &[&str], full: bool) -> Page {
-        Page {
-            keys: keys
-                .iter()
-                .map(|k| (Key::new(k).expect("valid"), None))
-                .collect(),
-            full,
-        }
-    }
-
-    fn joined(pages: &[(&str, Page)]) -> (Vec<(String, bool)>, bool) {
-        let pages = pages
-            .iter()
-            .map(|(n, p)| {
-                let page = Page {
-                    keys: p.keys.clone(),
-                    full: p.full,
-                };
-                (NodeId::new(n).expect("valid"), page)
-            })
-            .collect();
-        let joined = join(&pages, |_, _| true);
-        let keys = joined.keys.into_iter();
-        (
-            keys.map(|(k, sure)| (k.to_string(), sure)).collect(),
-            joined.more,
-        )
-    }
-
-    #[test]
-    fn a_key_is_read_if_its_deadline_differs_or_may_have_passed() {
-        let with = |deadlines: [Option<u64>; 4]| {
-            let mut page = page(&["a", "b", "c", "d"], false);
-            for (entry, deadline) in page.keys.iter_mut().zip(deadlines) {
-                entry.1 = deadline;
-            }
-            page
-        };
-        let x = with([Some(9), Some(10), Some(20), None]);
-        let y = with([Some(9), Some(10), Some(30), Some(20)]);
-        let pages = [("x", x), ("y", y)].map(|(node, page)| (crate::testing::id(node), page));
-        let mut joined = join(&pages.into(), |_, _| true);
-        joined.dispute_due(9);
-        let agreed: Vec<bool> = joined.keys.iter().map(|(_, agreed)| *agreed).collect();
-        assert_eq!(agreed, [false, true, false, false]);
-    }
-
-    #[test]
-    fn pages_are_merged_as_far_as_they_are_complete() {
-        let yes = |k: &str| (k.to_owned(), true);
-        let no = |k: &str| (k.to_owned(), false);
-        let same = [
-            ("x", page(&["a", "b"], false)),
-            ("y", page(&["a", "b"], false)),
-        ];
-        assert_eq!(joined(&same), (vec![yes("a"), yes("b")], false));
-
-        let differ = [("x", page(&["a", "c"], false)), ("y", page(&["a"], false))];
-        assert_eq!(joined(&differ), (vec![yes("a"), no("c")], false));
-
-        // y stopped at b and may hold more keys after it
-        let cut = [
-            ("x", page(&["c", "d"], true)),
-            ("y", page(&["a", "b"], true)),
-        ];
-        assert_eq!(joined(&cut), (vec![no("a"), no("b")], true));
     }
 }

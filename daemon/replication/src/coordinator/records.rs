@@ -18,8 +18,7 @@ use ringmaster_shared::{
 use tokio::time::Instant;
 
 use super::{
-    Coordinator, Inner, ReplicationError, driver::gather::WithoutQuorum::FailFast,
-    protocol::quorum::QuorumTracker,
+    Coordinator, Inner, ReplicationError, driver::gather::Reader, protocol::quorum::QuorumTracker,
 };
 
 /// Attempts, each after a change of the topology.
@@ -88,7 +87,7 @@ impl Inner {
         let part = |answer| expect_response!(answer, Response::Page { entries: records, next, .. } => Part { records, next });
         let parts = self.gather(
             &mut responses,
-            FailFast,
+            Reader::Backup,
             topology.epoch,
             deadline,
             request,

@@ -1,9 +1,10 @@
 //! Serves one page of a listing.
 
 use ringd_rpc::frames::Response;
+use ringd_storage::ListQuery;
 use ringmaster_shared::id::{Epoch, PartitionId};
 
-use super::{KEYS_MAX, LocalReplica, refusals::ReplicaRefusal};
+use super::{KEYS_MAX, LocalReplica, PAGE_BYTES_MAX, refusals::ReplicaRefusal};
 
 impl LocalReplica {
     pub(super) async fn list(
@@ -25,6 +26,31 @@ impl LocalReplica {
             }
             let keys = keys.into_iter().map(|(key, _)| key).collect();
             Ok(Response::Keys { keys })
+        })
+        .await
+    }
+
+    /// As [`Self::list`], with fingerprints, and with the records of the partitions in `whole`.
+    pub(super) async fn list_records(
+        &self,
+        epoch: Epoch,
+        (partitions, mut whole): (Vec<PartitionId>, Vec<PartitionId>),
+        (prefix, after): (String, Option<String>),
+        (limit, max_bytes): (u32, u32),
+    ) -> Result<Response, ReplicaRefusal> {
+        let _guard = self.topology.guard(epoch)?;
+        self.must_have_data()?;
+        whole.sort_unstable();
+        self.off_thread(move |store| {
+            let (keys, more) = store.list_records(ListQuery {
+                partitions: &partitions,
+                whole: &whole,
+                prefix: &prefix,
+                after: after.as_deref(),
+                limit: (limit as usize).min(KEYS_MAX),
+                max_bytes: u64::from(max_bytes).min(PAGE_BYTES_MAX as u64),
+            })?;
+            Ok(Response::Listed { keys, more })
         })
         .await
     }

@@ -13,7 +13,6 @@ use ringd_rpc::{
 };
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
-    release,
     topology::Topology,
 };
 
@@ -31,12 +30,8 @@ impl Positions {
         partition: PartitionId,
     ) -> Option<Self> {
         // the previous release neither reports nor saves a position
-        let is_previous = |id: &NodeId| {
-            let member = ctx.client.member(id);
-            member.is_some_and(|m| release::sort_key(&m.state.version) == Some(release::PREVIOUS))
-        };
         let mut replicas = topology.replicas(partition);
-        replicas.retain(|id| !is_previous(id));
+        replicas.retain(|id| !ctx.client.runs_previous_release(id));
         if replicas.len() < 2 {
             return Some(Self(Vec::new()));
         }

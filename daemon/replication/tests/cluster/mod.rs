@@ -11,6 +11,7 @@ mod elections;
 mod expiry;
 mod failed_writes;
 mod groups;
+mod listed_values;
 mod mixed_writes;
 mod repairing;
 pub(super) mod ring_changes;

@@ -33,10 +33,14 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
 
 /// Entries of one page, from the parameter `limit`.
 pub fn page_size(limit: Option<usize>) -> Result<usize, ApiError> {
-    let limit = limit.unwrap_or(LIMIT_DEFAULT);
-    if !(1..=LIMIT_MAX).contains(&limit) {
+    within(limit.unwrap_or(LIMIT_DEFAULT), LIMIT_MAX)
+}
+
+/// Checks the parameter `limit`.
+pub fn within(limit: usize, max: usize) -> Result<usize, ApiError> {
+    if !(1..=max).contains(&limit) {
         return Err(ApiError::bad_request(format!(
-            "query string: limit must be 1 to {LIMIT_MAX}"
+            "query string: limit must be 1 to {max}"
         )));
     }
     Ok(limit)

@@ -276,6 +276,14 @@ fn requests() -> Vec<Request> {
         Request::TombstonesStored {
             positions: vec![(node("a"), log_position())],
         },
+        Request::ListRecords {
+            partitions: vec![1, 2],
+            whole: vec![2],
+            prefix: "p".into(),
+            after: None,
+            limit: 3,
+            max_bytes: 4,
+        },
     ]
 }
 
@@ -495,6 +503,13 @@ fn responses() -> Vec<Response> {
         source: Some(vec![1]),
     });
     all.push(Response::LogPosition(log_position()));
+    let keys = vec![ringmaster_shared::version::ListedKey {
+        key: Key::new("k").expect("valid"),
+        deadline: Some(1),
+        fingerprint: 2,
+        record: Some(std::sync::Arc::default()),
+    }];
+    all.push(Response::Listed { keys, more: true });
     all
 }
 

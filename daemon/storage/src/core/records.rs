@@ -3,12 +3,11 @@
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use ringmaster_shared::{
-    id::PartitionId,
     key::{Key, partition_of_hash},
     version::{Record, RecordVersion},
 };
 
-use super::{Core, item_key, split_item_key};
+use super::{Core, filtering::Filtered, item_key};
 use crate::{
     StoreConfig,
     record::{self, Brief},
@@ -62,10 +61,7 @@ impl Core {
         let item = item_key(partition, key.as_str().as_bytes());
         let row = self.table.records.row(&item)?;
         if row.is_none() {
-            self.filters.note_miss(partition);
-            if self.needs_filter(partition) {
-                self.flusher.wake();
-            }
+            self.note_miss(Filtered::Keys, partition);
         }
         Ok(row)
     }
@@ -82,7 +78,7 @@ impl Core {
 
     /// Writes a record straight to sled.
     pub(super) fn put(&self, key: &Key, record: &Record, lsn: u64) -> Result<(), TableError> {
-        let item = self.add_to_filter(key);
+        let item = self.add_to_filters(key);
         let (old, new) = self.table.records.put(&item, record, lsn)?;
         self.count(key, old.as_ref(), Some(&new));
         self.rare_keys.note_stored(key, record, &new);
@@ -111,7 +107,7 @@ impl Core {
         let records = &self.table.records;
         let is_for_memtable = self.is_for_memtable(key, record, old);
         self.recent_keys.add(key.hash());
-        let item = self.add_to_filter(key);
+        let item = self.add_to_filters(key);
         let new = if is_for_memtable {
             while records.memtable_bytes() > self.memtable_bytes_max {
                 // the flusher is behind
@@ -125,46 +121,6 @@ impl Core {
         // last, because the entry is applied again if one of its writes finds the disk full
         self.note_change(key, old, Some(Brief::from(&new)));
         self.rare_keys.note_stored(key, record, &new);
-        Ok(())
-    }
-
-    /// Returns the item key.
-    fn add_to_filter(&self, key: &Key) -> Vec<u8> {
-        let hash = key.hash();
-        let partition = partition_of_hash(hash, self.partition_count);
-        self.filters.add(partition, hash);
-        item_key(partition, key.as_str().as_bytes())
-    }
-
-    fn records_in(&self, partition: PartitionId) -> u64 {
-        let keys = self.keys_in[usize::from(partition)].load(Ordering::Relaxed);
-        keys.saturating_add(self.tombstones_in(partition).into())
-    }
-
-    pub fn needs_filter(&self, partition: PartitionId) -> bool {
-        self.filters.is_due(partition, self.records_in(partition))
-    }
-
-    /// Gives the partition an empty filter. No batch may be being applied.
-    pub fn begin_filter(&self, partition: PartitionId) {
-        self.filters.begin(partition, self.records_in(partition));
-    }
-
-    /// Adds the stored keys to the filter that was begun. It stays unused if the scan fails, or is
-    /// stopped by `go_on`.
-    pub fn complete_filter(
-        &self,
-        partition: PartitionId,
-        go_on: impl Fn() -> bool,
-    ) -> Result<(), TableError> {
-        for row in self.table.records.rows(&partition.to_be_bytes(), None) {
-            if !go_on() {
-                return Ok(());
-            }
-            let (_, key) = split_item_key(row?.key.as_ref())?;
-            self.filters.add(partition, key.hash());
-        }
-        self.filters.complete(partition);
         Ok(())
     }
 }

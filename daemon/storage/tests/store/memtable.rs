@@ -100,6 +100,36 @@ async fn the_flusher_makes_room_before_the_memtable_is_full() {
 }
 
 #[tokio::test]
+async fn listings_of_a_small_folder_lead_to_filters_that_hide_no_key() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = reopen(dir.path());
+    let all: Vec<u16> = (0..PARTITIONS).collect();
+    let listed = |prefix| store.list_keys(&all, prefix, None, 100).expect("readable");
+    write(&store, 0..500).await;
+    let old = key("a/b:c/d/e/f");
+    assert_eq!(
+        store.merge(old.clone(), record("a", 1, 1, 1)).await,
+        Ok(true)
+    );
+    until("the filters", async || {
+        assert_eq!(listed("a/"), std::slice::from_ref(&old));
+        store.inner.core.partitions_with("a/", &all).len() == 1
+    })
+    .await;
+    for prefix in ["a", "a/b", "a/b:", "a/b:c/d/", "a/b:c/d/e/", "a/b:c/d/e/f"] {
+        assert_eq!(listed(prefix), std::slice::from_ref(&old), "{prefix}");
+    }
+    let new: Vec<Key> = (10..50).map(|n| key(&format!("a/new/{n}"))).collect();
+    let entries = new.iter().map(|key| (key.clone(), record("a", 1, 1, 1)));
+    store.merge_many(entries.collect()).await.expect("stored");
+    assert_eq!(listed("a/new/"), new);
+    assert_eq!(
+        store.versions(&all, "a/", None, 100).map(|v| v.len()),
+        Ok(41)
+    );
+}
+
+#[tokio::test]
 async fn lookups_of_new_keys_lead_to_a_filter_that_has_the_keys_from_before_the_start() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (store, _) = reopen(dir.path());

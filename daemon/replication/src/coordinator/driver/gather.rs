@@ -1,4 +1,4 @@
-//! Gathers a quorum of bulk reads, for listings and backups: replaces replicas that fail, hedges once, and
+//! Gathers a quorum of bulk reads, for listings and backups: replaces replicas that fail or are late, and
 //! adopts a later topology. It ends by the deadline.
 
 use std::time::Duration;
@@ -16,15 +16,23 @@ use crate::{
     replica_client::AskError,
 };
 
-/// A replica that is silent for so long is not waited for, if another one can take its place.
-const HEDGE_AFTER: Duration = Duration::from_secs(1);
+/// Who waits for the replicas.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reader {
+    /// Without a quorum, it awaits all replicas, so that the error can give the reason of each.
+    Listing,
+    /// Its replicas pause between pages while clients keep them busy.
+    Backup,
+}
 
-/// When to stop waiting if no quorum can be reached.
-#[derive(PartialEq, Eq)]
-pub enum WithoutQuorum {
-    FailFast,
-    /// The error can then give the reason of each replica.
-    AwaitAll,
+impl Reader {
+    /// A replica that is silent for so long is not waited for, if another one can take its place.
+    fn hedge_delay(self) -> Duration {
+        match self {
+            Self::Listing => Duration::from_millis(50),
+            Self::Backup => Duration::from_secs(1),
+        }
+    }
 }
 
 impl Inner {
@@ -33,7 +41,7 @@ impl Inner {
     pub async fn gather<T>(
         &self,
         responses: &mut QuorumTracker,
-        without_quorum: WithoutQuorum,
+        reader: Reader,
         epoch: Epoch,
         deadline: Instant,
         request: impl Fn(&NodeId) -> Request,
@@ -48,8 +56,8 @@ impl Inner {
             }
         };
         let mut calls: FuturesUnordered<_> = responses.waiting().iter().cloned().map(ask).collect();
-        let (mut results, mut hedge_at) = (Vec::new(), Instant::now() + HEDGE_AFTER);
-        let awaits_all = without_quorum == WithoutQuorum::AwaitAll;
+        let (mut results, mut hedge_at) = (Vec::new(), Instant::now() + reader.hedge_delay());
+        let awaits_all = reader == Reader::Listing;
         while !responses.is_met() && !calls.is_empty() && (awaits_all || responses.can_be_met()) {
             let more = tokio::select! {
                 biased;
@@ -73,7 +81,7 @@ impl Inner {
                     if Instant::now() >= deadline {
                         break;
                     }
-                    hedge_at = deadline;
+                    hedge_at = Instant::now() + reader.hedge_delay();
                     responses.ask_for_late()
                 }
             };

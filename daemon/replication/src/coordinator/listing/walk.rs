@@ -5,14 +5,17 @@
 //!   bounded number of keys, however many it has.
 //! - A page takes at most [`QUERIES_MAX`] queries, and may end after any step. No entry is on two pages.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use ringmaster_shared::{
     api::data::Folder,
     folder::{COUNT_MAX, folder_of},
     id::PartitionId,
     key::{KEY_MAX_BYTES, Key},
+    version::Record,
 };
+
+use crate::replica::KEYS_MAX;
 
 /// Queries of one page. After the last one it returns what it has, with the start of the next page.
 const QUERIES_MAX: usize = 64;
@@ -38,6 +41,8 @@ pub struct ListRequest {
     pub limit: usize,
     pub counts: bool,
     pub sizes: bool,
+    /// Return the record of each key, as a quorum read finds it. Not with `allows_stale`.
+    pub values: bool,
     /// Skip the partitions without a quorum, unless none has one.
     pub allows_partial: bool,
     /// List those partitions from the replicas that remain, if there are any.
@@ -50,6 +55,8 @@ pub struct ListRequest {
 pub struct Listing {
     /// In byte order.
     pub keys: Vec<Key>,
+    /// On request, one for each key. Each has a value.
+    pub records: Vec<Arc<Record>>,
     /// On request, one for each key.
     pub sizes: Vec<Option<u64>>,
     /// One for each key, if any of them has one.
@@ -113,7 +120,7 @@ impl<'a> Walk<'a> {
     pub fn new(request: &'a ListRequest) -> Self {
         let batch = match (request.delimiters.is_empty(), request.counts) {
             _ if request.except.is_some() && request.after.is_none() => BATCH_FIRST,
-            (true, _) => request.limit.clamp(1, BATCH_MAX),
+            (true, _) => request.limit.clamp(1, KEYS_MAX),
             (false, true) => BATCH_MAX,
             (false, false) => BATCH_MIN,
         };
@@ -151,14 +158,16 @@ impl<'a> Walk<'a> {
                 let disputed = self.disputed().map(|(key, _)| key.clone());
                 return Step::Check(disputed.take(CHECKS_AT_ONCE).collect());
             }
-            self.after = Some(except.map_or_else(|| key.to_string(), end_of_folder));
+            self.after = Some(except.map_or_else(|| key.as_str().to_owned(), end_of_folder));
             if presence == Presence::Present && except.is_none() {
                 self.add(&key, folder);
             }
             let after = self.after.as_deref();
-            skipped = self
+            let passed = self
                 .queue
-                .partition_point(|(key, _)| Some(key.as_str()) <= after);
+                .iter()
+                .take_while(|(key, _)| Some(key.as_str()) <= after);
+            skipped = passed.count();
             self.queue.drain(..skipped);
         }
         if !self.more || self.is_full() || self.queries == QUERIES_MAX {

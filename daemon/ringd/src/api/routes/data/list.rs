@@ -1,24 +1,40 @@
-//! `GET /api/v1/data`: one page of keys and folders.
+//! `GET /api/v1/data`: one page of keys and folders, on request with the values.
 
-use axum::{Extension, Json, extract::State, http::Uri};
+use axum::{
+    Extension,
+    extract::State,
+    http::Uri,
+    response::{IntoResponse, Response},
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use ringd_node::{SharedNode, access::tokens::Need};
-use ringd_replication::coordinator::{ListRequest, end_of_folder};
-use ringmaster_shared::{api::data::ListResponse, folder::DELIMITERS_MAX};
-use serde::Deserialize;
+use ringd_replication::coordinator::{ListRequest, Listing, end_of_folder, value_of};
+use ringmaster_shared::{
+    api::data::{Folder, ListResponse, VALUES_PAGE_MAX},
+    folder::DELIMITERS_MAX,
+    key::Key,
+};
+use serde::{Deserialize, Serialize};
 
-use super::{lifetime::TimeLeft, service::DataService};
+use super::{
+    lifetime::TimeLeft,
+    service::DataService,
+    value::{KeyAnswer, json_of_size, key_answer},
+};
 use crate::api::{
     error::{ApiError, ApiResult},
     middleware::{
         login::{self, Permit},
         recording::Listed,
     },
-    query::{page_size, with_repeated},
+    query::{page_size, with_repeated, within},
+    state::SharedApi,
 };
 
 /// Ends a cursor that stands behind a folder. No UTF-8 contains it, so a node without folders refuses such a cursor.
 const BEHIND_FOLDER: u8 = 0xFF;
+/// The names and the punctuation of a usual `ListedValue`.
+const NAMES_BYTES: usize = 36;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -28,8 +44,27 @@ struct Page {
     cursor: Option<String>,
     counts: bool,
     sizes: bool,
+    values: bool,
     partial: bool,
     stale: bool,
+}
+
+/// `ListResponse`, with the values as text.
+#[derive(Serialize)]
+struct ListAnswer<'a> {
+    keys: &'a [Key],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    values: Option<Vec<KeyAnswer<'a>>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    sizes: &'a [Option<u64>],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ttls: Vec<Option<f64>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    folders: &'a [Folder],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
 }
 
 /// Keys and folders in byte order.
@@ -38,16 +73,18 @@ struct Page {
            ("delimiter" = Option<Vec<String>>, Query, description = "Group the keys that contain this text after the prefix into folders; up to 8 times"),
            ("counts" = Option<bool>, Query, description = "Count the keys of each folder, up to 10,000"),
            ("sizes" = Option<bool>, Query, description = "Report the size of each key's value"),
+           ("values" = Option<bool>, Query, description = "Return the value and the context of each key, as a quorum read does"),
            ("partial" = Option<bool>, Query, description = "Skip the partitions without a quorum, instead of returning 503"),
         ("stale" = Option<bool>, Query, description = "Like `partial`, but list those partitions from the replicas that remain"),
-           ("limit" = Option<usize>, Query, description = "Keys and folders together: 1 to 1000, 100 by default"),
+           ("limit" = Option<usize>, Query, description = "Keys and folders together: 1 to 1000, 100 by default; with values up to 10,000, which is the default"),
            ("cursor" = Option<String>, Query, description = "From the previous page")),
     responses((status = 200, body = ListResponse)))]
 pub async fn list(
     State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
     permit: Option<Extension<Permit>>,
     uri: Uri,
-) -> ApiResult<(Extension<Listed>, Json<ListResponse>)> {
+) -> ApiResult<Response> {
     let (page, mut delimiters) = with_repeated::<Page>(&uri, "delimiter")?;
     login::check(permit.as_deref(), Need::List(&page.prefix))?;
     delimiters.retain(|delimiter| !delimiter.is_empty());
@@ -56,8 +93,17 @@ pub async fn list(
             "query string: delimiter may be given at most {DELIMITERS_MAX} times"
         )));
     }
+    if page.values && page.stale {
+        return Err(ApiError::bad_request(
+            "query string: values need a quorum, so they cannot be combined with stale; use partial",
+        ));
+    }
     let request = ListRequest {
-        limit: page_size(page.limit)?,
+        limit: match page.limit {
+            limit if page.values => within(limit.unwrap_or(VALUES_PAGE_MAX), VALUES_PAGE_MAX)?,
+            limit => page_size(limit)?,
+        },
+        values: page.values,
         after: page.cursor.as_deref().map(position).transpose()?,
         prefix: page.prefix,
         delimiters,
@@ -71,19 +117,35 @@ pub async fn list(
     let found = service.list(&request).await?;
     let counted: u64 = found.folders.iter().map(|f| f.count.unwrap_or(1)).sum();
     let listed = Listed(found.keys.len() as u64 + counted);
-    let page = ListResponse {
-        keys: found.keys.iter().map(ToString::to_string).collect(),
-        sizes: found.sizes,
-        partial: found.is_partial,
-        folders: found.folders,
+    let response = answer(&service, &found, request.values)?;
+    api.answers
+        .answer((Extension(listed), response).into_response())
+        .await
+}
+
+fn answer(service: &DataService, found: &Listing, has_values: bool) -> ApiResult<Response> {
+    let mut bytes: usize = found.keys.iter().map(|key| key.as_str().len() + 3).sum();
+    let mut values = Vec::with_capacity(found.records.len());
+    for (key, record) in found.keys.iter().zip(&found.records) {
+        let value =
+            value_of(record).ok_or_else(|| ApiError::internal("a listed key has no value"))?;
+        let context = service.token(key, &record.clock);
+        bytes += key.as_str().len() + value.len() + context.len() + NAMES_BYTES;
+        values.push(key_answer(key, context, record, value, |value| {
+            service.time_left(value)
+        })?);
+    }
+    let left = |at: &Option<u64>| Some(TimeLeft::until(service.coordinator(), (*at)?).ttl);
+    let answer = ListAnswer {
+        keys: &found.keys,
+        values: has_values.then_some(values),
+        sizes: &found.sizes,
+        ttls: found.deadlines.iter().map(left).collect(),
+        folders: &found.folders,
         cursor: found.after.as_deref().map(cursor),
-        ttls: found
-            .deadlines
-            .into_iter()
-            .map(|at| Some(TimeLeft::until(service.coordinator(), at?).ttl))
-            .collect(),
+        partial: found.is_partial,
     };
-    Ok((Extension(listed), Json(page)))
+    json_of_size(&answer, bytes)
 }
 
 fn cursor(position: &str) -> String {

@@ -188,9 +188,9 @@ pub fn write_answer<'a>(
     })
 }
 
-/// `ReadResponse`, with the values as text.
+/// `ListedValue`, with the values as text.
 #[derive(Serialize)]
-pub struct ReadAnswer<'a> {
+pub struct KeyAnswer<'a> {
     key: &'a Key,
     value: Cow<'a, RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -200,6 +200,13 @@ pub struct ReadAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     siblings: Option<Vec<SiblingAnswer<'a>>>,
     context: String,
+}
+
+/// `ReadResponse`, with the values as text.
+#[derive(Serialize)]
+pub struct ReadAnswer<'a> {
+    #[serde(flatten)]
+    found: KeyAnswer<'a>,
     responsible_node: Option<&'a NodeId>,
     replication_nodes: &'a [NodeId],
     read_result: ReadResult,
@@ -221,13 +228,20 @@ pub struct SiblingAnswer<'a> {
 
 impl ReadAnswer<'_> {
     pub fn response(&self) -> ApiResult<Response> {
-        json_response(self, [self.key.as_str(), self.value.get(), &self.context])
+        let found = &self.found;
+        json_response(
+            self,
+            [found.key.as_str(), found.value.get(), &found.context],
+        )
     }
 }
 
 /// Like `axum::Json`, with a buffer that has room for the long fields from the start.
 fn json_response(answer: &impl Serialize, long_fields: [&str; 3]) -> ApiResult<Response> {
-    let long_bytes: usize = long_fields.map(str::len).iter().sum();
+    json_of_size(answer, long_fields.map(str::len).iter().sum())
+}
+
+pub fn json_of_size(answer: &impl Serialize, long_bytes: usize) -> ApiResult<Response> {
     let mut text = Vec::with_capacity(long_bytes + OTHER_FIELDS_BYTES);
     serde_json::to_writer(&mut text, answer).map_err(unwritable)?;
     let mut response = Response::new(Body::from(text));
@@ -243,18 +257,30 @@ pub fn read_answer<'a>(
     value: &'a Value,
     left: impl Fn(&Value) -> Option<TimeLeft>,
 ) -> ApiResult<ReadAnswer<'a>> {
-    let concurrent = outcome.record.siblings.len() > 1;
     Ok(ReadAnswer {
-        key,
-        value: shown(value)?,
-        raw: raw_field(value),
-        left: left(value),
-        siblings: concurrent.then(|| siblings(&outcome.record, left)),
-        context,
+        found: key_answer(key, context, &outcome.record, value, left)?,
         responsible_node: outcome.replicas.first(),
         replication_nodes: &outcome.replicas,
         read_result: read_result(outcome),
         timestamp: Timestamp::now().as_second(),
+    })
+}
+
+/// `value` is the winner of `record`.
+pub fn key_answer<'a>(
+    key: &'a Key,
+    context: String,
+    record: &'a Record,
+    value: &'a Value,
+    left: impl Fn(&Value) -> Option<TimeLeft>,
+) -> ApiResult<KeyAnswer<'a>> {
+    Ok(KeyAnswer {
+        key,
+        value: shown(value)?,
+        raw: raw_field(value),
+        left: left(value),
+        siblings: (record.siblings.len() > 1).then(|| siblings(record, left)),
+        context,
     })
 }
 
