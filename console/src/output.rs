@@ -27,6 +27,8 @@ use serde::Serialize;
 
 /// The dashboard sets this variable for a subcommand whose output it shows.
 pub const IN_DASHBOARD: &str = "_RINGMASTER_IN_DASHBOARD";
+/// The largest write to a pipe that Linux does not split.
+const PIPE_BUF: usize = 4096;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
@@ -118,6 +120,20 @@ pub fn print_text(text: &str) {
     } else {
         print_bytes(text.as_bytes());
     }
+}
+
+/// As [`print_text`] for each line and its end, in few writes. A pipe takes each write whole, so it never gets a part of a
+/// short line.
+pub fn print_text_lines(lines: impl IntoIterator<Item: AsRef<str>>) {
+    let mut text = String::with_capacity(PIPE_BUF);
+    for line in lines {
+        if !text.is_empty() && text.len() + line.as_ref().len() >= PIPE_BUF {
+            print_text(&text);
+            text.clear();
+        }
+        text.extend([line.as_ref(), "\n"]);
+    }
+    print_text(&text);
 }
 
 /// Writes to standard output, unchanged.

@@ -179,6 +179,12 @@ impl Objects {
                     .map(|all| json!(all.len()));
             }
             "list" => return Ok(json!(client.list(key).try_collect::<Vec<_>>().await?)),
+            "items" => {
+                let items = client
+                    .items::<Value>(key)
+                    .map_ok(|(key, entry)| (key, entry.value));
+                return Ok(json!(items.try_collect::<Vec<_>>().await?));
+            }
             "watch" => Object::Watch(client.watch_prefix(key).await?),
             "watch_key" => Object::Watch(client.watch_key(key).await?),
             "live_map" => Object::Map(match seconds(&command["linger"]) {

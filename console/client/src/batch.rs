@@ -39,7 +39,7 @@ pub enum KeyAnswer {
 }
 
 impl KeyAnswer {
-    fn parse<T: DeserializeOwned>(self) -> Result<T> {
+    pub(crate) fn parse<T: DeserializeOwned>(self) -> Result<T> {
         match self {
             Self::Answered(text) => serde_json::from_str(text?.as_str()).map_err(|why| {
                 Error::invalid_response("a node", 200, format!("unexpected answer: {why}"))

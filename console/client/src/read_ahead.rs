@@ -1,10 +1,13 @@
-//! Reads the values of a listing in bounded memory.
+//! Reads the values of a listing in batches, so that each key has a result of its own, in bounded memory.
 //!
 //! The size of a value is unknown until it is read, so the answers so far decide how many keys the next request has.
 
 use std::collections::VecDeque;
 
-use futures_util::stream::{self, FuturesOrdered, Stream, StreamExt, TryStreamExt};
+use futures_util::{
+    FutureExt,
+    stream::{self, FuturesOrdered, Stream, StreamExt, TryStreamExt},
+};
 use ringmaster_shared::api::data::BATCH_MAX;
 
 use crate::{Client, Result, batch::KeyAnswer};
@@ -32,7 +35,8 @@ impl Client {
     pub fn read_pages<P: Stream<Item = Result<Vec<String>>> + Unpin>(
         &self,
         pages: P,
-    ) -> impl Stream<Item = Result<Vec<(String, KeyAnswer)>>> {
+    ) -> impl Stream<Item = Result<Vec<(String, KeyAnswer)>>> + use<P> {
+        let client = self.clone();
         let state = ReadAhead {
             pages: pages.fuse(),
             keys: VecDeque::new(),
@@ -40,15 +44,16 @@ impl Client {
             requests: FuturesOrdered::new(),
             keys_per_request: FIRST_KEYS,
         };
-        stream::try_unfold(state, move |mut state| async move {
+        stream::try_unfold((client, state), |(client, mut state)| async move {
             while state.requests.len() < REQUESTS_AT_ONCE
                 && let Some(keys) = state.next_request().await?
             {
-                let read = async move { (keys.len(), self.read_leading(&keys).await) };
-                state.requests.push_back(read);
+                let client = client.clone();
+                let read = async move { (keys.len(), client.read_leading(&keys).await) };
+                state.requests.push_back(read.boxed());
             }
             let response = state.requests.next().await;
-            Ok(response.map(|(asked, answers)| (state.take(asked, answers), state)))
+            Ok(response.map(|(asked, answers)| (state.take(asked, answers), (client, state))))
         })
     }
 }

@@ -277,6 +277,12 @@ pub fn printable(text: &str) -> String {
 
 /// Escapes control characters as JSON does, except for those in `kept`.
 pub fn escape(text: &str, kept: &str) -> String {
+    // without an early end, the compiler checks many bytes at a time
+    if text.bytes().fold(true, |is_plain, byte| {
+        is_plain & matches!(byte, b' '..=b'~')
+    }) {
+        return text.to_owned();
+    }
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

@@ -9,10 +9,12 @@ use crate::relay::{Action, Request, error, response};
 
 super::cases![
     many_keys_are_read_in_batches except Rust,
+    a_prefix_takes_one_request_or_batches_beside_the_previous_release,
     a_key_that_fails_in_its_batch_is_read_alone except Rust,
 ];
 
-async fn many_keys_are_read_in_batches(scene: &Scene) {
+/// Returns the pairs of key and value.
+async fn store_many(scene: &Scene) -> Vec<Value> {
     let key = |n: u32| format!("{}/{n:03}", scene.key);
     for part in [0..150, 150..300] {
         let entries: Vec<_> = part.map(|n| json!({"key": key(n), "value": n})).collect();
@@ -29,12 +31,27 @@ async fn many_keys_are_read_in_batches(scene: &Scene) {
         })
         .await;
     }
-    let mut all: Vec<_> = (0..300).map(|n| json!([key(n), n])).collect();
-    assert_eq!(
-        scene.client.ok("items", json!({"key": scene.key})).await,
-        json!(all)
-    );
+    (0..300).map(|n| json!([key(n), n])).collect()
+}
 
+async fn a_prefix_takes_one_request_or_batches_beside_the_previous_release(scene: &Scene) {
+    let (all, prefix) = (json!(store_many(scene).await), json!({"key": scene.key}));
+    assert_eq!(scene.client.ok("items", prefix.clone()).await, all);
+    assert!(scene.relays.seen(Request::is_batch).is_empty());
+
+    let older = json!({"paths": {"/api/v1/data": {"get": {}}}}).to_string();
+    scene.relays.rule(move |request| match &request.head {
+        head if head.contains("values=true") => Action::Respond(error(400, "BAD_REQUEST", "")),
+        head if head.contains("openapi.json") => Action::Respond(response(200, "", &older)),
+        _ => Action::Pass,
+    });
+    assert_eq!(scene.client.ok("items", prefix).await, all);
+}
+
+async fn many_keys_are_read_in_batches(scene: &Scene) {
+    let (mut all, key) = (store_many(scene).await, |n: u32| {
+        format!("{}/{n:03}", scene.key)
+    });
     // with absent and repeated keys
     let keys: Vec<_> = (0..400).rev().chain([7]).map(key).collect();
     all.reverse();

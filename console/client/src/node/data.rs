@@ -15,10 +15,11 @@ use ringmaster_shared::{
             DeleteRequest, ListResponse, PutRequest, RecordsResponse, ReplicasResponse,
         },
         expiry::{BatchRenewRequest, HEADER_TTL, RenewRequest, RenewResponse},
+        feature::Feature,
     },
     json_text::JsonText,
 };
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{Node, PATIENT_TIMEOUT, encode, get, json, path};
 use crate::{
@@ -30,6 +31,8 @@ use crate::{
 
 /// The most keys that a node lists in one page.
 pub const PAGE_MAX: u64 = 1000;
+/// Keys of a page with values. The caller works on one such page while the node reads the next.
+const VALUES_PAGE: &str = "2500";
 const RAW: &str = "application/octet-stream";
 
 /// The parameters of one page of a listing.
@@ -50,6 +53,14 @@ pub struct ListQuery<'a> {
     pub limit: u64,
     /// From the previous page.
     pub cursor: Option<&'a str>,
+}
+
+/// The part of a `ListResponse` that a listing with values needs.
+#[derive(Deserialize)]
+pub(crate) struct ValuesPage {
+    pub keys: Vec<String>,
+    pub values: Vec<Versions>,
+    pub cursor: Option<String>,
 }
 
 /// The condition of a write.
@@ -323,6 +334,19 @@ impl Node<'_> {
         ]);
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
         patient.call(get(path("/api/v1/data", &parameters))).await
+    }
+
+    /// A page of the keys with a prefix, and their values.
+    pub(crate) async fn values(self, prefix: &str, cursor: Option<&str>) -> Result<ValuesPage> {
+        let parameters = [
+            ("prefix", Some(prefix)),
+            ("values", Some("true")),
+            ("limit", Some(VALUES_PAGE)),
+            ("cursor", cursor),
+        ];
+        let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
+        let page = patient.call(get(path("/api/v1/data", &parameters))).await;
+        self.using(Feature::LISTED_VALUES, page).await
     }
 
     /// A page of the records of a partition, including the values that expire.

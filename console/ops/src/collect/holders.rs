@@ -1,11 +1,9 @@
 //! Finds the locks that are held.
 
-use std::pin::pin;
-
 use futures_util::TryStreamExt;
 use ringmaster_client::{
     Client, Error as ClientError,
-    admin::{KeyAnswer, LockState, PATIENT_TIMEOUT, Versions},
+    admin::{LockState, PATIENT_TIMEOUT, Versions},
 };
 use ringmaster_shared::api::top::{ROWS_MAX, TopQuery};
 
@@ -18,8 +16,7 @@ pub const LOCKS_MAX: usize = 200;
 
 impl Held {
     /// `None` if the response to a read shows no lock, or one that is released.
-    fn of(key: String, response: &str) -> Option<Self> {
-        let read: Versions = serde_json::from_str(response).ok()?;
+    fn of(key: String, read: Versions) -> Option<Self> {
         let ttl = read.ttl;
         let state = LockState::of_read(read);
         Some(Self {
@@ -61,7 +58,7 @@ async fn held_from(
         let reads = page.locks.into_iter().filter(|read| *read.key >= *first);
         found.extend(reads.filter_map(|read| {
             let response = serde_json::to_string(&read).ok()?;
-            Held::of(read.key, &response)
+            Held::of(read.key, serde_json::from_str(&response).ok()?)
         }));
         after = page.next;
         if after.is_none() {
@@ -97,25 +94,21 @@ pub async fn list(
     }
 }
 
-/// A lock may be released between the list of keys and its read.
 async fn scan(
     client: &Client,
     prefix: &str,
     cursor: Option<String>,
     limit: usize,
 ) -> Result<Vec<Held>, ClientError> {
-    let mut reads = pin!(client.read_pages(client.pages(prefix, cursor)));
+    let mut pages = client.value_pages(prefix, cursor);
     let mut found = Vec::new();
     while found.len() < limit
-        && let Some(answers) = reads.try_next().await?
+        && let Some(page) = pages.try_next().await?
     {
-        for (key, answer) in answers {
-            match answer {
-                KeyAnswer::Answered(Ok(read)) => found.extend(Held::of(key, read.as_str())),
-                KeyAnswer::Answered(Err(_)) => {}
-                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => return Err(error),
-            }
-        }
+        found.extend(
+            page.into_iter()
+                .filter_map(|(key, read)| Held::of(key, read)),
+        );
     }
     found.truncate(limit);
     Ok(found)

@@ -1,19 +1,22 @@
 //! Deletes the keys with a prefix, in bounded memory.
 //!
-//! Each key is read first, and deleted with the context of that read. So a lock is recognized and left alone, and a
+//! The keys are listed with their values, and deleted with the contexts of that read. So a lock is recognized and left alone, and a
 //! repeated delete supersedes nothing that a client wrote in between.
 
-use std::{future::ready, pin::pin, time::Duration};
+use std::{future::ready, time::Duration};
 
 use anyhow::{Context, bail};
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use ringmaster_client::{
     Claim, Client, Error as ClientError, ErrorCode,
     admin::{KeyAnswer, LockState, Retry},
 };
-use ringmaster_shared::api::data::BatchDelete;
+use ringmaster_shared::api::data::{BATCH_MAX, BatchDelete};
 
-use crate::data::{backup::Observer, bulk::Cluster};
+use crate::data::{
+    backup::Observer,
+    bulk::{AT_ONCE, Cluster},
+};
 
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
@@ -102,13 +105,13 @@ pub async fn in_batches<F: Future<Output = anyhow::Result<()>>>(
     let patient = client.with_retry(retry.clone());
     // without retries, so that a wrong endpoint fails at once
     client.read(|node| node.keys(&prefix.0, 1, None)).await?;
-    let mut reads = pin!(patient.read_pages(patient.pages(&prefix.0, None)));
-    while let Some(answers) = reads.try_next().await? {
+    let mut pages = patient.value_pages(&prefix.0, None);
+    let mut next = pages.try_next().await?;
+    while let Some(page) = next {
         before_batch(tally.keys).await?;
         let mut unlocked = Vec::new();
-        for (key, answer) in answers {
-            let state = state_of(answer).with_context(|| format!("cannot read {key:?}"))?;
-            let Some(state) = state else { continue };
+        for (key, read) in page {
+            let state = LockState::of_read(read);
             match state.other(&[]) {
                 Some(lock) => tally.add_lock(key, lock),
                 None => unlocked.push(BatchDelete {
@@ -118,7 +121,9 @@ pub async fn in_batches<F: Future<Output = anyhow::Result<()>>>(
             }
         }
         if applies {
-            delete(client, retry, unlocked, tally).await?;
+            let (deleted, read) =
+                tokio::join!(delete(client, retry, unlocked, tally), pages.try_next());
+            next = deleted.and(read.map_err(Into::into))?;
         } else {
             let keys: Vec<String> = unlocked.into_iter().map(|entry| entry.key).collect();
             // its check repeats no request, so it has no wait to report
@@ -129,6 +134,7 @@ pub async fn in_batches<F: Future<Output = anyhow::Result<()>>>(
             for key in keys {
                 tally.add_key(key);
             }
+            next = pages.try_next().await?;
         }
     }
     Ok(())
@@ -140,7 +146,7 @@ pub async fn held_locks(
     keys: &[String],
 ) -> Result<Vec<(String, Claim)>, ringmaster_client::Error> {
     let mut held = Vec::new();
-    for part in keys.chunks(ringmaster_shared::api::data::BATCH_MAX) {
+    for part in keys.chunks(BATCH_MAX) {
         for (key, answer) in part.iter().zip(client.read_batch(part).await) {
             if let KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) = answer {
                 return Err(error);
@@ -153,7 +159,7 @@ pub async fn held_locks(
     Ok(held)
 }
 
-/// `None`: a client has deleted the key since it was listed.
+/// `None` for a key without a value.
 fn state_of(answer: KeyAnswer) -> anyhow::Result<Option<LockState>> {
     match answer {
         KeyAnswer::Answered(Ok(read)) => Ok(Some(LockState::of_read(serde_json::from_str(
@@ -176,7 +182,11 @@ async fn delete(
     let mut backoff = retry.begin();
     while !left.is_empty() {
         tally.has_begun = true;
-        let answers = client.delete_batch(&left).await;
+        let batches: Vec<_> = left
+            .chunks(BATCH_MAX)
+            .map(|part| client.delete_batch(part))
+            .collect();
+        let answers = stream::iter(batches).buffered(AT_ONCE).concat().await;
         let mut failed = Vec::new();
         for (entry, answer) in left.into_iter().zip(answers) {
             match answer {

@@ -11,22 +11,22 @@ use crate::data::{
     bulk::{Cluster, Extent, Page},
 };
 
-/// Passes the keys with a prefix to `each`, in byte order, until it returns false. With `text`, only those in which
+/// Passes the keys with a prefix to `each`, page by page in byte order, until it returns false. With `text`, only those in which
 /// some sibling contains it.
 pub async fn entries(
     client: &Client,
     prefix: &str,
     text: Option<&str>,
     notice: fn(&str),
-    mut each: impl FnMut(&Entry) -> anyhow::Result<bool>,
+    mut each: impl FnMut(&[Entry]) -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
-    let is_wanted = |entry: &&Entry| {
+    let is_wanted = |entry: &Entry| {
         let mut values = entry.values.iter();
         text.is_none_or(|text| values.any(|value| contains(&value.content, text)))
     };
-    let of_page = async |page: Page| {
-        let mut results = page.entries.iter().filter(is_wanted).map(&mut each);
-        block_in_place(|| results.find(|result| !matches!(result, Ok(true)))).unwrap_or(Ok(true))
+    let of_page = async |mut page: Page| {
+        page.entries.retain(is_wanted);
+        block_in_place(|| each(&page.entries))
     };
     let extent = Extent {
         sorted: true,

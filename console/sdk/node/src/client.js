@@ -67,26 +67,27 @@ class Client {
     return keys.update(this.#nodes, key, change, options);
   }
 
-  /** @param {string} prefix @param {api.CallOptions} options @returns {AsyncGenerator<string[]>} */
-  async *#pages(prefix, options) {
-    checkOptions(options, "signal");
-    const first = `/api/v1/data?prefix=${keys.encodePrefix(prefix)}&limit=1000`;
-    for (let path = first; ; ) {
-      const { body } = await this.#nodes.call({ kind: "read", method: "GET", path, expects: "keys" }, options);
-      yield body.keys;
-      if (!body.cursor) return;
-      path = `${first}&cursor=${encodeURIComponent(body.cursor)}`;
-    }
-  }
-
   /** @type {api.Client["list"]} */
   async *list(prefix = "", options = {}) {
-    for await (const page of this.#pages(prefix, options)) yield* page;
+    checkOptions(options, "signal");
+    let cursor;
+    do {
+      const { body } = await this.#nodes.call(keys.listPage(prefix, cursor), options);
+      yield* body.keys;
+      cursor = body.cursor;
+    } while (cursor);
   }
 
   /** @type {api.Client["items"]} */
   async *items(prefix = "", options = {}) {
-    for await (const page of this.#pages(prefix, options)) yield* keys.readMany(this.#nodes, page, options.signal);
+    checkOptions(options, "signal");
+    let cursor;
+    do {
+      const page = await keys.valuesPage(this.#nodes, prefix, cursor, options);
+      if (!page.values) yield* keys.readMany(this.#nodes, page.keys, options.signal);
+      for (const read of page.values ?? []) yield [read.key, entry(read)];
+      cursor = page.cursor;
+    } while (cursor);
   }
 
   /** @type {api.Client["watch"]} */

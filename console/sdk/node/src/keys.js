@@ -14,6 +14,7 @@ const { decode, encode, entry, parseNotingLoss, serialize } = require("./values.
 
 const KEY_BYTES = 1024;
 const BATCH_KEYS = 256;
+const VALUES_PAGE = 2500;
 
 /** @param {string} prefix */
 function encodePrefix(prefix) {
@@ -115,6 +116,30 @@ async function* readMany(nodes, keys, signal) {
 }
 
 /**
+ * @param {string} prefix @param {string | undefined} cursor @param {boolean} values
+ * @returns {Request}
+ */
+function listPage(prefix, cursor, values = false) {
+  const size = values ? `values=true&limit=${VALUES_PAGE}` : "limit=1000";
+  const from = cursor ? `&cursor=${encodeURIComponent(cursor)}` : "";
+  const path = `/api/v1/data?prefix=${encodePrefix(prefix)}&${size}${from}`;
+  return { kind: "read", method: "GET", path, expects: values ? "values" : "keys" };
+}
+
+/**
+ * One page of keys. It has their `values`, unless the node runs the previous release.
+ * @param {Nodes} nodes @param {string} prefix @param {string | undefined} cursor @param {CallOptions} options
+ */
+async function valuesPage(nodes, prefix, cursor, options) {
+  try {
+    return (await nodes.call(listPage(prefix, cursor, true), options)).body;
+  } catch (error) {
+    if (ringError(error).code !== "BAD_REQUEST" || error === options.signal?.reason) throw error;
+    return (await nodes.call(listPage(prefix, cursor), options)).body;
+  }
+}
+
+/**
  * Whether the key lacks the version that the request named, which may be that of a former cluster.
  * @param {RingError} error
  */
@@ -157,4 +182,18 @@ async function compareAndSet(nodes, key, change, { ttl, signal }, began) {
   }
 }
 
-module.exports = { encodePrefix, encodeKey, get, remove, renew, wait, put, read, readMany, isGone, update };
+module.exports = {
+  encodePrefix,
+  encodeKey,
+  get,
+  remove,
+  renew,
+  wait,
+  put,
+  read,
+  readMany,
+  listPage,
+  valuesPage,
+  isGone,
+  update,
+};

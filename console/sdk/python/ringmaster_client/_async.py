@@ -204,26 +204,25 @@ class AsyncClient:
         finally:
             update.turn.leave()
 
-    async def _pages(self, prefix: str) -> AsyncIterator[Iterable[str]]:
+    async def list(self, prefix: str = "") -> AsyncIterator[str]:
+        """Iterates over the keys with a prefix, in byte order."""
         cursor = None
         while True:
             page = await self._call(_keys.list_page(prefix, cursor))
-            yield page["keys"]
+            for key in page["keys"]:
+                yield key
             if not (cursor := page.get("cursor")):
                 return
 
-    async def list(self, prefix: str = "") -> AsyncIterator[str]:
-        """Iterates over the keys with a prefix, in byte order."""
-        async for keys in self._pages(prefix):
-            for key in keys:
-                yield key
-
     async def items(self, prefix: str = "") -> AsyncIterator[tuple[str, Entry]]:
         """Like `list`, with the entry of each key."""
-        async for keys in self._pages(prefix):
-            for batch, request in _keys.batches(keys):
-                for item in (await self._run("read", _keys.read_batch, self._nodes, batch, request)).items():
-                    yield item
+        cursor = None
+        while True:
+            items, cursor = await self._run("read", _keys.read_items, self._nodes, prefix, cursor)
+            for item in items:
+                yield item
+            if not cursor:
+                return
 
     def watch(self, prefix: str) -> AsyncGenerator[Event, None]:
         """Iterates over the state of the keys with a prefix, and then over their changes."""

@@ -81,24 +81,23 @@ class Client:
         finally:
             update.turn.leave()
 
-    def _pages(self, prefix: str) -> Iterator[Iterable[str]]:
+    def list(self, prefix: str = "") -> Iterator[str]:
+        """Iterates over the keys with a prefix, in byte order. It reads page by page, so it is no snapshot."""
         cursor = None
         while True:
             page = self._nodes.call(_keys.list_page(prefix, cursor)).body
-            yield page["keys"]
+            yield from page["keys"]
             if not (cursor := page.get("cursor")):
                 return
 
-    def list(self, prefix: str = "") -> Iterator[str]:
-        """Iterates over the keys with a prefix, in byte order. It reads page by page, so it is no snapshot."""
-        for keys in self._pages(prefix):
-            yield from keys
-
     def items(self, prefix: str = "") -> Iterator[tuple[str, Entry]]:
         """Like `list`, with the entry of each key."""
-        for keys in self._pages(prefix):
-            for batch, request in _keys.batches(keys):
-                yield from _keys.read_batch(self._nodes, batch, request).items()
+        cursor = None
+        while True:
+            items, cursor = _keys.read_items(self._nodes, prefix, cursor)
+            yield from items
+            if not cursor:
+                return
 
     def watch(self, prefix: str) -> Generator[Event, None, None]:
         """Iterates over the state of the keys with a prefix, and then over their changes. It resumes on any node."""

@@ -16,6 +16,7 @@ from ._values import Entry
 
 _KEY_BYTES = 1024
 _BATCH_KEYS = 256
+_VALUES_PAGE = 2500
 
 UNCONDITIONAL: Any = object()
 """The default of `if_match`. `None` is refused."""
@@ -116,9 +117,25 @@ def read_entry(nodes: Nodes, request: Request) -> Entry | None:
     return _values.entry(found) if "value" in found else None
 
 
-def list_page(prefix: str, cursor: str | None) -> Request:
-    query = {"prefix": check_prefix(prefix), "limit": 1000} | ({"cursor": cursor} if cursor else {})
-    return Request("read", "GET", f"/api/v1/data?{urlencode(query)}", expects="keys")
+def list_page(prefix: str, cursor: str | None, limit: int = 1000, *, values: bool = False) -> Request:
+    query = {"prefix": check_prefix(prefix), "limit": limit, "cursor": cursor, "values": values and "true"}
+    given = urlencode({name: value for name, value in query.items() if value})
+    return Request("read", "GET", f"/api/v1/data?{given}", expects="values" if values else "keys")
+
+
+def read_items(nodes: Nodes, prefix: str, cursor: str | None) -> tuple[Iterable[tuple[str, Entry]], str | None]:
+    """One page of keys with their entries, and the cursor of the next."""
+    try:
+        page = nodes.call(list_page(prefix, cursor, _VALUES_PAGE, values=True)).body
+    except RingError as error:
+        if error.code != "BAD_REQUEST":
+            raise
+    else:
+        return [(read["key"], _values.entry(read)) for read in page["values"]], page.get("cursor")
+    # a node of the previous release lists no values
+    page = nodes.call(list_page(prefix, cursor, _BATCH_KEYS)).body
+    entries = (read_batch(nodes, *batch).items() for batch in batches(page["keys"]))
+    return next(entries, ()), page.get("cursor")
 
 
 def batches(keys: Iterable[str]) -> Iterator[tuple[list[str], Request]]:

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::{
     cli::{args::ListArgs, error::Result, long_work::OBSERVER, table::Table},
     exit::{self, Exit},
-    output::{Output, is_closed, notice, print_text, report},
+    output::{Output, is_closed, notice, print_text_lines, report},
 };
 
 pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
@@ -114,10 +114,10 @@ fn print_lines(page: &ListResponse) {
     let keys = page.keys.iter().map(|key| (key, String::new()));
     let mut lines: Vec<_> = keys.chain(folders).collect();
     lines.sort();
-    for (name, count) in lines {
-        // one write for each line, so that a pipe gets no part of one
-        print_text(&format!("{}{count}\n", key_line(name)));
-    }
+    print_text_lines(lines.iter().map(|(name, count)| match count.as_str() {
+        "" => key_line(name),
+        count => key_line(name) + count,
+    }));
 }
 
 fn limit(args: &ListArgs) -> usize {
@@ -128,20 +128,27 @@ async fn with_values(client: &Client, args: &ListArgs) -> Result<Exit> {
     // without retries, so that an outage or a wrong token fails at once
     client.read(|node| node.keys(&args.prefix, 1, None)).await?;
     let mut left = limit(args);
-    let print = |entry: &Entry| {
-        let key = key_line(&entry.key);
-        match (args.output.output, args.values) {
-            (Output::Json, true) => print_text(&(entry.to_line()? + "\n")),
-            (Output::Json, false) => print_text(&format!("{}\n", json!({"key": entry.key}))),
-            (Output::Table, false) => print_text(&format!("{key}\n")),
-            (Output::Table, true) => {
-                for value in &entry.values {
-                    let value = printable(search::one_line(&value.content).as_str());
-                    print_text(&format!("{key}\t{value}\n"));
-                }
+    let print = |entries: &[Entry]| {
+        let entries = &entries[..entries.len().min(left)];
+        let mut lines = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let key = key_line(&entry.key);
+            match (args.output.output, args.values) {
+                (Output::Json, true) => lines.push(entry.to_line()?),
+                (Output::Json, false) => lines.push(json!({"key": entry.key}).to_string()),
+                (Output::Table, false) => lines.push(key.into_owned()),
+                (Output::Table, true) => lines.extend(entry.values.iter().map(|value| {
+                    [
+                        &key,
+                        "\t",
+                        &printable(search::one_line(&value.content).as_str()),
+                    ]
+                    .concat()
+                })),
             }
         }
-        left -= 1;
+        print_text_lines(lines);
+        left -= entries.len();
         Ok(left > 0 && !is_closed())
     };
     let text = args.contains.as_deref();
@@ -154,9 +161,7 @@ async fn with_siblings(client: &Client, args: &ListArgs) -> Result<Exit> {
     let keys = keys.context("cannot list the keys that have siblings")?;
     let output = args.output.output;
     if output == Output::Table {
-        for key in &keys {
-            print_text(&format!("{}\n", key_line(key)));
-        }
+        print_text_lines(keys.iter().map(|key| key_line(key)));
     }
     output.json(&json!({"keys": keys}))?;
     Ok(exit::OK)

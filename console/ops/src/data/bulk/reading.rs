@@ -1,11 +1,11 @@
 //! Reads all keys of a cluster, or those with a prefix.
 //!
 //! A whole cluster is read partition by partition, in the order in which nodes store it. Keys with a prefix are
-//! listed and then read in batches.
+//! listed with their values.
 
 use std::collections::VecDeque;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use futures_util::{TryStreamExt, stream};
 use ringmaster_client::{
     Error as ClientError,
@@ -86,10 +86,27 @@ impl Cluster {
 
     /// Sends all entries to `out`, until its receiver is gone.
     pub async fn read_all(&self, extent: Extent, out: mpsc::Sender<Page>) -> anyhow::Result<()> {
-        if extent.sorted || !extent.prefix.is_empty() {
+        if !extent.sorted && extent.prefix.is_empty() {
+            return self.by_partition(&extent, &out).await;
+        }
+        if extent.incomplete {
             return self.by_key(&extent, |_| true, &out).await;
         }
-        self.by_partition(&extent, &out).await
+        let mut pages = self.patient.value_pages(&extent.prefix, None);
+        while let Some(listed) = pages.try_next().await? {
+            let entry = |(key, read)| Entry {
+                key,
+                values: values_of(read).0,
+            };
+            let page = Page {
+                entries: listed.into_iter().map(entry).collect(),
+                ..Page::default()
+            };
+            if out.send(page).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Reads some partitions ahead.
@@ -163,7 +180,7 @@ impl Cluster {
         }
     }
 
-    /// Lists the keys and reads them in batches.
+    /// Lists the keys and reads them in batches, so that one that cannot be read fails alone.
     async fn by_key(
         &self,
         extent: &Extent,
@@ -185,10 +202,7 @@ impl Cluster {
                     Found::Values(values, _) => page.entries.push(Entry { key, values }),
                     // deleted since it was listed
                     Found::Nothing(_) => {}
-                    Found::Unreadable(why) if extent.incomplete => {
-                        page.missing.push(format!("{key:?}: {why}"));
-                    }
-                    Found::Unreadable(why) => return Err(anyhow!("cannot read {key:?}: {why}")),
+                    Found::Unreadable(why) => page.missing.push(format!("{key:?}: {why}")),
                 }
             }
             if out.send(page).await.is_err() {
@@ -224,15 +238,8 @@ impl Cluster {
 fn found(answer: KeyAnswer) -> anyhow::Result<Found> {
     match answer {
         KeyAnswer::Answered(Ok(read)) => {
-            let read: Versions = serde_json::from_str(read.as_str())?;
-            let (versions, context) = read.into_parts();
-            let values = versions.into_iter().filter_map(|version| {
-                Some(Value {
-                    content: Content::of(version.value?, version.raw.unwrap_or_default()),
-                    expires_at: version.expires_at,
-                })
-            });
-            Ok(Found::Values(distinct(values.collect()), context))
+            let (values, context) = values_of(serde_json::from_str(read.as_str())?);
+            Ok(Found::Values(values, context))
         }
         KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::KeyNotFound) => {
             let context = error.details()["context"].as_str();
@@ -242,6 +249,18 @@ fn found(answer: KeyAnswer) -> anyhow::Result<Found> {
         KeyAnswer::Answered(Err(error)) => Ok(Found::Unreadable(error.why().to_owned())),
         KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => Err(error.into()),
     }
+}
+
+/// With the context of the read.
+fn values_of(read: Versions) -> (Vec<Value>, String) {
+    let (versions, context) = read.into_parts();
+    let values = versions.into_iter().filter_map(|version| {
+        Some(Value {
+            content: Content::of(version.value?, version.raw.unwrap_or_default()),
+            expires_at: version.expires_at,
+        })
+    });
+    (distinct(values.collect()), context)
 }
 
 fn entry(record: RecordView) -> Entry {

@@ -1,0 +1,102 @@
+//! Lists keys with their values, page by page.
+
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
+use serde::de::DeserializeOwned;
+
+use crate::{Client, Entry, Error, ErrorKind, Result, keys::found, value::Versions};
+
+/// Keys in byte order, each with what a quorum read has found.
+type Page = Vec<(String, Versions)>;
+
+impl Client {
+    /// The keys that begin with `prefix`, in byte order, each with its entry as from [`Self::get`].
+    ///
+    /// It reads pages as [`Self::list`] does. A value of another type is an error for its key alone, and the stream continues.
+    pub fn items<T: DeserializeOwned + Send + 'static>(&self, prefix: &str) -> Items<T> {
+        let item = |(key, versions): (String, Versions)| {
+            versions.into_typed(&key).map(|entry| (key, entry))
+        };
+        let pages = self
+            .value_pages(prefix, None)
+            .map_err(Error::without_effect);
+        let items = pages.map_ok(move |page| stream::iter(page).map(item));
+        Items(items.try_flatten().fuse().boxed())
+    }
+
+    /// See [`crate::admin`].
+    #[doc(hidden)]
+    pub fn value_pages(
+        &self,
+        prefix: &str,
+        cursor: Option<String>,
+    ) -> BoxStream<'static, Result<Page>> {
+        let first = Some((self.clone(), prefix.to_owned(), cursor));
+        let parts = stream::try_unfold(first, |next| async move {
+            let Some((client, prefix, cursor)) = next else {
+                return Ok(None);
+            };
+            let page = client
+                .read(|node| node.values(&prefix, cursor.as_deref()))
+                .await;
+            Ok::<_, Error>(Some(match page {
+                Err(error) if error.kind() == ErrorKind::Unsupported => {
+                    (client.value_pages_in_batches(&prefix, cursor), None)
+                }
+                page => {
+                    let page = page?;
+                    let keys = page.keys.into_iter().zip(page.values).collect();
+                    let next = page.cursor.map(|cursor| (client, prefix, Some(cursor)));
+                    (stream::iter([Ok(keys)]).boxed(), next)
+                }
+            }))
+        });
+        parts.try_flatten().boxed()
+    }
+
+    /// For a node of the previous release.
+    fn value_pages_in_batches(
+        &self,
+        prefix: &str,
+        cursor: Option<String>,
+    ) -> BoxStream<'static, Result<Page>> {
+        let pages = self.read_pages(self.pages(prefix, cursor)).map(|answers| {
+            let mut page = Page::new();
+            for (key, answer) in answers? {
+                page.extend(found(answer.parse())?.map(|versions| (key, versions)));
+            }
+            Ok(page)
+        });
+        pages.boxed()
+    }
+}
+
+/// A [`Stream`] of keys and their entries; see [`Client::items`]. It ends after a request has failed.
+#[must_use = "keys are read only when the stream is polled"]
+pub struct Items<T>(BoxStream<'static, Result<(String, Entry<T>)>>);
+
+impl<T> Items<T> {
+    /// The next key and its entry; `None` after the last one.
+    pub async fn next(&mut self) -> Option<Result<(String, Entry<T>)>> {
+        self.0.next().await
+    }
+}
+
+impl<T> Stream for Items<T> {
+    type Item = Result<(String, Entry<T>)>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+impl<T> fmt::Debug for Items<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Items").finish_non_exhaustive()
+    }
+}
