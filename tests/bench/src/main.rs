@@ -13,7 +13,7 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `flood.rs`, `history.rs`,
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `distance.rs`, `everyday.rs`, `flood.rs`, `history.rs`,
 //! `gossip.rs`, `refusals.rs`, `slow_disk.rs`, `steady.rs`, `sync.rs` and `watch.rs`.
 
 #![expect(
@@ -29,6 +29,7 @@ mod deletes;
 mod distance;
 mod echo;
 mod etcd;
+mod everyday;
 mod failures;
 mod flood;
 mod gossip;
@@ -128,6 +129,8 @@ struct Args {
     #[command(flatten)]
     distance: distance::Settings,
     #[command(flatten)]
+    everyday: everyday::Settings,
+    #[command(flatten)]
     gossip: gossip::Settings,
     #[command(flatten)]
     steady: steady::Settings,
@@ -183,6 +186,17 @@ async fn main() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     if let Some(connections) = args.flood.or(args.refusals) {
         return beside_flood(&args, &ringd, connections).await;
+    }
+    if let Some(keys) = args.everyday.everyday {
+        let peers = (find_etcd(&args).await?, find_valkey(&args).await?);
+        let rig = everyday::Rig::start(
+            &args.everyday,
+            (keys, value_bytes),
+            &ringd,
+            peers,
+            dir.path(),
+        );
+        return everyday::run(&args.everyday, &args.rates, &rig.await?).await;
     }
     if let Some(keys) = args.backup {
         let turn = Duration::from_secs(args.rates.seconds);

@@ -7,6 +7,8 @@ mod outage;
 mod rig;
 mod small;
 
+pub use self::rig::rest;
+
 use std::path::Path;
 
 use anyhow::ensure;

@@ -51,6 +51,9 @@ struct PutDone {}
 struct Range {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
+    /// Empty for one key.
+    #[prost(bytes = "vec", tag = "2")]
+    end: Vec<u8>,
 }
 
 /// `etcdserverpb.RangeResponse`
@@ -174,7 +177,7 @@ impl Client {
         let channel = endpoint.connect().await;
         let channel = channel.with_context(|| format!("cannot reach {address}"))?;
         Ok(Self {
-            grpc: Grpc::new(channel),
+            grpc: Grpc::new(channel).max_decoding_message_size(usize::MAX),
             lease: None,
         })
     }
@@ -202,9 +205,22 @@ impl Client {
         Ok(outcome.unwrap_or_else(|code| Outcome::Failed(format!("{code:?}"))))
     }
 
+    /// Reads the keys from `first` to before `end` with their values, and counts them.
+    pub async fn read_range(&mut self, first: &str, end: &str) -> anyhow::Result<usize> {
+        let (key, end) = (first.into(), end.into());
+        let found = self.call::<_, Found>("/etcdserverpb.KV/Range", Range { key, end });
+        match found.await {
+            Ok(found) => Ok(found.keys.len()),
+            Err(code) => bail!("etcd has refused the range: {code}"),
+        }
+    }
+
     /// Returns once etcd has confirmed the watch.
     pub async fn watch(mut self, key: &str) -> anyhow::Result<Watcher> {
-        let create = Some(Range { key: key.into() });
+        let create = Some(Range {
+            key: key.into(),
+            end: Vec::new(),
+        });
         let requests = stream::iter([Watch { create }]).chain(stream::pending());
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         self.grpc.ready().await?;
@@ -251,7 +267,10 @@ impl Client {
     }
 
     async fn range(&mut self, key: &str) -> Result<Found, Code> {
-        let range = Range { key: key.into() };
+        let range = Range {
+            key: key.into(),
+            end: Vec::new(),
+        };
         self.call("/etcdserverpb.KV/Range", range).await
     }
 
