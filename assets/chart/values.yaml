@@ -47,7 +47,10 @@ backup:
   # The name of a PersistentVolumeClaim of your own, which turns backups on.
   claim: null
   schedule: "0 3 * * *"
+  # The latest backups, and the last one of so many days and weeks; 0 turns one of the latter off.
   keep: 14
+  keepDaily: 7
+  keepWeekly: 8
 
 # A ServiceMonitor and the alerts, for the Prometheus Operator.
 monitoring:

@@ -1,9 +1,11 @@
-//! Decodes text files, which may start with a byte-order mark or have another encoding than UTF-8.
+//! What editors and Git do to a text file: encodings, byte-order marks, line ends and conflict markers.
 
 use thiserror::Error;
 
 /// Byte-order mark that Notepad and PowerShell write at the start of UTF-8 files.
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+pub const BOM: &str = "\u{feff}";
+/// The lines that Git puts around the sides of a conflict begin with these.
+pub const CONFLICT_MARKERS: [&str; 4] = ["<<<<<<< ", "|||||||", "=======", ">>>>>>>"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NotUtf8 {
@@ -22,12 +24,13 @@ pub enum NotUtf8 {
 }
 
 pub fn strip_bom(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)
+    bytes.strip_prefix(BOM.as_bytes()).unwrap_or(bytes)
 }
 
 /// Removes a byte-order mark.
 pub fn decode(bytes: &[u8]) -> Result<&str, NotUtf8> {
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") || is_ascii_in_utf16(bytes)
+    {
         return Err(NotUtf8::Utf16);
     }
     if bytes.starts_with(b"\x1f\x8b") {
@@ -40,6 +43,41 @@ pub fn decode(bytes: &[u8]) -> Result<&str, NotUtf8> {
             byte: bytes[at],
         }
     })
+}
+
+/// Whether most pairs of bytes are an ASCII character and a zero, in the same order. Such bytes are valid UTF-8 too.
+fn is_ascii_in_utf16(bytes: &[u8]) -> bool {
+    let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    let pairs = |low: usize| {
+        let all = bytes.chunks_exact(2);
+        all.filter(|two| is_text(two[low]) && two[1 - low] == 0)
+            .count()
+    };
+    bytes.contains(&0) && bytes.len().is_multiple_of(2) && 4 * pairs(0).max(pairs(1)) > bytes.len()
+}
+
+/// The text as a checkout on Linux has it. A CR alone ends a line only in a text without any LF.
+pub fn with_lf(text: &str) -> String {
+    text.replace(if text.contains('\n') { "\r\n" } else { "\r" }, "\n")
+}
+
+/// The text as a checkout on Windows has it.
+pub fn with_crlf(text: &str) -> String {
+    with_lf(text).replace('\n', "\r\n")
+}
+
+/// New text for a file, with the line ends that the file has.
+pub fn with_line_ends_of(file: &str, text: &str) -> String {
+    if file.contains("\r\n") {
+        return with_crlf(text);
+    }
+    text.to_owned()
+}
+
+/// The number of the line at which the first unresolved conflict begins.
+pub fn conflict_line(bytes: &[u8]) -> Option<usize> {
+    let mut lines = strip_bom(bytes).split(|byte| *byte == b'\n');
+    Some(1 + lines.position(|line| line.starts_with(CONFLICT_MARKERS[0].as_bytes()))?)
 }
 
 #[cfg(test)]

@@ -27,7 +27,17 @@ spec:
             - name: {{ $task }}
               {{- include "ringd.container" $.Values.image | nindent 14 }}
               {{- if eq $task "backup" }}
-              command: [ringmaster, backup, /backups/{{ $name }}, --keep={{ int $.Values.backup.keep }}]
+              command:
+                - ringmaster
+                - backup
+                - /backups/{{ $name }}
+                - --keep={{ int $.Values.backup.keep }}
+                {{- with $.Values.backup.keepDaily }}
+                - --keep-daily={{ int . }}
+                {{- end }}
+                {{- with $.Values.backup.keepWeekly }}
+                - --keep-weekly={{ int . }}
+                {{- end }}
               {{- else }}
               command: [ringmaster, restore, /backups/{{ $name }}, --yes]
               {{- end }}

@@ -8,7 +8,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use hyper::header::HeaderValue;
 
 use crate::{Error, Result};
@@ -31,7 +31,8 @@ impl fmt::Debug for Token {
 
 impl Token {
     pub fn fixed(token: &str) -> Result<Self> {
-        let header = header(token).map_err(|why| Error::invalid(format!("token: {why}")))?;
+        let header =
+            header(token.as_bytes()).map_err(|why| Error::invalid(format!("token: {why}")))?;
         Ok(Self {
             file: None,
             header: header.into(),
@@ -78,14 +79,13 @@ fn read(path: &Path) -> anyhow::Result<HeaderValue> {
             "other users can read or change it; run chmod 600 on it"
         );
     }
-    let mut text = String::new();
-    let read = file.take(FILE_BYTES_MAX).read_to_string(&mut text);
-    read.context("it is not UTF-8 text")?;
-    header(&text)
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    header(&bytes)
 }
 
-fn header(text: &str) -> anyhow::Result<HeaderValue> {
-    let token = text.trim_start_matches('\u{feff}').trim();
+fn header(file: &[u8]) -> anyhow::Result<HeaderValue> {
+    let token = ringmaster_shared::text::decode(file)?.trim();
     ensure!(
         !token.is_empty() && token.chars().all(|c| c.is_ascii_graphic()),
         "it must have one token, as `ringmaster token create` prints it, and nothing else"

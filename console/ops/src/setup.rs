@@ -49,7 +49,10 @@ fn refuse<T>(why: String) -> anyhow::Result<T> {
 /// `None` if there is no file.
 fn read(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
     let content = read_with_conflicts(path)?;
-    if let Some(line) = content.as_deref().and_then(git::conflict_line) {
+    if let Some(line) = content
+        .as_deref()
+        .and_then(ringmaster_shared::text::conflict_line)
+    {
         return refuse(format!(
             "{} has a conflict of a Git merge in line {line}; resolve it",
             path.display()

@@ -124,8 +124,8 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
 
 /// Adds what the subcommand itself cannot know.
 async fn explain_end(client: &Client, common: &Common, verb: &BatchVerb, exit: Exit) {
-    let is_read_back =
-        matches!(verb, BatchVerb::Export(_)) || matches!(verb, BatchVerb::Get(args) if args.raw);
+    let is_read_back = matches!(verb, BatchVerb::Export(_))
+        || matches!(verb, BatchVerb::Get(args) if args.raw || args.as_file);
     if is_read_back && is_closed() {
         report!("warning: the output is incomplete, because the reader has closed the pipe");
     }

@@ -480,8 +480,19 @@ impl IdentityStore {
                 Some(earlier) => format!("{earlier}; {what}"),
                 None => what,
             });
+            state.lost_at = Some(crate::time::unix_ms());
             state.ballot_bound = state.ballot_bound.max(last_round);
         })
+    }
+
+    /// When the node last began to serve without acknowledged writes, Unix ms.
+    pub fn lost_at(&self) -> Option<u64> {
+        self.state().lost_at
+    }
+
+    /// Records the time of a loss that the node does not report by [`Self::loss`].
+    pub fn record_time_of_loss(&self) -> Result<(), IdentityError> {
+        self.update(|state| state.lost_at = Some(crate::time::unix_ms()))
     }
 
     pub fn dismiss_loss(&self) -> Result<(), IdentityError> {

@@ -63,7 +63,7 @@ impl PrivateKey {
 /// At least one.
 pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, PemError> {
     // `cat` leaves byte-order marks inside, and joins two lines if a file lacks its last line break
-    let text = Zeroizing::new(String::from_utf8_lossy(pem).replace('\u{feff}', ""));
+    let text = Zeroizing::new(String::from_utf8_lossy(pem).replace(text::BOM, ""));
     let text = Zeroizing::new(text.replace("----------BEGIN", "-----\n-----BEGIN"));
     let found = CertificateDer::pem_slice_iter(text.as_bytes());
     let found: Option<Vec<_>> = found.map(|der| Certificate::parse(&der.ok()?)).collect();

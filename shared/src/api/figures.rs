@@ -45,6 +45,10 @@ pub struct NodeFigures {
     /// Why the node lacks data that no replica could supply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
+    /// As in the status.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub lost_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_us: Option<u32>,
     pub refused_per_s: u32,
@@ -75,6 +79,7 @@ impl NodeFigures {
             transfer_room_bytes: status.storage.transfer_room_bytes,
             read_only: Some(status.storage.read_only),
             loss: status.storage.loss.clone().or(set_aside),
+            lost_at: status.storage.lost_at,
             sync_us: status.storage.sync_us,
             refused_per_s: status.replication.refused_per_s,
             hints_owed: status.storage.hints_owed.clone(),

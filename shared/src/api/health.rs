@@ -501,6 +501,10 @@ pub struct StorageStatus {
     /// Absent once the operator has accepted the loss with `POST /api/v1/admin/refill`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
+    /// When the node last began to serve without acknowledged writes. It stays after the operator has accepted that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub lost_at: Option<Timestamp>,
     /// Absent unless the node is recovering, and has set an older or incomplete store aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback: Option<FallbackStatus>,

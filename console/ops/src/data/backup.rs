@@ -4,6 +4,7 @@
 
 mod locks;
 mod observer;
+mod policy;
 pub mod restore;
 mod retention;
 mod save;
@@ -11,5 +12,6 @@ pub mod undo;
 
 pub(crate) use locks::{CANARY_KEY, is_lock};
 pub use observer::Observer;
+pub use policy::Keep;
 pub use retention::{Created, Suspicion};
 pub use save::{Options, age_fault, create, export, prune, verify};

@@ -9,8 +9,9 @@ use std::collections::HashSet;
 use anyhow::{Context, bail};
 use futures_util::{StreamExt, TryStreamExt};
 use ringmaster_client::{Client, Error as ClientError, admin::KeyAnswer};
+use ringmaster_shared::text::BOM;
 
-use crate::format::keys::{BYTE_ORDER_MARK, EXPORTED, unquoted};
+use crate::format::keys::{EXPORTED, unquoted};
 
 /// What a line probably is, if no key has that name.
 fn other_output(line: &str) -> Option<&'static str> {
@@ -41,7 +42,7 @@ impl<'a> KeyLines<'a> {
     /// Skips empty lines, and the trailing blanks and byte-order marks that editors add.
     pub fn parse(text: &'a str) -> Self {
         let lines = text.lines();
-        let lines = lines.map(|line| line.trim_start_matches(BYTE_ORDER_MARK).trim_end());
+        let lines = lines.map(|line| line.trim_start_matches(BOM).trim_end());
         let lines = lines.zip(1..).filter(|(line, _)| !line.is_empty());
         Self {
             text,

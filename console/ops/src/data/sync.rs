@@ -2,7 +2,7 @@
 //!
 //! - The whole source is read and checked before the first write.
 //! - Only the keys that the comparison has put into the undo backup are changed.
-//! - An excluded key is neither compared, written nor deleted.
+//! - An excluded key is neither compared, written nor deleted. A key is deleted only if its file is known to be absent.
 //! - Deletes follow the writes, and only if all of those succeeded. So a renamed key is never absent under both names.
 
 #![expect(
@@ -13,6 +13,7 @@
 mod change;
 mod file_value;
 mod files;
+mod placeholders;
 mod source;
 
 use std::{
@@ -151,11 +152,11 @@ impl Syncer {
     pub async fn new(
         client: &Client,
         source: Source,
-        wanted: Wanted,
+        mut wanted: Wanted,
         observer: Observer,
     ) -> anyhow::Result<Self> {
         let destination = Cluster::connect(client, observer.notice).await?;
-        let (input, source_locks) = source.read(&destination, &wanted, observer).await?;
+        let (input, source_locks) = source.read(&destination, &mut wanted, observer).await?;
         let plan = Plan {
             selection: Selection::Prefix(wanted.folder.0),
             spared: wanted.exclusions,

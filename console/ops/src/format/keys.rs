@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use super::{is_unsafe_for_terminal, printable};
 
-pub const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The start of a line of `ringmaster export`.
 pub const EXPORTED: &str = r#"{"key":"#;
 
@@ -12,7 +11,7 @@ pub const EXPORTED: &str = r#"{"key":"#;
 pub fn key_line(key: &str) -> Cow<'_, str> {
     let is_plain = key.trim() == key
         && unquoted(key).is_none()
-        && !key.starts_with(BYTE_ORDER_MARK)
+        && !key.starts_with(ringmaster_shared::text::BOM)
         && !key.starts_with(EXPORTED)
         && !key.contains(is_unsafe_for_terminal);
     if is_plain {

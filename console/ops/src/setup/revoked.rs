@@ -31,7 +31,7 @@ impl Revoked {
     }
 
     pub fn parse(list: &[u8]) -> anyhow::Result<Self> {
-        let lines = git::list_lines(list)?.map(str::to_owned).collect();
+        let lines = git::list_lines(list)?.into_iter().collect();
         Ok(Self { lines })
     }
 

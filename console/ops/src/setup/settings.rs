@@ -14,7 +14,8 @@ pub type Values = BTreeMap<Vec<String>, toml::Value>;
 pub struct Settings {
     document: DocumentMut,
     pub values: Values,
-    has_crlf: bool,
+    /// For its line ends.
+    source: String,
 }
 
 /// The file after a merge, and the names of the settings that differed.
@@ -37,19 +38,12 @@ impl Settings {
         Ok(Self {
             document: text.parse()?,
             values,
-            has_crlf: text.contains("\r\n"),
+            source: text.to_owned(),
         })
     }
 
     fn bytes(&self) -> Vec<u8> {
-        let text = self.document.to_string();
-        if self.has_crlf {
-            text.replace("\r\n", "\n")
-                .replace('\n', "\r\n")
-                .into_bytes()
-        } else {
-            text.into_bytes()
-        }
+        text::with_line_ends_of(&self.source, &self.document.to_string()).into_bytes()
     }
 
     /// `None` in the file that the package installs.

@@ -221,10 +221,7 @@ pub(crate) fn with_entry(old: &[u8], token: &str, grant: &Grant) -> anyhow::Resu
     if !text.is_empty() && !text.ends_with('\n') {
         added.insert(0, '\n');
     }
-    if text.contains("\r\n") {
-        added = added.replace('\n', "\r\n");
-    }
-    Ok([old, added.as_bytes()].concat())
+    Ok([old, text::with_line_ends_of(text, &added).as_bytes()].concat())
 }
 
 /// The file without the lines of one token, and the blank line before them. Lines with only a comment stay.

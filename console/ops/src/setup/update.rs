@@ -82,8 +82,9 @@ pub(super) struct Update {
 impl Update {
     pub fn of(dir: &Path, dir_rights: Rights, overwrite: bool) -> anyhow::Result<Self> {
         let content = read_with_conflicts(&dir.join(CHECKSUMS))?.unwrap_or_default();
-        let lines = git::list_lines(&content).into_iter().flatten();
+        let lines = git::list_lines(&content).unwrap_or_default();
         let last: BTreeSet<_> = lines
+            .iter()
             .filter_map(|line| line.split_once("  "))
             .map(|(sum, name)| (name.to_owned(), sum.to_owned()))
             .collect();
@@ -124,7 +125,10 @@ impl Update {
             Some(_) if self.overwrite => Action::Overwritten {
                 saved_as: unused_name(&path),
             },
-            Some(old) if self.last_got(name, &old) || git::conflict_line(&old).is_some() => {
+            Some(old)
+                if self.last_got(name, &old)
+                    || ringmaster_shared::text::conflict_line(&old).is_some() =>
+            {
                 Action::Updated
             }
             Some(_) if self.last_got(name, content) => Action::Kept,

@@ -21,7 +21,14 @@ pub struct BackupArgs {
     /// Then remove the oldest backups of this cluster, and keep this many good ones
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     pub keep: Option<u16>,
-    /// Trust this backup although it lacks most keys of earlier ones: once, after a deliberate mass delete
+    /// As --keep, for the latest good backup of each of the last days that have one
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
+    pub keep_daily: Option<u16>,
+    /// The same for weeks. A backup stays if any of the three options keeps it
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
+    pub keep_weekly: Option<u16>,
+    /// Trust this backup although it lacks most keys of earlier ones, and let those from before a loss go: once, after a
+    /// deliberate mass delete or an accepted loss
     #[arg(long)]
     pub new_baseline: bool,
     /// Read at most so many bytes each second, such as 20MiB
@@ -42,6 +49,9 @@ pub struct VerifyArgs {
     /// Exit 1 if it is older than this or dated in the future, such as 26h
     #[arg(long, value_name = "DURATION", value_parser = age)]
     pub max_age: Option<Duration>,
+    /// List all backups of the directory with their state, from their manifests alone
+    #[arg(long, conflicts_with = "max_age")]
+    pub list: bool,
     #[command(flatten)]
     pub output: OutputArgs,
 }

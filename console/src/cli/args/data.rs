@@ -55,6 +55,9 @@ pub struct GetArgs {
     /// Print only the stored bytes of one key; a JSON value as JSON text, strings with quotes
     #[arg(long, conflicts_with_all = ["batch", "output"])]
     pub raw: bool,
+    /// Print the file that `sync` has stored: a string without quotes or a further line end, bytes as they are, or JSON
+    #[arg(long, conflicts_with_all = ["raw", "batch", "output"])]
+    pub as_file: bool,
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
     pub consistency: ConsistencyArg,
     #[command(flatten)]

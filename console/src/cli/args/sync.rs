@@ -36,8 +36,8 @@ pub struct SyncArgs {
     /// Keep the names of the files exactly, and store their contents as raw bytes
     #[arg(long, conflicts_with_all = ["from_prefix", "from_cluster"])]
     pub raw: bool,
-    /// Neither read, write nor delete what matches, such as '*.md' or 'docs/'; may be repeated. `*` matches within a
-    /// name, at any depth
+    /// Neither read, write nor delete what matches, as a line of .gitignore does, such as '*.md', 'docs/' or
+    /// '!NOTICE.md'; may be repeated
     #[arg(long, value_name = "PATTERN")]
     pub exclude: Vec<String>,
     /// Also delete the keys that the source does not have
@@ -62,12 +62,20 @@ pub struct SyncArgs {
 impl SyncArgs {
     pub fn exclusions(&self) -> Result<Exclusions, String> {
         let prefixes = [&self.prefix].into_iter().chain(&self.from_prefix);
-        let prefixes: Vec<&str> = prefixes.map(|prefix| &**prefix).collect();
-        let mut patterns = self.exclude.clone();
-        if let Some(dir) = &self.from_dir {
-            patterns.extend(self.exclude.iter().filter_map(|path| from_top(path, dir)));
-        }
-        Exclusions::new(&patterns, &prefixes, self.raw)
+        let mut roots: Vec<&str> = prefixes.map(|prefix| &**prefix).collect();
+        let dir = self
+            .from_dir
+            .as_ref()
+            .map(|dir| dir.join("").display().to_string());
+        roots.extend(dir.as_deref());
+        let patterns = self.exclude.iter().flat_map(|pattern| {
+            let from_top = self
+                .from_dir
+                .as_ref()
+                .and_then(|dir| from_top(pattern, dir));
+            [pattern.clone()].into_iter().chain(from_top)
+        });
+        Exclusions::new(&patterns.collect::<Vec<_>>(), &roots, self.raw)
     }
 
     /// As the config file describes it. The shared options are for the destination, and must not reach it.
@@ -82,9 +90,13 @@ impl SyncArgs {
 
 /// `/db` for a pattern that is the path of `db` in `dir`, however the two are spelled.
 fn from_top(pattern: &str, dir: &Path) -> Option<String> {
-    let pattern = std::path::absolute(pattern).ok()?;
-    let dir = dir.canonicalize().ok()?;
+    let (sign, path) = pattern.split_at(usize::from(pattern.starts_with('!')));
+    let end = if path.ends_with('/') { "/" } else { "" };
+    let (path, dir) = (std::path::absolute(path).ok()?, dir.canonicalize().ok()?);
     let is_dir = |above: &&Path| above.canonicalize().is_ok_and(|above| above == dir);
-    let top = pattern.ancestors().skip(1).find(is_dir)?;
-    Some(format!("/{}", pattern.strip_prefix(top).ok()?.display()))
+    let top = path.ancestors().skip(1).find(is_dir)?;
+    Some(format!(
+        "{sign}/{}{end}",
+        path.strip_prefix(top).ok()?.display()
+    ))
 }

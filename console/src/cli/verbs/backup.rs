@@ -4,7 +4,7 @@ use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_ops::{
     data::{
         archive::{Backup, Catalog},
-        backup::{self, Created, Options, Suspicion},
+        backup::{self, Created, Keep, Options, Suspicion},
     },
     format,
 };
@@ -39,15 +39,26 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
         report!("{} is incomplete: {gaps}", backup.path.display());
         return Ok(exit::FAILED);
     }
-    match (suspicion, args.keep) {
+    let keep = Keep {
+        last: args.keep.unwrap_or(0),
+        daily: args.keep_daily.unwrap_or(0),
+        weekly: args.keep_weekly.unwrap_or(0),
+    };
+    match (suspicion, (keep != Keep::default()).then_some(keep)) {
         (None, None) => return Ok(exit::OK),
         (None, Some(keep)) => {
-            backup::prune(&catalog, &backup, keep.into(), OBSERVER).await?;
+            backup::prune(&catalog, &backup, keep, OBSERVER).await?;
             return Ok(exit::OK);
         }
         (Some(Suspicion::Shrunk(why)), None) => {
             report!("warning: this backup is much smaller than an earlier one: {why}");
             return Ok(exit::OK);
+        }
+        (Some(Suspicion::Unknown(why)), keep) => {
+            report!(
+                "cannot ask the members whether they have lost data ({why}); kept all old backups"
+            );
+            return Ok(exit::ok_if(keep.is_none()));
         }
         // it fails, because the directory grows until the operator decides
         (Some(Suspicion::Shrunk(why)), Some(_)) => {

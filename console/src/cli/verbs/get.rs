@@ -24,19 +24,22 @@ use crate::{
 
 pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
     let (client, output) = (args.consistency.client(client), args.output.output);
-    let (siblings, ttl) = match (args.keys.as_slice(), args.raw) {
+    let (siblings, ttl) = match (args.keys.as_slice(), args.raw || args.as_file) {
         ([key], false) => print_value(&client, key, output).await?,
         ([key], true) => {
             let (content, siblings, ttl) = client.read(|node| node.content(key)).await?;
             if let Content::Collection(kind, _) = content {
                 report_type(kind);
             }
-            print_bytes(&content.into_bytes());
+            print_bytes(&match content {
+                Content::Json(json) if args.as_file => json.plain().into_bytes(),
+                stored => stored.into_bytes(),
+            });
             (siblings, ttl)
         }
         (_, true) => {
             return Err(CliError::usage(
-                "--raw takes one key: nothing would separate several values",
+                "--raw and --as-file take one key: nothing would separate several values",
             ));
         }
         (keys, false) => {

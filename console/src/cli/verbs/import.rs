@@ -84,10 +84,6 @@ fn report_skipped(skipped: &Skipped) -> bool {
             )
         );
     }
-    if skipped.reformatted > 0 {
-        let keys = count(skipped.reformatted);
-        report!("the JSON of {keys} loses its white space or outer quotes; --raw keeps every byte");
-    }
     if skipped.is_part {
         report!("the file says that there are more keys: export them without a limit");
     }

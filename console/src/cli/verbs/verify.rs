@@ -1,11 +1,15 @@
 //! `ringmaster verify`: fails if a backup is damaged, incomplete or too old, or if the latest ones are suspect.
+//! It also lists the backups of a directory.
 
 use std::path::Path;
 
 use jiff::Timestamp;
-use ringmaster_ops::data::{
-    archive::Choice,
-    backup::{age_fault, verify},
+use ringmaster_ops::{
+    data::{
+        archive::{self, Choice, Row},
+        backup::{age_fault, verify},
+    },
+    format,
 };
 use ringmaster_shared::id::ClusterId;
 
@@ -15,6 +19,7 @@ use crate::{
         args::{Common, Naming, Rank, VerifyArgs},
         error::{CliError, Result},
         long_work::OBSERVER,
+        table::Table,
     },
     exit::{self, Exit},
     output::report,
@@ -22,6 +27,9 @@ use crate::{
 
 pub async fn run(common: &Common, args: &VerifyArgs) -> Result<Exit> {
     let now = Timestamp::now();
+    if args.list {
+        return list(args, now);
+    }
     let cluster = match &common.naming {
         Some(naming) => named_cluster(naming, &args.dir, now).await?,
         None => None,
@@ -46,6 +54,33 @@ pub async fn run(common: &Common, args: &VerifyArgs) -> Result<Exit> {
         report!("{fault}");
     }
     Ok(exit::ok_if(faults.iter().all(Option::is_none)))
+}
+
+fn list(args: &VerifyArgs, now: Timestamp) -> Result<Exit> {
+    let rows = archive::overview(&args.dir, now)?;
+    if rows.is_empty() {
+        let dir = args.dir.display();
+        return Err(CliError::failed(format!(
+            "{dir} contains no backup; name the directory that holds the backups"
+        )));
+    }
+    let (output, times) = (args.output.output, args.output.output.times());
+    let known = |row: &Row, text: fn(&archive::Manifest) -> String| {
+        row.manifest.as_ref().map_or_else(|| "-".to_owned(), text)
+    };
+    let table = Table::of(&rows)
+        .left("BACKUP", |row| {
+            row.path.file_name().unwrap_or_default().to_string_lossy()
+        })
+        .left("TIME", |row| times.full(row.time, 0))
+        .left("CLUSTER", |row| {
+            known(row, |m| m.origin.cluster_id.to_string())
+        })
+        .right("KEYS", |row| known(row, |m| format::count(m.keys)))
+        .right("SIZE", |row| known(row, |m| format::bytes(m.bytes())))
+        .left("STATE", |row| row.state);
+    output.print(&serde_json::json!({"backups": rows}), table.lines())?;
+    Ok(exit::OK)
 }
 
 /// The cluster for which `restore` would choose a backup. Only a shared directory makes it ask the nodes.

@@ -105,6 +105,9 @@ pub(super) struct Persisted {
     /// What the store lacks although the node serves it, until the operator accepts that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
+    /// When the node last began to serve without acknowledged writes, Unix ms. It stays after the operator has accepted that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_at: Option<u64>,
     /// Always set. After a rollback, the previous release fails conditional writes and TTLs without it.
     #[serde(default)]
     pub may_hold_format_6: bool,
@@ -173,6 +176,7 @@ impl Persisted {
             earlier_stores: Vec::new(),
             keeps_last_entry: false,
             loss: None,
+            lost_at: None,
             may_hold_format_6: true,
             filled_epoch: 0,
             abstain_through: 0,

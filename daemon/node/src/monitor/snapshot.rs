@@ -47,6 +47,7 @@ impl Node {
                 pending_hints: s.pending_hints(),
                 poisoned: s.poisoned(),
                 loss: self.identity.loss(),
+                lost_at: self.identity.lost_at(),
                 fallback: repair.fallback,
                 dirty: repair.dirty,
                 tombstones_wait_for: repair.tombstones_wait_for,

@@ -57,6 +57,7 @@ pub struct StoreSnapshot {
     pub pending_hints: BTreeMap<NodeId, u64>,
     pub poisoned: Option<String>,
     pub loss: Option<String>,
+    pub lost_at: Option<u64>,
     pub fallback: Option<ringd_storage::Fallback>,
     pub dirty: BTreeMap<NodeId, u64>,
     pub tombstones_wait_for: Vec<NodeId>,
@@ -341,6 +342,7 @@ fn storage_status(store: &StoreSnapshot) -> StorageStatus {
         journals: store.stats.journals.clone(),
         set_aside: (store.stats.only_copy.as_ref()).map(|dir| dir.display().to_string()),
         loss: store.loss.clone(),
+        lost_at: store.lost_at.map(ringd_base::time::timestamp_of_ms),
         fallback: store.fallback.as_ref().map(|fallback| FallbackStatus {
             last_write: fallback.last_write.map(|at| timestamp_of_ms(at.unix_ms())),
         }),

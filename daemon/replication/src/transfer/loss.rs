@@ -65,12 +65,12 @@ impl Loss {
         fallback: Option<&Fallback>,
     ) -> anyhow::Result<()> {
         let reported = match fallback {
-            None => self.log_lost_writes(ctx, false).await,
+            None => self.log_lost_writes(ctx, false).await?,
             Some(fallback) => match self.merge(ctx, topology, fallback.clone()).await {
                 Ok(changed) => self.log_fallback(ctx, fallback, changed),
                 Err(why) => {
                     tracing::error!("cannot use the store that was set aside: {why:#}");
-                    self.log_lost_writes(ctx, true).await
+                    self.log_lost_writes(ctx, true).await?
                 }
             },
         };
@@ -103,7 +103,13 @@ impl Loss {
     }
 
     /// Returns the clause for the status, unless the loss is accepted, or the status names a store to salvage.
-    async fn log_lost_writes(&self, ctx: &ReplicationContext, has_store: bool) -> Option<String> {
+    async fn log_lost_writes(
+        &self,
+        ctx: &ReplicationContext,
+        has_store: bool,
+    ) -> anyhow::Result<Option<String>> {
+        let identity = ctx.replica.identity.clone();
+        spawn_blocking(move || identity.record_time_of_loss()).await??;
         let (count, of_all) = (self.partitions.len(), self.of_all);
         let mut message = format!(
             "{count} of {of_all} partitions have too few other replicas to recover all data of \
@@ -117,9 +123,9 @@ impl Loss {
             message += &data_recovery::way_out(only_copy.as_deref());
         }
         ctx.events.error(EventCode::StorageRecovered, None, message);
-        (!self.is_accepted && only_copy.is_none()).then(|| {
+        Ok((!self.is_accepted && only_copy.is_none()).then(|| {
             format!("it has started without its data, and no other replica had {count} of its {of_all} partitions")
-        })
+        }))
     }
 
     /// Returns the number of values that were new here.

@@ -156,8 +156,9 @@ fn warnings(history: &History, at: usize) -> Vec<String> {
 fn alternatives(history: &History, at: usize) -> impl Iterator<Item = String> {
     let chosen = history.all[at].cluster();
     let others = history.latest_of_each().into_iter();
-    let others = others
-        .filter(move |other| other.cluster() != chosen && other.backup.manifest.data_keys() > 0);
+    let others = others.filter(move |other| {
+        other.cluster() != chosen && other.backup.manifest.keys > other.backup.manifest.locks
+    });
     others.take(NAMED).map(|Listed { backup, .. }| {
         format!(
             "the directory also has {} of cluster {}; to restore those, name {}",

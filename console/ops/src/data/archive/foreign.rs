@@ -71,8 +71,6 @@ pub struct Skipped {
     pub leases: u64,
     /// Empty Consul keys that end with `/`.
     pub folders: u64,
-    /// JSON values that lose white space or quotes.
-    pub reformatted: usize,
     /// Keys that are not UTF-8.
     pub keys: Vec<String>,
     /// The export was limited, and has only some of the keys.
@@ -260,12 +258,7 @@ impl Pairs<'_> {
         let value = if self.rules.raw {
             Content::Raw(value)
         } else {
-            let size = value.len();
-            let content = content(value);
-            if matches!(&content, Content::Json(json) if json.plain().len() != size) {
-                self.skipped.reformatted += 1;
-            }
-            content
+            exact_content(value)
         };
         (self.each)(Entry {
             key,
@@ -281,6 +274,15 @@ pub fn is_binary(bytes: &[u8]) -> bool {
 
 /// JSON if it is valid, else text, else raw bytes.
 pub fn content(bytes: Vec<u8>) -> Content {
+    content_with(bytes, |_, _| true)
+}
+
+/// As [`content`], but JSON only if it reads back as the same text. A signature or a checksum may cover that.
+fn exact_content(bytes: Vec<u8>) -> Content {
+    content_with(bytes, |json, text| json.plain() == text)
+}
+
+fn content_with(bytes: Vec<u8>, accepts: fn(&JsonText, &str) -> bool) -> Content {
     let text = match String::from_utf8(bytes) {
         Ok(text) => text,
         Err(other) => return Content::Raw(other.into_bytes()),
@@ -288,8 +290,12 @@ pub fn content(bytes: Vec<u8>) -> Content {
     if is_binary(text.as_bytes()) {
         return Content::Raw(text.into_bytes());
     }
-    if let Ok(Some(json)) = JsonText::parse(text.trim_ascii()) {
-        return Content::Json(json.compact());
+    let json = JsonText::parse(text.trim_ascii())
+        .ok()
+        .flatten()
+        .map(JsonText::compact);
+    if let Some(json) = json.filter(|json| accepts(json, &text)) {
+        return Content::Json(json);
     }
     let quoted = JsonText::string(&text);
     let fits_only_unquoted = (text.len()..quoted.as_str().len()).contains(&VALUE_BYTES_DEFAULT);
@@ -436,27 +442,18 @@ mod tests {
     }
 
     #[test]
-    fn values_that_read_differently_are_counted() {
-        for (value, changes) in [
-            ("{\"a\": 1}", 1),
-            ("1\n", 1),
-            ("\"a\"", 1),
-            ("{\"a\":1}", 0),
-            (" text\n", 0),
-            ("\0", 0),
+    fn every_text_reads_back_as_it_was() {
+        for (text, stored) in [
+            ("{\"a\":1.10}", "{\"a\":1.10}"),
+            ("{\"a\": 1}", r#""{\"a\": 1}""#),
+            ("1\n", r#""1\n""#),
+            ("\"a\"", r#""\"a\"""#),
+            (" text\n", r#"" text\n""#),
         ] {
-            let text = format!(
-                r#"[{{"key":"k","flags":0,"value":"{}"}}]"#,
-                STANDARD.encode(value)
-            );
-            for (raw, expected) in [(false, changes), (true, 0)] {
-                let rules = Rules {
-                    raw,
-                    ..Rules::default()
-                };
-                let (_, skipped) = converted(&text, rules).expect("valid");
-                assert_eq!(skipped.reformatted, expected, "{value:?}");
-            }
+            let Content::Json(json) = exact_content(text.into()) else {
+                panic!("{text:?} is text");
+            };
+            assert_eq!((json.as_str(), &*json.plain()), (stored, text));
         }
     }
 
@@ -474,7 +471,7 @@ mod tests {
         assert_eq!(
             lines,
             [
-                r#"{"key":"app/conf","value":{"a":1}}"#,
+                r#"{"key":"app/conf","value":"{\"a\": 1}"}"#,
                 r#"{"key":"app/text","value":"hello"}"#,
                 r#"{"key":"app/bytes","base64":"AP8="}"#,
                 r#"{"key":"app/empty","value":""}"#,

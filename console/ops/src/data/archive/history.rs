@@ -15,6 +15,7 @@ use ringmaster_shared::id::ClusterId;
 use super::{
     catalog::Backup,
     layout::{self, Kind, MANIFEST},
+    manifest::Manifest,
 };
 
 /// The clocks of two machines may differ by this much.
@@ -49,11 +50,6 @@ pub struct History {
     pub all: Vec<Listed>,
     pub unreadable: Vec<Unreadable>,
     pub next_sequence: i64,
-}
-
-/// Whether `keys` are fewer than half of those `before`.
-pub fn has_shrunk(keys: u64, before: u64) -> bool {
-    keys < before.div_ceil(2)
 }
 
 pub fn is_in_future(time: Timestamp, now: Timestamp) -> bool {
@@ -110,20 +106,41 @@ impl History {
             return true;
         }
         // an older backup may also be named suspect after a mass delete
-        if manifest.baseline || largest(&self.all[..at], cluster).is_some() {
+        if manifest.baseline || since_baseline(&self.all[..at], cluster).next().is_some() {
             return false;
         }
         let former = self.predecessor(cluster);
         let former = former.filter(|former| !manifest.other_clusters.contains(former.cluster()));
-        let before = former.map_or(0, |former| former.backup.manifest.data_keys());
-        listed.is_suspect || has_shrunk(manifest.data_keys(), before)
+        listed.is_suspect
+            || former.is_some_and(|former| manifest.shortfall(&former.backup.manifest).is_some())
     }
 
     /// An earlier backup of the same cluster with more than twice the keys of the one `at` this position.
     pub fn shrunk_from(&self, at: usize) -> Option<&Backup> {
-        let keys = self.all[at].backup.manifest.data_keys();
-        let largest = largest(&self.all[..=at], self.all[at].cluster());
-        largest.filter(|largest| has_shrunk(keys, largest.manifest.data_keys()))
+        larger(&self.all[..=at], &self.all[at].backup.manifest)
+    }
+
+    /// The same for a new backup.
+    pub fn larger_than(&self, new: &Manifest) -> Option<&Backup> {
+        larger(&self.all, new)
+    }
+
+    /// The backups of a cluster, the latest first.
+    pub fn of<'a>(&'a self, cluster: &'a ClusterId) -> impl Iterator<Item = &'a Listed> {
+        self.all
+            .iter()
+            .rev()
+            .filter(move |listed| listed.cluster() == cluster)
+    }
+
+    /// Whether it is the last backup before a loss, and no baseline has followed.
+    pub fn is_before_loss(&self, listed: &Listed) -> bool {
+        let name = listed.backup.name();
+        let mut later = self
+            .of(listed.cluster())
+            .map(|later| &later.backup.manifest);
+        let decisive = later.find(|later| later.baseline || later.before_losses.contains(&name));
+        decisive.is_some_and(|later| !later.baseline)
     }
 
     /// The backups that are not suspect, the latest first.
@@ -165,30 +182,33 @@ impl History {
             .collect();
         latest.retain(|listed| !earlier.contains(listed.cluster()));
         // of equal ones the latest
-        latest
-            .into_iter()
-            .rev()
-            .max_by_key(|listed| listed.backup.manifest.data_keys())
-    }
-
-    pub fn largest(&self, cluster: &ClusterId) -> Option<&Backup> {
-        largest(&self.all, cluster)
+        latest.into_iter().rev().max_by_key(|listed| {
+            listed.backup.manifest.data_keys() + listed.backup.manifest.expiring
+        })
     }
 }
 
-/// The largest trusted backup of a cluster since its latest baseline.
-fn largest<'a>(all: &'a [Listed], cluster: &ClusterId) -> Option<&'a Backup> {
+/// The trusted backups of a cluster since its latest baseline, the oldest first.
+fn since_baseline<'a>(
+    all: &'a [Listed],
+    cluster: &ClusterId,
+) -> impl Iterator<Item = &'a Backup> + use<'a> {
     let own = all.iter();
     let own = own.filter(|own| !own.is_suspect && own.cluster() == cluster);
     let own: Vec<&Backup> = own.map(|own| &own.backup).collect();
     let baseline = own.iter().rposition(|own| own.manifest.baseline);
-    // of equal ones the latest
-    let since = own.into_iter().skip(baseline.unwrap_or(0));
-    since.max_by_key(|own| own.manifest.data_keys())
+    own.into_iter().skip(baseline.unwrap_or(0))
+}
+
+/// Of those with more than twice the keys, the largest; of equal ones the latest.
+fn larger<'a>(all: &'a [Listed], new: &Manifest) -> Option<&'a Backup> {
+    let earlier = since_baseline(all, &new.origin.cluster_id);
+    let larger = earlier.filter_map(|earlier| Some((new.shortfall(&earlier.manifest)?.1, earlier)));
+    Some(larger.max_by_key(|(keys, _)| *keys)?.1)
 }
 
 /// Another job may name its directories after the time, too.
-fn is_foreign(dir: &Path) -> bool {
+pub(super) fn is_foreign(dir: &Path) -> bool {
     [MANIFEST, &layout::lines_name(1)].iter().all(|name| {
         let found = dir.join(name).symlink_metadata();
         found.is_err_and(|error| error.kind() == ErrorKind::NotFound)

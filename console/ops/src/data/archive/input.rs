@@ -9,7 +9,11 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use flate2::{Compression, write::GzEncoder};
-use ringmaster_shared::{api::expiry::DEADLINE_MIN_MS, key::Key, text::strip_bom};
+use ringmaster_shared::{
+    api::expiry::DEADLINE_MIN_MS,
+    key::Key,
+    text::{self, NotUtf8},
+};
 
 use super::{
     catalog::Backup,
@@ -99,7 +103,7 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
     (&mut *text).take(HEAD_BYTES).read_to_end(&mut head)?;
     // what a failed export leaves in a pipe
     ensure!(!head.is_empty(), "it is empty");
-    let head = strip_bom(&head);
+    let head = text::strip_bom(&head);
     check_format(head)?;
     let text = head.chain(text);
     collect(|add| {
@@ -177,7 +181,7 @@ fn check_format(head: &[u8]) -> anyhow::Result<()> {
         [b'{', b'\n' | b'\r', ..] if Source::of(head).is_none() => {
             bail!("it is indented, but each entry needs one line; import the output of `jq -c .`")
         }
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{' | b'[', 0, ..] | [0, b'{' | b'[', ..] => {
+        _ if text::decode(head) == Err(NotUtf8::Utf16) => {
             bail!("it is UTF-16 text; convert it with `iconv -f UTF-16 -t UTF-8`")
         }
         // zip, zstd, xz and bzip2

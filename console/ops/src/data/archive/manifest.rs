@@ -1,6 +1,6 @@
 //! `manifest.json`: what a backup has, so that a missing, damaged or exchanged file is noticed.
 
-use std::ops::Not;
+use std::{collections::BTreeSet, ops::Not};
 
 use super::Entry;
 use crate::format;
@@ -49,6 +49,9 @@ pub struct Manifest {
     /// How many of the other keys expire.
     #[serde(default)]
     pub expiring: u64,
+    /// How many of those had at least so many seconds left at the start, and fewer than the next number.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lifetimes: Vec<(u64, u64)>,
     /// The operator has accepted it, whatever keys it lacks.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub baseline: bool,
@@ -61,6 +64,15 @@ pub struct Manifest {
     /// The losses of data that members reported at its end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<String>,
+    /// The members did not report their losses.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub losses_unknown: bool,
+    /// Each loss that this or an earlier backup of the cluster has learned of, as a member and a time.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub past_losses: BTreeSet<String>,
+    /// The names of the last backups before the losses since the latest baseline.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub before_losses: BTreeSet<String>,
     pub files: Vec<FileEntry>,
     /// It has only the keys that a restore changed.
     #[serde(default, skip_serializing_if = "Not::not")]
@@ -91,10 +103,14 @@ impl Manifest {
             keys: 0,
             locks: 0,
             expiring: 0,
+            lifetimes: Vec::new(),
             baseline: false,
             other_clusters: Vec::new(),
             missing: Vec::new(),
             losses: Vec::new(),
+            losses_unknown: false,
+            past_losses: BTreeSet::new(),
+            before_losses: BTreeSet::new(),
             files: Vec::new(),
             undo: false,
             added: None,
@@ -148,6 +164,46 @@ impl Manifest {
     pub fn data_keys(&self) -> u64 {
         let others = self.keys.saturating_sub(self.locks);
         others.saturating_sub(self.expiring)
+    }
+
+    /// Counts a key that is no lock, and has this deadline.
+    pub fn count_expiring(&mut self, deadline: Timestamp) {
+        self.expiring += 1;
+        let left =
+            u64::try_from(deadline.duration_since(self.origin.started).as_secs()).unwrap_or(0);
+        // four bits of each number, so that the list stays short
+        let dropped = (u64::BITS - left.leading_zeros()).saturating_sub(4);
+        let seconds = left >> dropped << dropped;
+        match self
+            .lifetimes
+            .binary_search_by_key(&seconds, |(seconds, _)| *seconds)
+        {
+            Ok(at) => self.lifetimes[at].1 += 1,
+            Err(at) => self.lifetimes.insert(at, (seconds, 1)),
+        }
+    }
+
+    /// The keys without the locks whose deadline, if any, lies ahead at `time`.
+    pub fn keys_at(&self, time: Timestamp) -> u64 {
+        let passed = u64::try_from(time.duration_since(self.origin.started).as_secs()).unwrap_or(0);
+        let ahead = self
+            .lifetimes
+            .iter()
+            .filter(|(seconds, _)| *seconds > passed);
+        self.data_keys() + ahead.map(|(_, keys)| keys).sum::<u64>()
+    }
+
+    /// Its keys and those of an earlier backup, if it has fewer than half: of the keys that never expire, or of all that
+    /// have not expired since.
+    pub fn shortfall(&self, earlier: &Self) -> Option<(u64, u64)> {
+        let lasting = (self.data_keys(), earlier.data_keys());
+        let all = (
+            self.data_keys() + self.expiring,
+            earlier.keys_at(self.origin.started),
+        );
+        [all, lasting]
+            .into_iter()
+            .find(|(keys, before)| *keys < before.div_ceil(2))
     }
 
     pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {

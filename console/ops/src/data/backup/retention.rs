@@ -1,20 +1,24 @@
 //! Judges a new backup by the earlier ones, and removes old backups.
 //!
-//! - A backup that lacks most keys of an earlier one, or whose cluster reports a loss, removes nothing.
-//! - Only the other backups count as kept, if their checksums match, and the new one is the first of them.
+//! - A backup removes nothing if it lacks most keys of an earlier one, or its cluster reports a loss, or cannot be asked.
+//! - After any other backup, [`policy`] decides what stays.
 //! - Backups of other clusters are never removed.
 
-use std::{collections::HashSet, path::Path};
+use std::{
+    collections::{BTreeSet, HashMap},
+    path::Path,
+};
 
 use anyhow::ensure;
 use jiff::Timestamp;
 use ringmaster_shared::{id::ClusterId, key::Key};
 
-use super::locks::is_lock;
+use super::{
+    locks::is_lock,
+    policy::{self, Candidate, Fate, Keep},
+};
 use crate::{
-    data::archive::{
-        self, Backup, Entry, History, Input, Kind, Listed, Manifest, Origin, Writer, has_shrunk,
-    },
+    data::archive::{self, Backup, Entry, History, Input, Kind, Listed, Manifest, Origin, Writer},
     format,
 };
 
@@ -22,17 +26,28 @@ use crate::{
 pub struct Draft {
     writer: Writer,
     manifest: Manifest,
-    reference: Option<Reference>,
-    /// Why an earlier backup cannot be read, if one would be needed for the comparison.
-    unreadable: Option<String>,
+    history: History,
+    /// Of a cluster without a trusted backup.
+    former: Option<Former>,
 }
 
-/// The earlier backup with which a new one is compared.
-struct Reference {
+/// The latest backup of the cluster that a new one may have replaced.
+struct Former {
     backup: Backup,
-    /// Of another cluster's backup: the number of its keys, and the hashes of those that the new one lacks so far.
-    /// A count would not do, as clients may fill an empty cluster with other keys.
-    lacking: Option<(usize, HashSet<u64>)>,
+    /// The hashes of its keys that the new backup lacks so far, each with whether it never expires. A count would not do, as
+    /// clients may fill an empty cluster with other keys. `None` if its files are damaged.
+    lacking: Option<HashMap<u64, bool>>,
+    /// [`counts`] of all its keys.
+    keys: [usize; 2],
+}
+
+/// What the members report about lost data.
+#[derive(Debug, Clone, Default)]
+pub struct Losses {
+    /// A clause for each member that serves despite a loss.
+    pub current: Vec<String>,
+    /// The latest loss of each member that has had one, accepted or not.
+    pub past: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -48,6 +63,8 @@ pub enum Suspicion {
     Shrunk(String),
     /// A member reports a loss, or the cluster is new and may have replaced one that lost all its disks.
     Lost(String),
+    /// Why the members could not be asked for their losses.
+    Unknown(String),
 }
 
 impl Draft {
@@ -61,21 +78,18 @@ impl Draft {
                 other_clusters.push(other.clone());
             }
         }
-        let reference = (!baseline).then(|| Reference::of(&history, cluster));
-        let unreadable = history
-            .unreadable
-            .last()
-            .filter(|_| matches!(reference, Some(None)));
+        let is_new = history.of(cluster).all(|own| own.is_suspect);
+        let former = history.predecessor(cluster).filter(|_| is_new && !baseline);
         Ok(Self {
             writer: Writer::create(dir, origin.started)?,
-            unreadable: unreadable.map(|earlier| earlier.why.clone()),
-            reference: reference.flatten(),
+            former: former.map(|former| Former::read(&former.backup, origin.started)),
             manifest: Manifest {
                 sequence: Some(history.next_sequence),
                 baseline,
                 other_clusters,
                 ..Manifest::new(origin)
             },
+            history,
         })
     }
 
@@ -86,10 +100,13 @@ impl Draft {
     pub fn add(&mut self, entry: &Entry) -> anyhow::Result<()> {
         if is_lock(&entry.key, &entry.values) {
             self.manifest.locks += 1;
-        } else if entry.expires_at().is_some() {
-            self.manifest.expiring += 1;
+        } else if let Some(deadline) = entry.expires_at() {
+            self.manifest.count_expiring(deadline);
         }
-        if let Some((_, lacking)) = self.reference.as_mut().and_then(|r| r.lacking.as_mut())
+        if let Some(lacking) = self
+            .former
+            .as_mut()
+            .and_then(|former| former.lacking.as_mut())
             && let Ok(key) = Key::new(&entry.key)
         {
             lacking.remove(&key.hash());
@@ -97,22 +114,17 @@ impl Draft {
         self.writer.add(entry)
     }
 
-    /// `missing` has the reasons why keys could not be read, and `losses` what members report to have lost.
-    pub fn finish(mut self, missing: Vec<String>, losses: Vec<String>) -> anyhow::Result<Created> {
+    /// `missing` has the reasons why keys could not be read, and `losses` the members' report, or why there is none.
+    pub fn finish(
+        mut self,
+        missing: Vec<String>,
+        losses: Result<Losses, String>,
+    ) -> anyhow::Result<Created> {
         self.manifest.keys = self.keys();
-        self.manifest.losses = losses;
-        let keys = self.manifest.data_keys();
-        let reference = self.reference.filter(|_| missing.is_empty());
-        let suspicion = reference
-            .and_then(|reference| reference.suspicion(&self.manifest))
-            .or_else(|| {
-                let why = self
-                    .unreadable
-                    .filter(|_| keys + self.manifest.expiring == 0 && missing.is_empty())?;
-                Some(Suspicion::Lost(format!(
-                    "it has no keys, and an earlier backup may have some ({why})"
-                )))
-            });
+        self.note_losses(losses.as_ref().ok());
+        let is_compared = missing.is_empty() && !self.manifest.baseline;
+        let suspicion = is_compared.then(|| self.suspicion()).flatten();
+        let suspicion = suspicion.or(losses.err().map(Suspicion::Unknown));
         let kind = match suspicion {
             Some(Suspicion::Lost(_)) => Kind::Suspect,
             _ if missing.is_empty() => Kind::Regular,
@@ -122,72 +134,131 @@ impl Draft {
         let backup = self.writer.finish(kind, self.manifest)?;
         Ok(Created { backup, suspicion })
     }
-}
 
-impl Reference {
-    fn of(history: &History, cluster: &ClusterId) -> Option<Self> {
-        if let Some(own) = history.largest(cluster) {
-            let (backup, lacking) = (own.clone(), None);
-            return Some(Self { backup, lacking });
+    /// Each manifest repeats what the previous one knows, because that may be removed.
+    fn note_losses(&mut self, losses: Option<&Losses>) {
+        let new = &mut self.manifest;
+        let cluster = new.origin.cluster_id.clone();
+        let earlier = || self.history.of(&cluster);
+        for own in earlier() {
+            new.past_losses
+                .extend(own.backup.manifest.past_losses.iter().cloned());
         }
-        let backup = history.predecessor(cluster)?.backup.clone();
-        // of a damaged backup, the manifest still has the count
-        let keys = data_keys(backup.clone()).ok();
-        let keys = keys.filter(|keys| !keys.is_empty());
-        let lacking = keys.map(|keys| (keys.len(), keys));
-        Some(Self { backup, lacking })
-    }
-
-    fn suspicion(&self, new: &Manifest) -> Option<Suspicion> {
-        if !new.losses.is_empty() {
-            let why = format!("it may lack keys of {}", self.backup.name());
-            return Some(Suspicion::Lost(why));
-        }
-        let keys = new.data_keys();
-        let counted = match new.expiring + self.backup.manifest.expiring {
-            0 => "",
-            _ => " (without the keys that expire)",
+        let protected = earlier().filter(|own| !new.baseline && self.history.is_before_loss(own));
+        new.before_losses = protected.map(|own| own.backup.name()).collect();
+        let Some(losses) = losses else {
+            new.losses_unknown = true;
+            return;
         };
-        let (name, before) = (self.backup.name(), self.backup.manifest.data_keys());
-        match &self.lacking {
-            Some((all, lacking)) => (lacking.len() * 2 >= *all).then(|| {
-                Suspicion::Lost(format!(
-                    "the cluster has a new ID, and lacks {} of the {} in {name}{counted}",
-                    format::count(lacking.len() as u64),
-                    format::plural(*all, "key"),
-                ))
-            }),
-            None => has_shrunk(keys, before).then(|| {
-                let keys = format::plural(keys as usize, "key");
-                let before = format::count(before);
-                let why = format!("it has {keys}, and {name} has {before}{counted}");
-                if self.backup.manifest.origin.cluster_id == new.origin.cluster_id {
-                    Suspicion::Shrunk(why)
-                } else {
-                    Suspicion::Lost(why)
+        new.losses.clone_from(&losses.current);
+        let has_lost = !losses.current.is_empty() || !losses.past.is_subset(&new.past_losses);
+        new.past_losses.extend(losses.past.iter().cloned());
+        if has_lost && !new.baseline {
+            // those without a report may be from before the loss or after it
+            for own in earlier().filter(|own| !own.is_suspect) {
+                new.before_losses.insert(own.backup.name());
+                if !own.backup.manifest.losses_unknown {
+                    break;
                 }
-            }),
+            }
+        }
+    }
+
+    fn suspicion(&self) -> Option<Suspicion> {
+        let new = &self.manifest;
+        let own = self
+            .history
+            .of(&new.origin.cluster_id)
+            .find(|own| !own.is_suspect);
+        let former = self.former.as_ref().map(|former| &former.backup);
+        let Some(earlier) = own.map(|own| &own.backup).or(former) else {
+            let why = &self
+                .history
+                .unreadable
+                .last()
+                .filter(|_| new.keys == new.locks)?
+                .why;
+            let why = format!("it has no keys, and an earlier backup may have some ({why})");
+            return Some(Suspicion::Lost(why));
+        };
+        if !new.losses.is_empty() {
+            return Some(Suspicion::Lost(format!(
+                "it may lack keys of {}",
+                earlier.name()
+            )));
+        }
+        match &self.former {
+            Some(former) => former.lack(new).map(Suspicion::Lost),
+            None => shortfall(new, self.history.larger_than(new)?).map(Suspicion::Shrunk),
         }
     }
 }
 
-fn data_keys(backup: Backup) -> anyhow::Result<HashSet<u64>> {
-    let mut keys = HashSet::new();
-    for entry in Input::Backup(backup.into()).entries()? {
-        let entry = entry?;
-        if !is_lock(&entry.key, &entry.values) && entry.expires_at().is_none() {
-            keys.extend(Key::new(&entry.key).map(|key| key.hash()));
-        }
-    }
-    Ok(keys)
+fn shortfall(new: &Manifest, earlier: &Backup) -> Option<String> {
+    let (keys, before) = new.shortfall(&earlier.manifest)?;
+    let counted = match new.expiring + earlier.manifest.expiring {
+        0 => "",
+        _ if before == earlier.manifest.data_keys() => " that never expire",
+        _ => " that have not expired yet",
+    };
+    let (keys, before) = (format::plural(keys as usize, "key"), format::count(before));
+    Some(format!(
+        "it has {keys}, and {} has {before}{counted}",
+        earlier.name()
+    ))
 }
 
-/// Removes the backups of the cluster that are older than its latest `keep` good ones. `new` is the regular backup that
+/// Of all keys, and of those that never expire.
+fn counts(keys: &HashMap<u64, bool>) -> [usize; 2] {
+    [
+        keys.len(),
+        keys.values().filter(|is_lasting| **is_lasting).count(),
+    ]
+}
+
+impl Former {
+    fn read(backup: &Backup, now: Timestamp) -> Self {
+        let read = || {
+            let mut keys = HashMap::new();
+            for entry in Input::Backup(backup.clone().into()).entries()? {
+                let entry = entry?;
+                if !is_lock(&entry.key, &entry.values) && !entry.is_due(now) {
+                    keys.extend(
+                        Key::new(&entry.key).map(|key| (key.hash(), entry.expires_at().is_none())),
+                    );
+                }
+            }
+            anyhow::Ok(keys)
+        };
+        let lacking = read().ok();
+        Self {
+            backup: backup.clone(),
+            keys: lacking.as_ref().map(counts).unwrap_or_default(),
+            lacking,
+        }
+    }
+
+    fn lack(&self, new: &Manifest) -> Option<String> {
+        let Some(lacking) = &self.lacking else {
+            return shortfall(new, &self.backup);
+        };
+        let mut both = counts(lacking).into_iter().zip(self.keys);
+        let (lacking, all) = both.find(|(lacking, all)| *all > 0 && lacking * 2 >= *all)?;
+        Some(format!(
+            "the cluster has a new ID, and lacks {} of the {} in {}",
+            format::count(lacking as u64),
+            format::plural(all, "key"),
+            self.backup.name()
+        ))
+    }
+}
+
+/// Removes the backups of the cluster that `keep` does not ask for. `new` is the regular backup that
 /// was just made in `dir`. `notice` gets what stays although the operator may expect it to go.
 pub fn prune(
     dir: &Path,
     new: &Backup,
-    keep: usize,
+    keep: Keep,
     now: Timestamp,
     notice: impl Fn(&str),
 ) -> anyhow::Result<()> {
@@ -199,22 +270,33 @@ pub fn prune(
     let history = History::read(dir, now)?;
     let cluster = &new.manifest.origin.cluster_id;
     let own = history.all.iter().enumerate().rev();
-    let older = own.filter(|(_, own)| own.cluster() == cluster && own.backup.path != new.path);
-    let mut kept = 1;
-    for (at, old) in older {
-        let path = old.backup.path.display();
-        if kept >= keep {
-            if !old.backup.remove()? {
+    let mut own: Vec<_> = own.filter(|(_, own)| own.cluster() == cluster).collect();
+    own.sort_by_key(|(_, own)| own.backup.path != new.path);
+    let candidate = |&(at, own): &(usize, &Listed)| Candidate {
+        started: own.backup.manifest.origin.started,
+        is_trusted: !own.is_suspect
+            && !own.backup.manifest.losses_unknown
+            && history.shrunk_from(at).is_none(),
+        is_before_loss: history.is_before_loss(own),
+    };
+    let candidates: Vec<Candidate> = own.iter().map(candidate).collect();
+    let fates = policy::fates(&candidates, keep, |at| {
+        archive::is_intact(&own[at].1.backup)
+    });
+    for ((_, Listed { backup, .. }), fate) in own.iter().zip(fates) {
+        let path = backup.path.display();
+        match fate {
+            Fate::Removed if !backup.remove()? => {
                 notice(&format!(
                     "removed the backup in {path}, and left the other files there"
                 ));
             }
-        } else if !old.is_suspect && history.shrunk_from(at).is_none() {
-            if archive::is_intact(&old.backup) {
-                kept += 1;
-            } else {
-                notice(&format!("{path} is damaged, and does not count as kept"));
-            }
+            Fate::Damaged => notice(&format!("{path} is damaged, and does not count as kept")),
+            Fate::BeforeLoss => notice(&format!(
+                "kept {path}, which may be the last backup before a loss of data; when you need none of its keys, \
+                 run one backup with --new-baseline"
+            )),
+            Fate::Kept | Fate::Removed => {}
         }
     }
     for unreadable in &history.unreadable {
@@ -236,5 +318,7 @@ pub fn prune(
     Ok(())
 }
 
+#[cfg(test)]
+mod nights;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,8 @@ use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{
     observer::Observer,
-    retention::{self, Created, Draft},
+    policy::Keep,
+    retention::{self, Created, Draft, Losses},
 };
 use crate::{
     data::{
@@ -76,14 +77,23 @@ pub async fn create(
     }
 }
 
-/// A clause for each member that serves despite a loss. A backup copies what they serve, so it cannot show that itself.
-async fn reported_losses(client: &Client) -> Vec<String> {
-    let members = client.read(Node::figures).await.map(|all| all.members);
+/// A backup copies what the members serve, so it cannot show a loss itself.
+async fn reported_losses(client: &Client) -> Result<Losses, String> {
+    let figures = client
+        .read(Node::figures)
+        .await
+        .map_err(|error| error.to_string())?;
+    let mut losses = Losses::default();
     // a member that is down has its last known figures
-    let members = members.into_iter().flatten();
-    members
-        .filter_map(|(id, own)| Some(format!("{id} serves although {}", own.loss?)))
-        .collect()
+    for (id, own) in figures.members {
+        losses
+            .current
+            .extend(own.loss.map(|loss| format!("{id} serves although {loss}")));
+        losses
+            .past
+            .extend(own.lost_at.map(|at| format!("{id} {at}")));
+    }
+    Ok(losses)
 }
 
 /// Passes the keys with a prefix to `write` as lines, until it returns false.
@@ -105,11 +115,11 @@ pub async fn export(
     exported.context("the export is incomplete")
 }
 
-/// Keeps the latest `keep` good backups of the cluster, beginning with the regular backup `new`.
+/// Removes the cluster's backups that `keep` does not ask for. `new` is the regular backup that was just made.
 pub async fn prune(
     catalog: &Catalog,
     new: &Backup,
-    keep: usize,
+    keep: Keep,
     observer: Observer,
 ) -> anyhow::Result<()> {
     let (dir, new) = (catalog.dir().to_owned(), new.clone());

@@ -224,7 +224,10 @@ impl Cluster {
     }
 
     /// The keys with a prefix, page by page.
-    pub fn keys(&self, prefix: &str) -> impl stream::Stream<Item = anyhow::Result<Vec<String>>> {
+    pub fn keys(
+        &self,
+        prefix: &str,
+    ) -> impl stream::Stream<Item = anyhow::Result<Vec<String>>> + use<> {
         self.patient.pages(prefix, None).err_into()
     }
 

@@ -23,12 +23,8 @@ pub(super) fn of(name: &str, bytes: Vec<u8>) -> anyhow::Result<Content> {
     if without_extension(name, "bin").is_some() {
         return Ok(Content::Raw(bytes));
     }
-    let decoded = if is_utf16_without_bom(&bytes) {
-        Err(NotUtf8::Utf16)
-    } else {
-        text::decode(&bytes)
-    };
-    if let Some(line) = decoded.as_ref().ok().and_then(|text| conflict_line(text)) {
+    let decoded = text::decode(&bytes);
+    if let Some(line) = text::conflict_line(&bytes).filter(|_| decoded.is_ok()) {
         bail!(
             "it has a merge conflict at line {line}; resolve it, or name the file *.bin to store its bytes"
         );
@@ -59,14 +55,6 @@ pub(super) fn doubt(name: &str, value: &Content) -> Option<String> {
     })
 }
 
-/// The number of the first line of a conflict that Git has marked.
-fn conflict_line(text: &str) -> Option<usize> {
-    let mut lines = text.lines();
-    let index = lines.position(|line| line.starts_with("<<<<<<< "))?;
-    let has_end = lines.any(|line| line.starts_with(">>>>>>> "));
-    has_end.then_some(index + 1)
-}
-
 fn json(text: &str) -> anyhow::Result<Content> {
     if let Some(json) = JsonText::parse(text.trim_ascii()).map_err(|why| anyhow!(why))? {
         return Ok(Content::Json(json.compact()));
@@ -78,25 +66,12 @@ fn json(text: &str) -> anyhow::Result<Content> {
 
 /// A single line has no line end, and each of several lines ends with LF.
 fn with_usual_line_ends(text: &str) -> String {
-    // a CR alone ends a line only in a file without any LF
-    let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
-    let text = text.replace(line_end, "\n");
+    let text = text::with_lf(text);
     match text.trim_end_matches('\n') {
         line if !line.contains('\n') => line.to_owned(),
         _ if text.ends_with('\n') => text,
         _ => text + "\n",
     }
-}
-
-/// Whether most pairs of bytes are an ASCII character and a zero, in the same order.
-fn is_utf16_without_bom(bytes: &[u8]) -> bool {
-    let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-    let pairs = |low: usize| {
-        let all = bytes.chunks_exact(2);
-        all.filter(|two| is_text(two[low]) && two[1 - low] == 0)
-            .count()
-    };
-    bytes.len().is_multiple_of(2) && 4 * pairs(0).max(pairs(1)) > bytes.len()
 }
 
 #[cfg(test)]
@@ -161,8 +136,7 @@ mod tests {
     fn text_that_only_resembles_a_conflict_is_stored() {
         for text in [
             "Title\n=======\n",
-            "<<<<<<< banner\n",
-            ">>>>>>> a\n<<<<<<< b\n",
+            "<<<<<<<<<< banner\n",
             "  <<<<<<< a\n  >>>>>>> b\n",
         ] {
             assert!(of("a", text.into()).is_ok(), "{text}");

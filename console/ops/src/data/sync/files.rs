@@ -1,9 +1,10 @@
 //! The files of a directory as the names of keys and their values.
 //!
-//! Only hidden names, undo backups and exclusions are skipped. Any other file that gives no value is an error, because a sync would
-//! take its absence for a delete.
+//! Only hidden names, undo backups and exclusions are skipped, and their keys are spared. Any other file that gives no value is
+//! an error.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::Read,
     path::{Path, PathBuf},
@@ -13,7 +14,7 @@ use anyhow::{Context, bail, ensure};
 use ringmaster_client::admin::Content;
 use unicode_normalization::UnicodeNormalization;
 
-use super::{Refused, file_value};
+use super::{Refused, file_value, placeholders};
 use crate::data::{archive::is_undo_name, exclusions::Exclusions};
 
 /// Indented JSON may be several times as large as its value.
@@ -22,6 +23,15 @@ const FILE_MIB_MAX: u64 = 16;
 /// Gets the part of a key after the prefix, its value, and the path of its file for messages.
 type Each<'a> = dyn FnMut(&str, Content, &str) -> anyhow::Result<()> + 'a;
 
+/// Where the absence of a value does not show that its file is absent.
+#[derive(Default)]
+pub(super) struct Gaps {
+    /// The keys of skipped files, and the folders of skipped directories.
+    pub skipped: BTreeSet<String>,
+    /// The folders of the empty directories, with their paths. Git creates one only for a submodule.
+    pub empty: Vec<(String, PathBuf)>,
+}
+
 /// Passes the files below `dir` to `each`, in the byte order of their keys.
 pub(super) fn read(
     dir: &Path,
@@ -29,7 +39,7 @@ pub(super) fn read(
     exclusions: &Exclusions,
     notice: fn(&str),
     each: &mut Each,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Gaps> {
     let root = at(dir, dir.canonicalize())?;
     let mut walk = Walk {
         root,
@@ -38,8 +48,10 @@ pub(super) fn read(
         notice,
         each,
         ancestors: Vec::new(),
+        gaps: Gaps::default(),
     };
-    walk.directory(dir, "")
+    walk.directory(dir, "")?;
+    Ok(walk.gaps)
 }
 
 /// Turns an error into a refusal that names the file.
@@ -56,6 +68,7 @@ struct Walk<'a, 'b> {
     each: &'a mut Each<'b>,
     /// The directories that are being read.
     ancestors: Vec<PathBuf>,
+    gaps: Gaps,
 }
 
 /// An entry of a directory.
@@ -73,6 +86,17 @@ impl Walk<'_, '_> {
             !self.ancestors.contains(&real),
             Refused(format!("{dir:?}: the symlink forms a loop"))
         );
+        let mut entries = at(dir, fs::read_dir(dir))?;
+        if entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == ".git")) {
+            let cure = placeholders::SUBMODULE_CURE;
+            ensure!(
+                !placeholders::is_submodule(&real),
+                Refused(format!(
+                    "{dir:?}: it is a Git submodule that is not checked out; {cure}"
+                ))
+            );
+            self.gaps.empty.push((folder.to_owned(), dir.to_owned()));
+        }
         self.ancestors.push(real);
         for Child { part, name } in self.children(dir, folder)? {
             let (path, key) = (dir.join(&*name), format!("{folder}{part}"));
@@ -90,12 +114,23 @@ impl Walk<'_, '_> {
         Ok(())
     }
 
-    fn children(&self, dir: &Path, folder: &str) -> Result<Vec<Child>, Refused> {
+    fn children(&mut self, dir: &Path, folder: &str) -> Result<Vec<Child>, Refused> {
         let mut children = Vec::new();
         for entry in at(dir, fs::read_dir(dir))? {
             let path = at(dir, entry)?.path();
-            if !self.is_excluded(&path, folder) {
-                children.extend(at(&path, self.child(&path))?);
+            // a skipped file may be unreadable or invalid
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let part = self.part(&name, path.is_dir());
+            let key = format!("{folder}{part}");
+            let is_excluded = if part.ends_with('/') {
+                self.exclusions.has_folder_of(&key)
+            } else {
+                self.exclusions.has_file(&format!("{folder}{name}"), &key)
+            };
+            if is_excluded || is_skipped(&name) {
+                self.gaps.skipped.insert(key);
+            } else {
+                children.push(at(&path, self.child(&path, part))?);
             }
         }
         children.sort_unstable();
@@ -108,39 +143,31 @@ impl Walk<'_, '_> {
         Ok(children)
     }
 
-    /// By its name or by its key. An excluded file may be unreadable or invalid.
-    fn is_excluded(&self, path: &Path, folder: &str) -> bool {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let part = match (path.is_dir(), self.raw) {
-            (true, _) => &format!("{name}/"),
-            (false, true) => &*name,
-            (false, false) => file_value::stem(&name),
+    /// What an entry of a directory adds to the key.
+    fn part(&self, name: &str, is_dir: bool) -> String {
+        let part = match (is_dir, self.raw) {
+            (true, _) => format!("{name}/"),
+            (false, true) => name.to_owned(),
+            (false, false) => file_value::stem(name).to_owned(),
         };
-        let matches = |name: &str| self.exclusions.matches(&format!("{folder}{name}"));
-        matches(&name) || matches(part)
+        // macOS may store an accent as a character of its own, but a keyboard gives the composed form
+        if self.raw { part } else { part.nfc().collect() }
     }
 
-    fn child(&self, path: &Path) -> anyhow::Result<Option<Child>> {
+    fn child(&self, path: &Path, part: String) -> anyhow::Result<Child> {
         let name = path.file_name().unwrap_or_default();
-        if is_skipped(&name.to_string_lossy()) {
-            return Ok(None);
-        }
         let name = name.to_str().context("its name is not UTF-8; rename it")?;
         let mut found = path.symlink_metadata()?;
         if found.is_symlink() {
             self.check_symlink(path)?;
             found = path.metadata()?;
         }
-        let part = match (found.is_dir(), self.raw) {
-            (true, _) => format!("{name}/"),
-            _ if !found.is_file() => bail!("it is neither a regular file nor a directory"),
-            (false, true) => name.to_owned(),
-            (false, false) => file_value::stem(name).to_owned(),
-        };
-        // macOS may store an accent as a character of its own, but a keyboard gives the composed form
-        let part = if self.raw { part } else { part.nfc().collect() };
+        ensure!(
+            found.is_dir() || found.is_file(),
+            "it is neither a regular file nor a directory"
+        );
         let (part, name) = (part.into(), name.into());
-        Ok(Some(Child { part, name }))
+        Ok(Child { part, name })
     }
 
     /// A symlink in a repository must not publish other files of the machine, such as the credentials in `.git/config`.
@@ -165,6 +192,9 @@ impl Walk<'_, '_> {
             bytes.len() as u64 <= max,
             "it is larger than {FILE_MIB_MAX} MiB, and no node stores such a value"
         );
+        if let Some(why) = placeholders::of_file(&bytes) {
+            bail!(why);
+        }
         if self.raw {
             return Ok(Content::Raw(bytes));
         }

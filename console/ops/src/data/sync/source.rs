@@ -1,13 +1,18 @@
 //! Reads the whole source of a sync into a temporary file, under the keys of the destination.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    pin::pin,
+};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
+use futures_util::TryStreamExt;
 use ringmaster_client::{Client, admin::Content};
 use ringmaster_shared::key::Key;
 use tokio::task::{block_in_place, spawn_blocking};
 
-use super::{Folder, Refused, Wanted, files};
+use super::{Folder, Refused, Wanted, files, placeholders::SUBMODULE_CURE};
 use crate::{
     data::{
         archive::{Copier, Entry, Input, Value},
@@ -62,14 +67,14 @@ impl Intake {
 }
 
 impl Source {
-    /// Also returns the locks of the source, which are left out.
+    /// Also returns the locks of the source, which are left out. The keys of skipped files join the exclusions.
     pub(super) async fn read(
         self,
         destination: &Connected,
-        wanted: &Wanted,
+        wanted: &mut Wanted,
         observer: Observer,
     ) -> anyhow::Result<(Input, BTreeSet<String>)> {
-        let (to, exclusions) = (&wanted.folder, &wanted.exclusions);
+        let (to, exclusions) = (wanted.folder.clone(), wanted.exclusions.clone());
         let mut intake = Intake {
             copier: Copier::new()?,
             prefix: to.0.clone(),
@@ -79,14 +84,19 @@ impl Source {
         let if_empty = match self {
             Self::Files { dir, raw } => {
                 let if_empty = format!("{dir:?} has no files, apart from hidden and excluded ones");
-                let exclusions = exclusions.clone();
                 let read = move || {
                     let each = &mut |name: &str, content: Content, origin: &str| {
                         intake.add(name, vec![content.into()], origin)
                     };
-                    files::read(&dir, raw, &exclusions, observer.notice, each).map(|()| intake)
+                    files::read(&dir, raw, &exclusions, observer.notice, each)
+                        .map(|gaps| (intake, gaps))
                 };
-                intake = spawn_blocking(read).await??;
+                let gaps;
+                (intake, gaps) = spawn_blocking(read).await??;
+                wanted.exclusions.spare(gaps.skipped);
+                for (folder, dir) in gaps.empty.iter().filter(|(folder, _)| !folder.is_empty()) {
+                    check_empty_directory(&destination.cluster, wanted, folder, dir).await?;
+                }
                 if_empty
             }
             Self::Keys { client, folder } => {
@@ -101,7 +111,7 @@ impl Source {
                     ))
                 );
                 locks =
-                    copy_keys(&source.cluster, &from, exclusions, &mut intake, observer).await?;
+                    copy_keys(&source.cluster, &from, &exclusions, &mut intake, observer).await?;
                 format!(
                     "the source has no keys that begin with {from:?}, apart from locks and excluded ones"
                 )
@@ -116,6 +126,32 @@ impl Source {
         );
         Ok((input, locks))
     }
+}
+
+/// A copy of a checkout may lack the `.gitmodules` that would tell a submodule from a directory whose files were removed.
+async fn check_empty_directory(
+    cluster: &Cluster,
+    wanted: &Wanted,
+    folder: &str,
+    dir: &Path,
+) -> anyhow::Result<()> {
+    let prefix = &wanted.folder.0;
+    let mut pages = pin!(cluster.keys(&format!("{prefix}{folder}")));
+    while wanted.delete
+        && let Some(keys) = pages.try_next().await?
+    {
+        if let Some(key) = keys
+            .iter()
+            .find(|key| !wanted.exclusions.has_key(&key[prefix.len()..]))
+        {
+            bail!(Refused(format!(
+                "{dir:?} is empty, which would delete {}. If it is a Git submodule, {SUBMODULE_CURE}; \
+                 if its files are gone, remove the directory too",
+                key_line(key)
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the locks.
@@ -138,7 +174,7 @@ async fn copy_keys(
                     continue;
                 };
                 if exclusions.has_key(name) {
-                    if !exclusions.matches(name) {
+                    if !exclusions.has_name(name) {
                         doubtful += 1;
                         example.get_or_insert(key);
                     }

@@ -90,7 +90,7 @@ fn after_a_merge_only_the_files_at_the_top_need_the_operator() {
     assert!(revisions.include(&our_manifest) && revisions.include(&their_manifest));
     assert!(manifest(&site).serial > their_manifest.serial);
     for (path, content) in files(&site) {
-        let lines = list_lines(&content).expect("text").count();
+        let lines = list_lines(&content).expect("text").len();
         let text = String::from_utf8_lossy(&content);
         let all = text.lines().filter(|line| !line.is_empty()).count();
         assert_eq!(lines, all, "{path:?} has markers");

@@ -138,13 +138,13 @@ pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>,
 
 /// Editors add a last line break, and reading their file drops a byte-order mark.
 fn with_ends_of(original: &str, mut text: String) -> String {
-    const BYTE_ORDER_MARK: char = '\u{feff}';
+    use ringmaster_shared::text::BOM;
     if !original.is_empty() && !original.ends_with('\n') {
         let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
         text.truncate(line.map_or(text.len(), str::len));
     }
-    if original.starts_with(BYTE_ORDER_MARK) && !text.starts_with(BYTE_ORDER_MARK) {
-        text.insert(0, BYTE_ORDER_MARK);
+    if original.starts_with(BOM) && !text.starts_with(BOM) {
+        text.insert_str(0, BOM);
     }
     text
 }

@@ -17,22 +17,22 @@ use crate::data::{
 
 const FIRST_FILE: &str = "00001.jsonl.gz";
 
-fn cluster(n: u8) -> ClusterId {
+pub(super) fn cluster(n: u8) -> ClusterId {
     ClusterId::new(&format!("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a11{n}")).expect("valid")
 }
 
-fn day(n: i64) -> Timestamp {
+pub(super) fn day(n: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + n * 86_400).expect("a time")
 }
 
-fn origin(id: u8, on: i64) -> Origin {
+pub(super) fn origin(id: u8, on: i64) -> Origin {
     Origin {
         cluster_id: cluster(id),
         started: day(on),
     }
 }
 
-fn entry(key: u32) -> Entry {
+pub(super) fn entry(key: u32) -> Entry {
     Entry {
         key: format!("k{key}"),
         values: vec![Content::Json(JsonText::string("v")).into()],
@@ -58,11 +58,23 @@ impl Dir {
         let (catalog, now) = (Catalog::lock(self.path()).expect("free"), origin.started);
         let mut draft = Draft::begin(catalog.dir(), origin, baseline).expect("begun");
         keys.for_each(|key| draft.add(&entry(key)).expect("written"));
-        let created = draft.finish(Vec::new(), Vec::new()).expect("written");
+        let created = draft
+            .finish(Vec::new(), Ok(Losses::default()))
+            .expect("written");
         self.1.take();
         if created.suspicion.is_none() {
             let notice = |text: &str| self.1.borrow_mut().push(text.to_owned());
-            prune(self.path(), &created.backup, keep, now, notice).expect("pruned");
+            prune(
+                self.path(),
+                &created.backup,
+                Keep {
+                    last: keep as u16,
+                    ..Keep::default()
+                },
+                now,
+                notice,
+            )
+            .expect("pruned");
         }
         created
     }
@@ -268,25 +280,41 @@ fn only_the_exact_value_of_a_lock_is_no_data() {
 }
 
 #[test]
-fn keys_that_have_expired_make_no_backup_suspect() {
+fn keys_that_expire_count_until_their_deadline() {
     let dir = Dir::new();
     let save = |origin: Origin, lasting: u32, sessions: u32| {
+        let deadline = origin.started + Duration::from_secs(30 * 3600);
         let mut draft = Draft::begin(dir.path(), origin, false).expect("begun");
         for key in (0..lasting).chain(1_000..1_000 + sessions) {
             let mut entry = entry(key);
-            entry.values[0].expires_at = (key >= 1_000).then(|| day(9));
+            entry.values[0].expires_at = (key >= 1_000).then_some(deadline);
             draft.add(&entry).expect("written");
         }
-        draft.finish(Vec::new(), Vec::new()).expect("written")
+        draft
+            .finish(Vec::new(), Ok(Losses::default()))
+            .expect("written")
     };
     assert_eq!(save(origin(1, 0), 4, 100).backup.manifest.format, 2);
-    let quiet = save(origin(1, 1), 4, 0);
+    let early = save(origin(1, 1), 4, 0).suspicion;
+    assert!(
+        matches!(&early, Some(Suspicion::Shrunk(why)) if why.contains("has 104 that")),
+        "{early:?}"
+    );
+    let quiet = save(origin(1, 2), 4, 0);
     assert_eq!((quiet.suspicion, quiet.backup.manifest.format), (None, 1));
-    assert_eq!(save(origin(1, 2), 4, 100).suspicion, None);
-    let small = save(origin(1, 3), 1, 100).suspicion;
-    let counts_one = matches!(&small, Some(Suspicion::Shrunk(why)) if why.contains("it has 1 key"));
-    assert!(counts_one, "{small:?}");
-    assert_eq!(save(origin(2, 4), 4, 0).suspicion, None, "a new cluster");
+    assert_eq!(save(origin(1, 3), 4, 100).suspicion, None);
+    let small = save(origin(1, 4), 1, 100).suspicion;
+    assert!(
+        matches!(&small, Some(Suspicion::Shrunk(why)) if why.contains("it has 1 key")),
+        "{small:?}"
+    );
+    let lost = save(origin(2, 5), 4, 0).suspicion;
+    assert!(matches!(lost, Some(Suspicion::Lost(_))), "a new cluster");
+    assert_eq!(
+        save(origin(2, 6), 4, 0).suspicion,
+        None,
+        "they have expired"
+    );
 }
 
 /// Files of other jobs, with names as close to ours as possible. `outside` has a backup of cluster 1.
