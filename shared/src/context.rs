@@ -95,6 +95,14 @@ pub fn decode(cluster: &ClusterId, key: &Key, token: &str) -> Result<VersionVect
     }
 }
 
+/// Whether a node's token covers no version, as that of a key that was never written. It needs no cluster ID.
+pub fn is_blank(token: &str) -> bool {
+    let bytes = URL_SAFE_NO_PAD.decode(token).unwrap_or_default();
+    let body =
+        postcard::from_bytes::<Body<VersionVector>>(bytes.get(HEAD_BYTES..).unwrap_or_default());
+    body.is_ok_and(|body| body.seen == VersionVector::default())
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -130,6 +138,7 @@ mod tests {
         assert_eq!(decode(&here, &user, &token), Ok(seen()));
         let empty = encode(&here, &user, &VersionVector::default());
         assert_eq!(decode(&here, &user, &empty), Ok(VersionVector::default()));
+        assert!(is_blank(&empty) && !is_blank(&token) && !is_blank(""));
 
         let other_key = decode(&here, &key("user:43"), &token);
         assert_eq!(other_key, Err(ContextError::OtherKey));

@@ -49,7 +49,12 @@ async fn main() -> Result<()> {
         written?;
     }
 
-    // A listing is a stream.
+    // A listing is a stream, with or without the values.
+    let mut squares = client.items::<u32>("tour/square/29");
+    while let Some(item) = squares.next().await {
+        let (key, entry) = item?;
+        assert!(entry.value >= 29 * 29, "{key}");
+    }
     let mut keys = client.list("tour/");
     while let Some(key) = keys.next().await {
         client.delete(&key?).await?;

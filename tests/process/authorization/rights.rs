@@ -156,7 +156,7 @@ async fn keys_outside_the_path_are_checked_one_by_one() {
     let got = send(&shop, port, Method::POST, "/api/v1/batch/get", Some(body)).await;
     assert_eq!(statuses(&got), [200, 404, 403], "{got}");
     for (prefix, status) in [("shop:", 200), ("config:x", 200), ("sho", 403), ("", 403)] {
-        for folders in ["", "&delimiter=:&counts=true&sizes=true"] {
+        for folders in ["", "&delimiter=:&counts=true&sizes=true", "&values=true"] {
             let path = format!("/api/v1/data?prefix={prefix}{folders}");
             let list = send(&shop, port, Method::GET, &path, None).await;
             assert_eq!(list["status"], status, "{path}: {list}");

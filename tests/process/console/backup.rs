@@ -274,6 +274,10 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
     assert_eq!(backups(dir.path()).len(), 4);
     let warned = succeeds(&all, &["verify", path]).await;
     assert!(warned.err.contains("twice as many keys (9)"), "{warned:?}");
+    let listed = succeeds(&all, &["verify", path, "--list"]).await.out;
+    let states = listed.lines().filter_map(|line| line.rsplit(' ').next());
+    let expected = ["STATE", "complete", "complete", "smaller", "smaller"];
+    assert_eq!(states.collect::<Vec<_>>(), expected, "{listed}");
     succeeds(&all, &["backup", path, "--keep", "2", "--new-baseline"]).await;
     succeeds(&all, &["verify", path]).await;
 

@@ -78,7 +78,7 @@ impl Target {
     }
 }
 
-const CONF: &str = r#"{"key":"app/conf","value":{"a":1}}"#;
+const CONF: &str = r#"{"key":"app/conf","value":"{\"a\": 1}"}"#;
 
 #[tokio::test]
 #[ignore = "needs etcd"]

@@ -1,5 +1,6 @@
 //! `ringmaster sync` and `list --values` with real nodes: what they change, print and refuse.
 
+mod checkouts;
 mod exclusions;
 mod gate;
 mod interruptions;

@@ -104,6 +104,38 @@ async fn lists_are_paginated() {
 }
 
 #[tokio::test]
+async fn a_listing_with_values_shows_what_reads_show() {
+    let cluster = Cluster::start(3).await;
+    let api = cluster.api(0);
+    let values = [json!(null), json!("text"), json!({"a": [1.5]})];
+    for (n, value) in values.iter().enumerate() {
+        cluster.write(0, &format!("c:{n}"), value, GENEROUS).await;
+    }
+    cluster.write(0, "d", &json!(0), GENEROUS).await;
+    api.put_expiring("c:3", 3600).await.expect("response");
+
+    let (mut listed, mut cursor) = (Vec::new(), Some(String::new()));
+    while let Some(after) = cursor {
+        let path = format!("/api/v1/data?prefix=c:&values=true&limit=3{after}");
+        let page: Value = cluster.api(1).get(&path).await.expect("response");
+        listed.extend(page["values"].as_array().expect("values").clone());
+        cursor = page["cursor"].as_str().map(|at| format!("&cursor={at}"));
+    }
+    assert_eq!(listed.len(), 4, "{listed:?}");
+    for (n, entry) in listed.iter().enumerate() {
+        let path = format!("/api/v1/data/c:{n}");
+        let read: Value = api.get(&path).await.expect("response");
+        for field in ["key", "value", "context", "expires_at"] {
+            assert_eq!(entry.get(field), read.get(field), "{field}");
+        }
+    }
+    // a stale replica cannot give the result of a quorum read
+    let path = "/api/v1/data?values=true&stale=true";
+    let refused = api.send(Method::GET, path, None).await.expect("response");
+    assert_eq!(refused.status, 400);
+}
+
+#[tokio::test]
 async fn a_cursor_works_after_the_loss_of_its_node() {
     let mut cluster = Cluster::start(3).await;
     let mut want = Vec::new();

@@ -114,6 +114,17 @@ async fn a_backup_after_a_loss_neither_removes_nor_hides_the_one_before() {
     })
     .await;
     succeeds(&all, &["verify", dir]).await;
+
+    let states = async || {
+        let listed = succeeds(&all, &["verify", dir, "--list", "-o", "json"]).await;
+        let listed = listed.json()["backups"].take();
+        let listed = listed.as_array().expect("backups").iter();
+        listed.map(|row| row["state"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(nightly().await.code, Some(0));
+    assert_eq!(states().await, ["before_loss", "complete"]);
+    succeeds(&all, &["backup", dir, "--keep", "1", "--new-baseline"]).await;
+    assert_eq!(states().await, ["complete"]);
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use test_support::{
 const PAGE: &str = include_str!("../../../docs/using/recipes.md");
 const LOCKS: &str = include_str!("../../../docs/using/locks.md");
 /// Logs its configuration at each SIGHUP.
-const SERVICE: &str = "trap 'cat app.json - <<<\"\" >> loaded' HUP
+const SERVICE: &str = "trap 'cat app.conf - <<<\"\" >> loaded' HUP
     echo $$ > app.pid
     while :; do sleep 600 & wait $!; done";
 
@@ -34,7 +34,7 @@ async fn a_service_is_reloaded_at_each_change() {
         })
         .await;
     };
-    let versions = ["true", "false", "null", "1234567890123456789", "a = 1\n"];
+    let versions = ["true", "null", "1234567890123456789", "a: b", "a = 1\n"];
     run(&cluster, "ringmaster put config/app true").await;
     let _service = start(SERVICE, "service.log");
     eventually("the service runs", GENEROUS, async || {

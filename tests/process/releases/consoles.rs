@@ -104,6 +104,16 @@ impl<'a> Console<'a> {
         fs::write(&batch, json!({"a": "one", "b": "two"}).to_string()).expect("written");
         self.ok(&["put", "--batch", &batch]).await;
         self.prints(&["get", "b"], "two").await;
+        self.prints(&["list", "b", "--values"], "two").await;
+        for copy in ["from/", "to/"] {
+            self.ok(&["put", &format!("{copy}k"), copy]).await;
+        }
+        let sync = ["sync", "--prefix", "to/", "--from-prefix", "from/"];
+        let undo = ["--yes", "--undo-dir", &self.file("undo")];
+        self.ok(&[&sync[..], &undo].concat()).await;
+        self.prints(&["get", "to/k"], "from/").await;
+        self.ok(&["del", "--prefix", "to/", "--yes"]).await;
+        assert_eq!(self.ok(&["list", "to/"]).await, "");
         // a key that was never written, then one that was deleted
         for _ in 0..2 {
             self.prints(&["lock", "job", "--", "echo", "ran"], "ran")

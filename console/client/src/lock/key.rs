@@ -10,7 +10,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
-use ringmaster_shared::{api::health::StatusResponse, id::ClusterId};
+use ringmaster_shared::{api::health::StatusResponse, context, id::ClusterId};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -207,7 +207,7 @@ impl LockKey {
     /// One attempt on a key that is free in `state`. `Ok`: this process holds the lock.
     async fn claim(&mut self, state: &State) -> Result<Option<Lock>> {
         let mut version = state.context.clone();
-        if !self.expires() && version == self.blank().await? {
+        if !self.expires() && context::is_blank(&version) {
             version = self.advance(&version).await?;
         }
         self.lock.since = Timestamp::now();

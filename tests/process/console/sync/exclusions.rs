@@ -1,5 +1,8 @@
 //! `sync --exclude`: an excluded key is neither written, deleted nor reported as drift.
 
+use std::collections::BTreeSet;
+
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 use test_support::markdown::blocks_in;
 
@@ -77,4 +80,56 @@ async fn excluded_files_are_not_read_and_excluded_keys_stay() {
         site.run("ringmaster list prod/ --values").await,
         "prod/db\t1\nprod/local\t5\nprod/own\t5\n"
     );
+}
+
+fn path(rng: &mut StdRng, folders: &[&str], names: &[&str]) -> String {
+    let mut path = String::new();
+    for _ in 0..rng.random_range(0..3) {
+        path.extend([*folders.choose(rng).expect("some"), "/"]);
+    }
+    path + names.choose(rng).expect("some")
+}
+
+#[tokio::test]
+async fn patterns_exclude_the_files_that_git_ignores() {
+    let site = Site::start(1).await;
+    let rng = &mut StdRng::seed_from_u64(1);
+    let names = ["a.md", "b.txt", "a1", "#x#", "x y", "x~", "!n", "é"];
+    let files = (0..60).map(|_| path(rng, &["d", "e", "d.md"], &names));
+    let files: BTreeSet<String> = files.chain(["kept".to_owned()]).collect();
+    for file in &files {
+        site.write(&format!("tree/{file}"), "1");
+    }
+    site.write("files", Vec::from_iter(files.clone()).join("\0"));
+    site.run("git init -q tree").await;
+
+    // a leading `*/` would also match the prefix, in the whole key
+    let folders = ["d", "e", "d/*", "**", "d*"];
+    let ends = r"d|e/|d/|*.md|*.md/|*|**|*/|a?|a[0-9]|a[[:digit:]]|[!a]*|[^ab]*|\#*|x\ y|x y |*~|\!n|é|b.txt";
+    let ends: Vec<&str> = ends.split('|').collect();
+    let mut outcomes = BTreeSet::new();
+    for _ in 0..60 {
+        let mut patterns = Vec::new();
+        for _ in 0..rng.random_range(1..4) {
+            let start = *["", "", "", "/", "!", "!/"].choose(rng).expect("some");
+            patterns.push(format!("{start}{}", path(rng, &folders, &ends)));
+        }
+        // a source without files is refused
+        patterns.push("!/kept".to_owned());
+        site.write("tree/.gitignore", patterns.join("\n"));
+        let git = "git -C tree -c core.excludesFile= check-ignore -z --stdin < files || [ $? = 1 ]";
+        let ignored = site.run(git).await;
+        let mut expected = files.clone();
+        expected.retain(|file| ignored.split('\0').all(|other| other != file));
+
+        let flags = patterns.iter().map(|line| format!(" --exclude '{line}'"));
+        let flags: String = flags.collect::<Vec<_>>().concat();
+        let sync = format!("cd tree; ringmaster sync --prefix c/ --from-dir . {flags}");
+        let plan = site.run(&sync).await;
+        let added = plan.lines().filter_map(|line| line.split_once(" c/"));
+        let added: BTreeSet<String> = added.map(|(_, file)| file.to_owned()).collect();
+        assert_eq!(added, expected, "{patterns:?}");
+        outcomes.insert(added);
+    }
+    assert!(outcomes.len() > 20, "the patterns rarely match");
 }

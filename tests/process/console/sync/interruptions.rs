@@ -105,11 +105,12 @@ async fn a_write_of_a_client_after_the_comparison_survives() {
 async fn without_a_quorum_a_sync_writes_nothing_and_a_search_fails() {
     let (mut source, site) = tokio::join!(Site::start(2), Site::start(1));
     source
-        .import((0..40).map(|n| json!({"key": format!("k/{n}"), "value": n})))
+        .import((0..2600).map(|n| json!({"key": format!("k/{n}"), "value": n})))
         .await;
     site.run("ringmaster put k/kept 1").await;
     let node = endpoints(&source.cluster).remove(0);
-    let gate = Gate::before(node, "POST /api/v1/batch/get", 4).await;
+    // the second page
+    let gate = Gate::before(node, "GET /api/v1/data?prefix=k%2F&values", 1).await;
     let config = format!("[clusters.source]\nendpoints = ['{}']", gate.address);
     site.write("config.toml", config);
     let sync = "sync --prefix k/ --from-cluster source --config config.toml --delete --yes";

@@ -3,7 +3,7 @@
 use std::{
     collections::HashSet,
     fs::File,
-    io::{self, BufRead, Read, Seek, Write},
+    io::{self, BufRead, BufWriter, IntoInnerError, Read, Seek, Write},
     path::Path,
 };
 
@@ -126,7 +126,7 @@ pub(super) fn collect(
 
 /// Checks entries, and writes them to an [`Input::Copy`].
 pub struct Copier {
-    out: GzEncoder<File>,
+    out: BufWriter<GzEncoder<File>>,
     known: HashSet<u64>,
     keys: u64,
     has_deadlines: bool,
@@ -137,7 +137,7 @@ impl Copier {
         let file = tempfile::tempfile()
             .context("cannot create a file in the directory for temporary files (TMPDIR)")?;
         Ok(Self {
-            out: GzEncoder::new(file, Compression::fast()),
+            out: BufWriter::new(GzEncoder::new(file, Compression::fast())),
             known: HashSet::new(),
             keys: 0,
             has_deadlines: false,
@@ -164,8 +164,9 @@ impl Copier {
     }
 
     pub fn finish(self) -> anyhow::Result<Input> {
+        let out = self.out.into_inner().map_err(IntoInnerError::into_error)?;
         Ok(Input::Copy {
-            file: self.out.finish()?,
+            file: out.finish()?,
             keys: self.keys,
             has_deadlines: self.has_deadlines,
         })

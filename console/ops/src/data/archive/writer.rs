@@ -48,14 +48,15 @@ pub struct Writer {
 /// The file that is being written.
 struct Part {
     name: String,
-    out: GzEncoder<Hashed>,
+    /// Buffered, because each call of the compressor has a cost.
+    out: io::BufWriter<GzEncoder<Hashed>>,
     text_bytes: u64,
     keys: u64,
 }
 
 /// A file, and the hash of what was written to it.
 struct Hashed {
-    file: io::BufWriter<File>,
+    file: File,
     hash: digest::Context,
     bytes: u64,
 }
@@ -191,13 +192,13 @@ impl Drop for Writer {
 impl Part {
     fn create(dir: &Path, name: String) -> io::Result<Self> {
         let out = Hashed {
-            file: io::BufWriter::with_capacity(BUFFER, create_file(&dir.join(&name))?),
+            file: create_file(&dir.join(&name))?,
             hash: digest::Context::new(&SHA256),
             bytes: 0,
         };
         Ok(Self {
             name,
-            out: GzEncoder::new(out, Compression::fast()),
+            out: io::BufWriter::with_capacity(BUFFER, GzEncoder::new(out, Compression::fast())),
             text_bytes: 0,
             keys: 0,
         })
@@ -211,10 +212,12 @@ impl Part {
     }
 
     fn end(self) -> io::Result<FileEntry> {
-        let Hashed { file, hash, bytes } = self.out.finish()?;
-        file.into_inner()
-            .map_err(io::IntoInnerError::into_error)?
-            .sync_all()?;
+        let out = self
+            .out
+            .into_inner()
+            .map_err(io::IntoInnerError::into_error)?;
+        let Hashed { file, hash, bytes } = out.finish()?;
+        file.sync_all()?;
         Ok(FileEntry {
             name: self.name,
             keys: self.keys,
