@@ -11,6 +11,10 @@ const FIELDS: [&str; 5] = ["holder", "pid", "command", "since", "id"];
 static HOLDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(br#""holder""#));
 
 pub fn is_claim(json: &[u8]) -> bool {
+    // the parser would quote any other value in its error
+    if !json.trim_ascii_start().starts_with(b"{") {
+        return false;
+    }
     let object = serde_json::from_slice::<BTreeMap<String, &RawValue>>(json);
     object.is_ok_and(|object| FIELDS.iter().all(|field| object.contains_key(*field)))
 }

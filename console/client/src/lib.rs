@@ -59,8 +59,8 @@ pub mod admin {
         http::{Access, Names},
         lock::{Attempt, LockKey, State as LockState, is_lock_value, is_outage, lock_backoff},
         node::{
-            Condition, EventMark, Identity, ListQuery, Mutation, Node, ObservationScope, Order,
-            PAGE_MAX, PATIENT_TIMEOUT, REPORT_SILENCE_AFTER, Scope,
+            BULK_PAGE, Condition, EventMark, Identity, ListQuery, Mutation, Node, ObservationScope,
+            Order, PAGE_MAX, PATIENT_TIMEOUT, REPORT_SILENCE_AFTER, Scope,
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},

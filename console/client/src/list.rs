@@ -11,7 +11,7 @@ use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
     Client, Error, Result,
-    node::{ListQuery, PAGE_MAX},
+    node::{BULK_PAGE, ListQuery},
 };
 
 impl Client {
@@ -67,7 +67,7 @@ impl Client {
             let query = ListQuery {
                 prefix: &prefix,
                 delimiters: &delimiters,
-                limit: PAGE_MAX,
+                limit: BULK_PAGE,
                 cursor: cursor.as_deref(),
                 ..ListQuery::default()
             };

@@ -32,7 +32,7 @@ use serde_json::Value;
 
 pub use self::{
     cluster::{EventMark, ObservationScope, Order},
-    data::{Condition, ListQuery, Mutation, PAGE_MAX},
+    data::{BULK_PAGE, Condition, ListQuery, Mutation, PAGE_MAX},
     identity::Identity,
     post_form::PostForms,
     watch::{Scope, Waited, WatchQuery},

@@ -23,8 +23,8 @@ pub async fn without_foreign_nodes(client: &Client) -> Client {
 }
 
 /// An error if the endpoints that answer belong to several clusters.
-pub async fn ensure(client: &Client) -> anyhow::Result<()> {
-    let Some(clusters) = clusters::of_endpoints(client).await else {
+pub async fn ensure(client: &Client, limit: Option<Duration>) -> anyhow::Result<()> {
+    let Some(clusters) = clusters::of_endpoints(client, limit).await else {
         return Ok(());
     };
     bail!("{clusters}. {}", clusters::NAME_ONE)

@@ -241,7 +241,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
             .or_plans()
             .interruptible(),
         V::Watch(args) => reads(watch::run(client, args)).reads_keys().refuses_split(),
-        V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
+        V::Lock(args) => changes(lock::run(client, args)),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),
         V::Verify(args) => reads(verify::run(common, args)).interruptible(),
         V::Restore(args) => changes_if(args.yes, restore::run(client, args))
@@ -360,7 +360,7 @@ impl Call<'_> {
         self
     }
 
-    /// A result from the wrong cluster would do harm: a lock with two holders, or a watch that goes back.
+    /// A result from the wrong cluster would do harm, such as a watch that goes back.
     fn refuses_split(mut self) -> Self {
         self.refuses_split = true;
         self
@@ -401,7 +401,7 @@ impl Call<'_> {
             ensure_may_change(common.refuses_changes(), self.changes)?;
         }
         if self.refuses_split {
-            one_cluster::ensure(client).await?;
+            one_cluster::ensure(client, None).await?;
         }
         self.work.await
     }

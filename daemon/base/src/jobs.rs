@@ -41,6 +41,8 @@ pub enum Job {
     PromiseRepair,
     /// Reads a sample of the keys, for the sizes of prefixes.
     Sampling,
+    /// Reads the further pages of large listings.
+    Listing,
 }
 
 impl Job {
@@ -56,6 +58,7 @@ impl Job {
         Self::OpenProposals,
         Self::PromiseRepair,
         Self::Sampling,
+        Self::Listing,
     ];
 
     /// In the status and the metrics.
@@ -72,6 +75,7 @@ impl Job {
             Self::OpenProposals => "open_proposals",
             Self::PromiseRepair => "promise_repair",
             Self::Sampling => "sampling",
+            Self::Listing => "listing",
         }
     }
 
@@ -81,16 +85,18 @@ impl Job {
             Self::Transfer | Self::AntiEntropy | Self::TombstoneGc => "partitions",
             Self::HintReplay => "hints",
             Self::Compaction | Self::Scans | Self::Backup => "bytes",
-            Self::ExpirySweep | Self::OpenProposals | Self::PromiseRepair | Self::Sampling => {
-                "keys"
-            }
+            Self::ExpirySweep
+            | Self::OpenProposals
+            | Self::PromiseRepair
+            | Self::Sampling
+            | Self::Listing => "keys",
         }
     }
 
     /// Jobs that work at the same time divide the share by these weights. Restoring a lost copy goes first.
     fn weight(self) -> u32 {
         match self {
-            Self::Transfer | Self::Scans | Self::HintReplay => 8,
+            Self::Transfer | Self::Scans | Self::HintReplay | Self::Listing => 8,
             Self::AntiEntropy | Self::ExpirySweep | Self::OpenProposals | Self::Sampling => 2,
             Self::TombstoneGc | Self::Compaction | Self::Backup | Self::PromiseRepair => 1,
         }

@@ -257,8 +257,8 @@ pub struct BatchResult {
     pub answer: JsonText,
 }
 
-/// The most keys in a page of a listing with values, and the default.
-pub const VALUES_PAGE_MAX: usize = 10_000;
+/// The most keys in a page of a listing, and the default of one with values.
+pub const LIST_PAGE_MAX: usize = 10_000;
 
 /// `GET /api/v1/data?prefix=&delimiter=&values=&limit=&cursor=`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]

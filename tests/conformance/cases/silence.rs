@@ -20,6 +20,7 @@ super::cases![
     cancelled_calls_leave_a_silent_node except Python,
     a_map_leaves_a_silent_node_with_the_calls,
     a_read_without_retries_leaves_a_silent_node,
+    a_waiter_leaves_a_silent_node_within_its_timeout,
     a_second_attempt_does_not_end_the_first,
     a_slow_node_that_refuses_a_write_hides_no_other,
 ];
@@ -32,6 +33,15 @@ async fn of_three_relays(scene: &Scene, settings: Value) -> (Handle, Relays) {
     let relays = Relays::start(&vec![scene.nodes[0].clone(); 3]).await;
     let client = open(&scene.driver, &relays.endpoints, settings).await;
     (client, relays)
+}
+
+fn silence(relays: &Relays, node: usize) {
+    relays.rule(move |request| {
+        if request.node == node {
+            return Action::Silence;
+        }
+        Action::Pass
+    });
 }
 
 async fn cancelled_calls_leave_a_silent_node(scene: &Scene) {
@@ -59,12 +69,7 @@ async fn a_map_leaves_a_silent_node_with_the_calls(scene: &Scene) {
     }
     let ((_, idle, _), (client, relays, _)) = (&scenes[0], &scenes[1]);
     let silent = relays.seen(Request::is_watch)[0].node;
-    relays.rule(move |request| {
-        if request.node == silent {
-            return Action::Silence;
-        }
-        Action::Pass
-    });
+    silence(relays, silent);
     client.ok("get", json!({"key": scene.key})).await;
     assert_ne!(relays.sees(1, Request::is_watch).await[0].node, silent);
     assert_eq!(idle.seen(Request::is_watch).len(), 1);
@@ -75,6 +80,19 @@ async fn a_read_without_retries_leaves_a_silent_node(scene: &Scene) {
     let (client, relays) = of_three_relays(scene, settings).await;
     relays.always(|to| to.node == 0, Action::Silence);
     client.ok("get", json!({"key": scene.key})).await;
+}
+
+async fn a_waiter_leaves_a_silent_node_within_its_timeout(scene: &Scene) {
+    let lock = json!({"key": scene.key, "ttl": LONG, "timeout": 5});
+    let held = scene.client.create("lock", lock.clone()).await;
+    let (client, relays) = of_three_relays(scene, json!({})).await;
+    let is_waiting = |request: &Request| request.head.contains("wait=");
+    relays.script(is_waiting, [Action::Silence]);
+    let waiter = client.send("lock", lock);
+    let silent = relays.sees(1, is_waiting).await[0].node;
+    silence(&relays, silent);
+    held.ask("release").await;
+    waiter.created().await.expect("the lock");
 }
 
 async fn a_second_attempt_does_not_end_the_first(scene: &Scene) {

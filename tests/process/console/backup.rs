@@ -276,7 +276,7 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
     assert!(warned.err.contains("twice as many keys (9)"), "{warned:?}");
     let listed = succeeds(&all, &["verify", path, "--list"]).await.out;
     let states = listed.lines().filter_map(|line| line.rsplit(' ').next());
-    let expected = ["STATE", "complete", "complete", "smaller", "smaller"];
+    let expected = ["STATE", "complete", "loss", "smaller", "smaller"];
     assert_eq!(states.collect::<Vec<_>>(), expected, "{listed}");
     succeeds(&all, &["backup", path, "--keep", "2", "--new-baseline"]).await;
     succeeds(&all, &["verify", path]).await;
@@ -308,6 +308,8 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
         let found = ringmaster(&all, &["verify", path]).await;
         assert_eq!(found.code, Some(1), "{found:?}");
         assert!(found.err.contains("00001.jsonl.gz is damaged"), "{found:?}");
+        let listed = succeeds(&all, &["verify", path, "--list"]).await;
+        assert!(listed.out.ends_with(" damaged\n"), "{listed:?}");
         let refused = ringmaster(&all, &["restore", path, "--yes"]).await;
         assert_eq!(refused.code, Some(1), "{refused:?}");
     }

@@ -29,10 +29,10 @@ use crate::{
     value::{Absent, Content, Version, Versions},
 };
 
-/// The most keys that a node lists in one page.
+/// The most rows in one page of a history, and the most keys that a node of 0.9.0 lists in one.
 pub const PAGE_MAX: u64 = 1000;
-/// Keys of a page with values. The caller works on one such page while the node reads the next.
-const VALUES_PAGE: &str = "2500";
+/// Keys in a page of a long listing. Each page costs a seek in every partition, and a larger one gains no more.
+pub const BULK_PAGE: u64 = 5000;
 const RAW: &str = "application/octet-stream";
 
 /// The parameters of one page of a listing.
@@ -49,7 +49,7 @@ pub struct ListQuery<'a> {
     /// Skip the partitions without a quorum.
     /// With [`Consistency::One`], the replicas that remain list them.
     pub partial: bool,
-    /// Keys and folders together: 1 to [`PAGE_MAX`].
+    /// Keys and folders together: 1 to [`BULK_PAGE`].
     pub limit: u64,
     /// From the previous page.
     pub cursor: Option<&'a str>,
@@ -316,6 +316,16 @@ impl Node<'_> {
 
     /// A page of the keys and folders with a prefix.
     pub async fn list(self, query: ListQuery<'_>) -> Result<ListResponse> {
+        match self.list_exactly(query).await {
+            Err(error) if error.is(ErrorCode::BadRequest) && query.limit > PAGE_MAX => {
+                let limit = PAGE_MAX;
+                self.list_exactly(ListQuery { limit, ..query }).await
+            }
+            page => page,
+        }
+    }
+
+    async fn list_exactly(self, query: ListQuery<'_>) -> Result<ListResponse> {
         let limit = query.limit.to_string();
         let is_stale = query.partial && self.consistency == Consistency::One;
         let mut parameters = vec![
@@ -338,10 +348,11 @@ impl Node<'_> {
 
     /// A page of the keys with a prefix, and their values.
     pub(crate) async fn values(self, prefix: &str, cursor: Option<&str>) -> Result<ValuesPage> {
+        let limit = BULK_PAGE.to_string();
         let parameters = [
             ("prefix", Some(prefix)),
             ("values", Some("true")),
-            ("limit", Some(VALUES_PAGE)),
+            ("limit", Some(limit.as_str())),
             ("cursor", cursor),
         ];
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));

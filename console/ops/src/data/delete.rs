@@ -21,6 +21,8 @@ use crate::data::{
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
 const LOCKS_NAMED: usize = 1000;
+/// The response to one batch is the health check for the next.
+const CHECK_AFTER: Duration = Duration::from_millis(100);
 /// How long a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -179,6 +181,7 @@ async fn delete(
     mut left: Vec<BatchDelete>,
     tally: &mut Tally,
 ) -> anyhow::Result<()> {
+    let client = client.checking_after(CHECK_AFTER);
     let mut backoff = retry.begin();
     while !left.is_empty() {
         tally.has_begun = true;

@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
-use ringmaster_shared::folder;
+use ringmaster_shared::{folder, text};
 use unicode_normalization::UnicodeNormalization;
 
 /// Git knows these classes, and the library does not.
@@ -137,7 +137,12 @@ fn excludes(found: Match) -> bool {
 
 /// The line of a `.gitignore` for a pattern.
 fn line(typed: &str) -> Result<String, &'static str> {
-    let mut line: String = typed.nfc().collect();
+    // a script may pass the lines of a file as Windows saves it
+    let lines = text::decode(typed.as_bytes()).map_err(|_| "it is not UTF-8")?;
+    let mut line: String = text::with_lf(lines).trim_end_matches('\n').nfc().collect();
+    if line.contains('\n') {
+        return Err("it has several lines; repeat --exclude for each");
+    }
     // on a command line this is no comment, but a name such as `#draft#`
     if line.starts_with('#') {
         return Ok(format!("\\{line}"));
@@ -200,6 +205,7 @@ mod tests {
             ("*.md !NOTICE.md", "README.md", "NOTICE.md"),
             ("docs/ !docs/a", "docs/a", "a"),
             ("a\\,b", "a,b", "a"),
+            ("\u{feff}secret\r local/\r", "secret local/a", "a"),
         ] {
             let found = exclusions(patterns, false).expect(patterns);
             for key in excluded.split(' ') {
@@ -210,7 +216,16 @@ mod tests {
             }
         }
         assert!(!exclusions("*.json", true).expect("valid").has_key("a.txt"));
-        for invalid in ["", "!", "/", "a[", "*.{md,txt}", "*.md,*~", "[[:punct:]]"] {
+        for invalid in [
+            "",
+            "!",
+            "/",
+            "a[",
+            "*.{md,txt}",
+            "*.md,*~",
+            "a\nb",
+            "[[:punct:]]",
+        ] {
             assert!(exclusions(invalid, false).is_err(), "{invalid}");
         }
     }

@@ -30,6 +30,8 @@ use crate::{
 const RELEASE_PAUSE: Duration = Duration::from_millis(100);
 /// So many failures in a row are reported; a single one may be a busy node.
 const FAILURES_BEFORE_NOTICE: u32 = 2;
+/// Each write follows a read, which shows as well as a health check that its node responds.
+const CHECK_AFTER: Duration = Duration::from_millis(20);
 /// How long to try to release the lock.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -59,7 +61,9 @@ pub async fn key(
     let members = wait.limit(client.read(Node::members)).await;
     let members = members.and_then(Result::ok);
     let client = members.map_or_else(|| client.clone(), |members| client.with_members(members));
-    let client = client.with_timeout(PATIENT_TIMEOUT);
+    let client = client
+        .with_timeout(PATIENT_TIMEOUT)
+        .checking_after(CHECK_AFTER);
     let command = shell_word(&program.file_name().unwrap_or_default().to_string_lossy());
     let key = LockKey::new(&client, name, Claim::new(operator(), command));
     match expiring {

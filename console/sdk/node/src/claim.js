@@ -14,7 +14,7 @@ const { Backoff, now, sleep, until } = require("./time.js");
 /** @typedef {{context: string, blockers: any[], isOwn: boolean, ttl?: number}} State */
 
 /** A waiter notices within this time that its node is paused. */
-const LONGEST_WAIT = 10;
+const LONGEST_WAIT = 5;
 /** An attempt that is running when the timeout ends gets this much more. */
 const GRACE = 1;
 const PAUSE_MIN = 0.02;
@@ -178,7 +178,9 @@ class Claim {
       const holder = idOf(value) ? `${value.holder} (pid ${value.pid})` : "a value that is no claim";
       throw new LockHeldError(`the lock ${inspect(this.key)} is held by ${holder}`);
     }
-    const limit = Math.min(deadline - began, Math.max(state.ttl ?? Infinity, 0.05), LONGEST_WAIT);
+    const left = deadline - began;
+    // if the node hangs, the other half is left for the next one
+    const limit = Math.min(left, Math.max(left / 2, 1), Math.max(state.ttl ?? Infinity, 0.05), LONGEST_WAIT);
     const context = await this.nodes.sendOnce(keys.wait(this.key, state.context, Math.ceil(limit)), limit, signal).then(
       (response) => response.body.context,
       (error) => (ringError(error).code === "KEY_NOT_FOUND" ? error.details.context : state.context),

@@ -14,7 +14,7 @@ const { decode, encode, entry, parseNotingLoss, serialize } = require("./values.
 
 const KEY_BYTES = 1024;
 const BATCH_KEYS = 256;
-const VALUES_PAGE = 2500;
+const VALUES_PAGE = 5000;
 
 /** @param {string} prefix */
 function encodePrefix(prefix) {

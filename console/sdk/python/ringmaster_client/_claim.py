@@ -17,7 +17,7 @@ from ._scope import Scope
 from ._settings import Duration, seconds
 from ._transport import Request, Response
 
-_LONGEST_WAIT = 10.0
+_LONGEST_WAIT = 5.0
 """A waiter notices within this time that its node is paused."""
 _GRACE = 1.0
 """An attempt that is running when the timeout ends gets this much more."""
@@ -155,7 +155,9 @@ class Claim:
             holder = f"{value['holder']} (pid {value['pid']})" if _id_of(value) else "a value that is no claim"
             raise LockHeldError(f"the lock {self.key!r} is held by {holder}")
         expires = math.inf if state.ttl is None else max(state.ttl, 0.05)
-        limit = min(self.deadline - began, expires, _LONGEST_WAIT)
+        left = self.deadline - began
+        # if the node hangs, the other half is left for the next one
+        limit = min(left, max(left / 2, 1), expires, _LONGEST_WAIT)
         context = state.context
         try:
             context = self.nodes.send_once(_keys.wait(self.key, context, math.ceil(limit)), limit).body["context"]

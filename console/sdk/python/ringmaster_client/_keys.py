@@ -16,7 +16,7 @@ from ._values import Entry
 
 _KEY_BYTES = 1024
 _BATCH_KEYS = 256
-_VALUES_PAGE = 2500
+_VALUES_PAGE = 5000
 
 UNCONDITIONAL: Any = object()
 """The default of `if_match`. `None` is refused."""

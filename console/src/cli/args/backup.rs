@@ -49,7 +49,7 @@ pub struct VerifyArgs {
     /// Exit 1 if it is older than this or dated in the future, such as 26h
     #[arg(long, value_name = "DURATION", value_parser = age)]
     pub max_age: Option<Duration>,
-    /// List all backups of the directory with their state, from their manifests alone
+    /// List all backups of the directory with their state; it also compares their checksums
     #[arg(long, conflicts_with = "max_age")]
     pub list: bool,
     #[command(flatten)]

@@ -3,7 +3,7 @@
 use anyhow::Context;
 use ringmaster_client::{
     Claim, Client, ErrorCode,
-    admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
+    admin::{BULK_PAGE, ListQuery, PATIENT_TIMEOUT},
 };
 use ringmaster_ops::{
     cluster::locks::Held,
@@ -43,7 +43,7 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
             counts: args.counts,
             sizes: false,
             partial: lost_quorum.is_some(),
-            limit: left.min(PAGE_MAX),
+            limit: left.min(BULK_PAGE),
             cursor: cursor.as_deref(),
         };
         let page = match client.read(|node| node.list(query)).await {
@@ -81,7 +81,7 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
             "the list lacks the keys that have no quorum: {}",
             error.why()
         );
-        return Ok(exit::FAILED);
+        return Ok(exit::UNREACHABLE);
     }
     if let Some(meant) = subcommand_for(&args.prefix).filter(|_| is_empty) {
         report!(

@@ -1,6 +1,10 @@
 //! `ringmaster lock NAME -- COMMAND`: runs a command while this process holds the lock.
 
-use std::{io, pin::pin, time::Instant};
+use std::{
+    io,
+    pin::pin,
+    time::{Duration, Instant},
+};
 
 use futures_util::{
     FutureExt,
@@ -21,6 +25,7 @@ use crate::{
     cli::{
         args::{FENCE_VARIABLE, LOCK_VARIABLE, LockArgs},
         error::{CliError, Result},
+        one_cluster,
         supervisor::{
             Role,
             guard::{self, Reporter},
@@ -31,11 +36,17 @@ use crate::{
     output::{notice, report},
 };
 
+const SPLIT_CHECK_MIN: Duration = Duration::from_millis(500);
+
 pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     let clock = guard::since_boot;
     let expiring = args.ttl.map(|ttl| Expiring { ttl, clock });
-    let mut relay = Relay::new()?;
     let (wait, program) = (Wait::begin(args.timeout), args.command[0].as_ref());
+    // two clusters would give the lock two holders; a silent endpoint must leave time for an attempt
+    let limit = args.timeout.filter(|timeout| !timeout.is_zero());
+    let limit = limit.map(|timeout| (timeout / 2).max(SPLIT_CHECK_MIN));
+    one_cluster::ensure(client, limit).await?;
+    let mut relay = Relay::new()?;
     let mut key = tokio::select! {
         biased;
         number = relay.signal() => return Ok(Exit::of_signal(number)),

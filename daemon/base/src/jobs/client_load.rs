@@ -11,7 +11,7 @@ use tokio::time::Instant;
 const REQUEST_MAX: Duration = Duration::from_millis(10);
 /// The load is a mean over at least so long.
 const WINDOW: Duration = Duration::from_millis(200);
-const SINGLE_WRITE_MEMORY: Duration = Duration::from_secs(1);
+const SINGLE_REQUEST_MEMORY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct ClientLoad {
@@ -20,6 +20,7 @@ pub struct ClientLoad {
     busy_us: AtomicU64,
     /// Until when the last single write counts as recent, in ms after `began`.
     single_writes_until_ms: AtomicU64,
+    single_reads_until_ms: AtomicU64,
 }
 
 impl Default for ClientLoad {
@@ -28,6 +29,7 @@ impl Default for ClientLoad {
             began: Instant::now(),
             busy_us: AtomicU64::new(0),
             single_writes_until_ms: AtomicU64::new(0),
+            single_reads_until_ms: AtomicU64::new(0),
         }
     }
 }
@@ -41,14 +43,31 @@ impl ClientLoad {
 
     /// This replica got the write of a single key at `now`, from any coordinator.
     pub fn single_write_arrived(&self, now: Instant) {
-        let until = now.saturating_duration_since(self.began) + SINGLE_WRITE_MEMORY;
-        self.single_writes_until_ms
-            .store(until.as_millis() as u64, Relaxed);
+        self.remember(&self.single_writes_until_ms, now);
+    }
+
+    /// This node got the read of a single key at `now`, as coordinator or as replica.
+    pub fn single_read_arrived(&self, now: Instant) {
+        self.remember(&self.single_reads_until_ms, now);
     }
 
     /// Whether clients write single keys at the moment. Batches then give way to them.
     pub fn has_single_writes(&self) -> bool {
-        self.began.elapsed() < Duration::from_millis(self.single_writes_until_ms.load(Relaxed))
+        self.is_recent(&self.single_writes_until_ms)
+    }
+
+    /// Whether clients read or write single keys at the moment. Large listings then give way to them.
+    pub fn has_single_requests(&self) -> bool {
+        self.has_single_writes() || self.is_recent(&self.single_reads_until_ms)
+    }
+
+    fn remember(&self, until_ms: &AtomicU64, now: Instant) {
+        let until = now.saturating_duration_since(self.began) + SINGLE_REQUEST_MEMORY;
+        until_ms.store(until.as_millis() as u64, Relaxed);
+    }
+
+    fn is_recent(&self, until_ms: &AtomicU64) -> bool {
+        self.began.elapsed() < Duration::from_millis(until_ms.load(Relaxed))
     }
 }
 

@@ -42,6 +42,35 @@ async fn a_submodule_that_is_not_checked_out_changes_nothing() {
 }
 
 #[tokio::test]
+async fn a_sparse_checkout_or_one_without_symlinks_changes_nothing() {
+    let site = Site::start(1).await;
+    for name in ["base", "docs/a.json", ".hidden"] {
+        site.write(&format!("app/config/{name}"), "1");
+    }
+    site.link("app/config/prod", "base");
+    site.run(&format!(
+        "{GIT}
+         (cd app; git init -q; git add .; git commit -qm one; {SYNC})
+         git clone -q -c core.symlinks=false app plain
+         git clone -q app sparse; git -C sparse sparse-checkout set --no-cone /config/base /config/prod"
+    ))
+    .await;
+    let before = site.run("ringmaster export").await;
+    for (clone, file, cure) in [
+        ("plain", "prod", "core.symlinks"),
+        ("sparse", "docs/a.json", "sparse-checkout"),
+    ] {
+        let refused = site.exits(4, &format!("cd {clone}; {SYNC}")).await;
+        for part in [file, cure] {
+            assert!(refused.err.contains(part), "{refused:?}");
+        }
+        site.run(&format!("cd {clone}; {SYNC} --exclude {file}"))
+            .await;
+        assert_eq!(site.run("ringmaster export").await, before);
+    }
+}
+
+#[tokio::test]
 async fn a_placeholder_is_no_value() {
     let site = Site::start(1).await;
     let lfs = "version https://git-lfs.github.com/spec/v1\noid sha256:4d7a\nsize 12345\n";

@@ -105,7 +105,7 @@ async fn a_write_of_a_client_after_the_comparison_survives() {
 async fn without_a_quorum_a_sync_writes_nothing_and_a_search_fails() {
     let (mut source, site) = tokio::join!(Site::start(2), Site::start(1));
     source
-        .import((0..2600).map(|n| json!({"key": format!("k/{n}"), "value": n})))
+        .import((0..5100).map(|n| json!({"key": format!("k/{n}"), "value": n})))
         .await;
     site.run("ringmaster put k/kept 1").await;
     let node = endpoints(&source.cluster).remove(0);

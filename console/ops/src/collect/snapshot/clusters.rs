@@ -17,12 +17,13 @@ pub const NAME_ONE: &str =
     "Name the nodes of one with --endpoint; `ringmaster doctor` proposes how to merge them";
 
 /// Names the clusters of the endpoints, if there are several. Cheap enough to run beside a request for a key.
-pub async fn of_endpoints(client: &Client) -> Option<String> {
+/// A `limit` shortens its wait for silent endpoints.
+pub async fn of_endpoints(client: &Client, limit: Option<Duration>) -> Option<String> {
     let endpoints = client.endpoints();
     if endpoints.len() < 2 {
         return None;
     }
-    let quick = client.with_timeout(TIMEOUT);
+    let quick = client.with_timeout(TIMEOUT.min(limit.unwrap_or(TIMEOUT)));
     let statuses = join_all(endpoints.iter().map(|at| quick.node(at).status())).await;
     let nodes = statuses.iter().zip(endpoints).filter_map(|(status, at)| {
         Some((

@@ -125,6 +125,14 @@ impl History {
         larger(&self.all, new)
     }
 
+    /// The latest backup of a cluster that is neither suspect nor much smaller than an earlier one.
+    pub fn last_whole(&self, cluster: &ClusterId) -> Option<&Backup> {
+        let is_whole = |(at, own): &(usize, &Listed)| {
+            own.cluster() == cluster && !own.is_suspect && self.shrunk_from(*at).is_none()
+        };
+        Some(&self.all.iter().enumerate().rfind(is_whole)?.1.backup)
+    }
+
     /// The backups of a cluster, the latest first.
     pub fn of<'a>(&'a self, cluster: &'a ClusterId) -> impl Iterator<Item = &'a Listed> {
         self.all

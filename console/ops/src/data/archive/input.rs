@@ -52,7 +52,7 @@ impl Input {
         };
         let name = if path == "-" { "standard input" } else { path };
         let mut text = text.with_context(|| format!("cannot read {name}"))?;
-        let copied = copy(&mut text, name, rules);
+        let copied = copy(&mut text, rules);
         copied.with_context(|| format!("cannot import {name}"))
     }
 
@@ -97,7 +97,7 @@ fn entries_of(path: &Path) -> Entries {
     }
 }
 
-fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Input, Skipped)> {
+fn copy(text: &mut dyn BufRead, rules: Rules) -> anyhow::Result<(Input, Skipped)> {
     // a pipe may deliver any part of the beginning
     let mut head = Vec::new();
     (&mut *text).take(HEAD_BYTES).read_to_end(&mut head)?;
@@ -110,7 +110,7 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
         if let Some(source) = Source::of(head) {
             return foreign::convert(source, text, rules, add);
         }
-        Lines::new(text, name.to_owned()).try_for_each(|entry| add(entry?))?;
+        Lines::new(text, "the input".to_owned()).try_for_each(|entry| add(entry?))?;
         Ok(Skipped::default())
     })
 }

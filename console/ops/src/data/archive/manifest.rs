@@ -31,6 +31,16 @@ pub(super) fn format_of(entry: &Entry) -> u32 {
 pub struct Origin {
     pub cluster_id: ClusterId,
     pub started: Timestamp,
+    /// The nodes' time at the start, if the console's clock was wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_time: Option<Timestamp>,
+}
+
+impl Origin {
+    /// The start, by the clocks that judge deadlines.
+    pub fn time(&self) -> Timestamp {
+        self.cluster_time.unwrap_or(self.started)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,10 +177,9 @@ impl Manifest {
     }
 
     /// Counts a key that is no lock, and has this deadline.
-    pub fn count_expiring(&mut self, deadline: Timestamp) {
-        self.expiring += 1;
+    pub fn count_lifetime(&mut self, deadline: Timestamp) {
         let left =
-            u64::try_from(deadline.duration_since(self.origin.started).as_secs()).unwrap_or(0);
+            u64::try_from(deadline.duration_since(self.origin.time()).as_secs()).unwrap_or(0);
         // four bits of each number, so that the list stays short
         let dropped = (u64::BITS - left.leading_zeros()).saturating_sub(4);
         let seconds = left >> dropped << dropped;
@@ -185,7 +194,7 @@ impl Manifest {
 
     /// The keys without the locks whose deadline, if any, lies ahead at `time`.
     pub fn keys_at(&self, time: Timestamp) -> u64 {
-        let passed = u64::try_from(time.duration_since(self.origin.started).as_secs()).unwrap_or(0);
+        let passed = u64::try_from(time.duration_since(self.origin.time()).as_secs()).unwrap_or(0);
         let ahead = self
             .lifetimes
             .iter()
@@ -199,7 +208,7 @@ impl Manifest {
         let lasting = (self.data_keys(), earlier.data_keys());
         let all = (
             self.data_keys() + self.expiring,
-            earlier.keys_at(self.origin.started),
+            earlier.keys_at(self.origin.time()),
         );
         [all, lasting]
             .into_iter()

@@ -1,4 +1,4 @@
-//! Everything in a directory of backups, for an operator. It reads only the manifests.
+//! Everything in a directory of backups, for an operator.
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +10,7 @@ use super::{
     history::{History, is_foreign},
     layout::{self, Kind},
     manifest::Manifest,
+    reader::is_intact,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, strum::Display)]
@@ -25,6 +26,8 @@ pub enum State {
     Suspect,
     Incomplete,
     Undo,
+    /// A file does not match its checksum.
+    Damaged,
     /// Its manifest is missing, damaged or of a later format.
     Unreadable,
 }
@@ -45,13 +48,14 @@ pub fn overview(dir: &Path, now: Timestamp) -> anyhow::Result<Vec<Row>> {
         else {
             continue;
         };
-        let manifest = Backup::open(&path).ok().map(|backup| backup.manifest);
+        let backup = Backup::open(&path).ok();
         let position = history
             .all
             .iter()
             .position(|listed| listed.backup.path == path);
         let state = match (kind, position) {
-            _ if manifest.is_none() => State::Unreadable,
+            _ if backup.is_none() => State::Unreadable,
+            _ if !backup.as_ref().is_some_and(is_intact) => State::Damaged,
             (Kind::Undo, _) => State::Undo,
             (_, None) => State::Incomplete,
             (_, Some(at)) if history.all[at].is_suspect => State::Suspect,
@@ -63,7 +67,7 @@ pub fn overview(dir: &Path, now: Timestamp) -> anyhow::Result<Vec<Row>> {
             path,
             time,
             state,
-            manifest,
+            manifest: backup.map(|backup| backup.manifest),
         });
     }
     rows.sort_by_key(|row| {

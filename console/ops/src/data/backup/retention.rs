@@ -70,7 +70,11 @@ pub enum Suspicion {
 impl Draft {
     /// A `baseline` is compared with no earlier backup.
     pub fn begin(dir: &Path, origin: Origin, baseline: bool) -> anyhow::Result<Self> {
-        let history = History::read(dir, origin.started)?;
+        let mut history = History::read(dir, origin.started)?;
+        let mut own = history.all.iter_mut();
+        if let Some(latest) = own.rfind(|own| *own.cluster() == origin.cluster_id) {
+            count_lifetimes(&mut latest.backup);
+        }
         let cluster = &origin.cluster_id;
         let mut other_clusters: Vec<ClusterId> = Vec::new();
         for other in history.all.iter().map(Listed::cluster) {
@@ -82,7 +86,7 @@ impl Draft {
         let former = history.predecessor(cluster).filter(|_| is_new && !baseline);
         Ok(Self {
             writer: Writer::create(dir, origin.started)?,
-            former: former.map(|former| Former::read(&former.backup, origin.started)),
+            former: former.map(|former| Former::read(&former.backup, origin.time())),
             manifest: Manifest {
                 sequence: Some(history.next_sequence),
                 baseline,
@@ -101,7 +105,8 @@ impl Draft {
         if is_lock(&entry.key, &entry.values) {
             self.manifest.locks += 1;
         } else if let Some(deadline) = entry.expires_at() {
-            self.manifest.count_expiring(deadline);
+            self.manifest.expiring += 1;
+            self.manifest.count_lifetime(deadline);
         }
         if let Some(lacking) = self
             .former
@@ -124,6 +129,11 @@ impl Draft {
         self.note_losses(losses.as_ref().ok());
         let is_compared = missing.is_empty() && !self.manifest.baseline;
         let suspicion = is_compared.then(|| self.suspicion()).flatten();
+        if let Some(Suspicion::Shrunk(_)) = suspicion {
+            // other keys may hide the loss from later backups
+            let last = self.history.last_whole(&self.manifest.origin.cluster_id);
+            self.manifest.before_losses.extend(last.map(Backup::name));
+        }
         let suspicion = suspicion.or(losses.err().map(Suspicion::Unknown));
         let kind = match suspicion {
             Some(Suspicion::Lost(_)) => Kind::Suspect,
@@ -191,6 +201,19 @@ impl Draft {
             Some(former) => former.lack(new).map(Suspicion::Lost),
             None => shortfall(new, self.history.larger_than(new)?).map(Suspicion::Shrunk),
         }
+    }
+}
+
+/// Reads them from the files if the manifest lacks them.
+fn count_lifetimes(backup: &mut Backup) {
+    if backup.manifest.expiring == 0 || !backup.manifest.lifetimes.is_empty() {
+        return;
+    }
+    let entries = Input::Backup(backup.clone().into()).entries();
+    let entries = entries.into_iter().flatten().map_while(Result::ok);
+    let others = entries.filter(|entry| !is_lock(&entry.key, &entry.values));
+    for deadline in others.filter_map(|entry| entry.expires_at()) {
+        backup.manifest.count_lifetime(deadline);
     }
 }
 

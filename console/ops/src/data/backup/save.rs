@@ -40,9 +40,14 @@ pub async fn create(
     observer: Observer,
 ) -> anyhow::Result<Created> {
     loop {
-        let Connected { cluster, id, .. } = Cluster::connect(client, observer.notice).await?;
+        let Connected {
+            cluster,
+            id,
+            status,
+        } = Cluster::connect(client, observer.notice).await?;
         let origin = Origin {
             cluster_id: id.clone(),
+            cluster_time: cluster.differing_time(&status).await?,
             started: Timestamp::now(),
         };
         let dir = catalog.dir().to_owned();

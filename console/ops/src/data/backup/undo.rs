@@ -111,6 +111,7 @@ impl<'a> Recorder<'a> {
         Self {
             dir,
             origin: Origin {
+                cluster_time: None,
                 cluster_id,
                 started,
             },

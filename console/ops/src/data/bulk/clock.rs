@@ -62,6 +62,18 @@ impl Cluster {
         Ok(self.patient.read(Node::ring).await?)
     }
 
+    /// The nodes' time, if the clock of this machine contradicts it. `status` was just read.
+    pub async fn differing_time(
+        &self,
+        status: &StatusResponse,
+    ) -> anyhow::Result<Option<Timestamp>> {
+        if Clock::of(status).own_error().is_none() {
+            return Ok(None);
+        }
+        let clock = self.clock(&self.ring().await?).await?;
+        Ok(clock.own_error().map(|_| clock.now()))
+    }
+
     pub async fn clock(&self, ring: &RingResponse) -> anyhow::Result<Clock> {
         let status = self.patient.read(Node::status).await?;
         let first = Clock::of(&status);

@@ -50,6 +50,9 @@ pub(super) fn read(
         ancestors: Vec::new(),
         gaps: Gaps::default(),
     };
+    for (path, why) in placeholders::in_index(&walk.root) {
+        walk.skip_or_refuse(dir, &path, why)?;
+    }
     walk.directory(dir, "")?;
     Ok(walk.gaps)
 }
@@ -80,6 +83,17 @@ struct Child {
 }
 
 impl Walk<'_, '_> {
+    /// `path` is below `dir`, and gives no value.
+    fn skip_or_refuse(&mut self, dir: &Path, path: &str, why: &str) -> Result<(), Refused> {
+        let (folder, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
+        let key = self.part(folder, false) + &self.part(name, false);
+        if !self.exclusions.has_file(path, &key) && !path.split('/').any(is_skipped) {
+            return Err(Refused(format!("{:?}: {why}", dir.join(path))));
+        }
+        self.gaps.skipped.insert(key);
+        Ok(())
+    }
+
     fn directory(&mut self, dir: &Path, folder: &str) -> anyhow::Result<()> {
         let real = at(dir, dir.canonicalize())?;
         ensure!(

@@ -27,6 +27,7 @@ pub(super) fn day(n: i64) -> Timestamp {
 
 pub(super) fn origin(id: u8, on: i64) -> Origin {
     Origin {
+        cluster_time: None,
         cluster_id: cluster(id),
         started: day(on),
     }
@@ -141,6 +142,36 @@ fn a_cluster_that_shrinks_restores_its_latest_backup_and_keeps_the_large_one() {
     // after a restore, the small ones do not count as kept
     assert!(dir.nightly(1, 4, 0..10) && large.path.exists());
     assert!(dir.choice(1, 4).warnings.is_empty());
+}
+
+#[test]
+fn other_keys_do_not_displace_the_backup_before_a_mass_delete() {
+    let dir = Dir::new();
+    let whole = dir.run(origin(1, 0), 0..40, 2, false).backup;
+    assert!(!dir.nightly(1, 1, 0..4));
+    assert!((2..6).all(|on| dir.nightly(1, on, 100..130)) && whole.path.exists());
+    dir.run(origin(1, 6), 100..130, 2, true);
+    assert!(!whole.path.exists());
+}
+
+#[test]
+fn deadlines_count_with_a_wrong_clock_and_without_lifetimes_in_the_manifest() {
+    let dir = Dir::new();
+    let mut writer = Writer::create(dir.path(), day(0)).expect("begun");
+    let mut session = entry(0);
+    session.values[0].expires_at = Some(day(2));
+    writer.add(&session).expect("written");
+    let manifest = Manifest {
+        expiring: 1,
+        ..Manifest::new(origin(1, 0))
+    };
+    writer.finish(Kind::Regular, manifest).expect("written");
+    let ahead = Origin {
+        cluster_time: Some(day(1)),
+        ..origin(1, 9)
+    };
+    let empty = dir.run(ahead, 0..0, 1, false).suspicion;
+    assert!(matches!(empty, Some(Suspicion::Shrunk(_))), "{empty:?}");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use ringd_node::{SharedNode, access::tokens::Need};
 use ringd_replication::coordinator::{ListRequest, Listing, end_of_folder, value_of};
 use ringmaster_shared::{
-    api::data::{Folder, ListResponse, VALUES_PAGE_MAX},
+    api::data::{Folder, LIST_PAGE_MAX, ListResponse},
     folder::DELIMITERS_MAX,
     key::Key,
 };
@@ -27,7 +27,7 @@ use crate::api::{
         login::{self, Permit},
         recording::Listed,
     },
-    query::{page_size, with_repeated, within},
+    query::{LIMIT_DEFAULT, with_repeated, within},
     state::SharedApi,
 };
 
@@ -76,7 +76,7 @@ struct ListAnswer<'a> {
            ("values" = Option<bool>, Query, description = "Return the value and the context of each key, as a quorum read does"),
            ("partial" = Option<bool>, Query, description = "Skip the partitions without a quorum, instead of returning 503"),
         ("stale" = Option<bool>, Query, description = "Like `partial`, but list those partitions from the replicas that remain"),
-           ("limit" = Option<usize>, Query, description = "Keys and folders together: 1 to 1000, 100 by default; with values up to 10,000, which is the default"),
+           ("limit" = Option<usize>, Query, description = "Keys and folders together: 1 to 10,000; by default 100, or 10,000 with values"),
            ("cursor" = Option<String>, Query, description = "From the previous page")),
     responses((status = 200, body = ListResponse)))]
 pub async fn list(
@@ -98,11 +98,13 @@ pub async fn list(
             "query string: values need a quorum, so they cannot be combined with stale; use partial",
         ));
     }
+    let usual_limit = if page.values {
+        LIST_PAGE_MAX
+    } else {
+        LIMIT_DEFAULT
+    };
     let request = ListRequest {
-        limit: match page.limit {
-            limit if page.values => within(limit.unwrap_or(VALUES_PAGE_MAX), VALUES_PAGE_MAX)?,
-            limit => page_size(limit)?,
-        },
+        limit: within(page.limit.unwrap_or(usual_limit), LIST_PAGE_MAX)?,
         values: page.values,
         after: page.cursor.as_deref().map(position).transpose()?,
         prefix: page.prefix,

@@ -5,7 +5,7 @@
 
 use std::{iter::repeat_n, sync::Arc, time::Duration};
 
-use ringd_base::{large::LARGE_BYTES, time};
+use ringd_base::{jobs::Job, large::LARGE_BYTES, time};
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
     Abandonment, Condition, Coordinator, ListRequest, Listing, ReadOutcome, ReadResult,
@@ -33,6 +33,8 @@ use crate::api::{
 /// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
 /// context contains a dot.
 pub const RAW_SUFFIX: &str = ".raw";
+/// Smaller pages are for people, and cost little.
+const BULK_PAGE_KEYS: usize = 1000;
 
 /// Whether this node accepts client requests.
 pub fn serves(node: &Node) -> bool {
@@ -139,6 +141,7 @@ impl<'a> DataService<'a> {
     pub async fn read(&self, key: &Key, level: Consistency) -> ApiResult<ReadOutcome> {
         let slot = self.admission_slot()?;
         let began = Instant::now();
+        self.node.jobs.clients().single_read_arrived(began);
         let timeout = self.node.config.limits.request_timeout;
         let outcome = self.coordinator().read(key.clone(), level, timeout).await;
         self.count(Kind::Get, began, outcome.as_ref().err());
@@ -216,10 +219,20 @@ impl<'a> DataService<'a> {
         self.count_all(Kind::Put, began, repeat_n(None, writes));
     }
 
+    /// A further page of a large listing is bulk work, and so gives way to single requests.
     pub async fn list(&self, request: &ListRequest) -> ApiResult<Listing> {
+        let jobs = &self.node.jobs;
+        let is_bulk = request.after.is_some() && request.limit >= BULK_PAGE_KEYS;
+        let _step = if is_bulk && jobs.clients().has_single_requests() {
+            Some(jobs.step(Job::Listing).await)
+        } else {
+            None
+        };
         let (_slot, began) = (self.admission_slot()?, Instant::now());
         let found = self.coordinator().list(request, self.timeout()).await?;
-        self.node.jobs.clients().served(began.elapsed());
+        if !is_bulk {
+            jobs.clients().served(began.elapsed());
+        }
         Ok(found)
     }
 
