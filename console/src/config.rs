@@ -7,11 +7,11 @@ pub mod endpoint;
 
 use std::{env, ffi::OsString, path::PathBuf};
 
-use clap::CommandFactory;
+use clap::Args;
 use ringmaster_client::admin::Access;
 use ringmaster_shared::variables;
 
-use crate::cli::args::{Cli, Common, FENCE_VARIABLE, LOCK_VARIABLE, SSH_VARIABLE};
+use crate::cli::args::{Common, FENCE_VARIABLE, LOCK_VARIABLE, SSH_VARIABLE};
 pub use background::Background;
 use background::ThemeChoice;
 use clusters::{Clusters, NameColor, NamedCluster};
@@ -119,7 +119,8 @@ impl Settings {
 /// A warning for each unknown variable with the console's prefix. It is not an error, because the
 /// variable may be meant for another program.
 pub fn unknown_variables() -> Vec<String> {
-    let command = Cli::command();
+    // without the subcommands, which take a millisecond to build
+    let command = Common::augment_args(clap::Command::default());
     let known = command.get_arguments().filter_map(|arg| arg.get_env());
     let known: Vec<&str> = known.filter_map(|name| name.to_str()).collect();
     let warning = |(name, value): (OsString, OsString)| {
@@ -164,6 +165,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+    use crate::cli::args::Cli;
 
     #[test]
     fn start_leads_back_to_the_endpoints_of_the_command_line() {

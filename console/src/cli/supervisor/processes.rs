@@ -5,7 +5,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, waitpid};
+use rustix::{
+    io::Errno,
+    process::{
+        Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpid, kill_process, waitid, waitpid,
+    },
+};
 
 use crate::process_ids;
 
@@ -43,6 +48,15 @@ fn parents() -> Vec<(Pid, Pid)> {
 pub fn children(parent: Pid) -> Vec<Pid> {
     let below = parents().into_iter().filter(|&(_, of)| of == parent);
     below.map(|(process, _)| process).collect()
+}
+
+/// The children of this process. Without any, it need not read all of `/proc`.
+pub fn own_children() -> Vec<Pid> {
+    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    match waitid(WaitId::All, peek) {
+        Err(Errno::CHILD) => Vec::new(),
+        _ => children(getpid()),
+    }
 }
 
 /// The `roots` and their descendants, each once. Parents come before their children.

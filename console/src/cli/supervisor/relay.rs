@@ -18,7 +18,7 @@ use vmm_sys_util::signal::{block_signal, unblock_signal};
 
 use super::{
     NOTICE, Role,
-    processes::{children, is_in_this_group, kill_children, send, trees},
+    processes::{children, is_in_this_group, kill_children, own_children, send, trees},
 };
 use crate::{
     exit::Exit,
@@ -64,7 +64,7 @@ impl Relay {
     pub fn start(&mut self, mut supervisor: Command) -> io::Result<()> {
         set_child_subreaper(Some(getpid()))?;
         self.run = Some(Run {
-            earlier: children(getpid()),
+            earlier: own_children(),
             supervisor: Pid::from_child(&supervisor.spawn()?),
             witness: start_witness(),
             has_started: true,

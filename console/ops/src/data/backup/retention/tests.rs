@@ -404,15 +404,21 @@ proptest! {
         add_foreign_files(dir.path(), &outside.released(1, -2, 0..10));
         // in the order of their creation, each with whether it is good
         let mut made: Vec<(Backup, bool)> = Vec::new();
+        // the last whole backup of each cluster, and those of them that a much smaller one has followed
+        let (mut whole, mut protected) = (BTreeMap::new(), Vec::new());
         for (id, on, keys, keep, afterwards) in runs {
             let mut expected = files(dir.path());
             let Created { backup, suspicion } = dir.run(origin(id, on), 0..keys, keep, false);
             let is_own = |old: &Backup| old.manifest.origin.cluster_id == cluster(id);
+            if matches!(suspicion, Some(Suspicion::Shrunk(_))) {
+                protected.extend(whole.get(&id).cloned());
+            }
             if suspicion.is_none() {
+                whole.insert(id, backup.path.clone());
                 prop_assert_eq!(&dir.choice(id, on).backup.path, &backup.path);
                 let mut good = 1;
                 for at in (0..made.len()).rev() {
-                    if is_own(&made[at].0) && good >= keep {
+                    if is_own(&made[at].0) && good >= keep && !protected.contains(&made[at].0.path) {
                         let old = made.remove(at).0.path;
                         expected.remove(&old.join(FIRST_FILE));
                         expected.remove(&old.join("manifest.json"));
