@@ -6,8 +6,12 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
+use futures_util::{
+    FutureExt,
+    stream::{self, BoxStream, Stream, StreamExt, TryStreamExt},
+};
 use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
 
 use crate::{Client, Entry, Error, ErrorKind, Result, keys::found, value::Versions};
 
@@ -17,7 +21,7 @@ type Page = Vec<(String, Versions)>;
 impl Client {
     /// The keys that begin with `prefix`, in byte order, each with its entry as from [`Self::get`].
     ///
-    /// It reads pages as [`Self::list`] does. A value of another type is an error for its key alone, and the stream continues.
+    /// It reads pages as [`Self::list`] does, but one ahead. A value of another type is an error for its key alone, and the stream continues.
     pub fn items<T: DeserializeOwned + Send + 'static>(&self, prefix: &str) -> Items<T> {
         let item = |(key, versions): (String, Versions)| {
             versions.into_typed(&key).map(|entry| (key, entry))
@@ -36,23 +40,35 @@ impl Client {
         prefix: &str,
         cursor: Option<String>,
     ) -> BoxStream<'static, Result<Page>> {
-        let first = Some((self.clone(), prefix.to_owned(), cursor));
-        let parts = stream::try_unfold(first, |next| async move {
-            let Some((client, prefix, cursor)) = next else {
+        let read = |client: Self, prefix: String, cursor: Option<String>| async move {
+            let page = client.read(|node| node.values(&prefix, cursor.as_deref()));
+            (page.await, client, prefix, cursor)
+        };
+        let first = read(self.clone(), prefix.to_owned(), cursor).boxed();
+        let parts = stream::try_unfold(Some(first), move |next| async move {
+            let Some(next) = next else {
                 return Ok(None);
             };
-            let page = client
-                .read(|node| node.values(&prefix, cursor.as_deref()))
-                .await;
+            let (page, client, prefix, cursor) = next.await;
             Ok::<_, Error>(Some(match page {
                 Err(error) if error.kind() == ErrorKind::Unsupported => {
                     (client.value_pages_in_batches(&prefix, cursor), None)
                 }
                 page => {
-                    let page = page?;
-                    let keys = page.keys.into_iter().zip(page.values).collect();
-                    let next = page.cursor.map(|cursor| (client, prefix, Some(cursor)));
-                    (stream::iter([Ok(keys)]).boxed(), next)
+                    let mut page = page?;
+                    let next = page.cursor.take().map(|cursor| {
+                        let mut task = JoinSet::new();
+                        task.spawn(read(client.clone(), prefix.clone(), Some(cursor.clone())));
+                        let page = async move {
+                            match task.join_next().await {
+                                Some(Ok(page)) => page,
+                                // the runtime of that task has ended
+                                _ => read(client, prefix, Some(cursor)).await,
+                            }
+                        };
+                        page.boxed()
+                    });
+                    (stream::iter([Ok(page.into_entries()?)]).boxed(), next)
                 }
             }))
         });

@@ -16,7 +16,12 @@ use ringmaster_shared::api::background::{ANTI_ENTROPY, BackgroundStatus, JobStat
 use tokio::time::{Instant, sleep};
 
 pub use self::client_load::ClientLoad;
-use self::{client_load::Meter, pacer::Pacer, progress::Progress, supervisor::Supervisor};
+use self::{
+    client_load::{InFlight, Meter},
+    pacer::Pacer,
+    progress::Progress,
+    supervisor::Supervisor,
+};
 
 /// The default of `limits.background_share`.
 pub const SHARE_DEFAULT: u8 = 10;
@@ -41,8 +46,8 @@ pub enum Job {
     PromiseRepair,
     /// Reads a sample of the keys, for the sizes of prefixes.
     Sampling,
-    /// Reads the further pages of large listings.
-    Listing,
+    /// Serves the further pages of long listings, and full batches of deletes.
+    Bulk,
 }
 
 impl Job {
@@ -58,7 +63,7 @@ impl Job {
         Self::OpenProposals,
         Self::PromiseRepair,
         Self::Sampling,
-        Self::Listing,
+        Self::Bulk,
     ];
 
     /// In the status and the metrics.
@@ -75,7 +80,7 @@ impl Job {
             Self::OpenProposals => "open_proposals",
             Self::PromiseRepair => "promise_repair",
             Self::Sampling => "sampling",
-            Self::Listing => "listing",
+            Self::Bulk => "bulk",
         }
     }
 
@@ -89,16 +94,24 @@ impl Job {
             | Self::OpenProposals
             | Self::PromiseRepair
             | Self::Sampling
-            | Self::Listing => "keys",
+            | Self::Bulk => "keys",
         }
     }
 
     /// Jobs that work at the same time divide the share by these weights. Restoring a lost copy goes first.
     fn weight(self) -> u32 {
         match self {
-            Self::Transfer | Self::Scans | Self::HintReplay | Self::Listing => 8,
+            Self::Transfer | Self::Scans | Self::HintReplay | Self::Bulk => 8,
             Self::AntiEntropy | Self::ExpirySweep | Self::OpenProposals | Self::Sampling => 2,
             Self::TombstoneGc | Self::Compaction | Self::Backup | Self::PromiseRepair => 1,
+        }
+    }
+
+    /// The load to which it gives way. Bulk requests would otherwise slow themselves down.
+    fn load(self, in_flight: InFlight) -> f64 {
+        match self {
+            Self::Bulk => in_flight.single,
+            _ => in_flight.all,
         }
     }
 
@@ -201,7 +214,7 @@ impl Jobs {
     pub fn step_bytes(&self) -> u32 {
         let mut state = self.0.state.lock();
         let load = state.meter.read(&self.0.clients, Instant::now());
-        if state.pacer.is_throttling(load) {
+        if state.pacer.is_throttling(load.all) {
             STEP_BYTES_BUSY
         } else {
             STEP_BYTES_IDLE
@@ -244,7 +257,9 @@ impl Jobs {
             // a job that only serves requests has no runs
             let is_running = progress.map_or(is_stepping, |_| status.progress.is_some());
             status.state = match is_running {
-                true if is_stepping && state.pacer.is_throttling(load) => JobState::Throttled,
+                true if is_stepping && state.pacer.is_throttling(job.load(load)) => {
+                    JobState::Throttled
+                }
                 true => JobState::Running,
                 false => JobState::Idle,
             };
@@ -282,7 +297,7 @@ impl Drop for Step<'_> {
     fn drop(&mut self) {
         let (shared, now) = (&self.jobs.0, Instant::now());
         let mut state = shared.state.lock();
-        let load = state.meter.read(&shared.clients, now);
+        let load = self.job.load(state.meter.read(&shared.clients, now));
         let progress = state.progress.get(&self.job);
         let run_age = progress.map_or(Duration::ZERO, |p| p.run_age(now));
         state.pacer.worked(self.job, self.began..now, load, run_age);

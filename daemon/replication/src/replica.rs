@@ -151,7 +151,7 @@ impl LocalReplica {
             Request::WriteBatch { entries, issued } => {
                 let began = Instant::now();
                 let written = self.write_batch(epoch, entries, issued).await;
-                self.jobs.clients().served(began.elapsed());
+                self.jobs.clients().served_in_bulk(began.elapsed());
                 written
             }
             Request::WriteGroup {

@@ -99,7 +99,7 @@ async fn raw_values_are_preserved() {
     let ended = shell(&cluster, &script).await;
     assert_eq!(ended.code, Some(2), "{ended:?}");
     assert!(ended.out.ends_with("\nright"), "{ended:?}");
-    let messages = ["winner of 2 siblings", "--raw takes one key"];
+    let messages = ["winner of 2 siblings", "take one key"];
     assert!(messages.iter().all(|s| ended.err.contains(s)), "{ended:?}");
     // JSON values can be read as raw bytes
     let ended = shell(

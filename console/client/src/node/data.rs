@@ -20,6 +20,7 @@ use ringmaster_shared::{
     json_text::JsonText,
 };
 use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
 
 use super::{Node, PATIENT_TIMEOUT, encode, get, json, path};
 use crate::{
@@ -58,9 +59,21 @@ pub struct ListQuery<'a> {
 /// The part of a `ListResponse` that a listing with values needs.
 #[derive(Deserialize)]
 pub(crate) struct ValuesPage {
-    pub keys: Vec<String>,
-    pub values: Vec<Versions>,
+    keys: Vec<String>,
+    /// Parsed later, when the next page is under way.
+    values: Box<RawValue>,
     pub cursor: Option<String>,
+    #[serde(skip)]
+    address: String,
+}
+
+impl ValuesPage {
+    pub fn into_entries(self) -> Result<Vec<(String, Versions)>> {
+        let values: Vec<Versions> = serde_json::from_str(self.values.get()).map_err(|why| {
+            Error::invalid_response(&self.address, 200, format!("unexpected answer: {why}"))
+        })?;
+        Ok(self.keys.into_iter().zip(values).collect())
+    }
 }
 
 /// The condition of a write.
@@ -357,7 +370,9 @@ impl Node<'_> {
         ];
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
         let page = patient.call(get(path("/api/v1/data", &parameters))).await;
-        self.using(Feature::LISTED_VALUES, page).await
+        let page: ValuesPage = self.using(Feature::LISTED_VALUES, page).await?;
+        let address = self.address.to_owned();
+        Ok(ValuesPage { address, ..page })
     }
 
     /// A page of the records of a partition, including the values that expire.

@@ -11,16 +11,17 @@ use tokio::time::Instant;
 const REQUEST_MAX: Duration = Duration::from_millis(10);
 /// The load is a mean over at least so long.
 const WINDOW: Duration = Duration::from_millis(200);
-const SINGLE_REQUEST_MEMORY: Duration = Duration::from_secs(1);
+const SINGLE_WRITE_MEMORY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct ClientLoad {
     began: Instant,
     /// The sum of the durations of all requests.
     busy_us: AtomicU64,
+    /// Of those, the batches and the further pages of listings.
+    bulk_us: AtomicU64,
     /// Until when the last single write counts as recent, in ms after `began`.
     single_writes_until_ms: AtomicU64,
-    single_reads_until_ms: AtomicU64,
 }
 
 impl Default for ClientLoad {
@@ -28,8 +29,8 @@ impl Default for ClientLoad {
         Self {
             began: Instant::now(),
             busy_us: AtomicU64::new(0),
+            bulk_us: AtomicU64::new(0),
             single_writes_until_ms: AtomicU64::new(0),
-            single_reads_until_ms: AtomicU64::new(0),
         }
     }
 }
@@ -41,42 +42,40 @@ impl ClientLoad {
         self.busy_us.fetch_add(took.as_micros() as u64, Relaxed);
     }
 
-    /// This replica got the write of a single key at `now`, from any coordinator.
-    pub fn single_write_arrived(&self, now: Instant) {
-        self.remember(&self.single_writes_until_ms, now);
+    /// The same for a batch, or a further page of a long listing.
+    pub fn served_in_bulk(&self, took: Duration) {
+        self.served(took);
+        self.bulk_us
+            .fetch_add(took.min(REQUEST_MAX).as_micros() as u64, Relaxed);
     }
 
-    /// This node got the read of a single key at `now`, as coordinator or as replica.
-    pub fn single_read_arrived(&self, now: Instant) {
-        self.remember(&self.single_reads_until_ms, now);
+    /// This replica got the write of a single key at `now`, from any coordinator.
+    pub fn single_write_arrived(&self, now: Instant) {
+        let until = now.saturating_duration_since(self.began) + SINGLE_WRITE_MEMORY;
+        self.single_writes_until_ms
+            .store(until.as_millis() as u64, Relaxed);
     }
 
     /// Whether clients write single keys at the moment. Batches then give way to them.
     pub fn has_single_writes(&self) -> bool {
-        self.is_recent(&self.single_writes_until_ms)
-    }
-
-    /// Whether clients read or write single keys at the moment. Large listings then give way to them.
-    pub fn has_single_requests(&self) -> bool {
-        self.has_single_writes() || self.is_recent(&self.single_reads_until_ms)
-    }
-
-    fn remember(&self, until_ms: &AtomicU64, now: Instant) {
-        let until = now.saturating_duration_since(self.began) + SINGLE_REQUEST_MEMORY;
-        until_ms.store(until.as_millis() as u64, Relaxed);
-    }
-
-    fn is_recent(&self, until_ms: &AtomicU64) -> bool {
-        self.began.elapsed() < Duration::from_millis(until_ms.load(Relaxed))
+        self.began.elapsed() < Duration::from_millis(self.single_writes_until_ms.load(Relaxed))
     }
 }
 
-/// Turns the sum of a [`ClientLoad`] into the mean number of requests in flight (Little's law).
+/// The mean number of requests in flight.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct InFlight {
+    pub all: f64,
+    pub single: f64,
+}
+
+/// Turns the sums of a [`ClientLoad`] into [`InFlight`] (Little's law).
 #[derive(Debug)]
 pub(super) struct Meter {
     read_at: Instant,
     busy_us: u64,
-    in_flight: f64,
+    bulk_us: u64,
+    in_flight: InFlight,
 }
 
 impl Meter {
@@ -84,19 +83,23 @@ impl Meter {
         Self {
             read_at: now,
             busy_us: 0,
-            in_flight: 0.0,
+            bulk_us: 0,
+            in_flight: InFlight::default(),
         }
     }
 
-    pub fn read(&mut self, clients: &ClientLoad, now: Instant) -> f64 {
+    pub fn read(&mut self, clients: &ClientLoad, now: Instant) -> InFlight {
         let passed = now.saturating_duration_since(self.read_at);
         if passed >= WINDOW {
-            let busy_us = clients.busy_us.load(Relaxed);
-            let busy = Duration::from_micros(busy_us - self.busy_us);
+            let (busy_us, bulk_us) = (clients.busy_us.load(Relaxed), clients.bulk_us.load(Relaxed));
+            let mean = |us| Duration::from_micros(us).div_duration_f64(passed);
+            let all = mean(busy_us - self.busy_us);
+            let single = (all - mean(bulk_us - self.bulk_us)).max(0.0);
             *self = Self {
                 read_at: now,
                 busy_us,
-                in_flight: busy.div_duration_f64(passed),
+                bulk_us,
+                in_flight: InFlight { all, single },
             };
         }
         self.in_flight

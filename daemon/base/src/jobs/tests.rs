@@ -48,6 +48,22 @@ async fn a_job_yields_to_a_client_by_the_share_in_force() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn bulk_requests_give_way_to_single_ones_and_not_to_each_other() {
+    const STEP: Duration = Duration::from_millis(5);
+    for has_single in [false, true] {
+        let jobs = Jobs::new(10);
+        for _ in 0..200 {
+            let _steps = [jobs.begin_step(Job::Bulk), jobs.begin_step(Job::Backup)];
+            advance(STEP).await;
+            jobs.clients().served_in_bulk(STEP);
+            jobs.clients().served(STEP * u32::from(has_single));
+        }
+        assert!(!jobs.pause(Job::Backup).is_zero());
+        assert_eq!(jobs.pause(Job::Bulk).is_zero(), !has_single);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn requests_that_wait_for_dead_replicas_are_no_load() {
     let jobs = Jobs::default();
     advance(Duration::from_secs(5)).await;

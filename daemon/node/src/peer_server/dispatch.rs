@@ -21,7 +21,7 @@ use ringmaster_shared::{
     release,
     topology::Topology,
 };
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{PeerServer, reachability_check};
@@ -145,11 +145,7 @@ impl Handler for Dispatch {
         ) {
             return None;
         }
-        let clients = self.0.replica.jobs.clients();
-        clients.served(READ_COST);
-        if !matches!(request, Request::Clock) {
-            clients.single_read_arrived(Instant::now());
-        }
+        self.0.replica.jobs.clients().served(READ_COST);
         self.refusal(caller, request)
             .or_else(|| self.0.replica.read_now(epoch, request))
     }

@@ -88,9 +88,8 @@ impl Coordinator {
                         limit,
                         values: request.values,
                     };
-                    let epoch = topology.epoch;
                     let pages =
-                        inner.pages(epoch, &listed, query, &mut unresponsive, first_deadline);
+                        inner.pages(&quorums, &listed, query, &mut unresponsive, first_deadline);
                     let pages = match pages.await {
                         Err(_) if std::mem::take(&mut may_lower) => {
                             // without them nothing could be listed, so they get the other half

@@ -3,7 +3,7 @@
 //! A page merges those of a read quorum, so it has every write that was acknowledged before the request. Records
 //! written or deleted during the request may be in their old or new state.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use ringd_rpc::{
     expect_response,
@@ -111,28 +111,35 @@ impl Inner {
 /// Merges the parts up to the smallest end: beyond it a replica may have records that it did not send.
 fn merge(parts: Vec<Part>) -> RecordPage {
     let after = parts.iter().filter_map(|part| part.next.clone()).min();
-    let mut merged: BTreeMap<Key, Record> = BTreeMap::new();
-    for (key, record) in parts.into_iter().flat_map(|part| part.records) {
-        if after.as_ref().is_some_and(|after| key > *after) {
-            continue;
-        }
-        match merged.get_mut(&key) {
-            Some(other) if *other == record => {}
-            Some(other) => *other = other.merge(&record),
-            None => drop(merged.insert(key, record)),
-        }
-    }
+    let parts = parts.into_iter().map(|part| part.records);
+    let mut records = parts.reduce(merge_two).unwrap_or_default();
     let has_value = |record: &Record| {
         record
             .siblings
             .iter()
             .any(|sibling| sibling.value.is_some())
     };
-    let records = merged.into_iter().filter(|(_, record)| has_value(record));
-    RecordPage {
-        records: records.collect(),
-        after,
+    records.retain(|(key, record)| {
+        after.as_ref().is_none_or(|after| key <= after) && has_value(record)
+    });
+    RecordPage { records, after }
+}
+
+/// Both are in key order, and usually equal.
+fn merge_two(mut first: Vec<(Key, Record)>, second: Vec<(Key, Record)>) -> Vec<(Key, Record)> {
+    if first == second {
+        return first;
     }
+    first.extend(second);
+    first.sort_by(|a, b| a.0.cmp(&b.0));
+    first.dedup_by(|later, kept| {
+        let is_same_key = later.0 == kept.0;
+        if is_same_key && later.1 != kept.1 {
+            kept.1 = kept.1.merge(&later.1);
+        }
+        is_same_key
+    });
+    first
 }
 
 #[cfg(test)]

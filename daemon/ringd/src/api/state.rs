@@ -9,7 +9,7 @@ use axum::extract::FromRef;
 use ringd_node::{SharedNode, keys::MemberKeyring};
 use ringd_replication::watch::Watches;
 use ringmaster_shared::api::figures::FiguresResponse;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Semaphore;
 
 use super::{
     body::{BodyBudget, ORDER_BYTES_MAX},
@@ -21,6 +21,8 @@ use crate::exec::Program;
 const SURVEY_MAX_AGE: Duration = Duration::from_millis(500);
 /// Reports of load, sizes and locks in progress; a dashboard requests up to three at once.
 const REPORTS_MAX: usize = 64;
+/// Pages that backups read at once, so that one is encoded while the replicas scan the next.
+const BACKUP_PAGES_MAX: usize = 2;
 /// Memory for the bodies of orders.
 const ORDERS_BYTES_TOTAL: usize = 64 * ORDER_BYTES_MAX;
 
@@ -39,8 +41,7 @@ pub struct Api {
     pub orders: BodyBudget,
     /// Of values on their way to clients.
     pub answers: BodyBudget,
-    /// Backups read one page at a time.
-    pub backup_turn: Mutex<()>,
+    pub backup_turns: Semaphore,
     pub feeds: Arc<Semaphore>,
     pub reports: Semaphore,
     /// Started by the first watcher.
@@ -60,7 +61,7 @@ impl ApiState {
             bodies: bodies(),
             orders: BodyBudget::new(ORDERS_BYTES_TOTAL, limits.body_timeout),
             answers: bodies(),
-            backup_turn: Mutex::default(),
+            backup_turns: Semaphore::new(BACKUP_PAGES_MAX),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
             reports: Semaphore::new(REPORTS_MAX),
             watches: OnceLock::new(),

@@ -2,7 +2,7 @@
 //! only with the member list or the topology.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering::Relaxed},
@@ -18,6 +18,7 @@ use ringd_gossip::Members;
 use ringmaster_shared::{
     id::NodeId,
     member::{Lifecycle, MemberStatus},
+    quorum::QuorumRequirement,
     topology::{Access, Topology},
 };
 use tokio::time::Instant;
@@ -42,6 +43,8 @@ pub struct ReplicaSelector {
 pub struct Quorums {
     pub topology: Arc<Topology>,
     pub needs: Vec<Needs>,
+    /// A read quorum of every partition, with each set of replicas once.
+    pub read_of_all: QuorumRequirement,
 }
 
 struct Standings {
@@ -105,8 +108,18 @@ impl ReplicaSelector {
             read: topology.requirement(partition, Access::Read),
             write: topology.requirement(partition, Access::Write),
         };
-        let needs = (0..topology.partition_count()).map(needs).collect();
-        let fresh = Arc::new(Quorums { topology, needs });
+        let needs: Vec<Needs> = (0..topology.partition_count()).map(needs).collect();
+        let mut known = HashSet::new();
+        let groups = needs.iter().flat_map(|needs| needs.read.groups.iter());
+        let distinct = groups.filter(|group| {
+            known.insert((group.members.iter().collect::<BTreeSet<_>>(), group.need))
+        });
+        let read_of_all = distinct.cloned().collect();
+        let fresh = Arc::new(Quorums {
+            topology,
+            needs,
+            read_of_all,
+        });
         self.quorums.store(Some(Arc::clone(&fresh)));
         fresh
     }

@@ -2,14 +2,14 @@
 //!
 //! For a listing with values, one replica of each partition sends the records, and the others only their fingerprints.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
 };
 use ringmaster_shared::{
-    id::{Epoch, NodeId, PartitionId},
+    id::{NodeId, PartitionId},
     quorum::QuorumRequirement,
     version::ListedKey,
 };
@@ -18,7 +18,9 @@ use tokio::time::Instant;
 use super::values::PAGE_BYTES;
 use crate::{
     coordinator::{
-        Inner, ReplicationError, driver::gather::Reader, protocol::quorum::QuorumTracker,
+        Inner, ReplicationError,
+        driver::{gather::Reader, replica_selector::Quorums},
+        protocol::quorum::QuorumTracker,
     },
     replica_client::AskError,
 };
@@ -52,18 +54,19 @@ impl Inner {
     /// It skips those in `unresponsive`; after a failure, it adds those that have not answered.
     pub(super) async fn pages(
         &self,
-        epoch: Epoch,
+        quorums: &Quorums,
         listed: &Listed,
         query: Query<'_>,
         unresponsive: &mut Unreachable,
         deadline: Instant,
     ) -> Result<Option<Vec<(NodeId, Page)>>, ReplicationError> {
-        let groups = listed.iter().flat_map(|(_, need)| need.groups.iter());
-        let need: QuorumRequirement = groups.cloned().collect();
+        let need = requirement_of(listed, quorums);
         let mut reach = self.reach_of(need.replicas());
         reach.unreachable.extend(unresponsive.clone());
-        let mut responses = QuorumTracker::choose(need, &reach);
-        require_quorums(listed, responses.waiting(), responses.missing())?;
+        let mut responses = QuorumTracker::choose(need.clone(), &reach);
+        if !need.is_met_by(responses.waiting()) {
+            require_quorums(listed, responses.waiting(), responses.missing())?;
+        }
         let chosen = responses.waiting().to_vec();
         let own = |id: &NodeId| -> Vec<_> {
             let own = listed.iter().filter(|(_, need)| includes(need, id));
@@ -100,7 +103,7 @@ impl Inner {
         let answers = self.gather(
             &mut responses,
             Reader::Listing,
-            epoch,
+            quorums.topology.epoch,
             deadline,
             request,
             keys_of,
@@ -108,12 +111,13 @@ impl Inner {
         let Some(answers) = answers.await? else {
             return Ok(None);
         };
-        require_quorums(listed, responses.responders(), responses.missing()).inspect_err(|_| {
+        if !need.is_met_by(responses.responders()) {
             let silent = responses.waiting().iter();
             let silent = silent.map(|id| (id.clone(), "no answer in time".to_owned()));
             let others = responses.missing().clone().into_iter().chain(silent);
             unresponsive.extend(others.filter(|(id, _)| id != self.ctx.me()));
-        })?;
+            require_quorums(listed, responses.responders(), responses.missing())?;
+        }
         let page = |(id, (keys, more)): (NodeId, (Vec<ListedKey>, Option<bool>))| {
             let is_at_limit = || keys.len() >= share(query.limit, own(&id).len(), listed.len());
             let full = more.unwrap_or_else(is_at_limit);
@@ -121,6 +125,17 @@ impl Inner {
         };
         Ok(Some(answers.into_iter().map(page).collect()))
     }
+}
+
+fn requirement_of(listed: &Listed, quorums: &Quorums) -> QuorumRequirement {
+    let is_usual = |(p, need): &(PartitionId, QuorumRequirement)| {
+        Arc::ptr_eq(&need.groups, &quorums.needs[usize::from(*p)].read.groups)
+    };
+    if listed.len() == quorums.needs.len() && listed.iter().all(is_usual) {
+        return quorums.read_of_all.clone();
+    }
+    let groups = listed.iter().flat_map(|(_, need)| need.groups.iter());
+    groups.cloned().collect()
 }
 
 fn includes(need: &QuorumRequirement, id: &NodeId) -> bool {

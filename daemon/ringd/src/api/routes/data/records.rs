@@ -87,7 +87,7 @@ pub async fn records(
     // a client that does not know deadlines would make such values permanent
     let expiring = page.expiring;
     let is_wanted = |value: &Value| expiring || value.deadline().is_none();
-    let turn = api.backup_turn.lock().await;
+    let turn = api.backup_turns.acquire().await;
     let step = node.jobs.step(Job::Backup).await;
     let slot = service.admission_slot()?;
     let (max_bytes, timeout) = (node.jobs.step_bytes(), service.timeout());

@@ -5,14 +5,19 @@
 
 use std::{iter::repeat_n, sync::Arc, time::Duration};
 
-use ringd_base::{jobs::Job, large::LARGE_BYTES, time};
+use futures_util::future::OptionFuture;
+use ringd_base::{
+    jobs::{Job, Step},
+    large::LARGE_BYTES,
+    time,
+};
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
     Abandonment, Condition, Coordinator, ListRequest, Listing, ReadOutcome, ReadResult,
     ReplicationError, Update, Updated, WriteOutcome, WriteRequest, WriteResult,
 };
 use ringmaster_shared::{
-    api::data::Consistency,
+    api::data::{BATCH_MAX, Consistency},
     clock::Now,
     context,
     error::ErrorCode,
@@ -141,7 +146,6 @@ impl<'a> DataService<'a> {
     pub async fn read(&self, key: &Key, level: Consistency) -> ApiResult<ReadOutcome> {
         let slot = self.admission_slot()?;
         let began = Instant::now();
-        self.node.jobs.clients().single_read_arrived(began);
         let timeout = self.node.config.limits.request_timeout;
         let outcome = self.coordinator().read(key.clone(), level, timeout).await;
         self.count(Kind::Get, began, outcome.as_ref().err());
@@ -216,24 +220,27 @@ impl<'a> DataService<'a> {
 
     /// For the commands of a client that have shared an update with its first.
     pub fn count_further_writes(&self, began: Instant, writes: usize) {
+        self.node.jobs.clients().served(began.elapsed());
         self.count_all(Kind::Put, began, repeat_n(None, writes));
     }
 
-    /// A further page of a large listing is bulk work, and so gives way to single requests.
     pub async fn list(&self, request: &ListRequest) -> ApiResult<Listing> {
-        let jobs = &self.node.jobs;
+        let clients = self.node.jobs.clients();
         let is_bulk = request.after.is_some() && request.limit >= BULK_PAGE_KEYS;
-        let _step = if is_bulk && jobs.clients().has_single_requests() {
-            Some(jobs.step(Job::Listing).await)
-        } else {
-            None
-        };
+        let _step = self.step_if(is_bulk).await;
         let (_slot, began) = (self.admission_slot()?, Instant::now());
         let found = self.coordinator().list(request, self.timeout()).await?;
-        if !is_bulk {
-            jobs.clients().served(began.elapsed());
+        if is_bulk {
+            clients.served_in_bulk(began.elapsed());
+        } else {
+            clients.served(began.elapsed());
         }
         Ok(found)
+    }
+
+    /// Bulk work waits for its turn while single requests keep the node busy.
+    async fn step_if(&self, is_bulk: bool) -> Option<Step<'a>> {
+        OptionFuture::from(is_bulk.then(|| self.node.jobs.step(Job::Bulk))).await
     }
 
     /// For a request that needs the time before its write begins.
@@ -280,6 +287,7 @@ impl<'a> DataService<'a> {
             done.waited
         });
         let answered = results.iter().flatten();
+        self.node.jobs.clients().served_in_bulk(began.elapsed());
         self.count_all(Kind::Get, began, answered.map(|r| r.as_ref().err()));
         let judge = |(result, key): (Option<ReadResult>, &Key)| {
             Some(result?.map_err(|error| self.refusal(key, error)))
@@ -292,6 +300,8 @@ impl<'a> DataService<'a> {
         &self,
         mut requests: Vec<WriteRequest>,
     ) -> ApiResult<Vec<ApiResult<WriteOutcome>>> {
+        let deletes = requests.iter().filter(|request| request.value.is_none());
+        let _step = self.step_if(deletes.count() == BATCH_MAX).await;
         let abandonment = self.abandonment();
         for request in &mut requests {
             request.abandonment = abandonment.clone();
@@ -306,6 +316,7 @@ impl<'a> DataService<'a> {
             .coordinator()
             .write_batch_then(requests, self.arrived, ended)
             .await?;
+        self.node.jobs.clients().served_in_bulk(began.elapsed());
         self.count_all(Kind::Put, began, results.iter().map(|r| r.as_ref().err()));
         let judge = |(result, key): (WriteResult, &Key)| result.map_err(|e| self.refusal(key, e));
         Ok(results.into_iter().zip(&keys).map(judge).collect())
@@ -317,6 +328,7 @@ impl<'a> DataService<'a> {
 
     /// Failures are counted where they become a response: in `framing`, or for the key of a batch.
     fn count(&self, kind: Kind, began: Instant, error: Option<&ReplicationError>) {
+        self.node.jobs.clients().served(began.elapsed());
         self.count_all(kind, began, [error].into_iter());
     }
 
@@ -327,7 +339,6 @@ impl<'a> DataService<'a> {
         errors: impl Iterator<Item = Option<&'e ReplicationError>>,
     ) {
         let (now_s, took) = (time::unix_ms() / 1000, began.elapsed());
-        self.node.jobs.clients().served(took);
         self.node
             .admission
             .set_distance(self.coordinator().distance());
