@@ -123,7 +123,7 @@ async fn a_listing_passes_empty_pages_and_continues_at_another_node() {
     }
     assert_eq!(all, ["a/1", "a/2", "a/3"]);
     assert!(
-        second.asked().await[0].starts_with("GET /api/v1/data?prefix=a%2F&limit=1000&cursor=c2 ")
+        second.asked().await[0].starts_with("GET /api/v1/data?prefix=a%2F&limit=5000&cursor=c2 ")
     );
 }
 

@@ -170,7 +170,7 @@ mod tests {
                 ok(&json!({"keys": ["l/bb"], "cursor": "c2"}))
             } else {
                 *scans.lock().expect("one thread") = true;
-                ok(&json!({"keys": []}))
+                ok(&json!({"keys": [], "values": []}))
             }
         })
         .await;
